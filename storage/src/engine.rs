@@ -20,6 +20,13 @@ pub struct Change {
     pub value: Option<Bytes>,
 }
 
+impl Change {
+    /// What the changes of a commit are sorted by.
+    pub fn place(&self) -> (Keyspace, &[u8]) {
+        (self.keyspace, &self.key)
+    }
+}
+
 /// When a commit may be forgotten by a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {

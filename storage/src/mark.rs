@@ -45,8 +45,24 @@ pub(super) fn read(view: &dyn EngineView) -> Result<Option<AppliedMark>, EngineE
 /// Puts the rows of a mark, and what else the backend notes, in their places among sorted changes.
 pub(super) fn insert(changes: &mut Vec<Change>, mark: &AppliedMark, noted: Option<Change>) {
     changes.retain(|change| change.keyspace != Keyspace::Meta || !is_mark_key(&change.key));
+    let start = changes.partition_point(|change| change.keyspace < Keyspace::Meta);
     changes.extend(self::changes(mark));
     changes.extend(noted);
-    let start = changes.partition_point(|change| change.keyspace < Keyspace::Meta);
-    changes[start..].sort_by(|a, b| a.key.cmp(&b.key));
+    changes[start..].sort_by(|a, b| a.place().cmp(&b.place()));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An engine goes by this order, also to find the rows that raise its format's version.
+    #[test]
+    fn the_mark_stays_before_later_keyspaces() {
+        let row = |keyspace, key: &'static str| Change { keyspace, key: key.into(), value: None };
+        let mut changes =
+            vec![row(Keyspace::Key, "z"), row(Keyspace::Meta, "f"), row(Keyspace::V2, "e")];
+        insert(&mut changes, &AppliedMark::default(), None);
+        assert_eq!(changes.len(), 6);
+        assert!(changes.is_sorted_by_key(Change::place), "{changes:?}");
+    }
 }
