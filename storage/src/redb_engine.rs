@@ -22,6 +22,7 @@ use redb::{
 };
 use std::borrow::Cow;
 use std::io;
+use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -142,6 +143,7 @@ impl RedbEngine {
 
 impl Engine for RedbEngine {
     fn commit(&self, changes: &[Change], durability: Durability) -> Result<(), EngineError> {
+        debug_assert!(changes.is_sorted_by(|a, b| a.place() < b.place()));
         let mut transaction = self.database.begin_write().map_err(other)?;
         let level = match durability {
             Durability::Synced => redb::Durability::Immediate,
@@ -155,10 +157,16 @@ impl Engine for RedbEngine {
         for of_keyspace in changes.chunk_by(|a, b| a.keyspace == b.keyspace) {
             let Some(first) = of_keyspace.first() else { continue };
             let mut rows = transaction.open_table(table(first.keyspace)).map_err(table_error)?;
-            for change in of_keyspace {
+            let last = rows.last().map_err(storage_error)?;
+            let n_among = last.map_or(0, |(last, _)| {
+                of_keyspace.partition_point(|change| change.key.as_ref() <= last.value())
+            });
+            let (among, behind) = of_keyspace.split_at(n_among);
+            for change in among {
                 let (added, removed) = pieces.write(&mut rows, change)?;
                 in_use = in_use + added - removed;
             }
+            in_use += pieces.append(&mut rows, behind)?;
         }
         let has_new_pieces = pieces.is_any_new;
         drop(pieces);
@@ -231,6 +239,29 @@ impl<'a> WrittenPieces<'a> {
         }
         let added = value.as_ref().map_or(0, |value| key.len() + value.len());
         Ok((added as u64, removed as u64))
+    }
+
+    /// Writes rows that lie behind all others, as those of new revisions do: a cursor builds each of their pages once, where
+    /// an insertion would search for it and move its rows every time. Returns the bytes that were added.
+    fn append(
+        &mut self,
+        rows: &mut WrittenRows<'_>,
+        changes: &[Change],
+    ) -> Result<u64, EngineError> {
+        let mut end = rows.upper_bound_mut(Bound::<&[u8]>::Unbounded).map_err(storage_error)?;
+        let mut added = 0;
+        for Change { keyspace, key, value } in changes {
+            // Behind the last row there is none to remove.
+            let Some(whole) = value else { continue };
+            let (first, rest) = whole.split_at(next_piece(key.len(), whole.len(), whole.len()));
+            end.insert_before(key.as_ref(), first).map_err(cursor_error)?;
+            if !rest.is_empty() {
+                self.insert(*keyspace, key, rest, whole.len())?;
+            }
+            added += key.len() + whole.len();
+        }
+        end.close().map_err(storage_error)?;
+        Ok(added as u64)
     }
 
     fn table(&mut self) -> Result<&mut WrittenRows<'a>, EngineError> {
@@ -492,6 +523,13 @@ fn table_error(error: redb::TableError) -> EngineError {
     match error {
         redb::TableError::Storage(error) => storage_error(error),
         error => EngineError::Corrupt(error.to_string()),
+    }
+}
+
+fn cursor_error(error: redb::CursorError) -> EngineError {
+    match error {
+        redb::CursorError::Storage(error) => storage_error(error),
+        error => other(error),
     }
 }
 
