@@ -91,6 +91,8 @@ pub(super) struct Shared {
     pub(super) is_rewriting: Mutex<bool>,
     /// Told when a rewrite has ended.
     pub(super) rewritten: Condvar,
+    /// See [`Backend::break_rewrites_off`].
+    pub(super) breaks_rewrites_off: AtomicBool,
     /// The live generation; held while it is written to or exchanged.
     pub(super) current: Mutex<Current>,
     /// Told when a rewrite has taken rows from `Current::catch_up`, or has ended.
@@ -149,6 +151,7 @@ impl Backend {
             layers: ArcSwap::from_pointee(layers),
             is_rewriting: Mutex::new(false),
             rewritten: Condvar::new(),
+            breaks_rewrites_off: AtomicBool::new(false),
             current: Mutex::new(Current { generation, catch_up: None }),
             caught_up: Condvar::new(),
             writer: Mutex::new(WriterState { mark: applied.clone(), n_batches: 0 }),

@@ -91,6 +91,9 @@ pub enum StorageError {
     /// The backend was closed.
     #[error("the state is closed")]
     Closed,
+    /// See [`super::Backend::break_rewrites_off`].
+    #[error("broken off because the member stops; its state is as it was")]
+    BrokenOff,
     /// The rows for [`super::Backend::replace_all`] are unfit or could not be read; the old state is untouched.
     #[error("the received state cannot be installed: {0}")]
     BadReplacement(String),
@@ -132,6 +135,7 @@ impl StorageError {
             }
             StorageError::Poisoned { .. }
             | StorageError::Closed
+            | StorageError::BrokenOff
             | StorageError::BadReplacement(_) => self.to_string(),
         }
     }
@@ -143,7 +147,9 @@ impl StorageError {
             StorageError::Engine { source, .. } => {
                 !matches!(**source, EngineError::Moved | EngineError::ViewExpired)
             }
-            StorageError::Closed | StorageError::BadReplacement(_) => false,
+            StorageError::Closed | StorageError::BrokenOff | StorageError::BadReplacement(_) => {
+                false
+            }
         }
     }
 
@@ -159,6 +165,7 @@ impl StorageError {
             StorageError::Poisoned { .. }
             | StorageError::Refused { .. }
             | StorageError::Closed
+            | StorageError::BrokenOff
             | StorageError::BadReplacement(_) => false,
         }
     }

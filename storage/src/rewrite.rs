@@ -17,6 +17,9 @@ use std::time::{Duration, Instant};
 /// Rows and bytes of one commit while a database is filled: large enough to be quick, small in memory.
 const FILL_ROWS_MAX: usize = 10_000;
 const FILL_BYTES_MAX: usize = 8 << 20;
+/// Bytes after which a database that is filled is synced. Gigabytes at once would keep the disk from the log's syncs, and from
+/// readers, for seconds.
+const UNSYNCED_BYTES_MAX: usize = 32 << 20;
 /// Flushes wait while a rewrite has more than this to catch up with.
 const CATCH_UP_BYTES_MAX: usize = 256 << 20;
 /// Less than this is added under the lock: a few milliseconds.
@@ -95,6 +98,12 @@ impl Backend {
             replacement.put(keyspace, key, value)?;
         }
         replacement.install(applied)
+    }
+
+    /// Lets a defragmentation or a replacement that is under way fail soon, and all later ones, with the old state untouched: a
+    /// member that is told to stop does not wait for gigabytes. Everything else goes on.
+    pub fn break_rewrites_off(&self) {
+        self.shared.breaks_rewrites_off.store(true, Ordering::Relaxed);
     }
 
     /// Begins to receive a state piece by piece; see [`Backend::replace_all`]. Dropping it changes nothing.
@@ -271,18 +280,27 @@ struct Fill {
     generation: Option<Generation>,
     waiting: Vec<Change>,
     bytes: usize,
+    /// Bytes that were committed since the last sync.
+    unsynced: usize,
 }
 
 impl Fill {
     fn new(shared: &Arc<Shared>, generation: Generation) -> Self {
-        Fill { shared: shared.clone(), generation: Some(generation), waiting: Vec::new(), bytes: 0 }
+        Fill {
+            shared: shared.clone(),
+            generation: Some(generation),
+            waiting: Vec::new(),
+            bytes: 0,
+            unsynced: 0,
+        }
     }
 
     fn put(&mut self, change: Change) -> Result<(), StorageError> {
         self.bytes += bytes_of(&change);
         self.waiting.push(change);
         if self.waiting.len() >= FILL_ROWS_MAX || self.bytes >= FILL_BYTES_MAX {
-            self.commit(Durability::Deferred)?;
+            let is_due = self.unsynced + self.bytes >= UNSYNCED_BYTES_MAX;
+            self.commit(if is_due { Durability::Synced } else { Durability::Deferred })?;
         }
         Ok(())
     }
@@ -293,14 +311,20 @@ impl Fill {
 
     /// Writes what waits, sorted, the last word for each row.
     fn commit(&mut self, durability: Durability) -> Result<(), StorageError> {
+        if self.shared.breaks_rewrites_off.load(Ordering::Relaxed) {
+            return Err(StorageError::BrokenOff);
+        }
         let mut changes = std::mem::take(&mut self.waiting);
+        self.unsynced = match durability {
+            Durability::Synced => 0,
+            Durability::Deferred => self.unsynced + self.bytes,
+        };
         self.bytes = 0;
-        let place = |change: &Change| (change.keyspace, change.key.clone());
-        if !changes.is_sorted_by(|a, b| (a.keyspace, &a.key) < (b.keyspace, &b.key)) {
+        if !changes.is_sorted_by(|a, b| a.place() < b.place()) {
             // Stable, reversed first: of equal keys the last added comes first and is the one kept.
             changes.reverse();
-            changes.sort_by_key(place);
-            changes.dedup_by_key(|change| place(change));
+            changes.sort_by(|a, b| a.place().cmp(&b.place()));
+            changes.dedup_by(|a, b| a.place() == b.place());
         }
         self.engine()
             .commit(&changes, durability)

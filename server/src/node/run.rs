@@ -445,6 +445,7 @@ impl Member {
             finish_calls(&self.raft).await;
         }
         self.stop.send_replace(true);
+        self.state.backend.break_rewrites_off();
         self.tasks.abort_all();
         while self.tasks.join_next().await.is_some() {}
         self.raft.shutdown().await;

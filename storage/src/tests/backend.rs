@@ -30,6 +30,7 @@ on_every_engine! {
     defragment_keeps_every_row
     replace_all_leaves_only_the_new_state
     sizes_survive_a_rewrite
+    rewrites_that_are_broken_off_change_nothing
 }
 
 fn mark(index: u64) -> AppliedMark {
@@ -367,4 +368,25 @@ fn sizes_survive_a_rewrite(engine: EngineKind) {
     let backend = reopened(backend);
     backend.defragment().unwrap();
     reopened(backend);
+}
+
+/// Neither leaves a file behind, and what is written afterwards still reaches the disk.
+fn rewrites_that_are_broken_off_change_nothing(engine: EngineKind) {
+    let directory = tempfile::tempdir().unwrap();
+    let n_files = || std::fs::read_dir(directory.path()).unwrap().count();
+    let backend = Backend::open(directory.path(), options(engine)).unwrap();
+    put(&backend, 1);
+    let n_before = n_files();
+    let mut replacement = backend.begin_replacement().unwrap();
+    replacement.put(Keyspace::Key, revision_key(9), "received").unwrap();
+    backend.break_rewrites_off();
+    assert!(matches!(replacement.install(mark(9)), Err(StorageError::BrokenOff)));
+    assert!(matches!(backend.defragment(), Err(StorageError::BrokenOff)));
+    assert_eq!(n_files(), n_before);
+    put(&backend, 2);
+    backend.close().unwrap();
+    drop(backend);
+    let backend = Backend::open(directory.path(), options(engine)).unwrap();
+    assert_eq!(backend.applied(), Some(mark(2)));
+    assert_eq!(keys(&backend, Keyspace::Key), [revision_key(1), revision_key(2)]);
 }
