@@ -4,7 +4,6 @@ use super::member::MEMBERSHIP_ROW;
 use super::observer::{ApplyObserver, NoApplyObserver};
 use super::outcome::{Outcome, Reply};
 use super::{State, access, image};
-use bytes::Bytes;
 use quorate_mvcc::{Compaction, MvccError, Opened, Store, Writer};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
@@ -115,9 +114,7 @@ impl Applier {
             state.lessor.restore(lease.id, lease.ttl, lease.remaining_ttl);
             Ok(())
         })?;
-        state.store().for_each_leased(|key, id| {
-            state.lessor.move_key(&Bytes::copy_from_slice(key), 0, id);
-        });
+        state.store().for_each_leased(|key, id| state.lessor.move_key(key, 0, id));
         for_each_row(&state.backend, Keyspace::Alarm, |key, _| {
             state.alarms.restore(key).map_err(|error| error.to_string())
         })?;

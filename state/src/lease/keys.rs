@@ -26,9 +26,9 @@ impl Keys {
         }
     }
 
-    pub(super) fn remove(&mut self, key: &Bytes) {
+    pub(super) fn remove(&mut self, key: &[u8]) {
         match self {
-            Keys::One(only) if only == key => *self = Keys::None,
+            Keys::One(only) if *only == key => *self = Keys::None,
             Keys::Many(keys) => {
                 keys.remove(key);
             }

@@ -150,7 +150,7 @@ impl Lessor {
     }
 
     /// Moves a key from one lease to another; 0 stands for none.
-    pub fn move_key(&self, key: &Bytes, from: i64, to: i64) {
+    pub fn move_key(&self, key: &[u8], from: i64, to: i64) {
         if from == to {
             return;
         }
@@ -159,7 +159,8 @@ impl Lessor {
             lease.keys.remove(key);
         }
         if let Some(lease) = table.leases.get_mut(&to) {
-            lease.keys.insert(key.clone());
+            // A copy: the key of a put is a part of its row, and would keep the value in memory as long as the lease lives.
+            lease.keys.insert(Bytes::copy_from_slice(key));
         }
     }
 
@@ -332,6 +333,17 @@ mod tests {
         assert_eq!(lessor.revoke(2), Some(vec![]));
         assert_eq!(lessor.revoke(1), Some(vec![a, b]));
         assert_eq!(lessor.revoke(1), None);
+    }
+
+    /// Kubernetes gives each of its events a lease: their values must not stay in memory for it.
+    #[test]
+    fn a_lease_does_not_hold_the_row_of_its_key() {
+        let (_, lessor) = lessor();
+        lessor.grant(1, 10).unwrap();
+        let row = Bytes::from(b"key and a long value".to_vec());
+        lessor.move_key(&row.slice(..3), 0, 1);
+        assert!(row.is_unique());
+        assert_eq!(lessor.keys(1).unwrap(), ["key"]);
     }
 
     /// Grants are refused as etcd refuses them.
