@@ -307,6 +307,9 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
                 last = Some(self.perform(|done| Task::Apply(full, done)).await?);
             }
         }
+        if let Some(entry) = group.last() {
+            self.log.release(&entry.log_id);
+        }
         if last.is_none()
             && is_light(&group)
             && let Some(done) = self.apply_here(&group)

@@ -60,17 +60,17 @@ impl Place {
         self.is_alone.store(membership.members.len() == 1, Ordering::Relaxed);
     }
 
+    /// Whether this member sends the entry to others.
+    fn sends(&self, entry: &LogId) -> bool {
+        entry.leader_id.node_id == self.member_id && !self.is_alone.load(Ordering::Relaxed)
+    }
+
     fn write_when(&self, entries: &[Entry]) -> WriteWhen {
         let [entry] = entries else { return WriteWhen::Queued };
         if size(entry) > LONE_BYTES_MAX {
             return WriteWhen::Queued;
         }
-        let is_others = entry.log_id.leader_id.node_id != self.member_id;
-        if is_others || self.is_alone.load(Ordering::Relaxed) {
-            WriteWhen::Now
-        } else {
-            WriteWhen::Sent
-        }
+        if self.sends(&entry.log_id) { WriteWhen::Sent } else { WriteWhen::Now }
     }
 }
 
@@ -99,6 +99,13 @@ impl LogStore {
     /// Marks in the log that the state up to `state` is on disk elsewhere; etcd's tools start to read there.
     pub(crate) fn mark_snapshot(&self, state: &AppliedState) {
         self.writer.push(Op::Snapshot(Box::new(snapshot_record(state))));
+    }
+
+    /// The entries up to `last` have been read to be applied. Only a leader of others has a use for them in memory after that.
+    pub(crate) fn release(&self, last: &LogId) {
+        if !self.place.sends(last) {
+            self.view.lock().evict(last.index);
+        }
     }
 
     /// Writes and syncs what is queued and ends the writer thread.

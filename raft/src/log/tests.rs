@@ -18,6 +18,7 @@ use quorate_proto::walpb;
 
 use super::open::{LogEnvironment, LogIdentity, Opened, open};
 use super::store::LogStore;
+use super::view::Found;
 use crate::config::NoObserver;
 use crate::core::{Change, Entry, EntryData, LeaderId, LogId, ORIGIN, Vote};
 use crate::error::Fatal;
@@ -242,6 +243,16 @@ async fn evicted_entries_are_read_back() {
     for index in 1..200 {
         store.blocking_append([entry(1, index)]).await.unwrap();
     }
+    let n_cached = || {
+        let found = store.view.lock().find(1, 200, usize::MAX);
+        found.iter().filter(|found| matches!(found, Found::Cached(_))).count()
+    };
+    assert!((3..20).contains(&n_cached()));
+    // A follower keeps only what it has still to apply.
+    let mut applied = log_id(1, 197);
+    applied.leader_id.node_id = u64::MAX;
+    store.release(&applied);
+    assert_eq!(n_cached(), 2);
     assert_eq!(all(&store).await, entries(1, 1..200));
     let stream: Vec<_> = futures::StreamExt::collect(store.entries_stream(5..50).await).await;
     let streamed: Vec<Entry> = stream.into_iter().map(Result::unwrap).collect();

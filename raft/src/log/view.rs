@@ -110,11 +110,14 @@ impl View {
                 slot.place = Some(*place);
             }
         }
-        self.evict();
+        self.evict(0);
     }
 
-    fn evict(&mut self) {
-        while self.cached_bytes > self.cache_max && self.cached_from <= self.last.index {
+    /// Lets entries go from memory that are on disk: those up to index `unwanted`, and more while there are too many.
+    pub(super) fn evict(&mut self, unwanted: u64) {
+        while (self.cached_from <= unwanted || self.cached_bytes > self.cache_max)
+            && self.cached_from <= self.last.index
+        {
             if let Some(position) = self.position(self.cached_from) {
                 let slot = &mut self.slots[position];
                 if slot.place.is_none() {
