@@ -5,7 +5,7 @@ use crate::body::ResponseBody;
 use crate::http2::{RequestHead, StreamBody};
 use crate::identity::CertificateName;
 use crate::request_budget::RequestBudget;
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{BufMut, Bytes};
 use http::{Request, Response};
 use hyper::body::{Body, Frame, SizeHint};
 use prost::Message;
@@ -90,11 +90,11 @@ impl Reply {
     /// Encodes an answer.
     pub fn new(message: &impl Message, share: Option<Share>) -> Reply {
         let length = message.encoded_len();
-        let mut bytes = BytesMut::with_capacity(PREFIX_BYTES + length);
+        let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
         bytes.put_u8(0);
         bytes.put_u32(u32::try_from(length).unwrap_or(u32::MAX));
         message.encode_raw(&mut bytes);
-        Reply { message: bytes.freeze(), share }
+        Reply { message: bytes.into(), share }
     }
 
     /// Bytes of the message alone.

@@ -6,18 +6,21 @@
 //! can disturb such a walk; [`super::ReadView`] checks for that when it is done.
 
 mod key_index;
+mod merge;
 mod node;
 mod packed;
+mod run;
 mod slot;
 #[cfg(test)]
 mod tests;
 
 pub(super) use key_index::{Found, KeyIndex};
 pub(super) use packed::Key;
+pub(super) use run::{Run, Sorter};
 
 use super::{KeyRange, Revision, RevisionKey};
 use key_index::RowRef;
-use node::{Node, write_leaf};
+use node::Node;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
@@ -33,36 +36,6 @@ pub(super) struct PutFacts {
     pub(super) previous_lease: i64,
 }
 
-/// A stored row, as far as the index needs it.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct StoredRow<'a> {
-    pub(super) key: &'a [u8],
-    pub(super) row: RevisionKey,
-    pub(super) created: i64,
-    pub(super) version: i64,
-    pub(super) lease: i64,
-}
-
-impl StoredRow<'_> {
-    fn grow(&self, history: &mut KeyIndex) {
-        let RevisionKey { revision, is_tombstone } = self.row;
-        if !is_tombstone {
-            history.put(revision, self.lease);
-        } else if history.is_alive() {
-            // A second tombstone in a row says nothing new; etcd passes over it as well.
-            history.tombstone(revision);
-        }
-    }
-
-    fn create(&self) -> (KeyIndex, ()) {
-        let RevisionKey { revision, is_tombstone } = self.row;
-        match is_tombstone {
-            true => (KeyIndex::restored_tombstone(revision), ()),
-            false => (KeyIndex::restored(revision, self.created, self.version, self.lease), ()),
-        }
-    }
-}
-
 /// Key → history.
 #[derive(Debug, Default)]
 pub(super) struct Index {
@@ -76,29 +49,9 @@ pub(super) struct CompactCursor {
 }
 
 impl Index {
-    /// Joins indexes of neighbouring keys. Each but the first comes with a key that is at or below all of its own.
-    pub(super) fn joined(first: Index, others: impl Iterator<Item = (Vec<u8>, Index)>) -> Index {
-        let others = others.map(|(floor, index)| (floor, index.root.into_inner()));
-        Index { root: RwLock::new(Node::joined(first.root.into_inner(), others)) }
-    }
-
-    /// Adds `n` rows that were found in storage, in the order of their revisions.
-    pub(super) fn restore<'a>(&mut self, n: usize, row: impl Fn(usize) -> StoredRow<'a>) {
-        let root = self.root.get_mut();
-        // Leaf after leaf: with millions of keys, what takes the time is to bring a leaf into the processor's cache.
-        let mut places: Vec<_> = (0..n).map(|at| (root.place(row(at).key), at)).collect();
-        places.sort_unstable();
-        for of_leaf in places.chunk_by(|one, next| one.0 == next.0) {
-            let mut rows = of_leaf.iter().map(|(_, at)| row(*at)).peekable();
-            let Some(first) = rows.peek() else { continue };
-            let leaf = root.leaf_mut(first.key);
-            while let Some(stored) = rows.next_if(|stored| leaf.has_room(stored.key)) {
-                write_leaf(leaf, stored.key, |history| stored.grow(history), || stored.create());
-            }
-            for stored in rows {
-                root.write(stored.key, |history| stored.grow(history), || stored.create());
-            }
-        }
+    /// The index of all rows in `runs`, built by up to `n_threads` threads.
+    pub(super) fn merged(runs: Vec<Run>, n_threads: usize) -> Index {
+        Index { root: RwLock::new(Node::above(merge::leaves(runs, n_threads))) }
     }
 
     /// Records a put and returns what its row must say.

@@ -4,22 +4,23 @@
 //! The revision is that of the newest row, but never below a compaction's mark (`etcd:server/storage/mvcc/kvstore.go`).
 
 use super::compaction::Compaction;
-use super::index::{Index, StoredRow};
+use super::index::{Index, Run, Sorter};
 use super::rows::{FINISHED_COMPACT, Rows, SCHEDULED_COMPACT};
 use super::store::{FIRST_REVISION, NEVER_COMPACTED};
 use super::watch::WatchLimits;
-use super::{Counters, KeyRange, MvccError, Revision, RevisionKey, Store, Writer};
-use prost::Message;
+use super::{Counters, KeyRange, MvccError, Revision, Store, Writer, parallel};
+use parking_lot::Mutex;
+use quorate_etcd_files::rows::PairFacts;
 use quorate_storage::{Backend, Keyspace};
 use std::ops::ControlFlow;
-use std::sync::{Arc, mpsc};
+use std::sync::Arc;
 
-/// Bytes of keys that are handed to a thread that builds: some 400,000 keys of Kubernetes, of which each leaf of a large index
-/// gets a few.
-const BATCH_BYTES: usize = if cfg!(test) { 64 } else { 16 << 20 };
-/// The rows that tell how to part the index. Fewer are not worth it.
-const SAMPLED_ROWS: usize = if cfg!(test) { 16 } else { 1 << 16 };
-const PARTS_MAX: usize = 8;
+/// Revisions that a thread reads at a time: few, so that all threads together still read the file from front to back.
+const STRETCH: i64 = if cfg!(test) { 4 } else { 2048 };
+/// The highest main revision that a scan can reach.
+const REVISION_MAX: i64 = i64::MAX - 1;
+/// More threads than these would wait for the disk.
+const THREADS_MAX: usize = 8;
 
 /// An open store: the part for all readers, the part for the one writer, and work that was left over.
 #[derive(Debug)]
@@ -30,19 +31,6 @@ pub struct Opened {
     pub writer: Writer,
     /// The physical part of a compaction that the last run did not finish.
     pub compaction: Option<Compaction>,
-}
-
-/// The fields of a row that the index needs; the value is passed over without being copied.
-#[derive(Clone, PartialEq, Message)]
-struct RowFacts {
-    #[prost(bytes = "vec", tag = "1")]
-    key: Vec<u8>,
-    #[prost(int64, tag = "2")]
-    create_revision: i64,
-    #[prost(int64, tag = "4")]
-    version: i64,
-    #[prost(int64, tag = "6")]
-    lease: i64,
 }
 
 impl Store {
@@ -75,118 +63,54 @@ impl Store {
     }
 }
 
-/// Builds the index and finds the newest main revision, 0 where there are no rows. One thread reads, others build a part
-/// of the index each.
+/// Builds the index and finds the newest main revision, 0 where there are no rows.
 fn rebuild(rows: &Rows, counters: &Counters) -> Result<(Index, i64), MvccError> {
-    let floors = floors(rows)?;
-    let (newest, parts) = std::thread::scope(|scope| {
-        let builder = || {
-            let (sender, batches) = mpsc::sync_channel(1);
-            (sender, scope.spawn(|| build(batches)))
-        };
-        let (senders, builders): (Vec<_>, Vec<_>) = (0..=floors.len()).map(|_| builder()).unzip();
-        let newest = read_rows(rows, &floors, senders);
-        let finished = builders.into_iter().map(|builder| match builder.join() {
-            Ok(index) => index,
-            Err(panic) => std::panic::resume_unwind(panic),
-        });
-        (newest, finished.collect::<Vec<_>>())
-    });
-    let newest = newest?;
-    let mut parts = parts.into_iter();
-    let first = parts.next().unwrap_or_default();
-    let index = Index::joined(first, floors.into_iter().zip(parts));
+    let n_threads = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+    let unread = Mutex::new(0);
+    let (mut runs, mut newest) = (Vec::new(), 0);
+    for sorted in parallel::map(0..n_threads, |_| sort_rows(rows, &unread)) {
+        let (its_runs, its_newest) = sorted?;
+        runs.extend(its_runs);
+        newest = newest.max(its_newest);
+    }
+    let index = Index::merged(runs, n_threads);
     let mut n_alive = 0;
     index.walk(&KeyRange::all(), |_, history| n_alive += i64::from(history.is_alive()));
     counters.keys.set(n_alive);
     Ok((index, newest))
 }
 
-/// Keys that part the index into as many pieces as there are processors, judged by the oldest rows. None where those are all.
-fn floors(rows: &Rows) -> Result<Vec<Vec<u8>>, MvccError> {
-    let mut keys = Vec::new();
-    each_row(rows, |_, facts| {
-        keys.push(facts.key.clone());
-        if keys.len() < SAMPLED_ROWS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+/// Sorts stretches of rows until none is unread. Returns their runs and the newest main revision in them.
+fn sort_rows(rows: &Rows, unread: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccError> {
+    let (mut sorter, mut newest) = (Sorter::default(), 0);
+    while let Some((from, to)) = take_stretch(rows, unread)? {
+        let mut outcome = Ok(());
+        rows.scan(from, to, |row, key, value| {
+            let Some(facts) = PairFacts::of(value) else {
+                outcome = Err(MvccError::damaged(Keyspace::Key, key));
+                return ControlFlow::Break(());
+            };
+            newest = row.revision.main;
+            sorter.push(row, facts);
+            ControlFlow::Continue(())
+        })?;
+        outcome?;
+    }
+    Ok((sorter.finish(), newest))
+}
+
+/// The next revisions from `unread` on, which nobody else gets. They are counted from a row: compactions and restores leave gaps of
+/// billions.
+fn take_stretch(rows: &Rows, unread: &Mutex<i64>) -> Result<Option<(Revision, i64)>, MvccError> {
+    let mut unread = unread.lock();
+    let from = Revision { main: *unread, sub: 0 };
+    let mut stretch = None;
+    rows.scan(from, REVISION_MAX, |row, _, _| {
+        // Never backwards, whatever a damaged page has to offer.
+        let to = row.revision.main.max(from.main).saturating_add(STRETCH).min(REVISION_MAX);
+        *unread = to + 1;
+        stretch = Some((from, to));
+        ControlFlow::Break(())
     })?;
-    if keys.len() < SAMPLED_ROWS {
-        return Ok(Vec::new());
-    }
-    keys.sort_unstable();
-    let n_parts = std::thread::available_parallelism().map_or(1, usize::from).min(PARTS_MAX);
-    let mut floors: Vec<_> =
-        (1..n_parts).map(|part| keys[part * keys.len() / n_parts].clone()).collect();
-    floors.dedup();
-    Ok(floors)
-}
-
-/// Sends each row to the builder of its part, in the order of their revisions; returns the newest main revision.
-fn read_rows(
-    rows: &Rows,
-    floors: &[Vec<u8>],
-    senders: Vec<mpsc::SyncSender<StoredRows>>,
-) -> Result<i64, MvccError> {
-    let mut newest = 0;
-    let mut batches: Vec<_> = senders.iter().map(|_| StoredRows::default()).collect();
-    // A builder takes what it is sent until the end, unless it has panicked, which its end tells.
-    let send = |part: usize, batch| drop(senders[part].send(batch));
-    each_row(rows, |row, facts| {
-        newest = row.revision.main;
-        let part = floors.partition_point(|floor| *floor <= facts.key);
-        batches[part].push(row, facts);
-        if batches[part].keys.len() >= BATCH_BYTES {
-            send(part, std::mem::take(&mut batches[part]));
-        }
-        ControlFlow::Continue(())
-    })?;
-    batches.into_iter().enumerate().for_each(|(part, batch)| send(part, batch));
-    Ok(newest)
-}
-
-fn build(batches: mpsc::Receiver<StoredRows>) -> Index {
-    let mut index = Index::default();
-    for batch in batches {
-        index.restore(batch.rows.len(), |at| batch.row(at));
-    }
-    index
-}
-
-fn each_row(
-    rows: &Rows,
-    mut visit: impl FnMut(RevisionKey, &RowFacts) -> ControlFlow<()>,
-) -> Result<(), MvccError> {
-    let mut damaged = None;
-    // The same facts each time, so that the key's memory is too.
-    let mut facts = RowFacts::default();
-    rows.scan(Revision::default(), i64::MAX - 1, |row, key, value| {
-        facts.clear();
-        if facts.merge(value).is_err() {
-            damaged = Some(MvccError::damaged(Keyspace::Key, key));
-            return ControlFlow::Break(());
-        }
-        visit(row, &facts)
-    })?;
-    damaged.map_or(Ok(()), Err)
-}
-
-/// Rows on their way into the index; their keys lie one behind the other.
-#[derive(Default)]
-struct StoredRows {
-    keys: Vec<u8>,
-    /// Where the key ends, then the row, and what it says: create revision, version and lease.
-    rows: Vec<(usize, RevisionKey, [i64; 3])>,
-}
-
-impl StoredRows {
-    fn push(&mut self, row: RevisionKey, facts: &RowFacts) {
-        self.keys.extend_from_slice(&facts.key);
-        let numbers = [facts.create_revision, facts.version, facts.lease];
-        self.rows.push((self.keys.len(), row, numbers));
-    }
-
-    fn row(&self, at: usize) -> StoredRow<'_> {
-        let start = at.checked_sub(1).map_or(0, |before| self.rows[before].0);
-        let (end, row, [created, version, lease]) = self.rows[at];
-        StoredRow { key: &self.keys[start..end], row, created, version, lease }
-    }
+    Ok(stretch)
 }

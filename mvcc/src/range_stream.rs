@@ -77,7 +77,7 @@ impl RangeStream {
         }
         let limit = self.left.map_or(self.chunk_keys, |left| left.min(self.chunk_keys));
         let request = RangeRequest { limit, ..self.request.clone() };
-        let RangeResult { kvs, more, count, revision } =
+        let RangeResult { kvs, more, count, revision }: RangeResult =
             self.store.read(|view| view.range_counting(&request, Counting::Listed))?;
         if self.revision == 0 {
             self.revision = revision;

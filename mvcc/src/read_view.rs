@@ -4,7 +4,7 @@
 
 use super::index::Found;
 use super::pending::Pending;
-use super::{KeyRange, MvccError, Revision, Store};
+use super::{KeyRange, MvccError, Pair, Revision, Store};
 use bytes::Bytes;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::RangeRequest;
@@ -15,9 +15,9 @@ use std::ops::ControlFlow;
 
 /// The answer to a range request, without the parts of the header that the store does not know.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct RangeResult {
+pub struct RangeResult<P = KeyValue> {
     /// The pairs, sorted, filtered and cut as asked.
-    pub kvs: Vec<KeyValue>,
+    pub kvs: Vec<P>,
     /// Whether the limit cut pairs off.
     pub more: bool,
     /// Keys in the interval at the revision asked for, whatever the limit and the filters.
@@ -122,12 +122,12 @@ impl<'a> ReadView<'a> {
         self.range_counting(request, Counting::Interval)
     }
 
-    /// Answers a range request; what is counted can be chosen.
-    pub(super) fn range_counting(
+    /// Answers a range request; what is counted, and the form of the pairs, can be chosen.
+    pub(super) fn range_counting<P: Pair>(
         &self,
         request: &RangeRequest,
         counting: Counting,
-    ) -> Result<RangeResult, MvccError> {
+    ) -> Result<RangeResult<P>, MvccError> {
         self.store.counters.ranges.add(1);
         // Outside a transaction etcd takes a negative revision for the newest one.
         let at = if request.revision <= 0 { self.current } else { request.revision };
@@ -145,14 +145,14 @@ impl<'a> ReadView<'a> {
         result
     }
 
-    fn range_sorted(
+    fn range_sorted<P: Pair>(
         &self,
         request: &RangeRequest,
         range: &KeyRange,
         at: i64,
         sort: Option<Sort>,
         counting: Counting,
-    ) -> Result<RangeResult, MvccError> {
+    ) -> Result<RangeResult<P>, MvccError> {
         let needs_values = matches!(sort, Some(Sort { target: SortTarget::Value, .. }));
         let only_keys = request.keys_only && !needs_values;
         let is_filtered = is_filtered(request);
@@ -175,19 +175,19 @@ impl<'a> ReadView<'a> {
         if let Some(limit) = limit.filter(|_| !needs_values) {
             candidates.truncate(limit);
         }
-        let mut kvs = if only_keys {
-            candidates.into_iter().map(Candidate::into_pair).collect()
-        } else {
-            let revisions: Vec<_> = candidates.iter().map(|c| c.found.modified).collect();
-            self.rows(&revisions)?
-        };
-        if let Some(sort) = sort.filter(|_| needs_values) {
+        let kvs = if only_keys {
+            candidates.into_iter().map(Candidate::into_pair).map(P::from_decoded).collect()
+        } else if let Some(sort) = sort.filter(|_| needs_values) {
+            let mut kvs = self.rows(&candidates)?;
             sort.apply_to_values(&mut kvs);
             kvs.truncate(limit.unwrap_or(usize::MAX));
             if request.keys_only {
                 kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
             }
-        }
+            kvs.into_iter().map(P::from_decoded).collect()
+        } else {
+            self.rows(&candidates)?
+        };
         Ok(RangeResult { kvs, more, count, revision: self.current })
     }
 
@@ -237,19 +237,20 @@ impl<'a> ReadView<'a> {
         Ok(())
     }
 
-    fn row(&self, revision: Revision) -> Result<KeyValue, MvccError> {
+    fn row<P: Pair>(&self, revision: Revision) -> Result<P, MvccError> {
         match self.pending.and_then(|pending| pending.get(revision)) {
-            Some(pair) => Ok(pair.clone()),
+            Some(pair) => Ok(P::from_decoded(pair.clone())),
             None => self.store.rows.get(revision),
         }
     }
 
-    fn rows(&self, revisions: &[Revision]) -> Result<Vec<KeyValue>, MvccError> {
+    fn rows<P: Pair>(&self, candidates: &[Candidate]) -> Result<Vec<P>, MvccError> {
+        let revisions: Vec<_> = candidates.iter().map(|c| c.found.modified).collect();
         match self.pending {
             Some(pending) if !pending.is_empty() => {
                 revisions.iter().map(|revision| self.row(*revision)).collect()
             }
-            _ => self.store.rows.get_many(revisions),
+            _ => self.store.rows.get_many(&revisions),
         }
     }
 }

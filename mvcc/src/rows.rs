@@ -1,6 +1,6 @@
 //! The rows of the `key` keyspace and the compaction marks, as the store reads them from storage. No rules live here.
 
-use super::{MvccError, Revision, RevisionKey};
+use super::{MvccError, Pair, Revision, RevisionKey};
 use bytes::Bytes;
 use prost::Message;
 use prost::encoding::int64::encoded_len;
@@ -48,7 +48,7 @@ impl Rows {
     }
 
     /// The pair stored under `revision`.
-    pub(super) fn get(&self, revision: Revision) -> Result<KeyValue, MvccError> {
+    pub(super) fn get<P: Pair>(&self, revision: Revision) -> Result<P, MvccError> {
         let key = revision.encode();
         match self.backend.get(Keyspace::Key, &key)? {
             Some(row) => decode(&key, row),
@@ -57,7 +57,7 @@ impl Rows {
     }
 
     /// The pairs stored under `revisions`, in their order.
-    pub(super) fn get_many(&self, revisions: &[Revision]) -> Result<Vec<KeyValue>, MvccError> {
+    pub(super) fn get_many<P: Pair>(&self, revisions: &[Revision]) -> Result<Vec<P>, MvccError> {
         if let [only] = revisions {
             return Ok(vec![self.get(*only)?]);
         }
@@ -66,7 +66,7 @@ impl Rows {
         order.sort_unstable_by_key(|position| revisions[*position]);
         let keys: Vec<_> = order.iter().map(|position| revisions[*position].encode()).collect();
         let rows = self.backend.get_many(Keyspace::Key, &keys)?;
-        let mut pairs = vec![KeyValue::default(); revisions.len()];
+        let mut pairs = vec![P::default(); revisions.len()];
         for ((position, key), row) in order.into_iter().zip(&keys).zip(rows) {
             let row = row.ok_or(MvccError::MissingRow(revisions[position]))?;
             pairs[position] = decode(key, row)?;
@@ -125,8 +125,8 @@ pub(super) fn encode_pair(pair: KeyValue) -> (Bytes, KeyValue) {
 }
 
 /// Reads a row's pair; key and value share the row's allocation.
-pub(super) fn decode(key: &[u8], row: Bytes) -> Result<KeyValue, MvccError> {
-    KeyValue::decode(row).map_err(|_| MvccError::damaged(Keyspace::Key, key))
+pub(super) fn decode<P: Pair>(key: &[u8], row: Bytes) -> Result<P, MvccError> {
+    P::from_row(row).ok_or_else(|| MvccError::damaged(Keyspace::Key, key))
 }
 
 #[cfg(test)]

@@ -3,9 +3,10 @@
 
 use super::compact_hash::CompactHashes;
 use super::index::Index;
+use super::read_view::Counting;
 use super::rows::Rows;
 use super::watch::{Hub, WatchLimits};
-use super::{Counters, MvccError, RangeResult, ReadView};
+use super::{Counters, EncodedPair, MvccError, RangeResult, ReadView};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::RangeRequest;
 use std::sync::Arc;
@@ -118,6 +119,17 @@ impl Store {
     /// Refuses a revision that is compacted or in the future; fails where storage does.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, MvccError> {
         self.read(|view| view.range(request))
+    }
+
+    /// Like [`Store::range`], with the pairs as they go onto the wire.
+    ///
+    /// # Errors
+    /// See [`Store::range`].
+    pub fn range_encoded(
+        &self,
+        request: &RangeRequest,
+    ) -> Result<RangeResult<EncodedPair>, MvccError> {
+        self.read(|view| view.range_counting(request, Counting::Interval))
     }
 
     /// Calls `visit` with every live key that is attached to a lease, and the lease: what the leases' keys are rebuilt from.

@@ -2,11 +2,10 @@
 //! with it. What the rows say together is not judged.
 
 use prost::Message;
-use prost::encoding::{DecodeContext, WireType, decode_key, skip_field};
 use quorate_proto::etcdserverpb::AlarmMember;
 use quorate_proto::{authpb, leasepb};
 
-use super::{Member, Revision, RevisionKey, bucket, meta, parse_member_key};
+use super::{Member, PairFacts, Revision, RevisionKey, bucket, meta, parse_member_key};
 use crate::error::{Error, Result};
 use std::path::Path;
 
@@ -29,7 +28,7 @@ pub fn check(path: &Path, bucket: &str, key: &[u8], value: &[u8]) -> Result<()> 
 fn damage(bucket: &str, key: &[u8], value: &[u8]) -> Option<&'static str> {
     let (is_right, what) = match bucket {
         bucket::KEY if RevisionKey::decode(key).is_none() => (false, "its key is no revision"),
-        bucket::KEY => (is_pair(value), "its value is no key-value pair"),
+        bucket::KEY => (PairFacts::of(value).is_some(), "its value is no key-value pair"),
         bucket::LEASE => (leasepb::Lease::decode(value).is_ok(), "its value is no lease"),
         bucket::ALARM => (AlarmMember::decode(key).is_ok(), "its key is no alarm"),
         bucket::AUTH if key == AUTH_REVISION => (value.len() == 8, "it has not eight bytes"),
@@ -50,23 +49,6 @@ fn is_json(value: &[u8]) -> bool {
     serde_json::from_slice::<serde::de::IgnoredAny>(value).is_ok()
 }
 
-/// True for what decodes as `mvccpb.KeyValue`; nothing is allocated, since there may be a hundred million of them.
-fn is_pair(value: &[u8]) -> bool {
-    let mut rest = value;
-    while !rest.is_empty() {
-        let Ok((tag, wire)) = decode_key(&mut rest) else { return false };
-        let is_right = match tag {
-            1 | 5 => wire == WireType::LengthDelimited,
-            2..=4 | 6 => wire == WireType::Varint,
-            _ => true,
-        };
-        if !is_right || skip_field(wire, tag, &mut rest, DecodeContext::default()).is_err() {
-            return false;
-        }
-    }
-    true
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -85,6 +67,17 @@ mod tests {
         .encode_to_vec()
     }
 
+    fn check_facts(row: &[u8]) {
+        let decoded = KeyValue::decode(row).ok();
+        let expected = decoded.as_ref().map(|pair| PairFacts {
+            key: &pair.key,
+            create_revision: pair.create_revision,
+            version: pair.version,
+            lease: pair.lease,
+        });
+        assert_eq!(PairFacts::of(row), expected);
+    }
+
     proptest! {
         /// What is called a pair is what decodes as one, for pairs with some bytes changed and cut off as for any bytes.
         #[test]
@@ -93,7 +86,7 @@ mod tests {
             changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
             cut in prop::option::of(any::<prop::sample::Index>()),
         ) {
-            prop_assert_eq!(is_pair(&value), KeyValue::decode(&value[..]).is_ok());
+            check_facts(&value);
             let mut row = pair(value);
             for (at, byte) in changes {
                 let at = at.index(row.len());
@@ -102,7 +95,7 @@ mod tests {
             if let Some(cut) = cut {
                 row.truncate(cut.index(row.len() + 1));
             }
-            prop_assert_eq!(is_pair(&row), KeyValue::decode(&row[..]).is_ok());
+            check_facts(&row);
         }
     }
 

@@ -8,6 +8,7 @@ mod judge;
 mod lease;
 mod member;
 pub mod meta;
+mod pair;
 mod revision;
 #[cfg(test)]
 mod tests;
@@ -15,4 +16,5 @@ mod tests;
 pub use judge::check;
 pub use lease::{decode_lease_key, lease_key};
 pub use member::{Member, member_key, parse_member_key};
+pub use pair::PairFacts;
 pub use revision::{Revision, RevisionKey, user_key};

@@ -2,7 +2,7 @@
 //! the children before it have.
 
 use super::key_index::KeyIndex;
-use super::packed::{KEYS_MAX, Key, Packed};
+use super::packed::{Key, Packed, Packer};
 use super::slot::Slot;
 
 /// The histories of neighbouring keys.
@@ -22,12 +22,19 @@ impl Default for Node {
 }
 
 impl Node {
-    /// A tree of trees that were built apart; the others come with their floors.
-    pub(super) fn joined(first: Node, others: impl Iterator<Item = (Vec<u8>, Node)>) -> Node {
-        let mut children = Packed::default();
-        children.insert(0, &[], first);
-        others.for_each(|(floor, child)| children.insert(children.len(), &floor, child));
-        if children.len() == 1 { children.remove(0) } else { Node::Branch(children) }
+    /// The tree of leaves that are in order and not empty.
+    pub(super) fn above(leaves: Vec<Leaf>) -> Node {
+        let mut level: Vec<_> = leaves.into_iter().map(Node::Leaf).collect();
+        while level.len() > 1 {
+            let mut branches = Packer::default();
+            for (position, child) in level.into_iter().enumerate() {
+                // The first child also takes the keys to come that are below all others.
+                let floor = if position == 0 { Vec::new() } else { child.floor() };
+                branches.push(&floor, child);
+            }
+            level = branches.finish().into_iter().map(Node::Branch).collect();
+        }
+        level.pop().unwrap_or_default()
     }
 
     /// The leaf where `key` has its place, and the key where the next leaf begins.
@@ -47,31 +54,6 @@ impl Node {
         }
     }
 
-    /// The leaf where `key` has its place, for whoever writes no more to it than it [has room for](Packed::has_room).
-    pub(super) fn leaf_mut(&mut self, key: &[u8]) -> &mut Leaf {
-        let mut node = self;
-        loop {
-            match node {
-                Node::Leaf(leaf) => return leaf,
-                Node::Branch(children) => {
-                    let position = child_of(children, key);
-                    node = children.item_mut(position);
-                }
-            }
-        }
-    }
-
-    /// Which leaf `key` has its place in, as a number that grows with the key.
-    pub(super) fn place(&self, key: &[u8]) -> u64 {
-        let (mut node, mut place) = (self, 0);
-        while let Node::Branch(children) = node {
-            let position = child_of(children, key);
-            place = place * (KEYS_MAX + 1) as u64 + position as u64;
-            node = children.item(position);
-        }
-        place
-    }
-
     /// The history of `key`.
     pub(super) fn read<R>(&self, key: &[u8], read: impl FnOnce(&KeyIndex) -> R) -> Option<R> {
         let (leaf, _) = self.leaf(key);
@@ -88,8 +70,10 @@ impl Node {
     ) -> R {
         let (result, upper) = self.write_below(key, grow, create);
         if let Some(upper) = upper {
-            let lower = std::mem::take(self);
-            *self = Node::joined(lower, std::iter::once((upper.floor(), upper)));
+            let mut children = Packed::default();
+            children.insert(0, &[], std::mem::take(self));
+            children.insert(1, &upper.floor(), upper);
+            *self = Node::Branch(children);
         }
         result
     }
@@ -151,12 +135,11 @@ impl Node {
             (Node::Leaf(leaf), Node::Leaf(next)) => leaf.absorb(next, None),
             // Whatever the first child lies under there, here it must not lie lower than its keys do.
             (Node::Branch(children), Node::Branch(next)) => children.absorb(next, Some(floor)),
-            // They were built apart, and one has grown taller.
-            _ => false,
+            _ => unreachable!("all leaves lie at one depth"),
         }
     }
 
-    /// A key that is at or below all that a node has which was just split off.
+    /// A key that is at or below all that a node has which was just packed or split off.
     fn floor(&self) -> Vec<u8> {
         match self {
             Node::Leaf(leaf) => leaf.key(0).to_vec(),
@@ -166,7 +149,7 @@ impl Node {
 }
 
 /// Writes to the leaf where `key` has its place; returns where it grew, if it did.
-pub(super) fn write_leaf<R>(
+fn write_leaf<R>(
     leaf: &mut Leaf,
     key: &[u8],
     grow: impl FnOnce(&mut KeyIndex) -> R,

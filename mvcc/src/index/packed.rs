@@ -8,7 +8,7 @@ use std::iter::zip;
 use std::ops::Range;
 
 /// A node with more keys is split.
-pub(super) const KEYS_MAX: usize = 64;
+const KEYS_MAX: usize = 64;
 /// So is one with more bytes of keys, because an insertion moves them.
 const BYTES_MAX: usize = 16 << 10;
 /// By how much lists grow: doubling would leave a quarter of the memory unused.
@@ -126,13 +126,6 @@ impl<T> Packed<T> {
         self.items.insert(position, item);
     }
 
-    /// Whether a node need not be split when it has this key too.
-    pub(super) fn has_room(&self, key: &[u8]) -> bool {
-        self.len() < KEYS_MAX
-            && self.bytes.len() + key.len() <= BYTES_MAX
-            && key.starts_with(&self.bytes[..self.n_shared])
-    }
-
     /// The item at a position and the next one.
     pub(super) fn pair_mut(&mut self, position: usize) -> [&mut T; 2] {
         let (lower, upper) = self.items.split_at_mut(position + 1);
@@ -229,6 +222,54 @@ impl<T> Packed<T> {
     }
 }
 
+/// Makes full nodes of keys that come in order, none with room that it does not use.
+pub(super) struct Packer<T> {
+    full: Vec<Packed<T>>,
+    /// The keys of the next node, each of them whole.
+    open: Packed<T>,
+}
+
+impl<T> Default for Packer<T> {
+    fn default() -> Packer<T> {
+        Packer { full: Vec::new(), open: Packed::default() }
+    }
+}
+
+impl<T> Packer<T> {
+    /// Adds a key that lies behind all others.
+    pub(super) fn push(&mut self, key: &[u8], item: T) {
+        let n = self.open.len();
+        // Two at least, however long they are: each level of a tree has to be narrower than the one below.
+        if n == KEYS_MAX || (n >= 2 && self.open.bytes.len() + key.len() > BYTES_MAX) {
+            self.close();
+        }
+        self.open.bytes.extend_from_slice(key);
+        self.open.rests.push(Rest::new(key, self.open.bytes.len()));
+        self.open.items.push(item);
+    }
+
+    /// What belongs to the last key, if that is `key`.
+    pub(super) fn last_mut(&mut self, key: &[u8]) -> Option<&mut T> {
+        let last = self.open.len().checked_sub(1)?;
+        (self.open.key(last).rest == key).then(|| self.open.item_mut(last))
+    }
+
+    /// The nodes in order; none is empty.
+    pub(super) fn finish(mut self) -> Vec<Packed<T>> {
+        if self.open.len() > 0 {
+            self.close();
+        }
+        self.full
+    }
+
+    fn close(&mut self) {
+        let items = std::mem::replace(&mut self.open.items, Vec::with_capacity(KEYS_MAX));
+        self.full.push(self.open.packed(0..items.len(), items));
+        self.open.bytes.clear();
+        self.open.rests.clear();
+    }
+}
+
 fn head(rest: &[u8]) -> u32 {
     let bytes = rest.first_chunk().copied().unwrap_or_else(|| {
         let mut bytes = [0; 4];
@@ -238,8 +279,11 @@ fn head(rest: &[u8]) -> u32 {
     u32::from_be_bytes(bytes)
 }
 
-fn n_common(a: &[u8], b: &[u8]) -> usize {
-    zip(a, b).take_while(|(a, b)| a == b).count()
+/// How many bytes two keys begin with alike.
+pub(super) fn n_common(a: &[u8], b: &[u8]) -> usize {
+    let words = zip(a.as_chunks::<8>().0, b.as_chunks::<8>().0);
+    let n = 8 * words.take_while(|(a, b)| a == b).count();
+    n + zip(&a[n..], &b[n..]).take_while(|(a, b)| a == b).count()
 }
 
 fn offset(bytes: usize) -> u32 {

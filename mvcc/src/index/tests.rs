@@ -1,9 +1,10 @@
 //! The packed index against a plain ordered map of histories.
 
-use super::{CompactCursor, Index, KeyIndex, StoredRow};
+use super::{CompactCursor, Index, KeyIndex, Sorter};
 use crate::{KeyRange, Revision, RevisionKey};
 use bytes::Bytes;
 use proptest::prelude::*;
+use quorate_etcd_files::rows::PairFacts;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
@@ -23,6 +24,7 @@ fn key() -> impl Strategy<Value = Vec<u8>> {
     prop_oneof![
         20 => name,
         2 => prop::collection::vec(any::<u8>(), 1..4),
+        2 => (1..20_usize, 0..2_u8).prop_map(|(n, last)| [vec![0; n], vec![last]].concat()),
         1 => (any::<u8>(), 9_000..20_000_usize).prop_map(|(byte, len)| vec![byte; len]),
     ]
 }
@@ -65,28 +67,31 @@ fn take(step: &Step, revision: i64, index: &Index, plain: &mut BTreeMap<Vec<u8>,
     }
 }
 
-/// An index whose parts were built apart, as at a start, from a row of each key.
-fn restored(mut keys: Vec<Vec<u8>>, floor: &[u8]) -> (Index, BTreeMap<Vec<u8>, KeyIndex>) {
-    keys.sort();
-    keys.dedup();
-    let revisions = (2..).map(|main| Revision { main, sub: 0 });
-    let plain: BTreeMap<_, _> =
-        keys.into_iter().zip(revisions).map(|(key, at)| (key, KeyIndex::created(at, 0))).collect();
-    let part = |is_upper: bool| {
-        let rows: Vec<_> = plain
-            .iter()
-            .filter(|(key, _)| (key.as_slice() >= floor) == is_upper)
-            .map(|(key, history)| {
-                let revision = history.newest().unwrap().modified;
-                let row = RevisionKey { revision, is_tombstone: false };
-                StoredRow { key, row, created: revision.main, version: 1, lease: 0 }
-            })
-            .collect();
-        let mut index = Index::default();
-        index.restore(rows.len(), |at| rows[at]);
-        index
-    };
-    (Index::joined(part(false), std::iter::once((floor.to_vec(), part(true)))), plain)
+/// A key, its lease, whether it is deleted if it is there, and which of three threads finds the row.
+fn stored() -> impl Strategy<Value = (Vec<u8>, i64, bool, usize)> {
+    (key(), prop_oneof![Just(0), any::<i64>()], any::<bool>(), 0..3_usize)
+}
+
+/// An index as a start builds it, and the plain map of the same rows.
+fn restored(
+    rows: Vec<(Vec<u8>, i64, bool, usize)>,
+    n_threads: usize,
+) -> (Index, BTreeMap<Vec<u8>, KeyIndex>) {
+    let mut sorters: [Sorter; 3] = Default::default();
+    let mut plain = BTreeMap::<_, KeyIndex>::new();
+    for ((key, lease, deletes, thread), n) in rows.into_iter().zip(8..) {
+        let revision = Revision { main: n / 4, sub: n % 4 };
+        let is_tombstone = deletes && plain.get(&key).is_some_and(KeyIndex::is_alive);
+        let facts = PairFacts { key: &key, create_revision: n / 8, version: n, lease };
+        sorters[thread].push(RevisionKey { revision, is_tombstone }, facts);
+        match plain.get_mut(&key) {
+            Some(history) if is_tombstone => assert!(history.tombstone(revision)),
+            Some(history) => history.put(revision, lease),
+            None => _ = plain.insert(key, KeyIndex::restored(revision, n / 8, n, lease)),
+        }
+    }
+    let runs = sorters.into_iter().flat_map(Sorter::finish).collect();
+    (Index::merged(runs, n_threads), plain)
 }
 
 fn listed(index: &Index, range: &KeyRange) -> Vec<(Vec<u8>, String)> {
@@ -95,32 +100,34 @@ fn listed(index: &Index, range: &KeyRange) -> Vec<(Vec<u8>, String)> {
     keys
 }
 
+fn expected(plain: &BTreeMap<Vec<u8>, KeyIndex>, range: &KeyRange) -> Vec<(Vec<u8>, String)> {
+    let inside = plain.iter().filter(|(key, _)| range.contains(key));
+    inside.map(|(key, history)| (key.clone(), format!("{history:?}"))).collect()
+}
+
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
     fn it_equals_an_ordered_map(
-        keys in prop::collection::vec(key(), 0..1_500),
-        floor in key(),
+        rows in prop::collection::vec(stored(), 0..3_000),
+        n_threads in 1..=8_usize,
         steps in prop::collection::vec(step(), 1..2_000),
         bounds in prop::collection::vec((key(), key()), 20),
     ) {
-        let (index, mut plain) = restored(keys, &floor);
+        let (index, mut plain) = restored(rows, n_threads);
+        let all = KeyRange::all();
+        prop_assert_eq!(listed(&index, &all), expected(&plain, &all));
         for (step, revision) in steps.iter().zip(2_000..) {
             take(step, revision, &index, &mut plain);
         }
-        let expected = |range: &KeyRange| -> Vec<_> {
-            let inside = plain.iter().filter(|(key, _)| range.contains(key));
-            inside.map(|(key, history)| (key.clone(), format!("{history:?}"))).collect()
-        };
-        let all = KeyRange::all();
-        prop_assert_eq!(listed(&index, &all), expected(&all));
+        prop_assert_eq!(listed(&index, &all), expected(&plain, &all));
         for (key, history) in &plain {
             prop_assert_eq!(index.row_at(key, i64::MAX), history.row_at(i64::MAX));
         }
         for (from, to) in bounds {
             let range = KeyRange::new(Bytes::from(from), Bytes::from(to));
-            prop_assert_eq!(listed(&index, &range), expected(&range));
+            prop_assert_eq!(listed(&index, &range), expected(&plain, &range));
         }
     }
 }

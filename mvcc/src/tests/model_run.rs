@@ -285,6 +285,9 @@ impl Run {
             let result = outcome.unwrap();
             assert_eq!(result.revision, self.model.revision());
             let expected = self.model.range(request);
+            let encoded = self.harness.store.range_encoded(request).unwrap();
+            let kvs: Vec<_> = expected.0.iter().map(prost::Message::encode_to_vec).collect();
+            assert_eq!(encoded.kvs, kvs, "{request:?}");
             assert_eq!((result.kvs, result.more, result.count), expected, "{request:?}");
         }
     }

@@ -111,7 +111,7 @@ fn read_rows(
         if key_of(value).is_some_and(|key| !range.contains(key)) {
             return ControlFlow::Continue(());
         }
-        match decode(key, Bytes::copy_from_slice(value)) {
+        match decode::<KeyValue>(key, Bytes::copy_from_slice(value)) {
             Ok(kv) => {
                 collector.add(row, kv);
                 ControlFlow::Continue(())

@@ -3,11 +3,12 @@
 use super::auth_caller::Credentials;
 use super::checks;
 use super::context::SharedContext;
+use super::encoded_range::{EncodedRange, decoded};
 use super::status;
 use crate::apply::{Judge, Reply, read_only_txn};
 use crate::auth::{Access, Caller};
 use crate::metrics::RequestKind;
-use crate::mvcc::RangeResult;
+use crate::mvcc::{EncodedPair, RangeResult};
 use prost::Message;
 use quorate_http::{BudgetFull, Reading, Share, attach};
 use quorate_proto::errors::EtcdError;
@@ -41,13 +42,27 @@ impl KvApi {
         KvApi { context }
     }
 
-    async fn read(&self, request: RangeRequest) -> Result<Response<RangeResponse>, Status> {
+    /// Answers a range without decoding its pairs.
+    pub(super) async fn range_encoded(
+        &self,
+        request: Request<RangeRequest>,
+    ) -> Result<Response<EncodedRange>, Status> {
+        let credentials = self.context.credentials(&request);
+        let request = request.into_inner();
+        checks::check_range(&request)?;
+        let started = Instant::now();
+        let response = self.range_now(&credentials, request).await;
+        self.note_read(RequestKind::Range, started.elapsed(), response.is_ok());
+        response
+    }
+
+    async fn read(&self, request: RangeRequest) -> Result<Response<EncodedRange>, Status> {
         let store = self.context.state.store();
         let is_small = request.range_end.is_empty()
             || (request.limit > 0 && request.limit <= INLINE_LIMIT_MAX && !request.count_only);
         if is_small {
             let started = Instant::now();
-            let result = store.range(&request);
+            let result = store.range_encoded(&request);
             self.note_range(started.elapsed(), result.is_ok());
             let response = self.response(result.map_err(|error| status::from_mvcc(&error))?);
             // Few keys may be many bytes: those are read again when there is room, and do not wait for it in memory.
@@ -57,7 +72,7 @@ impl KvApi {
         }
         let reading = self.context.answers.read().await?;
         let started = Instant::now();
-        let read = tokio::task::spawn_blocking(move || store.range(&request)).await;
+        let read = tokio::task::spawn_blocking(move || store.range_encoded(&request)).await;
         let result = read.map_err(|error| Status::internal(error.to_string()))?;
         self.note_range(started.elapsed(), result.is_ok());
         let response = self.response(result.map_err(|error| status::from_mvcc(&error))?);
@@ -74,8 +89,8 @@ impl KvApi {
         }
     }
 
-    fn response(&self, result: RangeResult) -> RangeResponse {
-        RangeResponse {
+    fn response(&self, result: RangeResult<EncodedPair>) -> EncodedRange {
+        EncodedRange {
             header: self.context.header(result.revision),
             kvs: result.kvs,
             more: result.more,
@@ -88,7 +103,7 @@ impl KvApi {
         &self,
         credentials: &Credentials,
         request: RangeRequest,
-    ) -> Result<Response<RangeResponse>, Status> {
+    ) -> Result<Response<EncodedRange>, Status> {
         self.reach(&request).await?;
         let caller = self.judge_read(credentials, &request).await?;
         let response = self.read(request).await?;
@@ -250,13 +265,7 @@ impl Kv for KvApi {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        let credentials = self.context.credentials(&request);
-        let request = request.into_inner();
-        checks::check_range(&request)?;
-        let started = Instant::now();
-        let response = self.range_now(&credentials, request).await;
-        self.note_read(RequestKind::Range, started.elapsed(), response.is_ok());
-        response
+        decoded(self.range_encoded(request).await?)
     }
 
     type RangeStreamStream =
@@ -272,7 +281,7 @@ impl Kv for KvApi {
         let caller = self.judge_read(&credentials, &request).await?;
         super::range_stream::check(&request)?;
         if super::range_stream::is_sorted_whole(&request) {
-            let range = self.read(request).await?;
+            let range = decoded(self.read(request).await?)?;
             self.context.check_unchanged(&caller)?;
             // Mapped, because its share of the budget goes with it.
             return Ok(range.map(|range| -> Self::RangeStreamStream {

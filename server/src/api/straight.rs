@@ -83,7 +83,10 @@ impl StraightCall {
     ) -> Result<Reply, Status> {
         let Handlers { kv, lease } = handlers;
         match self {
-            StraightCall::Range => encoded(kv.range(caller.request(message)?).await),
+            StraightCall::Range => {
+                // Boxed like the other handlers, so that no call has room for this one.
+                encoded(Box::pin(kv.range_encoded(caller.request(message)?)).await)
+            }
             StraightCall::Put => encoded(kv.put(caller.request(message)?).await),
             StraightCall::DeleteRange => encoded(kv.delete_range(caller.request(message)?).await),
             StraightCall::Txn => encoded(kv.txn(caller.request(message)?).await),
