@@ -74,6 +74,9 @@ impl fmt::Display for Case {
 }
 
 impl Case {
+    /// The put that shares its sync with no other.
+    pub const LONE_PUT: Case = Case { work: Work::Put, clients: 1 };
+
     /// The cases of a run; `clients` replaces each kind's own numbers.
     pub fn all(only: &[Work], clients: &[usize]) -> Vec<Self> {
         let works = if only.is_empty() { &Work::ALL[..] } else { only };

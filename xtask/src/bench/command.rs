@@ -94,10 +94,14 @@ fn measure(options: &Options) -> Result<()> {
                 let bench = Bench { options, members, round, subject: *subject, cases: &cases };
                 runtime.block_on(bench.run(program, &mut report))?;
             }
+            let floor = |subject, cases| Bench { options, members, round, subject, cases };
             if Some(&members) == options.members.first() {
-                let bench =
-                    Bench { options, members, round, subject: Subject::Floor, cases: &cases };
-                runtime.block_on(bench.run_floor(&mut report))?;
+                runtime.block_on(floor(Subject::Floor, &cases).run_floor(&mut report))?;
+                report.synced_write_us.push(synced_write_us(tempfile::tempdir()?.path())?);
+            }
+            if members == 1 && cases.contains(&Case::LONE_PUT) {
+                runtime
+                    .block_on(floor(Subject::Synced, &[Case::LONE_PUT]).run_floor(&mut report))?;
             }
         }
         if !options.json {
@@ -162,7 +166,10 @@ impl Bench<'_> {
         let folder = tempfile::tempdir()?;
         let port = free_ports(1)?[0];
         let url = format!("http://127.0.0.1:{port}");
-        let words = ["echo-server".to_owned(), format!("--port={port}")];
+        let mut words = vec!["echo-server".to_owned(), format!("--port={port}")];
+        if self.subject == Subject::Synced {
+            words.push(format!("--log-dir={}", folder.path().display()));
+        }
         let myself = std::env::current_exe()?;
         let mut echo = Process::new("echo", folder.path(), &myself, &words);
         echo.start()?;
@@ -172,7 +179,6 @@ impl Bench<'_> {
             let sample = self.sample(std::slice::from_ref(&url), case, &cpu).await?;
             self.note(report, case, &sample);
         }
-        report.synced_write_us.push(synced_write_us(folder.path())?);
         echo.kill()
     }
 

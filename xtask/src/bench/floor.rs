@@ -1,7 +1,8 @@
 //! The floor: a gRPC server that decodes a request and answers a constant, in a process of its own with one worker
-//! thread. What it costs, no server on this RPC layer can go below.
+//! thread. What it costs, no server on this RPC layer can go below. With a log it is the floor of a lone client's put.
 
 use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
 
 use anyhow::Result;
 use bytes::Bytes;
@@ -15,6 +16,7 @@ use quorate_proto::mvccpb::KeyValue;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
+use super::disk::BareLog;
 use super::operation::VALUE_BYTES;
 
 #[derive(clap::Args)]
@@ -22,18 +24,22 @@ pub struct EchoOptions {
     /// Port on 127.0.0.1
     #[arg(long)]
     port: u16,
+    /// Sync a record in this folder before each put is answered
+    #[arg(long)]
+    log_dir: Option<PathBuf>,
 }
 
 /// Serves until it is killed.
 pub fn serve(options: &EchoOptions) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let address = SocketAddr::from((Ipv4Addr::LOCALHOST, options.port));
+    let log = options.log_dir.as_deref().map(BareLog::create).transpose()?;
     runtime.block_on(async {
         let incoming = tonic::transport::server::TcpIncoming::bind(address)
             .map_err(anyhow::Error::msg)?
             .with_nodelay(Some(true));
         println!("ready to serve client requests");
-        let server = tonic::transport::Server::builder().add_service(KvServer::new(Echo::new()));
+        let server = tonic::transport::Server::builder().add_service(KvServer::new(Echo::new(log)));
         Ok(server.serve_with_incoming(incoming).await?)
     })
 }
@@ -41,17 +47,18 @@ pub fn serve(options: &EchoOptions) -> Result<()> {
 struct Echo {
     header: ResponseHeader,
     value: Bytes,
+    log: Option<BareLog>,
 }
 
 impl Echo {
-    fn new() -> Self {
+    fn new(log: Option<BareLog>) -> Self {
         let header = ResponseHeader {
             cluster_id: 0xcdf8_181e_3277_9d11,
             member_id: 0x8e9e_05c5_2164_694d,
             revision: 1_234_567,
             raft_term: 2,
         };
-        Self { header, value: vec![b'v'; VALUE_BYTES].into() }
+        Self { header, value: vec![b'v'; VALUE_BYTES].into(), log }
     }
 }
 
@@ -76,6 +83,9 @@ impl Kv for Echo {
     }
 
     async fn put(&self, _: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
+        if let Some(log) = &self.log {
+            log.append()?;
+        }
         Ok(Response::new(PutResponse { header: Some(self.header), prev_kv: None }))
     }
 

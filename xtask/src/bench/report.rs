@@ -15,6 +15,8 @@ pub enum Subject {
     Etcd,
     /// The echo server.
     Floor,
+    /// The echo server that syncs a record for each put.
+    Synced,
 }
 
 /// One case of one server in one round.
@@ -138,6 +140,14 @@ impl Report {
         if let Some(took) = median(self.synced_write_us.clone()) {
             let _ = writeln!(out, "floor of the disk: a small write is synced in {took:.0} µs");
         }
+        let lone_put = |subject| self.figures(members, Case::LONE_PUT, subject);
+        if let (Some(floor), Some(theirs)) = (lone_put(Subject::Synced), lone_put(Subject::Etcd)) {
+            let (p50, cpu) = (floor.p50 / theirs.p50, floor.cpu / theirs.cpu);
+            let _ = writeln!(
+                out,
+                "floor of a lone put, an echo that syncs: p50 {p50:.2}, CPU {cpu:.2} × etcd's"
+            );
+        }
         out
     }
 }
@@ -169,7 +179,7 @@ impl Report {
                 continue;
             };
             judge(format!("CPU of {case}"), ours.cpu / theirs.cpu, cpu_goal(case));
-            if case == (Case { work: Work::Put, clients: 1 }) {
+            if case == Case::LONE_PUT {
                 judge(format!("p50 of {case}"), ours.p50 / theirs.p50, P50_GOAL);
             }
         }
