@@ -48,6 +48,9 @@ const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces")
 /// steps could not spare. A step costs a tenth of a search.
 const STEPS_MAX: usize = 8;
 
+/// New rows side by side that are worth a cursor: it builds their first page anew, and all pages above it.
+const NEIGHBOURS_MIN: usize = 16;
+
 type Rows = ReadOnlyTable<&'static [u8], &'static [u8]>;
 type WrittenRows<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
@@ -157,16 +160,8 @@ impl Engine for RedbEngine {
         for of_keyspace in changes.chunk_by(|a, b| a.keyspace == b.keyspace) {
             let Some(first) = of_keyspace.first() else { continue };
             let mut rows = transaction.open_table(table(first.keyspace)).map_err(table_error)?;
-            let last = rows.last().map_err(storage_error)?;
-            let n_among = last.map_or(0, |(last, _)| {
-                of_keyspace.partition_point(|change| change.key.as_ref() <= last.value())
-            });
-            let (among, behind) = of_keyspace.split_at(n_among);
-            for change in among {
-                let (added, removed) = pieces.write(&mut rows, change)?;
-                in_use = in_use + added - removed;
-            }
-            in_use += pieces.append(&mut rows, behind)?;
+            let (added, removed) = pieces.write_all(&mut rows, of_keyspace)?;
+            in_use = in_use + added - removed;
         }
         let has_new_pieces = pieces.is_any_new;
         drop(pieces);
@@ -216,6 +211,33 @@ struct WrittenPieces<'a> {
 }
 
 impl<'a> WrittenPieces<'a> {
+    /// Makes the changes of one keyspace. Returns the bytes that were added, and those that are gone.
+    fn write_all(
+        &mut self,
+        rows: &mut WrittenRows<'_>,
+        mut changes: &[Change],
+    ) -> Result<(u64, u64), EngineError> {
+        let (mut added, mut removed) = (0, 0);
+        while let Some(first) = changes.first() {
+            let next_row = rows.range(&first.key[..]..).map_err(storage_error)?.next();
+            let n_new = match next_row.transpose().map_err(storage_error)? {
+                Some((key, _)) => changes.partition_point(|change| change.key < key.value()),
+                None => changes.len(),
+            };
+            let (now, later) = changes.split_at(n_new.max(NEIGHBOURS_MIN).min(changes.len()));
+            changes = later;
+            if n_new >= NEIGHBOURS_MIN {
+                added += self.fill_gap(rows, now)?;
+                continue;
+            }
+            for change in now {
+                let (more, less) = self.write(rows, change)?;
+                (added, removed) = (added + more, removed + less);
+            }
+        }
+        Ok((added, removed))
+    }
+
     /// Writes or removes a row with all its pieces. Returns the bytes that were added, and those that are gone.
     fn write(
         &mut self,
@@ -241,26 +263,27 @@ impl<'a> WrittenPieces<'a> {
         Ok((added as u64, removed as u64))
     }
 
-    /// Writes rows that lie behind all others, as those of new revisions do: a cursor builds each of their pages once, where
-    /// an insertion would search for it and move its rows every time. Returns the bytes that were added.
-    fn append(
+    /// Writes rows between which none is stored, as with new revisions and leases: a cursor builds each of their pages once,
+    /// where an insertion would search for it and move its rows every time. Returns the bytes that were added.
+    fn fill_gap(
         &mut self,
         rows: &mut WrittenRows<'_>,
         changes: &[Change],
     ) -> Result<u64, EngineError> {
-        let mut end = rows.upper_bound_mut(Bound::<&[u8]>::Unbounded).map_err(storage_error)?;
+        let start = Bound::Included(&changes[0].key[..]);
+        let mut gap = rows.lower_bound_mut(start).map_err(storage_error)?;
         let mut added = 0;
         for Change { keyspace, key, value } in changes {
-            // Behind the last row there is none to remove.
+            // In a gap there is no row to remove.
             let Some(whole) = value else { continue };
             let (first, rest) = whole.split_at(next_piece(key.len(), whole.len(), whole.len()));
-            end.insert_before(key.as_ref(), first).map_err(cursor_error)?;
+            gap.insert_before(key.as_ref(), first).map_err(cursor_error)?;
             if !rest.is_empty() {
                 self.insert(*keyspace, key, rest, whole.len())?;
             }
             added += key.len() + whole.len();
         }
-        end.close().map_err(storage_error)?;
+        gap.close().map_err(storage_error)?;
         Ok(added as u64)
     }
 

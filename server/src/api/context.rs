@@ -2,6 +2,7 @@
 
 use super::auth_caller::LoginOptions;
 use super::auth_passwords::Passwords;
+use super::lease_ids::LeaseIds;
 use super::status;
 use crate::apply::{Outcome, Reply, State};
 use crate::clock::SharedClock;
@@ -72,6 +73,8 @@ pub struct Context {
     pub answers: AnswerBudget,
     /// Memory of requests that are still coming.
     pub request_budget: Arc<RequestBudget>,
+    /// Ids of new leases.
+    pub lease_ids: LeaseIds,
     /// How callers prove who they are.
     pub login: LoginOptions,
     /// What hashes and checks passwords.

@@ -215,8 +215,8 @@ impl Lease for LeaseApi {
         let mut request = request.into_inner();
         self.context.admit(LEASE_OVERHEAD_BYTES).await?;
         self.context.require_user(&credentials).await?;
-        while request.id == 0 {
-            request.id = (rand::random::<u64>() >> 1).cast_signed();
+        if request.id == 0 {
+            request.id = self.context.lease_ids.next();
         }
         // The proposer knows the election timeout; apply does not.
         request.ttl = request.ttl.max(self.context.limits.lease_ttl_min);

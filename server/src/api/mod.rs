@@ -20,6 +20,7 @@ mod jwt;
 mod jwt_tests;
 mod kv;
 mod lease;
+mod lease_ids;
 mod lock;
 mod maintenance;
 #[cfg(test)]
@@ -46,5 +47,6 @@ pub use cluster::{is_in_sync, promote_learner};
 pub use context::{Context, HttpOptions, Limits, SharedContext};
 pub use forward::Forwarded;
 pub use jwt::{Jwt, JwtError, JwtOptions};
+pub use lease_ids::LeaseIds;
 pub use password::{COST_DEFAULT, COST_MAX, COST_MIN};
 pub use router::Router;

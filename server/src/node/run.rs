@@ -12,7 +12,9 @@ use super::peer_listener;
 use super::signals::{StopSignal, StopSignals};
 use super::state::open_backend;
 use super::stop::{Ended, end_of, finish_calls, hand_over};
-use crate::api::{Context, Forwarded, HttpOptions, Limits, LoginOptions, Router, SharedContext};
+use crate::api::{
+    Context, Forwarded, HttpOptions, LeaseIds, Limits, LoginOptions, Router, SharedContext,
+};
 use crate::apply::{Applier, Outcome, State};
 use crate::auth::AuthStore;
 use crate::clock::{SharedClock, SystemClock};
@@ -365,6 +367,7 @@ impl Member {
                 config.request_timeout(),
             ),
             request_budget: RequestBudget::new(config.defence.request_bytes_max),
+            lease_ids: LeaseIds::anywhere(),
             login: self.login.clone(),
             passwords: login::passwords(config, password_threads()),
             http: HttpOptions {

@@ -110,6 +110,7 @@ conformance! {
     keys_of_any_bytes_are_kept
     empty_and_long_values_are_kept
     long_values_shrink_and_grow
+    neighbours_are_written_between_rows
     get_many_answers_each_position
     pinned_view_stands_still
     pinned_view_keeps_long_values
@@ -285,6 +286,29 @@ fn long_values_shrink_and_grow(bench: &Bench) {
     }
     commit(&engine, &[delete(Keyspace::Key, b"k")]);
     assert_eq!(get(&engine, Keyspace::Key, b"k"), None);
+    assert_eq!(engine.sizes().in_use, 0);
+}
+
+/// Runs of new rows before, between and behind others, long values and removals among them, touch no other row.
+fn neighbours_are_written_between_rows(bench: &Bench) {
+    let engine = bench.make();
+    let row = |n: u8, length: usize| put(Keyspace::Key, &[n], &vec![n; length]);
+    commit(&engine, &[row(40, 1), row(80, 70_000), row(120, 1), row(160, 1)]);
+    let change = |n: u8| match n % 20 {
+        0 if n != 80 => delete(Keyspace::Key, &[n]),
+        7 => row(n, 70_000),
+        _ => row(n, 300),
+    };
+    let mut changes: Vec<_> = (0..=255).filter(|n| *n != 120).map(change).collect();
+    commit(&engine, &changes);
+    let engine = bench.reopen(engine);
+    changes.push(row(120, 1));
+    let view = engine.latest().unwrap();
+    for Change { keyspace, key, value } in &changes {
+        assert_eq!(view.get(*keyspace, key).unwrap(), *value, "key {key:?}");
+    }
+    let removals: Vec<_> = (0..=255).map(|n| delete(Keyspace::Key, &[n])).collect();
+    commit(&engine, &removals);
     assert_eq!(engine.sizes().in_use, 0);
 }
 

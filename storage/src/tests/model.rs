@@ -33,6 +33,7 @@ impl Step {
         let rows = || proptest::collection::vec(any_row(), 0..12);
         prop_oneof![
             12 => rows().prop_map(Step::Write),
+            3 => neighbours().prop_map(Step::Write),
             4 => Just(Step::Flush),
             2 => Just(Step::View),
             1 => Just(Step::Reopen),
@@ -54,6 +55,17 @@ fn any_row() -> impl Strategy<Value = ModelRow> {
     let value = (length, any::<u8>()).prop_map(|(length, byte)| Bytes::from(vec![byte; length]));
     (keyspace, key, proptest::option::weighted(0.8, value))
         .prop_map(|(keyspace, key, value)| ModelRow { keyspace, key, value })
+}
+
+/// Many rows side by side, as one transaction makes them: engines write those in a way of their own.
+fn neighbours() -> impl Strategy<Value = Vec<ModelRow>> {
+    (any_row(), proptest::collection::vec(any_row(), 10..50)).prop_map(|(first, rows)| {
+        let beside = |(row, sub): (ModelRow, u64)| {
+            let key = [&first.key[..9], &sub.to_be_bytes()].concat().into();
+            ModelRow { keyspace: first.keyspace, key, value: row.value }
+        };
+        rows.into_iter().zip(0..).map(beside).collect()
+    })
 }
 
 /// The plain ordered map.
