@@ -104,7 +104,7 @@ impl Default for BackendOptions {
             flush_interval: Duration::from_millis(100),
             flush_rows: 10_000,
             unflushed_bytes_max: 64 << 20,
-            cache_bytes: 8 << 20,
+            cache_bytes: 4 << 20,
             quick_repair_from: 256 << 20,
             sync: SyncPolicy::default(),
             on_commit: None,
