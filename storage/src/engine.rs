@@ -21,6 +21,11 @@ pub struct Change {
 }
 
 impl Change {
+    /// Bytes of its key and value.
+    pub fn bytes(&self) -> usize {
+        self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
+    }
+
     /// What the changes of a commit are sorted by.
     pub fn place(&self) -> (Keyspace, &[u8]) {
         (self.keyspace, &self.key)

@@ -13,6 +13,7 @@ pub mod engine;
 mod error;
 #[cfg(test)]
 mod fault_engine;
+mod fill;
 mod flusher;
 mod generation;
 mod image;

@@ -4,7 +4,8 @@
 //! last of it is added under the lock. So the pause is one small commit and one rename.
 
 use super::backend::{Backend, Current, Layers, Shared, Sizes};
-use super::engine::{Change, Durability, Engine};
+use super::engine::Change;
+use super::fill::Fill;
 use super::generation::{self, Generation};
 use super::layer::Layer;
 use super::{AppliedMark, Keyspace, StorageError, mark};
@@ -14,12 +15,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Rows and bytes of one commit while a database is filled: large enough to be quick, small in memory.
-const FILL_ROWS_MAX: usize = 10_000;
-const FILL_BYTES_MAX: usize = 8 << 20;
-/// Bytes after which a database that is filled is synced. Gigabytes at once would keep the disk from the log's syncs, and from
-/// readers, for seconds.
-const UNSYNCED_BYTES_MAX: usize = 32 << 20;
 /// Flushes wait while a rewrite has more than this to catch up with.
 const CATCH_UP_BYTES_MAX: usize = 256 << 20;
 /// Less than this is added under the lock: a few milliseconds.
@@ -50,7 +45,7 @@ pub(super) struct CatchUp {
 impl CatchUp {
     /// Keeps a commit for the rewrite.
     pub(super) fn push(&mut self, changes: Vec<Change>) {
-        self.bytes += changes.iter().map(bytes_of).sum::<usize>();
+        self.bytes += changes.iter().map(Change::bytes).sum::<usize>();
         self.commits.push(changes);
     }
 
@@ -58,10 +53,14 @@ impl CatchUp {
     pub(super) fn is_full(&self) -> bool {
         self.bytes > CATCH_UP_BYTES_MAX
     }
-}
 
-fn bytes_of(change: &Change) -> usize {
-    change.key.len() + change.value.as_ref().map_or(0, Bytes::len)
+    fn add_to(self, fill: &mut Fill) -> Result<(), StorageError> {
+        if self.commits.is_empty() {
+            return Ok(());
+        }
+        fill.extend(self.commits.into_iter().flatten())?;
+        fill.sync()
+    }
 }
 
 impl Backend {
@@ -165,7 +164,7 @@ impl Replacement {
     /// Makes the received state the live one.
     pub fn install(mut self, applied: AppliedMark) -> Result<(), StorageError> {
         self.fill.extend(mark::changes(&applied))?;
-        self.fill.commit(Durability::Synced)?;
+        self.fill.sync()?;
         let shared = self.fill.shared.clone();
         let next = self.fill.finish()?;
         let mut current = shared.current.lock();
@@ -204,12 +203,12 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
         outcome?;
     }
     drop(view);
-    fill.commit(Durability::Synced)?;
+    fill.sync()?;
     for _ in 0..CATCH_UP_ROUNDS_MAX {
         shared.check()?;
         let behind = take_catch_up(shared);
         let is_little = behind.bytes < LAST_CATCH_UP_BYTES;
-        fill.catch_up(behind)?;
+        behind.add_to(&mut fill)?;
         if is_little {
             break;
         }
@@ -220,7 +219,7 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
     let mut current = shared.current.lock();
     debug_assert_eq!(number, current.generation.number + 1, "one rewrite at a time");
     let rest = current.catch_up.take().unwrap_or_default();
-    fill.catch_up(rest)?;
+    rest.add_to(&mut fill)?;
     let next = fill.into_staged();
     let old = current.exchange(shared, next)?;
     let writer = shared.writer.lock();
@@ -271,109 +270,5 @@ impl Current {
         let files = self.generation.files.clone();
         shared.layers.store(Arc::new(Layers { newest, frozen: None, engine, files }));
         Ok(())
-    }
-}
-
-/// A generation being filled. Where it is dropped before it is finished, its files go.
-struct Fill {
-    shared: Arc<Shared>,
-    generation: Option<Generation>,
-    waiting: Vec<Change>,
-    bytes: usize,
-    /// Bytes that were committed since the last sync.
-    unsynced: usize,
-}
-
-impl Fill {
-    fn new(shared: &Arc<Shared>, generation: Generation) -> Self {
-        Fill {
-            shared: shared.clone(),
-            generation: Some(generation),
-            waiting: Vec::new(),
-            bytes: 0,
-            unsynced: 0,
-        }
-    }
-
-    fn put(&mut self, change: Change) -> Result<(), StorageError> {
-        self.bytes += bytes_of(&change);
-        self.waiting.push(change);
-        if self.waiting.len() >= FILL_ROWS_MAX || self.bytes >= FILL_BYTES_MAX {
-            let is_due = self.unsynced + self.bytes >= UNSYNCED_BYTES_MAX;
-            self.commit(if is_due { Durability::Synced } else { Durability::Deferred })?;
-        }
-        Ok(())
-    }
-
-    fn extend(&mut self, changes: impl IntoIterator<Item = Change>) -> Result<(), StorageError> {
-        changes.into_iter().try_for_each(|change| self.put(change))
-    }
-
-    /// Writes what waits, sorted, the last word for each row.
-    fn commit(&mut self, durability: Durability) -> Result<(), StorageError> {
-        if self.shared.breaks_rewrites_off.load(Ordering::Relaxed) {
-            return Err(StorageError::BrokenOff);
-        }
-        let mut changes = std::mem::take(&mut self.waiting);
-        self.unsynced = match durability {
-            Durability::Synced => 0,
-            Durability::Deferred => self.unsynced + self.bytes,
-        };
-        self.bytes = 0;
-        if !changes.is_sorted_by(|a, b| a.place() < b.place()) {
-            // Stable, reversed first: of equal keys the last added comes first and is the one kept.
-            changes.reverse();
-            changes.sort_by(|a, b| a.place().cmp(&b.place()));
-            changes.dedup_by(|a, b| a.place() == b.place());
-        }
-        self.engine()
-            .commit(&changes, durability)
-            .map_err(|error| StorageError::engine("fill", &self.shared.path, error))
-    }
-
-    fn catch_up(&mut self, behind: CatchUp) -> Result<(), StorageError> {
-        if behind.commits.is_empty() {
-            return Ok(());
-        }
-        for changes in behind.commits {
-            self.extend(changes)?;
-        }
-        self.commit(Durability::Synced)
-    }
-
-    fn generation(&self) -> &Generation {
-        self.generation.as_ref().expect("taken only by what ends the fill")
-    }
-
-    fn engine(&self) -> &dyn Engine {
-        &*self.generation().engine
-    }
-
-    /// Prepares the exchange; returns the generation's number.
-    fn stage(&self) -> Result<u64, StorageError> {
-        // Where its last commit is damaged, redb goes back to the one before: that must not be an empty database.
-        self.engine()
-            .commit(&[], Durability::Synced)
-            .map_err(|error| StorageError::engine("fill", &self.shared.path, error))?;
-        let number = self.generation().number;
-        generation::stage_current(&self.shared.path, &self.shared.options, number)?;
-        Ok(number)
-    }
-
-    fn into_staged(mut self) -> Generation {
-        self.generation.take().expect("taken only here, which ends the fill")
-    }
-
-    fn finish(self) -> Result<Generation, StorageError> {
-        self.stage()?;
-        Ok(self.into_staged())
-    }
-}
-
-impl Drop for Fill {
-    fn drop(&mut self) {
-        if let Some(generation) = self.generation.take() {
-            generation.files.supersede();
-        }
     }
 }

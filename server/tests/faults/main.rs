@@ -7,6 +7,7 @@
 
 mod ask;
 mod bad_start;
+mod catch_up;
 mod crash;
 mod handover;
 mod history;

@@ -390,3 +390,23 @@ fn rewrites_that_are_broken_off_change_nothing(engine: EngineKind) {
     assert_eq!(backend.applied(), Some(mark(2)));
     assert_eq!(keys(&backend, Keyspace::Key), [revision_key(1), revision_key(2)]);
 }
+
+/// A large state is written in several commits, beside its reading. Whichever of them fails, the old state stays.
+#[test]
+fn a_fill_that_fails_changes_nothing() {
+    const ROWS: u64 = 25_000;
+    const COMMITS: u64 = 4;
+    for failing in 1..=COMMITS + 1 {
+        let directory = tempfile::tempdir().unwrap();
+        let faults = Arc::new(Faults::default());
+        let options = BackendOptions { faults: Some(faults.clone()), ..options(EngineKind::Redb) };
+        let backend = Backend::open(directory.path(), options).unwrap();
+        put(&backend, 1);
+        backend.flush().unwrap();
+        faults.fail_commit(failing);
+        let rows = (0..ROWS).map(|main| Ok((Keyspace::Key, revision_key(main), Bytes::new())));
+        let outcome = backend.replace_all(rows, mark(9));
+        let found = (outcome.is_ok(), keys(&backend, Keyspace::Key).len() as u64);
+        assert_eq!(found, if failing > COMMITS { (true, ROWS) } else { (false, 1) });
+    }
+}
