@@ -16,6 +16,10 @@ use std::time::Duration;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
+/// tokio wakes its own thread, by two calls to the system, whenever a timer is set that ends before all others, as the deadline of
+/// a lone call would. With one that is never further off than this, none does.
+const NEAREST_TIMER: Duration = Duration::from_secs(1);
+
 /// How connections are served.
 #[derive(Clone, Debug)]
 pub struct ServeOptions {
@@ -156,6 +160,7 @@ async fn serve_queue<S: ClientService>(
                 None => break,
             },
             Some(_) = tasks.join_next() => {}
+            () = tokio::time::sleep(NEAREST_TIMER) => {}
             () = stopped(&mut stop) => break,
         }
     }
