@@ -19,8 +19,10 @@ use std::sync::Arc;
 const STRETCH: i64 = if cfg!(test) { 4 } else { 2048 };
 /// The highest main revision that a scan can reach.
 const REVISION_MAX: i64 = i64::MAX - 1;
-/// More threads than these would wait for the disk.
-const THREADS_MAX: usize = 8;
+/// While one thread waits for the disk, another sorts.
+const THREADS_PER_CORE: usize = 2;
+/// No disk keeps more than these busy.
+const THREADS_MAX: usize = 12;
 
 /// An open store: the part for all readers, the part for the one writer, and work that was left over.
 #[derive(Debug)]
@@ -65,7 +67,8 @@ impl Store {
 
 /// Builds the index and finds the newest main revision, 0 where there are no rows.
 fn rebuild(rows: &Rows, counters: &Counters) -> Result<(Index, i64), MvccError> {
-    let n_threads = std::thread::available_parallelism().map_or(1, usize::from).min(THREADS_MAX);
+    let n_cores = std::thread::available_parallelism().map_or(1, usize::from);
+    let n_threads = (THREADS_PER_CORE * n_cores).min(THREADS_MAX);
     let unread = Mutex::new(0);
     let (mut runs, mut newest) = (Vec::new(), 0);
     for sorted in parallel::map(0..n_threads, |_| sort_rows(rows, &unread)) {

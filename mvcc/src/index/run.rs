@@ -9,8 +9,8 @@ use prost::encoding::{decode_varint, encode_varint};
 use quorate_etcd_files::rows::PairFacts;
 use std::sync::Arc;
 
-/// Memory of the rows that are sorted at once: some 70,000 of Kubernetes.
-const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 8 << 20 };
+/// Memory of the rows that are sorted at once: some 40,000 of Kubernetes.
+const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 4 << 20 };
 /// A run is given back in pieces of this size while the index grows.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 16 << 10 };
 /// Bytes of a key that are sorted by in one step.
