@@ -11,6 +11,8 @@ use std::ops::Range;
 const KEYS_MAX: usize = 64;
 /// So is one with more bytes of keys, because an insertion moves them.
 const BYTES_MAX: usize = 16 << 10;
+/// However long keys are, a node is not closed or halved to fewer: a tree whose branches have one child grows a level for each key.
+const KEYS_MIN: usize = 2;
 /// By how much lists grow: doubling would leave a quarter of the memory unused.
 const ITEMS_STEP: usize = 8;
 const BYTES_STEP: usize = 128;
@@ -146,10 +148,10 @@ impl<T> Packed<T> {
     /// come in order fill their leaves.
     pub(super) fn split(&mut self, grew_at: usize) -> Option<Packed<T>> {
         let n = self.len();
-        if n <= KEYS_MAX && (n < 2 || self.bytes.len() <= BYTES_MAX) {
+        if n <= KEYS_MAX && (n < 2 * KEYS_MIN || self.bytes.len() <= BYTES_MAX) {
             return None;
         }
-        let at = if grew_at + 1 == n { n - 1 } else { n / 2 };
+        let at = if n > KEYS_MAX && grew_at + 1 == n { n - 1 } else { n / 2 };
         let upper = self.items.split_off(at);
         let upper = self.packed(at..n, upper);
         let lower = std::mem::take(&mut self.items);
@@ -238,9 +240,7 @@ impl<T> Default for Packer<T> {
 impl<T> Packer<T> {
     /// Adds a key that lies behind all others.
     pub(super) fn push(&mut self, key: &[u8], item: T) {
-        let n = self.open.len();
-        // Two at least, however long they are: each level of a tree has to be narrower than the one below.
-        if n == KEYS_MAX || (n >= 2 && self.open.bytes.len() + key.len() > BYTES_MAX) {
+        if !self.has_room(key) {
             self.close();
         }
         self.open.bytes.extend_from_slice(key);
@@ -260,6 +260,12 @@ impl<T> Packer<T> {
             self.close();
         }
         self.full
+    }
+
+    fn has_room(&self, key: &[u8]) -> bool {
+        let (n, whole) = (self.open.len(), self.open.bytes.len() + key.len());
+        let packed = || whole - n * n_common(self.open.key(0).rest, key);
+        n < KEYS_MIN || (n < KEYS_MAX && (whole <= BYTES_MAX || packed() <= BYTES_MAX))
     }
 
     fn close(&mut self) {

@@ -1,6 +1,6 @@
 //! The packed index against a plain ordered map of histories.
 
-use super::{CompactCursor, Index, KeyIndex, Sorter};
+use super::{CompactCursor, Index, KeyIndex, Node, Sorter};
 use crate::{KeyRange, Revision, RevisionKey};
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -103,6 +103,33 @@ fn listed(index: &Index, range: &KeyRange) -> Vec<(Vec<u8>, String)> {
 fn expected(plain: &BTreeMap<Vec<u8>, KeyIndex>, range: &KeyRange) -> Vec<(Vec<u8>, String)> {
     let inside = plain.iter().filter(|(key, _)| range.contains(key));
     inside.map(|(key, history)| (key.clone(), format!("{history:?}"))).collect()
+}
+
+fn n_nodes(node: &Node) -> usize {
+    let Node::Branch(children) = node else { return 1 };
+    1 + (0..children.len()).map(|position| n_nodes(children.item(position))).sum::<usize>()
+}
+
+/// Keys that each fill a node take memory in proportion to their number, in whatever order they come.
+#[test]
+fn long_keys_make_no_tower() {
+    const N: usize = 101;
+    for step in [1, N - 1, 37] {
+        let index = Index::default();
+        for n in 0..N {
+            let key = vec![(n * step % N) as u8; 17_000];
+            index.put(&key, Revision { main: 2, sub: n as i64 }, 0);
+        }
+        assert!(n_nodes(&index.root.read()) <= N, "in steps of {step}");
+    }
+}
+
+/// What keys share counts once towards the size of their leaf.
+#[test]
+fn a_start_fills_leaves_of_keys_that_share_much() {
+    let rows = (0..64).map(|n| ([vec![b'p'; 6_000], vec![n]].concat(), 0, false, 0));
+    let (index, _) = restored(rows.collect(), 1);
+    assert_eq!(n_nodes(&index.root.read()), 1);
 }
 
 proptest! {
