@@ -216,7 +216,7 @@ impl Lease for LeaseApi {
         self.context.admit(LEASE_OVERHEAD_BYTES).await?;
         self.context.require_user(&credentials).await?;
         if request.id == 0 {
-            request.id = self.context.lease_ids.next();
+            request.id = self.context.lease_ids.next(|id| self.context.state.lessor.exists(id));
         }
         // The proposer knows the election timeout; apply does not.
         request.ttl = request.ttl.max(self.context.limits.lease_ttl_min);

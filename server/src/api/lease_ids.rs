@@ -14,9 +14,14 @@ impl LeaseIds {
         LeaseIds(AtomicI64::new(rand::random_range(1 << 60..7 << 60)))
     }
 
-    /// An id that was not given yet.
-    pub(super) fn next(&self) -> i64 {
-        self.0.fetch_add(1, Ordering::Relaxed)
+    /// An id that was not given yet, and that no client has chosen by itself.
+    pub(super) fn next(&self, is_taken: impl Fn(i64) -> bool) -> i64 {
+        loop {
+            let id = self.0.fetch_add(1, Ordering::Relaxed);
+            if !is_taken(id) {
+                return id;
+            }
+        }
     }
 }
 
@@ -28,9 +33,9 @@ mod tests {
     #[test]
     fn ids_count_up_from_anywhere() {
         let (ids, others) = (LeaseIds::anywhere(), LeaseIds::anywhere());
-        let first = ids.next();
+        let first = ids.next(|_| false);
         assert!(first > 0);
-        assert_eq!(ids.next(), first + 1);
-        assert!(others.next().abs_diff(first) > 1_000_000);
+        assert_eq!(ids.next(|id| id == first + 1), first + 2);
+        assert!(others.next(|_| false).abs_diff(first) > 1_000_000);
     }
 }
