@@ -21,8 +21,12 @@ pub(super) fn install(backend: &Backend, state: &AppliedState, file: &Path) -> R
     let membership =
         (!state.membership.membership.members.is_empty()).then(|| state.membership.encode());
     let database = Database::open(file).map_err(Fatal::new)?;
-    replace(backend, &database, membership, Vec::new(), &|_, _| false, state.mark.clone())
-        .map_err(Fatal::new)
+    replace(backend, &database, membership, Vec::new(), &|_, _| false, state.mark.clone()).map_err(
+        |error| match error {
+            ImportError::Row(damage) => Fatal::new(damage),
+            ImportError::Failed(fatal) => fatal,
+        },
+    )
 }
 
 /// Why a database did not become the state.
@@ -101,7 +105,7 @@ fn replace(
             }
             rows::check(database.path(), keyspace.name(), &key, &value)
                 .map_err(ImportError::Row)?;
-            replacement.put(keyspace, key, value).map_err(Fatal::new)?;
+            replacement.put(keyspace, key, value).map_err(Fatal::from)?;
             n_rows += 1;
             if n_rows.is_multiple_of(ROWS_TOLD) {
                 tracing::info!(rows = n_rows, file = %database.path().display(), "reading a state");
@@ -111,9 +115,9 @@ fn replace(
     let membership =
         membership.map(|bytes| (Keyspace::Meta, bytes::Bytes::from_static(MEMBERSHIP_ROW), bytes));
     for (keyspace, key, value) in added.into_iter().chain(membership) {
-        replacement.put(keyspace, key, value).map_err(Fatal::new)?;
+        replacement.put(keyspace, key, value).map_err(Fatal::from)?;
     }
-    Ok(replacement.install(mark).map_err(Fatal::new)?)
+    Ok(replacement.install(mark).map_err(Fatal::from)?)
 }
 
 /// Rows that the backend writes itself from the mark.

@@ -1,7 +1,7 @@
 //! The apply thread, and openraft's state machine in front of it. What entries do is the [`Machine`]'s part.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 use futures::{Stream, StreamExt};
@@ -16,6 +16,7 @@ use super::core::{
     core_stored_membership, log_id, mark,
 };
 use super::error::Fatal;
+use super::incoming::Incoming;
 use super::log::LogStore;
 use super::machine::{
     AppliedState, CommittedEntry, CommittedPayload, Machine, MembershipChange, SnapshotSource,
@@ -64,7 +65,7 @@ impl Progress {
 enum Task {
     Apply(Vec<Entry>, oneshot::Sender<()>),
     Snapshot(oneshot::Sender<SnapshotSource>),
-    Install { state: AppliedState, file: PathBuf, done: oneshot::Sender<()> },
+    Install { state: AppliedState, file: Incoming, done: oneshot::Sender<()> },
 }
 
 /// The machine and whom to tell, behind the lock of whoever applies at the moment: the apply thread, or
@@ -112,7 +113,7 @@ impl<M: Machine> Perform for Worker<M> {
                 answer(done, self.unless_failed(|worker| worker.machine.snapshot()))
             }
             Task::Install { state, file, done } => {
-                answer(done, self.unless_failed(|worker| worker.install(state, &file)))
+                answer(done, self.unless_failed(|worker| worker.install(state, file.path())))
             }
         }
     }
@@ -132,7 +133,10 @@ impl<M: Machine> Worker<M> {
             return Err(Fatal::new("an earlier entry could not be applied"));
         }
         work(self).inspect_err(|error| {
-            tracing::error!(%error, "cannot apply the log");
+            match error.is_asked_for {
+                true => tracing::info!(reason = %error, "snapshot was not applied"),
+                false => tracing::error!(%error, "cannot apply the log"),
+            }
             self.has_failed = true;
             self.progress.fail(error);
         })
@@ -199,7 +203,7 @@ pub(super) enum Image {
     /// Received from a peer.
     File {
         /// The image, complete and synced.
-        path: PathBuf,
+        file: Incoming,
         /// Who takes part at its mark, with peer URLs.
         membership: StoredMembership,
     },
@@ -335,7 +339,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
     }
 
     async fn install_snapshot(&mut self, meta: &CoreSnapshotMeta, image: Image) -> io::Result<()> {
-        let Image::File { path: file, membership } = image else {
+        let Image::File { file, membership } = image else {
             return Err(io::Error::other("only a received image can be installed"));
         };
         let last =

@@ -2,6 +2,7 @@
 //!
 //! Texts for clients are not made here: `api` maps the classes to etcd's errors.
 
+use quorate_storage::StorageError;
 use std::sync::Arc;
 
 /// An error after which the member must not go on: a failed sync, damaged files, a state machine that cannot apply.
@@ -10,12 +11,20 @@ use std::sync::Arc;
 #[error("{reason}")]
 pub struct Fatal {
     reason: Arc<str>,
+    /// Nothing is wrong: the member was told to stop, and has broken its work off.
+    pub(super) is_asked_for: bool,
 }
 
 impl Fatal {
     /// A fatal error with its reason: a lower-case fragment that names the file or the step.
     pub fn new(reason: impl std::fmt::Display) -> Fatal {
-        Fatal { reason: reason.to_string().into() }
+        Fatal { reason: reason.to_string().into(), is_asked_for: false }
+    }
+}
+
+impl From<StorageError> for Fatal {
+    fn from(error: StorageError) -> Fatal {
+        Fatal { is_asked_for: matches!(error, StorageError::BrokenOff), ..Fatal::new(error) }
     }
 }
 

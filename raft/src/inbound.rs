@@ -2,13 +2,13 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use futures::future::ready;
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use openraft::raft::{StreamAppendError, StreamAppendResult};
-use quorate_etcd_files::disk::{Disk, File};
+use quorate_etcd_files::disk::Disk;
 use quorate_proto::quoratepb as pb;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
@@ -22,6 +22,7 @@ use super::core::{
     TypeConfig, core_stored_membership,
 };
 use super::error::Fatal;
+use super::incoming::Incoming;
 use super::leader::Heard;
 use super::leading::{Leading, Refusal};
 use super::log::LogStore;
@@ -278,7 +279,7 @@ async fn receive(
     tracing::info!(from = format_args!("{from:x}"), index = last.index, "receiving a snapshot");
     let mut arrival = Arrival::new(observer, from);
     let path = dir.join(format!("tmp{:016x}{:08x}", last.index, rand::random::<u32>()));
-    let mut incoming = Incoming::create(disk.clone(), path)?;
+    let mut incoming = Incoming::create(disk, path)?;
     while let Some(chunk) = chunks.next().await {
         heard.note(vote.leader_id.node_id);
         let chunk = chunk?;
@@ -286,20 +287,16 @@ async fn receive(
             .await
             .map_err(|error| PeerError::Refused(error.to_string()))??;
     }
-    let sync = incoming.sync;
-    let path = incoming.finish()?;
-    observer.snapshot_saved(arrival.start.elapsed(), sync);
+    let file = incoming.finish()?;
+    observer.snapshot_saved(arrival.start.elapsed(), file.sync);
     let meta = CoreSnapshotMeta {
         last_log_id: Some(last),
         last_membership: core_stored_membership(&membership),
     };
     tracing::info!(index = last.index, "applying snapshot");
-    let image = Image::File { path: path.clone(), membership };
+    let image = Image::File { file, membership };
     let snapshot = CoreSnapshot { meta, snapshot: image };
-    let answer = core.install_full_snapshot(vote, snapshot).await;
-    // Installed or of no use. Left-overs are removed at start at the latest.
-    let _ = disk.remove_file(&path);
-    let answer = answer.map_err(|_| stopped())?;
+    let answer = core.install_full_snapshot(vote, snapshot).await.map_err(|_| stopped())?;
     tracing::info!(index = last.index, "applied snapshot");
     arrival.is_whole = true;
     Ok(pb::SnapshotResponse { ballot: Some(wire::ballot_to(&answer.vote)) })
@@ -324,76 +321,4 @@ impl Drop for Arrival<'_> {
     fn drop(&mut self) {
         self.observer.snapshot_received(self.from, self.start.elapsed(), !self.is_whole);
     }
-}
-
-/// A file that is being received; removed unless it is finished.
-struct Incoming {
-    disk: Arc<dyn Disk>,
-    path: PathBuf,
-    file: Arc<dyn File>,
-    length: u64,
-    crc: u32,
-    /// How long the last sync took.
-    sync: Duration,
-    is_whole: bool,
-    is_kept: bool,
-}
-
-impl Incoming {
-    fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Incoming, PeerError> {
-        let file = disk.create(&path).map_err(|error| failed(&path, &error))?;
-        let (sync, is_whole, is_kept) = (Duration::ZERO, false, false);
-        Ok(Incoming { disk, path, file, length: 0, crc: 0, sync, is_whole, is_kept })
-    }
-
-    fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<Incoming, PeerError> {
-        if let Some(crc) = chunk.crc {
-            if crc != self.crc {
-                return Err(PeerError::Refused("the snapshot was damaged on its way".to_owned()));
-            }
-            let start = Instant::now();
-            self.file.sync_data().map_err(|error| failed(&self.path, &error))?;
-            self.sync = start.elapsed();
-            self.is_whole = true;
-        }
-        if !chunk.data.is_empty() {
-            let written = self.file.write_all_at(&chunk.data, self.length);
-            written.map_err(|error| failed(&self.path, &error))?;
-            self.length += chunk.data.len() as u64;
-            self.crc = crc32c::crc32c_append(self.crc, &chunk.data);
-        }
-        Ok(self)
-    }
-
-    fn finish(mut self) -> Result<PathBuf, PeerError> {
-        if !self.is_whole {
-            return Err(PeerError::Unreachable("the snapshot broke off".to_owned()));
-        }
-        self.is_kept = true;
-        Ok(self.path.clone())
-    }
-}
-
-impl Drop for Incoming {
-    fn drop(&mut self) {
-        if !self.is_kept {
-            // Left-overs are removed at start at the latest.
-            let _ = self.disk.remove_file(&self.path);
-        }
-    }
-}
-
-fn failed(path: &Path, error: &std::io::Error) -> PeerError {
-    PeerError::Refused(format!("{}: {error}", path.display()))
-}
-
-/// Removes what an interrupted receive left behind.
-pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
-    for path in disk.list(dir)? {
-        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-        if name.starts_with("tmp") {
-            disk.remove_file(&path)?;
-        }
-    }
-    Ok(())
 }

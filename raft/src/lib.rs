@@ -14,6 +14,7 @@ mod exchange;
 pub mod grpc;
 mod handle;
 mod inbound;
+mod incoming;
 mod leader;
 mod leading;
 mod log;

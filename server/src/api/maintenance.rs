@@ -3,6 +3,7 @@
 use super::context::SharedContext;
 use super::{snapshot, status};
 use crate::apply::Reply;
+use crate::storage::StorageError;
 use crate::types::{ETCD_VERSION, QUOTA_BYTES_DEFAULT};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -130,7 +131,13 @@ impl Maintenance for MaintenanceApi {
         let report = off_thread(move || backend.defragment()).await;
         timer.observe_duration();
         self.context.metrics.disk.defrag_inflight.set(0);
-        let report = report?.map_err(|error| Status::unknown(error.to_string()))?;
+        let report = report?.map_err(|error| {
+            tracing::warn!(%error, "failed to defragment");
+            match error {
+                StorageError::BrokenOff => Status::unavailable(error.to_string()),
+                _ => Status::unknown(error.to_string()),
+            }
+        })?;
         tracing::info!(?report, "finished defragment");
         Ok(Response::new(DefragmentResponse { header: None }))
     }

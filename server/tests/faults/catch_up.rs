@@ -42,7 +42,11 @@ async fn a_stop_breaks_an_install_off() {
     assert_eq!(process.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     let log = process.log_text();
     assert!(log.contains("broken off because the member stops"), "{log}");
-    assert!(log.contains("closed etcd server"), "{log}");
+    assert!(log.contains("closed etcd server") && !log.contains("cannot apply"), "{log}");
+    let data_dir = process.log.with_extension("");
+    let snap = std::fs::read_dir(data_dir.join("member/snap"));
+    let mut names = snap.unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
+    assert_eq!(names.find(|name| name.starts_with("tmp")), None, "the image is left");
     stage.start_again(&[behind]);
     assert!(ask::members_agree(&stage.urls).await > TXNS as i64);
 }

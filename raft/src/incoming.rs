@@ -1,0 +1,82 @@
+//! The file of a snapshot that a leader sends, from its first chunk until it is installed or of no use. What is in it is not
+//! looked at here.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use quorate_etcd_files::disk::{Disk, File};
+use quorate_proto::quoratepb as pb;
+
+use super::transport::PeerError;
+
+/// Removed by whoever has it last: the call that brought it may end before the install does.
+pub(super) struct Incoming {
+    disk: Arc<dyn Disk>,
+    path: PathBuf,
+    file: Arc<dyn File>,
+    length: u64,
+    crc: u32,
+    /// How long the last sync took.
+    pub(super) sync: Duration,
+    is_whole: bool,
+}
+
+impl Incoming {
+    pub(super) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Incoming, PeerError> {
+        let file = disk.create(&path).map_err(|error| failed(&path, &error))?;
+        Ok(Incoming { disk, path, file, length: 0, crc: 0, sync: Duration::ZERO, is_whole: false })
+    }
+
+    pub(super) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<Incoming, PeerError> {
+        if let Some(crc) = chunk.crc {
+            if crc != self.crc {
+                return Err(PeerError::Refused("the snapshot was damaged on its way".to_owned()));
+            }
+            let start = Instant::now();
+            self.file.sync_data().map_err(|error| failed(&self.path, &error))?;
+            self.sync = start.elapsed();
+            self.is_whole = true;
+        }
+        if !chunk.data.is_empty() {
+            let written = self.file.write_all_at(&chunk.data, self.length);
+            written.map_err(|error| failed(&self.path, &error))?;
+            self.length += chunk.data.len() as u64;
+            self.crc = crc32c::crc32c_append(self.crc, &chunk.data);
+        }
+        Ok(self)
+    }
+
+    pub(super) fn finish(self) -> Result<Incoming, PeerError> {
+        if !self.is_whole {
+            return Err(PeerError::Unreachable("the snapshot broke off".to_owned()));
+        }
+        Ok(self)
+    }
+
+    pub(super) fn path(&self) -> &Path {
+        &self.path
+    }
+}
+
+impl Drop for Incoming {
+    fn drop(&mut self) {
+        // Left-overs are removed at start at the latest.
+        let _ = self.disk.remove_file(&self.path);
+    }
+}
+
+fn failed(path: &Path, error: &std::io::Error) -> PeerError {
+    PeerError::Refused(format!("{}: {error}", path.display()))
+}
+
+/// Removes what an interrupted receive left behind.
+pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
+    for path in disk.list(dir)? {
+        let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
+        if name.starts_with("tmp") {
+            disk.remove_file(&path)?;
+        }
+    }
+    Ok(())
+}
