@@ -383,7 +383,7 @@ impl Kv for KvApi {
             let flushed = tokio::task::spawn_blocking(move || backend.flush()).await;
             flushed
                 .map_err(|error| Status::internal(error.to_string()))?
-                .map_err(|error| Status::unknown(error.to_string()))?;
+                .map_err(|error| status::from_storage(&error))?;
         }
         Ok(Response::new(CompactionResponse { header: self.context.header(now) }))
     }

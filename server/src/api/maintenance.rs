@@ -3,7 +3,6 @@
 use super::context::SharedContext;
 use super::{snapshot, status};
 use crate::apply::Reply;
-use crate::storage::StorageError;
 use crate::types::{ETCD_VERSION, QUOTA_BYTES_DEFAULT};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -133,10 +132,7 @@ impl Maintenance for MaintenanceApi {
         self.context.metrics.disk.defrag_inflight.set(0);
         let report = report?.map_err(|error| {
             tracing::warn!(%error, "failed to defragment");
-            match error {
-                StorageError::BrokenOff => Status::unavailable(error.to_string()),
-                _ => Status::unknown(error.to_string()),
-            }
+            status::from_storage(&error)
         })?;
         tracing::info!(?report, "finished defragment");
         Ok(Response::new(DefragmentResponse { header: None }))

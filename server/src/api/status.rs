@@ -3,6 +3,7 @@
 use crate::apply::Reply;
 use crate::mvcc::MvccError;
 use crate::raft::{ProposeError, ReadIndexError, TimeoutCause, TransferError};
+use crate::storage::StorageError;
 use quorate_http::code_name;
 use quorate_proto::errors::EtcdError;
 use tonic::Status;
@@ -52,6 +53,14 @@ pub fn from_mvcc(error: &MvccError) -> Status {
     match error.refusal() {
         Some(refusal) => refusal.into(),
         None => Status::unknown(error.to_string()),
+    }
+}
+
+/// The status of work on the state's files that has failed.
+pub(super) fn from_storage(error: &StorageError) -> Status {
+    match error {
+        StorageError::BrokenOff => Status::unavailable(error.to_string()),
+        _ => Status::unknown(error.to_string()),
     }
 }
 
