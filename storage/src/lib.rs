@@ -24,6 +24,7 @@ mod memory_engine;
 mod options;
 mod overlay_disk;
 mod pieces;
+mod read_ahead;
 mod redb_engine;
 mod rewrite;
 mod sled_engine;

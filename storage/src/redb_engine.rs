@@ -11,6 +11,7 @@
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
 use super::pieces::{may_go_on, next_piece};
+use super::read_ahead::{ReadAhead, Scanning};
 use super::written::Written;
 use super::{EngineError, Keyspace};
 use bytes::Bytes;
@@ -128,6 +129,7 @@ impl RedbEngine {
         for range in file.data_ranges()? {
             written.note(range);
         }
+        let file = ReadAhead::new(file);
         let backend = RedbFile { file, syncs: options.syncs, written: written.clone() };
         let database = redb::Builder::new()
             .set_cache_size(options.cache_bytes)
@@ -449,6 +451,7 @@ impl EngineView for RedbView {
             return Ok(());
         }
         let Some(rows) = self.rows(keyspace) else { return Ok(()) };
+        let _scanning = Scanning::begin();
         let range = match to {
             Some(to) => rows.range::<&[u8]>(from..to),
             None => rows.range::<&[u8]>(from..),
@@ -499,7 +502,7 @@ fn owned(value: Cow<'_, [u8]>) -> Bytes {
 /// A file of the disk interface as redb wants it.
 #[derive(Debug)]
 struct RedbFile {
-    file: Arc<dyn File>,
+    file: ReadAhead,
     syncs: bool,
     written: Arc<Written>,
 }
