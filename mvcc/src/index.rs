@@ -13,6 +13,7 @@ mod run;
 mod slot;
 #[cfg(test)]
 mod tests;
+mod tournament;
 
 pub(super) use key_index::{Found, KeyIndex};
 pub(super) use packed::Key;

@@ -3,13 +3,10 @@
 use super::key_index::KeyIndex;
 use super::node::Leaf;
 use super::packed::Packer;
-use super::run::{Block, Row, Run};
+use super::run::{Reader, Row, Run};
 use super::slot::Slot;
+use super::tournament::Tournament;
 use crate::parallel;
-use std::cmp::Reverse;
-use std::collections::VecDeque;
-use std::collections::binary_heap::{BinaryHeap, PeekMut};
-use std::sync::Arc;
 
 /// The leaves for all rows of `runs`, in order.
 pub(super) fn leaves(runs: Vec<Run>, n_threads: usize) -> Vec<Leaf> {
@@ -39,73 +36,37 @@ struct Part<'a> {
     readers: Vec<Reader>,
 }
 
-/// The row that a run has next. They sort by key, then by revision.
-#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
-struct Head {
-    key: Vec<u8>,
-    row: Row,
-    run: usize,
-}
-
 impl<'a> Part<'a> {
     fn of(runs: &[Run], from: &'a [u8], to: Option<&'a [u8]>) -> Part<'a> {
         let reader = |Run(blocks): &Run| {
             let n_below = |key: &[u8]| blocks.partition_point(|block| &*block.first_key < key);
             let inside = n_below(from).saturating_sub(1)..to.map_or(blocks.len(), n_below);
-            Reader { blocks: blocks[inside].iter().cloned().collect(), offset: 0 }
+            Reader::new(&blocks[inside])
         };
         Part { from, to, readers: runs.iter().map(reader).collect() }
     }
 
     fn merge(self) -> Vec<Leaf> {
-        let Part { from, to, mut readers } = self;
-        let mut heads = BinaryHeap::new();
-        for (run, reader) in readers.iter_mut().enumerate() {
-            // Boxed, because a heap moves what it holds.
-            let mut head = Box::new(Head { run, ..Head::default() });
-            while reader.advance(&mut head) {
-                if *head.key >= *from {
-                    heads.push(Reverse(head));
-                    break;
-                }
+        let Part { from, to, readers } = self;
+        let begun = readers.into_iter().filter_map(|mut reader| {
+            reader.advance()?;
+            while *reader.key < *from {
+                reader.advance()?;
             }
-        }
+            Some(reader)
+        });
+        let mut rows = Tournament::new(begun.collect());
         let mut leaves = Packer::<Slot>::default();
-        while let Some(mut least) = heads.peek_mut()
-            && to.is_none_or(|to| *least.0.key < *to)
+        while let Some(Reader { key, row, .. }) = rows.least()
+            && to.is_none_or(|to| **key < *to)
         {
-            let head = &mut *least.0;
-            match leaves.last_mut(&head.key) {
-                Some(slot) => slot.grow(|history| go_on(history, head.row)),
-                None => leaves.push(&head.key, begin(head.row).into()),
+            match leaves.last_mut(key) {
+                Some(slot) => slot.grow(|history| go_on(history, *row)),
+                None => leaves.push(key, begin(*row).into()),
             }
-            if !readers[head.run].advance(head) {
-                PeekMut::pop(least);
-            }
+            rows.advance();
         }
         leaves.finish()
-    }
-}
-
-/// What is left of a run.
-struct Reader {
-    blocks: VecDeque<Arc<Block>>,
-    /// In the first block.
-    offset: usize,
-}
-
-impl Reader {
-    /// Makes `head` the next row; false where there is none.
-    fn advance(&mut self, head: &mut Head) -> bool {
-        while let Some(block) = self.blocks.front() {
-            if let Some(row) = block.read(&mut self.offset, &mut head.key) {
-                head.row = row;
-                return true;
-            }
-            self.blocks.pop_front();
-            self.offset = 0;
-        }
-        false
     }
 }
 

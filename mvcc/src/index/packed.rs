@@ -292,7 +292,8 @@ pub(super) fn n_common(a: &[u8], b: &[u8]) -> usize {
     n + zip(&a[n..], &b[n..]).take_while(|(a, b)| a == b).count()
 }
 
-fn offset(bytes: usize) -> u32 {
+/// A place among the bytes of some keys.
+pub(super) fn offset(bytes: usize) -> u32 {
     bytes.try_into().expect("a request with a few keys is far below 4 GiB")
 }
 

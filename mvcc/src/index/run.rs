@@ -3,21 +3,24 @@
 //! Rows lie in the order of their revisions, so each belongs to another leaf, and a large index that is built row by row waits
 //! for the memory most of the time. A batch fits into the processor's cache, and its run is smaller than the index of its rows.
 
-use super::packed::n_common;
+use super::packed::{n_common, offset};
 use crate::{Revision, RevisionKey};
-use prost::encoding::{decode_varint, encode_varint};
 use quorate_etcd_files::rows::PairFacts;
+use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Memory of the rows that are sorted at once: some 40,000 of Kubernetes.
-const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 4 << 20 };
+/// Memory of the rows that are sorted at once: some 30,000 of Kubernetes.
+const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
 /// A run is given back in pieces of this size while the index grows.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 16 << 10 };
 /// Bytes of a key that are sorted by in one step.
-const DIGIT_BYTES: usize = 7;
+pub(super) const DIGIT_BYTES: usize = 7;
+/// Bytes of a block that are fetched from the memory at once, and those of a line in the processor's cache.
+const FETCH_BYTES: usize = 512;
+const LINE_BYTES: usize = 64;
 
-/// A stored row without its key, as far as the index needs it. Rows sort by their revisions.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+/// A stored row without its key, as far as the index needs it.
+#[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Row {
     pub(super) revision: Revision,
     pub(super) is_tombstone: bool,
@@ -28,41 +31,69 @@ pub(super) struct Row {
 
 /// Rows by key, those of one key by revision.
 #[derive(Debug)]
-pub(crate) struct Run(pub(super) Vec<Arc<Block>>);
+pub(crate) struct Run(pub(super) Vec<Block>);
 
-/// Neighbours in a run, at least one. Each is eight numbers, and what its key does not share with the one before.
-#[derive(Debug)]
+/// Neighbours in a run, at least one. Each is how much its key shares with the one before and how much not, those bytes, and
+/// the numbers of its [`Row`].
+#[derive(Clone, Debug)]
 pub(super) struct Block {
     pub(super) first_key: Box<[u8]>,
-    bytes: Box<[u8]>,
+    bytes: Arc<[u8]>,
 }
 
-impl Block {
-    /// Reads the row at `offset` and steps over it. `key` is that of the row before, and becomes this one's.
-    pub(super) fn read(&self, offset: &mut usize, key: &mut Vec<u8>) -> Option<Row> {
-        let mut rest = Some(&self.bytes[*offset..]).filter(|rest| !rest.is_empty())?;
-        if *offset == 0 {
-            self.first_key[..].clone_into(key);
-        }
-        let number = |_| decode_varint(&mut rest).expect("written by `write`").cast_signed();
-        let [n_shared, n_own, main, sub, mark, created, version, lease] =
-            std::array::from_fn(number);
-        let (own, rest) = rest.split_at(n_own as usize);
-        key.truncate(n_shared as usize);
-        key.extend_from_slice(own);
-        *offset = self.bytes.len() - rest.len();
-        let revision = Revision { main, sub };
-        Some(Row { revision, is_tombstone: mark == 1, created, version, lease })
+/// Goes through blocks of a run, and lets go of those behind it.
+#[derive(Default)]
+pub(super) struct Reader {
+    pub(super) key: Vec<u8>,
+    pub(super) row: Row,
+    bytes: Arc<[u8]>,
+    offset: usize,
+    /// How far `bytes` has been fetched.
+    fetched: usize,
+    later: VecDeque<Block>,
+}
+
+impl Reader {
+    /// A reader that stands before the first row.
+    pub(super) fn new(blocks: &[Block]) -> Reader {
+        Reader { later: blocks.iter().cloned().collect(), ..Reader::default() }
     }
 
-    fn write(bytes: &mut Vec<u8>, key_before: &[u8], key: &[u8], row: Row) {
-        let Row { revision: Revision { main, sub }, is_tombstone, created, version, lease } = row;
-        let (shared, own) = key.split_at(n_common(key_before, key));
-        let (n_shared, n_own, mark) = (shared.len() as i64, own.len() as i64, is_tombstone.into());
-        for number in [n_shared, n_own, main, sub, mark, created, version, lease] {
-            encode_varint(number.cast_unsigned(), bytes);
+    /// Steps to the next row, if there is one. Returns how many bytes its key shares with the one before.
+    pub(super) fn advance(&mut self) -> Option<usize> {
+        if self.offset < self.bytes.len() {
+            return Some(self.read());
         }
-        bytes.extend_from_slice(own);
+        let Block { first_key, bytes } = self.later.pop_front()?;
+        let n_shared = n_common(&self.key, &first_key);
+        first_key[..].clone_into(&mut self.key);
+        (self.bytes, self.offset, self.fetched) = (bytes, 0, 0);
+        self.read();
+        Some(n_shared)
+    }
+
+    fn read(&mut self) -> usize {
+        let mut rest = &self.bytes[self.offset..];
+        if self.offset + LINE_BYTES > self.fetched {
+            // No processor foresees hundreds of runs, and it waits for several lines no longer than for one.
+            std::hint::black_box(rest.iter().take(FETCH_BYTES).step_by(LINE_BYTES).copied().max());
+            self.fetched = self.offset + FETCH_BYTES;
+        }
+        let n_shared = take_number(&mut rest) as usize;
+        let n_own = take_number(&mut rest) as usize;
+        let (own, mut rest) = rest.split_at(n_own);
+        self.key.truncate(n_shared);
+        self.key.extend_from_slice(own);
+        let mut number = || take_number(&mut rest).cast_signed();
+        self.row = Row {
+            revision: Revision { main: number(), sub: number() },
+            is_tombstone: number() == 1,
+            created: number(),
+            version: number(),
+            lease: number(),
+        };
+        self.offset = self.bytes.len() - rest.len();
+        n_shared
     }
 }
 
@@ -70,22 +101,39 @@ impl Block {
 #[derive(Debug, Default)]
 pub(crate) struct Sorter {
     runs: Vec<Run>,
-    /// The keys of the batch, one behind the other.
-    keys: Vec<u8>,
-    /// Where each of them ends.
-    ends: Vec<usize>,
-    rows: Vec<Row>,
+    /// Each row of the batch: its key, then its numbers as a block has them.
+    bytes: Vec<u8>,
+    places: Vec<Place>,
+}
+
+/// Where a row is in its batch, and what it is being sorted by.
+#[derive(Clone, Copy, Debug)]
+struct Place {
+    digit: u64,
+    start: u32,
+    key_end: u32,
+    end: u32,
+}
+
+impl Place {
+    fn key(self, batch: &[u8]) -> &[u8] {
+        &batch[self.start as usize..self.key_end as usize]
+    }
 }
 
 impl Sorter {
     /// Adds a row that is newer than all before it.
     pub(crate) fn push(&mut self, row: RevisionKey, facts: PairFacts<'_>) {
-        let RevisionKey { revision, is_tombstone } = row;
-        let PairFacts { key, create_revision: created, version, lease } = facts;
-        self.keys.extend_from_slice(key);
-        self.ends.push(self.keys.len());
-        self.rows.push(Row { revision, is_tombstone, created, version, lease });
-        if self.keys.len() + size_of_val(self.rows.as_slice()) >= BATCH_BYTES {
+        let RevisionKey { revision: Revision { main, sub }, is_tombstone } = row;
+        let PairFacts { key, create_revision, version, lease } = facts;
+        let start = offset(self.bytes.len());
+        self.bytes.extend_from_slice(key);
+        let key_end = offset(self.bytes.len());
+        for number in [main, sub, is_tombstone.into(), create_revision, version, lease] {
+            put_number(&mut self.bytes, number.cast_unsigned());
+        }
+        self.places.push(Place { digit: 0, start, key_end, end: offset(self.bytes.len()) });
+        if self.bytes.len() >= BATCH_BYTES {
             self.close();
         }
     }
@@ -96,61 +144,81 @@ impl Sorter {
         self.runs
     }
 
-    fn key(&self, position: usize) -> &[u8] {
-        let start = position.checked_sub(1).map_or(0, |before| self.ends[before]);
-        &self.keys[start..self.ends[position]]
-    }
-
     fn close(&mut self) {
+        let batch = &self.bytes[..];
+        sort(&mut self.places, batch);
         let (mut blocks, mut bytes) = (Vec::new(), Vec::new());
-        let mut order = self.order().peekable();
-        while let Some(first_key) = order.peek().map(|position| self.key(*position)) {
+        let mut places = self.places.drain(..).peekable();
+        while let Some(first_key) = places.peek().map(|place| place.key(batch)) {
             let mut key_before = first_key;
             bytes.clear();
-            while let Some(position) = order.next_if(|_| bytes.len() < BLOCK_BYTES) {
-                let key = self.key(position);
-                Block::write(&mut bytes, key_before, key, self.rows[position]);
+            while let Some(place) = places.next_if(|_| bytes.len() < BLOCK_BYTES) {
+                let key = place.key(batch);
+                let n_shared = n_common(key_before, key);
+                put_number(&mut bytes, n_shared as u64);
+                put_number(&mut bytes, (key.len() - n_shared) as u64);
+                bytes
+                    .extend_from_slice(&batch[place.start as usize + n_shared..place.end as usize]);
                 key_before = key;
             }
-            blocks.push(Arc::new(Block { first_key: first_key.into(), bytes: bytes[..].into() }));
+            blocks.push(Block { first_key: first_key.into(), bytes: bytes[..].into() });
         }
         self.runs.push(Run(blocks));
-        self.keys.clear();
-        self.ends.clear();
-        self.rows.clear();
+        self.bytes.clear();
     }
+}
 
-    /// The positions of the batch in the order of a run. A comparison of keys would pass over their long common beginnings
-    /// again and again. So a group is sorted by a number, made of the first bytes in which its keys differ, and those
-    /// with equal numbers are a group again.
-    fn order(&self) -> impl Iterator<Item = usize> + use<> {
-        let mut order: Vec<_> = (0..self.rows.len()).map(|position| (0, position)).collect();
-        let mut groups = vec![(order.as_mut_slice(), 0)];
-        while let Some((group, n_alike)) = groups.pop() {
-            let rests = group.iter().map(|(_, position)| &self.key(*position)[n_alike..]);
-            let common = rests.reduce(|common, rest| &common[..n_common(common, rest)]);
-            let n_alike = n_alike + common.map_or(0, <[u8]>::len);
-            for (number, position) in group.iter_mut() {
-                *number = digit(&self.key(*position)[n_alike..]);
-            }
-            group.sort_unstable_by_key(|(number, _)| *number);
-            for tied in group.chunk_by_mut(|a, b| a.0 == b.0).filter(|tied| tied.len() > 1) {
-                match self.key(tied[0].1).len() < n_alike + DIGIT_BYTES {
-                    // Rows of one key, which came in the order of their revisions.
-                    true => tied.sort_unstable(),
-                    false => groups.push((tied, n_alike + DIGIT_BYTES)),
-                }
+/// Brings a batch into the order of a run. A comparison of keys would pass over their long common beginnings again and again.
+/// So a group is sorted by a number, made of the first bytes in which its keys differ, and those with equal numbers are a
+/// group again.
+fn sort(places: &mut [Place], batch: &[u8]) {
+    let mut groups = vec![(places, 0)];
+    while let Some((group, n_alike)) = groups.pop() {
+        let rests = group.iter().map(|place| &place.key(batch)[n_alike..]);
+        let common = rests.reduce(|common, rest| &common[..n_common(common, rest)]);
+        let n_alike = n_alike + common.map_or(0, <[u8]>::len);
+        for place in group.iter_mut() {
+            place.digit = digit(&place.key(batch)[n_alike..]);
+        }
+        group.sort_unstable_by_key(|place| place.digit);
+        for tied in group.chunk_by_mut(|a, b| a.digit == b.digit).filter(|tied| tied.len() > 1) {
+            match tied[0].key(batch).len() < n_alike + DIGIT_BYTES {
+                // Rows of one key, which came in the order of their revisions.
+                true => tied.sort_unstable_by_key(|place| place.start),
+                false => groups.push((tied, n_alike + DIGIT_BYTES)),
             }
         }
-        order.into_iter().map(|(_, position)| position)
     }
 }
 
 /// The first bytes of `rest` and how many they are, as a number that sorts like them.
-fn digit(rest: &[u8]) -> u64 {
-    let n = rest.len().min(DIGIT_BYTES);
-    let mut bytes = [0; DIGIT_BYTES + 1];
-    bytes[..n].copy_from_slice(&rest[..n]);
-    bytes[DIGIT_BYTES] = n as u8;
-    u64::from_be_bytes(bytes)
+pub(super) fn digit(rest: &[u8]) -> u64 {
+    let word = rest.first_chunk().copied().unwrap_or_else(|| {
+        let mut word = [0; DIGIT_BYTES + 1];
+        word[..rest.len()].copy_from_slice(rest);
+        word
+    });
+    u64::from_be_bytes(word) & !0xff | rest.len().min(DIGIT_BYTES) as u64
+}
+
+/// Seven bits to a byte. `prost` does the same for any buffer and any input, at several times the cost.
+fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
+    while number >= 0x80 {
+        bytes.push(number as u8 | 0x80);
+        number >>= 7;
+    }
+    bytes.push(number as u8);
+}
+
+#[inline]
+fn take_number(bytes: &mut &[u8]) -> u64 {
+    let (mut number, mut shift) = (0, 0);
+    while let Some(&byte) = bytes.split_off_first() {
+        number |= u64::from(byte & 0x7f) << shift;
+        if byte < 0x80 {
+            break;
+        }
+        shift += 7;
+    }
+    number
 }
