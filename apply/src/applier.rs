@@ -278,12 +278,13 @@ impl Machine for Applier {
     fn apply(&mut self, entries: &[CommittedEntry]) -> Result<Vec<Applied<Outcome>>, Fatal> {
         let Some(first) = entries.first() else { return Ok(Vec::new()) };
         let mut batch = Batch::applied(first.mark.clone());
-        let mut outcomes = Vec::with_capacity(entries.len());
+        let mut outcomes =
+            Vec::with_capacity(entries.iter().filter(|entry| entry.is_awaited).count());
         for (position, entry) in entries.iter().enumerate() {
             if position > 0 {
                 batch.advance(entry.mark.clone());
             }
-            outcomes.extend(self.apply_entry(&mut batch, entry)?);
+            outcomes.extend(self.apply_entry(&mut batch, entry)?.filter(|_| entry.is_awaited));
         }
         self.mark = batch.mark().cloned();
         self.state.backend.write(batch).map_err(Fatal::new)?;

@@ -66,12 +66,15 @@ fn branch(request: &TxnRequest, holds: bool) -> &[RequestOp] {
 
 /// A comparison holds when it holds for every key of its interval; an empty interval is a missing key.
 fn compare_holds(view: &ReadView<'_>, compare: &Compare) -> Result<bool, MvccError> {
+    // Each write of Kubernetes compares a revision, and every entry behind it would wait while its row comes from the disk.
+    let keys_only = !matches!(compare.target(), CompareTarget::Value | CompareTarget::Lease);
     if compare.range_end.is_empty() {
-        let pair = view.get(&compare.key)?;
+        let pair = if keys_only { view.numbers(&compare.key) } else { view.get(&compare.key)? };
         return Ok(pair_holds(compare, pair.as_ref()));
     }
     let (key, range_end) = (compare.key.clone(), compare.range_end.clone());
-    let pairs = view.range(&RangeRequest { key, range_end, ..RangeRequest::default() })?.kvs;
+    let pairs =
+        view.range(&RangeRequest { key, range_end, keys_only, ..RangeRequest::default() })?.kvs;
     if pairs.is_empty() {
         return Ok(pair_holds(compare, None));
     }

@@ -90,6 +90,11 @@ impl Index {
         self.root.read().read(key, |history| history.row_at(at))?
     }
 
+    /// What is known here of the pair of `key` at main revision `at`.
+    pub(super) fn get(&self, key: &[u8], at: i64) -> Option<Found> {
+        self.root.read().read(key, |history| history.get(at))?
+    }
+
     /// The rows of `key` from main revision `from` to `to`, both included; the oldest `n_max` of them.
     pub(super) fn rows_between(
         &self,

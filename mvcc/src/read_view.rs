@@ -114,6 +114,12 @@ impl<'a> ReadView<'a> {
         }
     }
 
+    /// The revisions and the version of `key`, if it exists, in a pair that has nothing else. No row is read for them.
+    pub fn numbers(&self, key: &[u8]) -> Option<KeyValue> {
+        let found = self.store.index.get(key, self.current)?;
+        Some(Candidate { found, key: Bytes::new() }.into_pair())
+    }
+
     /// Answers a range request. Interval, sort, filters and limit follow etcd; the request was checked by `api`.
     ///
     /// # Errors

@@ -212,7 +212,9 @@ impl WriteTxn<'_> {
 
 impl Drop for WriteTxn<'_> {
     fn drop(&mut self) {
-        // After `finish` nothing is open any more and this does nothing.
-        self.close();
+        // After `finish` nothing is left to count or to close.
+        if self.n_ops > 0 {
+            self.close();
+        }
     }
 }

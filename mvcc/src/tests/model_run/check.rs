@@ -109,6 +109,14 @@ impl Run {
         self.check_hash(0);
         let state = self.model.state(revision);
         assert_eq!(self.harness.store.counters().keys.get(), state.len() as i64);
+        for pair in state.values() {
+            let known =
+                self.harness.store.read(|view| Ok(view.numbers(&pair.key))).unwrap().unwrap();
+            assert_eq!(
+                (known.create_revision, known.mod_revision, known.version),
+                (pair.create_revision, pair.mod_revision, pair.version)
+            );
+        }
         let mut leased = Vec::new();
         self.harness.store.for_each_leased(|key, lease| leased.push((key.to_vec(), lease)));
         let expected = state.values().filter(|pair| pair.lease != 0);
