@@ -17,18 +17,17 @@ use super::core::{
 };
 use super::error::Fatal;
 use super::incoming::Incoming;
+use super::light::is_light;
 use super::log::LogStore;
 use super::machine::{
     AppliedState, CommittedEntry, CommittedPayload, Machine, MembershipChange, SnapshotSource,
 };
 use super::membership::StoredMembership;
-use super::waiters::{Notice, Waiters};
+use super::waiters::Waiters;
 use quorate_storage::AppliedMark;
 
 /// Groups of entries that wait for the apply thread.
 const TASKS: usize = 4;
-/// Plain puts that are not worth waking the apply thread for.
-const LIGHT_MAX: usize = 4;
 
 /// How far this member has applied, for everyone who wants to know.
 pub(super) struct Progress {
@@ -151,10 +150,10 @@ impl<M: Machine> Worker<M> {
 
     fn apply(&mut self, entries: &[Entry]) -> Result<(), Fatal> {
         let has_waiters = self.waiters.count() > 0;
-        let committed = entries
-            .iter()
-            .map(|entry| self.committed(entry, has_waiters))
-            .collect::<Result<Vec<_>, _>>()?;
+        let mut committed = Vec::with_capacity(entries.len());
+        for entry in entries {
+            committed.push(self.committed(entry, has_waiters)?);
+        }
         let outcomes = self.machine.apply(&committed)?;
         let Some(last) = committed.last() else { return Ok(()) };
         let changes = committed.iter().rev().find_map(|entry| match &entry.payload {
@@ -165,9 +164,7 @@ impl<M: Machine> Worker<M> {
             self.progress.membership.send_replace(Arc::new(membership));
         }
         self.progress.applied.send_replace(last.mark.clone());
-        for applied in outcomes {
-            self.waiters.tell(applied.request_id, Notice::Outcome(applied.outcome));
-        }
+        self.waiters.tell_all(outcomes);
         Ok(())
     }
 
@@ -277,15 +274,6 @@ impl StateMachineAdapter {
             last_membership: core_stored_membership(&state.membership),
         }
     }
-}
-
-/// Whether entries are so few and simple that they change memory and read no disk.
-fn is_light(entries: &[Entry]) -> bool {
-    let is_light = |entry: &Entry| match &entry.payload {
-        EntryData::Command(command) => command.is_plain_put(),
-        EntryData::Blank | EntryData::Change(_) => false,
-    };
-    entries.len() <= LIGHT_MAX && entries.iter().all(is_light)
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachineAdapter {

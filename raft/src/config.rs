@@ -9,7 +9,7 @@ use quorate_state::types::MemberId;
 pub const APPLY_MAX: usize = 200;
 /// Proposals are refused when the log is this many entries ahead of the machine (etcd's maxGapBetweenApplyAndCommitIndex).
 pub const APPLY_GAP_MAX: u64 = 5000;
-/// Proposals that wait to be handed to the leader.
+/// Proposals that wait for raft's thread, and there to be sent to the leader.
 pub const PROPOSE_QUEUE: usize = 8192;
 /// Proposals of this member without an outcome, after which more are refused.
 pub const PROPOSALS_MAX: usize = 65_536;

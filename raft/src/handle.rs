@@ -15,6 +15,8 @@ use super::apply::Progress;
 use super::config::{Observer, RaftConfig};
 use super::core::Core;
 use super::error::{Fatal, ForwardError};
+use super::handover;
+use super::intake::Submission;
 use super::leader::{LeaderInfo, Role};
 use super::leading::Leading;
 use super::log::LogStore;
@@ -37,7 +39,8 @@ pub(super) struct Shared<O> {
     pub(super) leader: watch::Receiver<LeaderInfo>,
     pub(super) leading: Arc<Leading>,
     pub(super) relay: mpsc::Sender<RelayItem>,
-    pub(super) reads: mpsc::Sender<ReadWaiter>,
+    pub(super) intake: handover::Sender<Submission>,
+    pub(super) reads: handover::Sender<ReadWaiter>,
     pub(super) observer: Arc<dyn Observer>,
     pub(super) handler: Arc<dyn PeerHandler>,
     pub(super) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,

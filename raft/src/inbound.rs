@@ -18,11 +18,13 @@ use super::apply::{Image, Progress};
 use super::config::{Observer, PROPOSALS_MAX};
 use super::confirm;
 use super::core::{
-    Core, CoreSnapshot, CoreSnapshotMeta, LeaderId, Setback, SetbackSink, SubmissionResponder,
-    TypeConfig, core_stored_membership,
+    Core, CoreSnapshot, CoreSnapshotMeta, LeaderId, Setback, SetbackSink, TypeConfig,
+    core_stored_membership,
 };
 use super::error::Fatal;
+use super::handover;
 use super::incoming::Incoming;
+use super::intake::Submission;
 use super::leader::Heard;
 use super::leading::{Leading, Refusal};
 use super::log::LogStore;
@@ -41,6 +43,7 @@ pub type IsRemoved = Arc<dyn Fn(MemberId) -> bool + Send + Sync>;
 /// The receiving end of a member.
 pub(super) struct Inbound {
     pub(super) core: Core,
+    pub(super) intake: handover::Sender<Submission>,
     pub(super) log: LogStore,
     pub(super) heard: Arc<Heard>,
     pub(super) leading: Arc<Leading>,
@@ -134,20 +137,21 @@ impl PeerHandler for Inbound {
         mut requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Answers<pb::RelayResponse> {
         let (answers, receiver) = mpsc::channel(RELAY_ANSWERS);
-        let (core, leading) = (self.core.clone(), self.leading.clone());
-        let sink = Arc::new(FollowerSink(answers.clone()));
+        let (intake, leading) = (self.intake.clone(), self.leading.clone());
+        let sink: Arc<dyn SetbackSink> = Arc::new(FollowerSink(answers.clone()));
         tokio::spawn(async move {
             while let Some(request) = requests.next().await {
                 let ids = request.request_ids.iter().copied();
                 for (id, bytes) in ids.zip(request.proposals) {
-                    let responder = SubmissionResponder::new(id, sink.clone());
                     let command = Command::encoded(bytes);
                     if let Err(error) = command.prepare() {
                         tracing::error!(from = format_args!("{from:x}"), %error, "no request was relayed");
                         sink.setback(id, Setback::Discarded);
                         continue;
                     }
-                    if core.client_write_ff(Arc::new(command), Some(responder)).await.is_err() {
+                    let (command, follower) = (Arc::new(command), Some(sink.clone()));
+                    if intake.send(Submission { request_id: id, command, follower }).await.is_err()
+                    {
                         sink.setback(id, Setback::Rejected);
                     }
                 }

@@ -37,12 +37,9 @@ impl Command {
         Command { bytes, request: Mutex::default() }
     }
 
-    /// Whether the request is a put that needs nothing of the state but the index: no previous pair, no former value.
-    /// False where the request is not decoded yet.
-    pub fn is_plain_put(&self) -> bool {
-        let request = self.request.lock();
-        let put = request.as_ref().and_then(|request| request.put.as_ref());
-        put.is_some_and(|put| !put.prev_kv && !put.ignore_value && !put.ignore_lease)
+    /// What `look` sees in the request; `None` where it is not decoded yet.
+    pub(super) fn peek<T>(&self, look: impl FnOnce(&InternalRaftRequest) -> T) -> Option<T> {
+        self.request.lock().as_deref().map(look)
     }
 
     /// Decodes the request ahead of its time, so that the apply thread finds it decoded.

@@ -8,9 +8,10 @@ use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::config::{APPLY_GAP_MAX, PROPOSALS_MAX, REJECTED_PAUSE};
-use super::core::{Setback, SubmissionResponder};
+use super::core::Setback;
 use super::error::{ProposeError, TimeoutCause};
 use super::handle::{Raft, Shared};
+use super::intake::Submission;
 use super::leading::Refusal;
 use super::machine::Command;
 use super::relay::RelayItem;
@@ -30,7 +31,7 @@ struct Waiting<'a, O> {
     notice: oneshot::Receiver<Notice<O>>,
 }
 
-impl<'a, O> Waiting<'a, O> {
+impl<'a, O: Send + 'static> Waiting<'a, O> {
     fn new(waiters: &'a Waiters<O>, request_id: u64) -> Self {
         Waiting { waiters, request_id, notice: waiters.register(request_id) }
     }
@@ -148,13 +149,10 @@ impl<O: Send + 'static> Shared<O> {
         proposal: &Proposal,
     ) -> Result<(), ProposeError> {
         match proposal {
-            Proposal::Command(command) if leader == self.config.member_id => {
-                let responder = SubmissionResponder::new(request_id, self.waiters.clone());
-                let submitted = self.core.client_write_ff(command.clone(), Some(responder)).await;
-                submitted.map_err(|_| ProposeError::Stopped)
-            }
             Proposal::Command(command) => {
-                self.relay_item(RelayItem::Proposal(request_id, command.clone())).await
+                let submission =
+                    Submission { request_id, command: command.clone(), follower: None };
+                self.intake.send(submission).await.map_err(|_| ProposeError::Stopped)
             }
             Proposal::Change(change) if leader == self.config.member_id => {
                 let (leading, waiters) = (self.leading.clone(), self.waiters.clone());
@@ -174,13 +172,10 @@ impl<O: Send + 'static> Shared<O> {
                 Ok(())
             }
             Proposal::Change(change) => {
-                self.relay_item(RelayItem::Change(Box::new(change.clone()))).await
+                let change = RelayItem::Change(Box::new(change.clone()));
+                self.relay.send(change).await.map_err(|_| ProposeError::Stopped)
             }
         }
-    }
-
-    async fn relay_item(&self, item: RelayItem) -> Result<(), ProposeError> {
-        self.relay.send(item).await.map_err(|_| ProposeError::Stopped)
     }
 
     /// Waits for a change of the leader, but not long: the refusal may have been a matter of a moment.

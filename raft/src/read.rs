@@ -3,16 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::config::{READ_QUEUE, READ_RETRY, REJECTED_PAUSE};
+use super::config::{READ_RETRY, REJECTED_PAUSE};
 use super::error::ReadIndexError;
 use super::handle::{Raft, Shared};
+use super::handover::{Caller, Receiver};
 use super::relay::RelayItem;
 
 /// A read that waits for its index.
-pub(super) type ReadWaiter = oneshot::Sender<Result<u64, ReadIndexError>>;
+pub(super) type ReadWaiter = Caller<Result<u64, ReadIndexError>>;
 
 impl<O: Send + 'static> Raft<O> {
     /// Waits until this member has applied everything that was acknowledged anywhere before this call; returns the
@@ -22,7 +23,10 @@ impl<O: Send + 'static> Raft<O> {
     /// [`ReadIndexError::Timeout`] and [`ReadIndexError::LeaderChanged`] after `5 s + 2 × election timeout`, or
     /// the first of them half a second later where an earlier question was under way.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
-        let (waiter, answer) = oneshot::channel();
+        if let Some(index) = self.shared.index_when_alone() {
+            return Ok(index);
+        }
+        let (waiter, answer) = Caller::new();
         let ask = async {
             self.shared.reads.send(waiter).await.map_err(|_| ReadIndexError::Stopped)?;
             answer.await.map_err(|_| ReadIndexError::Stopped)?
@@ -33,14 +37,14 @@ impl<O: Send + 'static> Raft<O> {
     }
 }
 
-/// Runs until the handle's end of the queue is dropped.
+/// Runs until the member stops.
 pub(super) async fn collect<O: Send + 'static>(
     shared: Arc<Shared<O>>,
-    mut reads: mpsc::Receiver<ReadWaiter>,
+    mut reads: Receiver<ReadWaiter>,
 ) {
-    let mut batch = Vec::new();
-    while reads.recv_many(&mut batch, READ_QUEUE).await > 0 {
-        let waiters = std::mem::take(&mut batch);
+    loop {
+        reads.filled().await;
+        let waiters = reads.take();
         let deadline = Instant::now() + shared.config.request_timeout();
         match shared.ask(deadline).await {
             Ok(index) if shared.progress.applied.borrow().index >= index => {
@@ -73,13 +77,25 @@ async fn release<O: Send + 'static>(
 }
 
 fn answer_all(waiters: Vec<ReadWaiter>, answer: Result<u64, ReadIndexError>) {
-    for waiter in waiters {
-        // The reader may have given up.
-        let _ = waiter.send(answer);
-    }
+    Caller::answer_all(waiters.into_iter().map(|waiter| (waiter, answer)).collect());
 }
 
 impl<O: Send + 'static> Shared<O> {
+    /// The only member of a cluster has nobody to ask: whatever was acknowledged, it has applied.
+    fn index_when_alone(&self) -> Option<u64> {
+        // The log is first to know of a member that comes, and the state last to know of one that goes.
+        let is_alone =
+            self.log.is_alone() && self.progress.membership.borrow().membership.members.len() == 1;
+        if !is_alone || self.stopping.is_cancelled() || self.progress.fatal.borrow().is_some() {
+            return None;
+        }
+        let info = *self.leader.borrow();
+        let applied = self.progress.applied.borrow();
+        // Every start begins a new term, whose entries lie behind all that an earlier run has acknowledged.
+        let is_own = (applied.term, applied.leader_member_id) == (info.term, self.config.member_id);
+        (is_own && info.leader == Some(self.config.member_id)).then_some(applied.index)
+    }
+
     /// Asks until there is an answer: again after 500 ms without one, and when the leader has changed.
     async fn ask(&self, deadline: Instant) -> Result<u64, ReadIndexError> {
         let elected_before = self.leader.borrow().elected_at;

@@ -21,8 +21,10 @@ use super::core::Core;
 use super::core::{Setback, SetbackSink};
 use super::error::Fatal;
 use super::handle::{Raft, Shared};
+use super::handover;
 use super::inbound::{Inbound, IsRemoved};
 use super::incoming::remove_left_overs;
+use super::intake::{self, Submission};
 use super::leader::{Heard, LeaderInfo, LeaderWatch, Role};
 use super::leading::{Leading, Refusal};
 use super::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
@@ -84,7 +86,9 @@ impl<O: Send + 'static> Raft<O> {
             progress: progress.clone(),
             change: Default::default(),
         });
+        let (intake, submissions) = handover::queue(PROPOSE_QUEUE);
         let handler = Arc::new(Inbound {
+            intake: intake.clone(),
             core: core.clone(),
             log: log.clone(),
             heard: heard.clone(),
@@ -98,7 +102,7 @@ impl<O: Send + 'static> Raft<O> {
         });
         let leader_info = watch::Sender::new(LeaderInfo::default());
         let (relay, relay_items) = mpsc::channel(PROPOSE_QUEUE);
-        let (reads, read_waiters) = mpsc::channel(READ_QUEUE);
+        let (reads, read_waiters) = handover::queue(READ_QUEUE);
         let shared = Arc::new(Shared {
             ids: RequestIds::new(config.member_id),
             core,
@@ -109,6 +113,7 @@ impl<O: Send + 'static> Raft<O> {
             leader: leader_info.subscribe(),
             leading,
             relay,
+            intake,
             reads,
             observer,
             handler,
@@ -118,8 +123,8 @@ impl<O: Send + 'static> Raft<O> {
             threads: parking_lot::Mutex::new(threads),
             config,
         });
-        let tasks = Tasks { heard, leader_info, relay_items, read_waiters, asked, addresses };
-        tasks.spawn(&shared);
+        Tasks { heard, leader_info, submissions, relay_items, read_waiters, asked, addresses }
+            .spawn(&shared);
         Ok(Raft { shared })
     }
 }
@@ -252,7 +257,8 @@ struct Tasks {
     heard: Arc<Heard>,
     leader_info: watch::Sender<LeaderInfo>,
     relay_items: mpsc::Receiver<RelayItem>,
-    read_waiters: mpsc::Receiver<read::ReadWaiter>,
+    submissions: handover::Receiver<Submission>,
+    read_waiters: handover::Receiver<read::ReadWaiter>,
     asked: mpsc::Receiver<confirm::Question>,
     addresses: Arc<Addresses>,
 }
@@ -288,6 +294,7 @@ impl Tasks {
         };
         let stop = || shared.stopping.clone().cancelled_owned();
         spawn_until(stop(), leader_watch.run());
+        spawn_until(stop(), intake::run(shared.clone(), self.submissions));
         spawn_until(stop(), relay.run(self.relay_items));
         spawn_until(stop(), confirmer.run(self.asked));
         spawn_until(stop(), read::collect(shared.clone(), self.read_waiters));

@@ -8,6 +8,8 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use super::core::{Setback, SetbackSink};
+use super::handover::Caller;
+use super::machine::Applied;
 use quorate_state::types::MemberId;
 
 /// Locks, so that callers on many threads rarely meet.
@@ -26,7 +28,7 @@ pub(super) enum Notice<O> {
 
 /// All callers of this member that wait.
 pub(super) struct Waiters<O> {
-    shards: [Mutex<HashMap<u64, oneshot::Sender<Notice<O>>>>; SHARDS],
+    shards: [Mutex<HashMap<u64, Caller<Notice<O>>>>; SHARDS],
     count: AtomicUsize,
 }
 
@@ -35,26 +37,9 @@ impl<O> Waiters<O> {
         Waiters { shards: std::array::from_fn(|_| Mutex::default()), count: AtomicUsize::new(0) }
     }
 
-    /// Registers a caller; it hears exactly one notice, or none if it is forgotten first.
-    pub(super) fn register(&self, request_id: u64) -> oneshot::Receiver<Notice<O>> {
-        let (sender, receiver) = oneshot::channel();
-        if self.shard(request_id).lock().insert(request_id, sender).is_none() {
-            self.count.fetch_add(1, Ordering::Relaxed);
-        }
-        receiver
-    }
-
     /// Nobody waits for this any more.
     pub(super) fn forget(&self, request_id: u64) {
         self.take(request_id);
-    }
-
-    /// Tells the caller, if there is one.
-    pub(super) fn tell(&self, request_id: u64, notice: Notice<O>) {
-        if let Some(sender) = self.take(request_id) {
-            // The caller may have given up just now.
-            let _ = sender.send(notice);
-        }
     }
 
     /// Does a caller wait for this id?
@@ -67,14 +52,41 @@ impl<O> Waiters<O> {
         self.count.load(Ordering::Relaxed)
     }
 
-    fn take(&self, request_id: u64) -> Option<oneshot::Sender<Notice<O>>> {
+    fn take(&self, request_id: u64) -> Option<Caller<Notice<O>>> {
         let sender = self.shard(request_id).lock().remove(&request_id)?;
         self.count.fetch_sub(1, Ordering::Relaxed);
         Some(sender)
     }
 
-    fn shard(&self, request_id: u64) -> &Mutex<HashMap<u64, oneshot::Sender<Notice<O>>>> {
+    fn shard(&self, request_id: u64) -> &Mutex<HashMap<u64, Caller<Notice<O>>>> {
         &self.shards[request_id as usize % SHARDS]
+    }
+}
+
+impl<O: Send + 'static> Waiters<O> {
+    /// Registers a caller; it hears exactly one notice, or none if it is forgotten first.
+    pub(super) fn register(&self, request_id: u64) -> oneshot::Receiver<Notice<O>> {
+        let (caller, notice) = Caller::new();
+        if self.shard(request_id).lock().insert(request_id, caller).is_none() {
+            self.count.fetch_add(1, Ordering::Relaxed);
+        }
+        notice
+    }
+
+    /// Tells the caller, if there is one.
+    pub(super) fn tell(&self, request_id: u64, notice: Notice<O>) {
+        if let Some(caller) = self.take(request_id) {
+            caller.answer(notice);
+        }
+    }
+
+    /// Tells those that wait for one of these outcomes.
+    pub(super) fn tell_all(&self, outcomes: Vec<Applied<O>>) {
+        let mut answers = Vec::with_capacity(outcomes.len());
+        for Applied { request_id, outcome } in outcomes {
+            answers.extend(self.take(request_id).map(|caller| (caller, Notice::Outcome(outcome))));
+        }
+        Caller::answer_all(answers);
     }
 }
 
@@ -105,8 +117,8 @@ mod tests {
     use super::*;
 
     /// A caller hears its own notice and nobody else's.
-    #[test]
-    fn notices_find_their_caller() {
+    #[tokio::test]
+    async fn notices_find_their_caller() {
         let waiters = Waiters::<u32>::new();
         let mut one = waiters.register(1);
         let mut two = waiters.register(2);

@@ -29,8 +29,10 @@ const READ_BYTES: usize = 2 << 20;
 /// the member that it is adding.
 pub(crate) type MembershipSeen = Arc<dyn Fn(&Membership) + Send + Sync>;
 
-/// An entry up to this size may be written on the spot.
-const LONE_BYTES_MAX: usize = 64 << 10;
+/// Up to so many entries, of so many bytes together, may be written on the spot. More are a sign that others will come
+/// meanwhile, and share the writer thread's next sync.
+const FEW_MAX: usize = 16;
+const FEW_BYTES_MAX: usize = 64 << 10;
 
 /// Who writes an entry, by what raft has to do meanwhile.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -66,8 +68,8 @@ impl Place {
     }
 
     fn write_when(&self, entries: &[Entry]) -> WriteWhen {
-        let [entry] = entries else { return WriteWhen::Queued };
-        if size(entry) > LONE_BYTES_MAX {
+        let [entry, ..] = entries else { return WriteWhen::Queued };
+        if entries.len() > FEW_MAX || entries.iter().map(size).sum::<usize>() > FEW_BYTES_MAX {
             return WriteWhen::Queued;
         }
         if self.sends(&entry.log_id) { WriteWhen::Sent } else { WriteWhen::Now }
@@ -116,6 +118,11 @@ impl LogStore {
     /// Index of the last entry that is known to be committed.
     pub(crate) fn committed_index(&self) -> u64 {
         commit_index(self.view.lock().committed.as_ref())
+    }
+
+    /// Whether the newest membership that was appended has a single member.
+    pub(crate) fn is_alone(&self) -> bool {
+        self.place.is_alone.load(Ordering::Relaxed)
     }
 
     /// The last entry, on disk or on its way.

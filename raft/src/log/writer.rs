@@ -1,8 +1,8 @@
 //! The queue of the log and the one thread that writes it. The thread drains the queue, appends all frames, syncs once,
 //! and tells all that waited: group commit. Votes go the same way, so that they are ordered with the entries.
 //!
-//! A lone entry need not go through the thread: waking it and being woken by it takes longer than many a disk takes to
-//! sync. Where nothing else is under way and the disk is quick, whoever brings the entry writes it, at once
+//! A few entries need not go through the thread: waking it and being woken by it takes longer than many a disk takes to
+//! sync. Where nothing else is under way and the disk is quick, whoever brings them writes them, at once
 //! ([`WriterHandle::write_now`]) or after what is more urgent ([`WriterHandle::leave`]).
 //!
 //! The queue needs no limit of its own: what is in it is bounded by the proposals a leader admits and by the appends

@@ -69,6 +69,25 @@ async fn acknowledged_writes_survive() {
     assert_eq!(lose_power(LossyDisk::default(), &losses).await, 0);
 }
 
+/// The mark that an entry is committed is not synced, so a lone member starts without the last write that it has acknowledged.
+/// No read is answered before it has applied that again.
+#[tokio::test]
+async fn the_first_read_has_what_was_acknowledged() {
+    let disk = LossyDisk::default();
+    let mut cluster = Cluster::start_on(Arc::new(disk.clone()), 1, |_| {}, 500).await;
+    for _ in 0..5 {
+        let written = cluster.raft(1).propose(put("k", "v")).await.unwrap();
+        disk.power_loss(PowerLoss::All);
+        cluster.kill(1).await;
+        cluster.run(1).await;
+        let raft = cluster.raft(1);
+        assert!(raft.applied_index() < written);
+        raft.watch_leader().wait_for(|info| info.leader.is_some()).await.unwrap();
+        assert!(raft.read_index().await.unwrap() > written);
+    }
+    cluster.stop().await;
+}
+
 /// A disk that fails a sync stops the member, and callers are not told that all is well.
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_disk_is_fatal() {

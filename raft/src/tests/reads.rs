@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use futures::StreamExt as _;
+use futures::{FutureExt as _, StreamExt as _};
 use quorate_proto::quoratepb as pb;
 use quorate_proto::raftpb::ConfChangeType;
 use tokio::time::{sleep, timeout};
@@ -135,5 +135,23 @@ async fn only_needed_followers_are_asked() {
         answered += usize::from(read().await.is_ok());
     }
     assert!(answered > 3, "{answered} reads between the removal and the next leader");
+    cluster.stop().await;
+}
+
+/// The only member reads without a word to raft's thread, and no longer once another one could be elected.
+#[tokio::test]
+async fn only_a_lone_member_asks_nobody() {
+    let mut cluster = Cluster::start(1).await;
+    let one = cluster.raft(cluster.leader().await);
+    let written = one.propose(put("k", "v")).await.unwrap();
+    assert_eq!(one.read_index().now_or_never(), Some(Ok(written)));
+
+    one.propose_conf_change(conf_change(ConfChangeType::ConfChangeAddNode, 2)).await.unwrap();
+    cluster.prepare(2, &[]);
+    cluster.run(2).await;
+    let counts = || one.membership().membership.members[&2].counts().then_some(());
+    eventually("the second to count", counts).await;
+    cluster.net.cut(1, &[2]);
+    assert!(timeout(Duration::from_millis(300), one.read_index()).await.is_err());
     cluster.stop().await;
 }
