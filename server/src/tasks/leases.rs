@@ -81,7 +81,11 @@ impl LeaseKeeper {
                 continue;
             }
             let revoke = |id| async move { self.revoke(id).await };
-            stream::iter(expired).for_each_concurrent(REVOKES_IN_FLIGHT, revoke).await;
+            stream::iter(expired.clone()).for_each_concurrent(REVOKES_IN_FLIGHT, revoke).await;
+            // A refusal may come at once, and again for as long as an alarm is raised.
+            if expired.iter().all(|id| self.state.lessor.exists(*id)) {
+                tokio::time::sleep(EXPIRY_INTERVAL).await;
+            }
         }
     }
 
