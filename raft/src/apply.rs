@@ -206,7 +206,7 @@ pub(super) enum Image {
     },
 }
 
-/// openraft's state machine: hands everything to the apply thread, but for a few plain puts. Applying one takes some
+/// openraft's state machine: hands everything to the apply thread, but for light entries. Applying one takes some
 /// 5 µs, while waking the thread and being woken by it takes ten times that, which a lone client would wait for.
 pub(super) struct StateMachineAdapter {
     tasks: mpsc::Sender<Task>,

@@ -7,11 +7,11 @@ use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 
 use super::core::{Entry, EntryData};
 
-/// Weight of a group, in searches of the index: a third of a millisecond.
+/// Weight of a group, in searches of the index.
 const WEIGHT_MAX: usize = 64;
 /// Bytes whose copying weighs as much as a search.
 const BYTES_PER_WEIGHT: usize = 8 << 10;
-/// Whoever adds a key to a lease must have the right to all its keys.
+/// Whoever adds a key to a lease must have the right to all its keys, which may be many: four such puts at most.
 const LEASED_WEIGHT: usize = 16;
 
 /// See the module.

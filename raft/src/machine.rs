@@ -159,7 +159,7 @@ pub struct SnapshotSource {
 }
 
 /// What raft needs of the state machine. `&mut self` methods are called one at a time: from the apply thread, and
-/// [`Machine::apply`] for a few plain puts from a runtime's thread while [`Machine::is_ready`].
+/// [`Machine::apply`] for a few writes that read no row from a runtime's thread while [`Machine::is_ready`].
 pub trait Machine: Send + 'static {
     /// What an applied entry answers to its proposer.
     type Outcome: Send + 'static;
@@ -174,7 +174,7 @@ pub trait Machine: Send + 'static {
     /// Only for what must stop the member.
     fn apply(&mut self, entries: &[CommittedEntry]) -> Result<Vec<Applied<Self::Outcome>>, Fatal>;
 
-    /// Whether applying plain puts now changes memory only and waits for nobody.
+    /// Whether applying writes that read no row now changes memory only and waits for nobody.
     fn is_ready(&self) -> bool;
 
     /// The newest mark that is on disk together with its rows. The log is purged only below it.

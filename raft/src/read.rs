@@ -81,19 +81,18 @@ fn answer_all(waiters: Vec<ReadWaiter>, answer: Result<u64, ReadIndexError>) {
 }
 
 impl<O: Send + 'static> Shared<O> {
-    /// The only member of a cluster has nobody to ask: whatever was acknowledged, it has applied.
+    /// The only member of a cluster has nobody to ask, and nothing to wait for while its whole log is applied. With an entry
+    /// under way it goes the long way: that entry may add a member, and probes must notice a disk that hangs.
     fn index_when_alone(&self) -> Option<u64> {
-        // The log is first to know of a member that comes, and the state last to know of one that goes.
-        let is_alone =
-            self.log.is_alone() && self.progress.membership.borrow().membership.members.len() == 1;
-        if !is_alone || self.stopping.is_cancelled() || self.progress.fatal.borrow().is_some() {
+        // In this order, so that the membership is that of the log's last entry.
+        let applied = self.progress.applied.borrow().index;
+        let is_alone = self.progress.membership.borrow().membership.members.len() == 1;
+        if !is_alone || self.log.last().index != applied {
             return None;
         }
-        let info = *self.leader.borrow();
-        let applied = self.progress.applied.borrow();
-        // Every start begins a new term, whose entries lie behind all that an earlier run has acknowledged.
-        let is_own = (applied.term, applied.leader_member_id) == (info.term, self.config.member_id);
-        (is_own && info.leader == Some(self.config.member_id)).then_some(applied.index)
+        let leads = self.leader.borrow().leader == Some(self.config.member_id);
+        let is_sound = !self.stopping.is_cancelled() && self.progress.fatal.borrow().is_none();
+        (leads && is_sound).then_some(applied)
     }
 
     /// Asks until there is an answer: again after 500 ms without one, and when the leader has changed.

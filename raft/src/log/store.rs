@@ -39,8 +39,8 @@ const FEW_BYTES_MAX: usize = 64 << 10;
 enum WriteWhen {
     /// Raft does, before anything else: it has nothing else to do with it.
     Now,
-    /// Raft does, once it has sent it out.
-    Sent,
+    /// Raft does, once a leader has sent it out, and a follower has seen that no other append waits behind it.
+    Later,
     /// The writer thread does, with all that comes meanwhile.
     Queued,
 }
@@ -68,11 +68,10 @@ impl Place {
     }
 
     fn write_when(&self, entries: &[Entry]) -> WriteWhen {
-        let [entry, ..] = entries else { return WriteWhen::Queued };
         if entries.len() > FEW_MAX || entries.iter().map(size).sum::<usize>() > FEW_BYTES_MAX {
             return WriteWhen::Queued;
         }
-        if self.sends(&entry.log_id) { WriteWhen::Sent } else { WriteWhen::Now }
+        if self.is_alone.load(Ordering::Relaxed) { WriteWhen::Now } else { WriteWhen::Later }
     }
 }
 
@@ -118,11 +117,6 @@ impl LogStore {
     /// Index of the last entry that is known to be committed.
     pub(crate) fn committed_index(&self) -> u64 {
         commit_index(self.view.lock().committed.as_ref())
-    }
-
-    /// Whether the newest membership that was appended has a single member.
-    pub(crate) fn is_alone(&self) -> bool {
-        self.place.is_alone.load(Ordering::Relaxed)
     }
 
     /// The last entry, on disk or on its way.
@@ -292,7 +286,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let append = Op::Append { entries, first_sequence, done };
         match when {
             WriteWhen::Now => self.writer.write_now(append),
-            WriteWhen::Sent => {
+            WriteWhen::Later => {
                 if self.writer.leave(append) {
                     tokio::spawn(write_later(self.writer.clone()));
                 }

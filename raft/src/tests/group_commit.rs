@@ -1,9 +1,15 @@
 //! Many proposals share one sync.
 
 use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use futures::StreamExt;
+use openraft::raft::AppendEntriesRequest;
 
 use super::cluster::Cluster;
 use super::machine::put;
+use crate::core::{Entry, EntryData, LogId};
+use crate::wire;
 
 /// 64 callers at once need far fewer syncs than they make proposals.
 #[tokio::test(flavor = "multi_thread")]
@@ -26,5 +32,33 @@ async fn proposals_share_syncs() {
     // Without sharing there would be one each; how many share depends on how busy the machine is.
     assert!(syncs < 64 * 20 / 2, "{syncs} syncs for {} proposals", 64 * 20);
     assert_eq!(cluster.settled().await.keys.len(), 64 * 20);
+    cluster.stop().await;
+}
+
+/// A follower that finds many small appends waiting does not sync each: with a slower disk than the others it would never
+/// catch up.
+#[tokio::test]
+async fn a_backlog_of_appends_shares_syncs() {
+    let patient = |config: &mut crate::RaftConfig| config.election = Duration::from_secs(3);
+    let cluster = Cluster::start_with(3, patient, 1).await;
+    let leader = cluster.leader().await;
+    let follower = leader % 3 + 1;
+    cluster.fill(follower, 0..3).await;
+    cluster.net.cut(leader, &[follower]);
+    let raft = cluster.raft(follower);
+    let (vote, last) = (raft.shared.log.vote().unwrap(), raft.shared.log.last());
+    let appends = (last.index..last.index + 50).map(move |index| {
+        let entry = Entry { log_id: LogId { index: index + 1, ..last }, payload: EntryData::Blank };
+        let prev_log_id = Some(LogId { index, ..last });
+        let request =
+            AppendEntriesRequest { vote, prev_log_id, entries: vec![entry], leader_commit: None };
+        wire::append_to(&request, Default::default())
+    });
+    let syncs = || cluster.nodes[&follower].syncs.0.load(Ordering::Relaxed);
+    let before = syncs();
+    let answers = raft.peer_handler().append(leader, futures::stream::iter(appends).boxed());
+    assert_eq!(answers.map(Result::unwrap).count().await, 50);
+    assert_eq!(raft.shared.log.last().index, last.index + 50);
+    assert!(syncs() - before < 40, "{} syncs", syncs() - before);
     cluster.stop().await;
 }

@@ -83,7 +83,7 @@ async fn the_first_read_has_what_was_acknowledged() {
         let raft = cluster.raft(1);
         assert!(raft.applied_index() < written);
         raft.watch_leader().wait_for(|info| info.leader.is_some()).await.unwrap();
-        assert!(raft.read_index().await.unwrap() > written);
+        assert!(raft.read_index().await.unwrap() >= written);
     }
     cluster.stop().await;
 }

@@ -155,3 +155,21 @@ async fn only_a_lone_member_asks_nobody() {
     assert!(timeout(Duration::from_millis(300), one.read_index()).await.is_err());
     cluster.stop().await;
 }
+
+/// Probes of a member's health are reads, so a lone member whose writes are stuck must not answer them.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lone_member_that_is_stuck_does_not_read() {
+    let cluster = Cluster::start(1).await;
+    let one = cluster.raft(cluster.leader().await);
+    let written = one.propose(put("k", "1")).await.unwrap();
+    {
+        let _stuck = cluster.nodes[&1].live.lock();
+        assert!(one.propose(put("k", "2")).now_or_never().is_none());
+        while one.commit_index() == written {
+            std::thread::yield_now();
+        }
+        assert_eq!(one.read_index().now_or_never(), None);
+    }
+    assert_eq!(one.read_index().await, Ok(written + 1));
+    cluster.stop().await;
+}
