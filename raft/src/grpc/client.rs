@@ -30,6 +30,8 @@ use quorate_state::types::MemberId;
 
 /// Shortest pause between two pings of a peer.
 const PING_MIN: Duration = Duration::from_millis(100);
+/// Time for a leader that has hung up to apply the removal that made it do so.
+const APPLY_TIME: Duration = Duration::from_millis(20);
 
 /// gRPC to the peers. Clones share everything.
 #[derive(Clone)]
@@ -214,14 +216,17 @@ impl Inner {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut is_stranger = false;
         loop {
-            let appeared = async {
+            let news = async {
                 // Whoever calls and cannot be reached is not asked without a pause.
                 tokio::time::sleep(PING_MIN).await;
-                peer.appeared.notified().await;
+                tokio::select! {
+                    () = peer.appeared.notified() => {}
+                    () = peer.hung_up.notified() => tokio::time::sleep(APPLY_TIME).await,
+                }
             };
             tokio::select! {
                 _ = ticks.tick() => {}
-                () = appeared => {}
+                () = news => {}
             }
             if !self.peers.read().get(&peer.id).is_some_and(|known| Arc::ptr_eq(known, &peer)) {
                 return;

@@ -44,6 +44,8 @@ pub(super) struct PeerLink {
     signs: Mutex<Signs>,
     /// Told when a peer that did not answer has called: it is worth asking again.
     pub(super) appeared: Notify,
+    /// Told when a stream of the peer has ended: that is all that a removed member hears from its leader.
+    pub(super) hung_up: Notify,
     pub(super) sent_bytes: AtomicU64,
     pub(super) received_bytes: AtomicU64,
     failures: AtomicU64,
@@ -59,6 +61,7 @@ impl PeerLink {
             connections: Mutex::default(),
             signs: Mutex::default(),
             appeared: Notify::new(),
+            hung_up: Notify::new(),
             sent_bytes: AtomicU64::new(0),
             received_bytes: AtomicU64::new(0),
             failures: AtomicU64::new(0),

@@ -108,16 +108,26 @@ impl PeerService {
 /// Bytes of an answer to an append or a relayed request, as the calling end counts them.
 const ANSWER_BYTES: usize = 16;
 
+/// Whose stream it is, for as long as that lives.
+struct Calling(Arc<PeerLink>);
+
+impl Drop for Calling {
+    fn drop(&mut self) {
+        self.0.hung_up.notify_one();
+    }
+}
+
 /// The messages of a peer's stream until it ends or breaks, counted.
 fn until_broken<T: Send + 'static>(
     stream: Streaming<T>,
     link: Option<Arc<PeerLink>>,
     size: fn(&T) -> usize,
 ) -> futures::stream::BoxStream<'static, T> {
+    let calling = link.map(Calling);
     let count = move |item: Result<T, Status>| {
-        match (&item, &link) {
-            (Ok(message), Some(link)) => link.received(size(message)),
-            (Err(_), Some(link)) => link.broke_off(),
+        match (&item, &calling) {
+            (Ok(message), Some(Calling(link))) => link.received(size(message)),
+            (Err(_), Some(Calling(link))) => link.broke_off(),
             _ => {}
         }
         std::future::ready(item.ok())

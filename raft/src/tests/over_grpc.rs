@@ -252,3 +252,28 @@ async fn strangers_are_refused() {
         node.raft.shutdown().await;
     }
 }
+
+/// A peer that ends a stream is asked long before its next ping is due, so that a removed member learns why.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_peer_that_hangs_up_is_asked() {
+    let nodes = three().await;
+    let only = |id: MemberId, address: SocketAddr| {
+        let peer = Peer { peer_urls: vec![format!("http://{address}")], ..Peer::default() };
+        Membership { members: [(id, peer)].into() }
+    };
+    let (identity, hour) = (Identity { cluster_id: 77, member_id: 9 }, Duration::from_secs(3600));
+    let patient = GrpcTransport::new(identity, Arc::new(TlsDialer::default()), hour, hour);
+    let (count, pings) = tokio::sync::watch::channel(0);
+    patient.hear_round_trips(Box::new(move |_, _| count.send_modify(|n| *n += 1)));
+    patient.update_peers(&only(1, nodes[0].address));
+    eventually("the first ping", || (*pings.borrow() == 1).then_some(())).await;
+
+    let (listener, caller) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), transport(77, 1));
+    caller.update_peers(&only(9, listener.local_addr().unwrap()));
+    open(listener, peer_service(identity, nodes[1].raft.peer_handler(), patient));
+    drop(caller.append(9, Lane::Bulk, Box::pin(futures::stream::empty())).await.unwrap());
+    eventually("another ping", || (*pings.borrow() > 1).then_some(())).await;
+    for node in &nodes {
+        node.raft.shutdown().await;
+    }
+}

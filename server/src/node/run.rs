@@ -41,8 +41,6 @@ use tokio::task::JoinSet;
 
 /// Large answers that are read at a time, per core.
 const LARGE_READS_PER_CORE: usize = 1;
-/// Time after which a removed member ends, so that its last answers get out.
-const REMOVED_TIME: Duration = Duration::from_secs(1);
 
 /// Runs a member until a signal, its removal from the cluster, or a fault ends it. Returns the signal.
 ///
@@ -432,11 +430,11 @@ impl Member {
                 hand_over(&self.raft).await;
                 (None, Some(signal))
             }
-            Ended::Removed => {
+            Ended::Removed(delay) => {
                 tracing::warn!(
                     "this member has been removed from the cluster; its data directory must not be reused"
                 );
-                tokio::time::sleep(REMOVED_TIME).await;
+                tokio::time::sleep(delay).await;
                 (None, None)
             }
             Ended::Fatal(fault) => (Some(fault), None),

@@ -10,6 +10,8 @@ use tokio::sync::watch;
 
 /// Time that a leader gives its successor at SIGTERM.
 const HAND_OVER_TIME: Duration = Duration::from_millis(500);
+/// Time that a member has to tell the others of its own removal. One that hears of it from them ends at once, as in etcd.
+const REMOVED_TIME: Duration = Duration::from_secs(1);
 /// Time that calls under way have for their outcome once the listeners are closed.
 const FINISH_TIME: Duration = Duration::from_secs(1);
 /// A stopping member looks so often, and so many times, for proposals: what has come may not have been proposed yet.
@@ -19,7 +21,8 @@ const QUIET_LOOKS: usize = 3;
 /// Why a member ends.
 pub(super) enum Ended {
     Signal(StopSignal),
-    Removed,
+    /// It serves for so long still.
+    Removed(Duration),
     Fatal(Fatal),
 }
 
@@ -33,8 +36,8 @@ pub(super) async fn end_of(
     let mut removed = raft.removed();
     tokio::select! {
         signal = signals.next() => Ended::Signal(signal),
-        () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => Ended::Removed,
-        () = own_removal(context) => Ended::Removed,
+        () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => Ended::Removed(Duration::ZERO),
+        () = own_removal(context) => Ended::Removed(REMOVED_TIME),
         fault = async { fatal.wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()) } => {
             Ended::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped by itself")))
         }
