@@ -49,6 +49,13 @@ pub(super) struct Shared<O> {
     pub(super) threads: Mutex<Vec<std::thread::JoinHandle<()>>>,
 }
 
+impl<O> Shared<O> {
+    /// See [`Raft::is_leader`].
+    pub(super) fn is_leader(&self) -> bool {
+        self.leader.borrow().leader == Some(self.config.member_id)
+    }
+}
+
 /// A running member of the log. Cheap to clone; all clones are the same member.
 pub struct Raft<O> {
     pub(super) shared: Arc<Shared<O>>,
@@ -123,7 +130,7 @@ impl<O: Send + 'static> Raft<O> {
 
     /// True while this member leads and a quorum answers it.
     pub fn is_leader(&self) -> bool {
-        self.leader() == Some(self.shared.config.member_id)
+        self.shared.is_leader()
     }
 
     /// What this member is at present.

@@ -34,8 +34,7 @@ pub(super) async fn run<O: Send + 'static>(
 impl<O: Send + 'static> Shared<O> {
     /// To openraft on the leader, to the leader elsewhere. What was relayed is not relayed on: openraft rejects it.
     async fn pass_on(&self, Submission { request_id, command, follower }: Submission) {
-        let leads = self.leader.borrow().leader == Some(self.config.member_id);
-        if !leads && follower.is_none() {
+        if !self.is_leader() && follower.is_none() {
             // The relay ends only with the member, and of that the caller hears.
             let _ = self.relay.send(RelayItem::Proposal(request_id, command)).await;
             return;

@@ -90,9 +90,8 @@ impl<O: Send + 'static> Shared<O> {
         if !is_alone || self.log.last().index != applied {
             return None;
         }
-        let leads = self.leader.borrow().leader == Some(self.config.member_id);
         let is_sound = !self.stopping.is_cancelled() && self.progress.fatal.borrow().is_none();
-        (leads && is_sound).then_some(applied)
+        (self.is_leader() && is_sound).then_some(applied)
     }
 
     /// Asks until there is an answer: again after 500 ms without one, and when the leader has changed.

@@ -1,7 +1,7 @@
 //! Pages that a scan reads one behind the other come from the file many at a time. It is no cache: what was read ahead
 //! belongs to one scan, and ends with it or with the next write.
 //!
-//! The system reads ahead too, but a call for each page costs several times the copying of it. An engine does not say for
+//! The system reads ahead too, but it would still be called for each page. An engine does not say for
 //! which scan it reads; it does read on that scan's thread.
 
 use quorate_etcd_files::disk::File;

@@ -277,12 +277,16 @@ impl<T> Packer<T> {
 }
 
 fn head(rest: &[u8]) -> u32 {
-    let bytes = rest.first_chunk().copied().unwrap_or_else(|| {
-        let mut bytes = [0; 4];
+    u32::from_be_bytes(padded(rest))
+}
+
+/// The first bytes of `rest`, and zeros where it ends before.
+pub(super) fn padded<const N: usize>(rest: &[u8]) -> [u8; N] {
+    rest.first_chunk().copied().unwrap_or_else(|| {
+        let mut bytes = [0; N];
         bytes[..rest.len()].copy_from_slice(rest);
         bytes
-    });
-    u32::from_be_bytes(bytes)
+    })
 }
 
 /// How many bytes two keys begin with alike.

@@ -3,7 +3,7 @@
 //! Rows lie in the order of their revisions, so each belongs to another leaf, and a large index that is built row by row waits
 //! for the memory most of the time. A batch fits into the processor's cache, and its run is smaller than the index of its rows.
 
-use super::packed::{n_common, offset};
+use super::packed::{n_common, offset, padded};
 use crate::{Revision, RevisionKey};
 use quorate_etcd_files::rows::PairFacts;
 use std::collections::VecDeque;
@@ -75,7 +75,7 @@ impl Reader {
     fn read(&mut self) -> usize {
         let mut rest = &self.bytes[self.offset..];
         if self.offset + LINE_BYTES > self.fetched {
-            // No processor foresees hundreds of runs, and it waits for several lines no longer than for one.
+            // No processor foresees hundreds of runs, and lines that are asked for together arrive together.
             std::hint::black_box(rest.iter().take(FETCH_BYTES).step_by(LINE_BYTES).copied().max());
             self.fetched = self.offset + FETCH_BYTES;
         }
@@ -193,15 +193,10 @@ fn sort(places: &mut [Place], batch: &[u8]) {
 
 /// The first bytes of `rest` and how many they are, as a number that sorts like them.
 pub(super) fn digit(rest: &[u8]) -> u64 {
-    let word = rest.first_chunk().copied().unwrap_or_else(|| {
-        let mut word = [0; DIGIT_BYTES + 1];
-        word[..rest.len()].copy_from_slice(rest);
-        word
-    });
-    u64::from_be_bytes(word) & !0xff | rest.len().min(DIGIT_BYTES) as u64
+    u64::from_be_bytes(padded(rest)) & !0xff | rest.len().min(DIGIT_BYTES) as u64
 }
 
-/// Seven bits to a byte. `prost` does the same for any buffer and any input, at several times the cost.
+/// Seven bits to a byte. Unlike `prost`'s, these are made for one kind of buffer and check nothing: a run never leaves the memory.
 fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);

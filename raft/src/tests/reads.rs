@@ -138,7 +138,7 @@ async fn only_needed_followers_are_asked() {
     cluster.stop().await;
 }
 
-/// The only member reads without a word to raft's thread, and no longer once another one could be elected.
+/// The only member reads without a word to raft's thread; one of two has to ask the other.
 #[tokio::test]
 async fn only_a_lone_member_asks_nobody() {
     let mut cluster = Cluster::start(1).await;
