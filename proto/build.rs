@@ -1,6 +1,8 @@
 //! Compiles the `.proto` files without a `protoc` on the machine.
 
 use prost::Message;
+use prost_types::FileDescriptorSet;
+use prost_types::field_descriptor_proto::Type;
 
 fn main() -> Result<(), Box<dyn std::error::Error>> {
     let files = [
@@ -21,12 +23,13 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     }
     let descriptors = protox::compile(files, ["proto"])?;
     write_descriptors(descriptors.clone())?;
+    compile_stored(descriptors.clone())?;
     let mut build = tonic_prost_build::configure();
     for command in RARE_COMMANDS {
         build = build.boxed(format!(".etcdserverpb.InternalRaftRequest.{command}"));
     }
     build
-        // Values travel from the socket to the row without a copy.
+        // A decoded key or value is a slice of its message.
         .bytes(".")
         // Passwords, hashes and tokens must not print; `src/secrets.rs` says what does.
         .skip_debug([
@@ -61,11 +64,45 @@ const RARE_COMMANDS: [&str; 15] = [
     "cluster_member_attr_set",
 ];
 
+/// The answers of the KV service that hold pairs, at any depth.
+const WITH_PAIRS: [&str; 6] = [
+    "RangeResponse",
+    "RangeStreamResponse",
+    "PutResponse",
+    "DeleteRangeResponse",
+    "ResponseOp",
+    "TxnResponse",
+];
+
+/// Compiles the KV service once more, with bytes for each pair: the module `stored`.
+fn compile_stored(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn std::error::Error>> {
+    let folder = format!("{}/stored", std::env::var("OUT_DIR")?);
+    std::fs::create_dir_all(&folder)?;
+    let mut build = tonic_prost_build::configure().out_dir(folder).build_client(false).bytes(".");
+    descriptors.file.retain(|file| file.name() == "rpc.proto");
+    for file in &mut descriptors.file {
+        file.source_code_info = None;
+        file.enum_type.clear();
+        file.service.retain(|service| service.name() == "KV");
+        for message in &mut file.message_type {
+            let name = message.name();
+            if !WITH_PAIRS.contains(&name) {
+                let shared = format!("crate::etcdserverpb::{name}");
+                build = build.extern_path(format!(".etcdserverpb.{name}"), shared);
+            }
+            for field in &mut message.field {
+                if field.type_name.take_if(|name| name == ".mvccpb.KeyValue").is_some() {
+                    field.set_type(Type::Bytes);
+                }
+            }
+        }
+    }
+    Ok(build.compile_fds(descriptors)?)
+}
+
 /// Puts the descriptors beside the generated code, without the comments, for those who must know the messages at run
 /// time.
-fn write_descriptors(
-    mut descriptors: prost_types::FileDescriptorSet,
-) -> Result<(), Box<dyn std::error::Error>> {
+fn write_descriptors(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn std::error::Error>> {
     for file in &mut descriptors.file {
         file.source_code_info = None;
     }

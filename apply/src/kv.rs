@@ -8,10 +8,10 @@ use bytes::Bytes;
 use quorate_mvcc::{Changes, KeyRange, WriteTxn};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::{
-    CompactionRequest, DeleteRangeRequest, DeleteRangeResponse, LeaseCheckpointRequest,
-    LeaseGrantRequest, LeaseRevokeRequest, PutRequest, PutResponse, RangeRequest, ResponseHeader,
+    CompactionRequest, DeleteRangeRequest, LeaseCheckpointRequest, LeaseGrantRequest,
+    LeaseRevokeRequest, PutRequest, RangeRequest, ResponseHeader,
 };
-use quorate_proto::mvccpb::KeyValue;
+use quorate_proto::stored::{DeleteRangeResponse, PutResponse};
 use quorate_state::lease;
 use quorate_storage::{Batch, Keyspace};
 
@@ -30,7 +30,7 @@ pub(super) fn check_put(
         return Err(EtcdError::LeaseNotFound.into());
     }
     let needs_key = request.ignore_value || request.ignore_lease;
-    if needs_key && txn.get(&request.key)?.is_none() {
+    if needs_key && txn.view().numbers(&request.key).is_none() {
         return Err(EtcdError::KeyNotFound.into());
     }
     Ok(())
@@ -38,21 +38,22 @@ pub(super) fn check_put(
 
 /// Puts a pair; everything was checked.
 pub(super) fn put(txn: &mut WriteTxn<'_>, request: &PutRequest) -> Result<PutResponse, Refusal> {
-    let needs_previous = request.prev_kv || request.ignore_value || request.ignore_lease;
-    let previous: Option<KeyValue> = if needs_previous { txn.get(&request.key)? } else { None };
+    let prev_kv = if request.prev_kv { txn.view().get(&request.key)? } else { None };
     let (mut value, mut lease) = (request.value.clone(), request.lease);
     if request.ignore_value || request.ignore_lease {
-        let Some(previous) = &previous else { return Err(EtcdError::KeyNotFound.into()) };
+        let previous = txn.get(&request.key)?.ok_or(EtcdError::KeyNotFound)?;
         if request.ignore_value {
-            value = previous.value.clone();
+            value = previous.value;
         }
         if request.ignore_lease {
             lease = previous.lease;
         }
     }
     txn.put(request.key.clone(), value, lease);
-    let prev_kv = previous.filter(|_| request.prev_kv);
-    Ok(PutResponse { header: revision_header(txn.revision()), prev_kv })
+    Ok(PutResponse {
+        header: revision_header(txn.revision()),
+        prev_kv: prev_kv.unwrap_or_default(),
+    })
 }
 
 /// Deletes an interval.

@@ -7,15 +7,13 @@ use super::kv;
 use super::outcome::Reply;
 use bytes::Bytes;
 use quorate_etcd_files::RequestError;
-use quorate_mvcc::{MvccError, ReadView, WriteTxn};
+use quorate_mvcc::{EncodedPair, MvccError, RangeResult, ReadView, WriteTxn};
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::response_op::Response as Answer;
-use quorate_proto::etcdserverpb::{
-    Compare, RangeRequest, RangeResponse, RequestOp, ResponseHeader, ResponseOp, TxnRequest,
-    TxnResponse,
-};
+use quorate_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, ResponseHeader, TxnRequest};
 use quorate_proto::mvccpb::KeyValue;
+use quorate_proto::stored::response_op::Response as Answer;
+use quorate_proto::stored::{RangeResponse, ResponseOp, TxnResponse};
 use quorate_raft::Fatal;
 use quorate_state::lease::Lessor;
 use quorate_storage::Batch;
@@ -156,7 +154,9 @@ fn execute(
     let mut responses = Vec::with_capacity(branch(request, succeeded).len());
     for op in branch(request, succeeded) {
         let response = match &op.request {
-            Some(Op::RequestRange(range)) => Some(Answer::ResponseRange(range_in_txn(txn, range)?)),
+            Some(Op::RequestRange(range)) => {
+                Some(Answer::ResponseRange(range_response(txn.range(range)?)))
+            }
             Some(Op::RequestPut(put)) => Some(Answer::ResponsePut(kv::put(txn, put)?)),
             Some(Op::RequestDeleteRange(delete)) => {
                 Some(Answer::ResponseDeleteRange(kv::delete_range(txn, delete)?))
@@ -173,12 +173,7 @@ fn execute(
     Ok(TxnResponse { header: None, succeeded, responses })
 }
 
-fn range_in_txn(txn: &mut WriteTxn<'_>, request: &RangeRequest) -> Result<RangeResponse, Refusal> {
-    let result = txn.range(request)?;
-    Ok(range_response(result))
-}
-
-fn range_response(result: quorate_mvcc::RangeResult) -> RangeResponse {
+fn range_response(result: RangeResult<EncodedPair>) -> RangeResponse {
     RangeResponse {
         header: kv::revision_header(result.revision),
         kvs: result.kvs,

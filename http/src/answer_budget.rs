@@ -7,7 +7,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
 use quorate_budget::{Budget, Part};
-use quorate_proto::etcdserverpb::RangeStreamResponse;
+use quorate_proto::stored::RangeStreamResponse;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};

@@ -38,3 +38,14 @@ impl Pair for EncodedPair {
         pair.encode_to_vec().into()
     }
 }
+
+/// For whoever looks into a pair and passes it on.
+impl<P: Pair> Pair for (KeyValue, P) {
+    fn from_row(row: Bytes) -> Option<Self> {
+        KeyValue::from_row(row.clone()).zip(P::from_row(row))
+    }
+
+    fn from_decoded(pair: KeyValue) -> Self {
+        (pair.clone(), P::from_decoded(pair))
+    }
+}

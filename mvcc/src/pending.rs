@@ -1,7 +1,7 @@
 //! The changes that the writer has made and nobody else may see yet: their rows are in a batch, not in storage.
 
 use super::{Change, Changes, Revision};
-use quorate_proto::mvccpb::KeyValue;
+use bytes::Bytes;
 use std::sync::Arc;
 
 /// Unpublished transactions in revision order, without gaps; the last one may still be open.
@@ -9,6 +9,8 @@ use std::sync::Arc;
 pub(super) struct Pending {
     finished: Vec<Arc<Changes>>,
     open: Changes,
+    /// The rows of their puts, in revision order.
+    rows: Vec<(Revision, Bytes)>,
 }
 
 impl Pending {
@@ -45,21 +47,18 @@ impl Pending {
             self.open.changes.is_empty(),
             "a transaction is finished before it is published"
         );
+        self.rows = Vec::new();
         std::mem::take(&mut self.finished)
     }
 
-    /// The pair that was put at `revision`, if the row is still pending.
-    pub(super) fn get(&self, revision: Revision) -> Option<&KeyValue> {
-        let changes = match self.finished.first() {
-            Some(first) if revision.main >= first.revision => {
-                let position = usize::try_from(revision.main - first.revision).ok()?;
-                self.finished.get(position).map_or(&self.open, |changes| changes.as_ref())
-            }
-            _ => &self.open,
-        };
-        if changes.revision != revision.main {
-            return None;
-        }
-        changes.changes.get(usize::try_from(revision.sub).ok()?).map(|change| &change.kv)
+    /// Keeps the row of the newest put.
+    pub(super) fn push_row(&mut self, revision: Revision, row: Bytes) {
+        self.rows.push((revision, row));
+    }
+
+    /// The row that was put at `revision`, if it is still pending.
+    pub(super) fn row(&self, revision: Revision) -> Option<&Bytes> {
+        let position = self.rows.binary_search_by_key(&revision, |(put_at, _)| *put_at).ok()?;
+        Some(&self.rows[position].1)
     }
 }

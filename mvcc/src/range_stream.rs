@@ -3,11 +3,10 @@
 //! As with etcd, only the last chunk tells the count and the revision.
 
 use super::read_view::Counting;
-use super::{MvccError, RangeResult, Store};
+use super::{EncodedPair, MvccError, RangeResult, Store};
 use bytes::{BufMut, Bytes, BytesMut};
-use prost::Message;
+use quorate_etcd_files::rows::PairFacts;
 use quorate_proto::etcdserverpb::RangeRequest;
-use quorate_proto::mvccpb::KeyValue;
 use std::sync::Arc;
 
 /// Keys in the first chunk.
@@ -17,7 +16,7 @@ const FIRST_CHUNK_KEYS: i64 = 10;
 #[derive(Clone, Debug, PartialEq)]
 pub struct RangeChunk {
     /// The next pairs, ascending by key.
-    pub kvs: Vec<KeyValue>,
+    pub kvs: Vec<EncodedPair>,
     /// What comes with the last chunk only.
     pub end: Option<RangeEnd>,
 }
@@ -77,7 +76,7 @@ impl RangeStream {
         }
         let limit = self.left.map_or(self.chunk_keys, |left| left.min(self.chunk_keys));
         let request = RangeRequest { limit, ..self.request.clone() };
-        let RangeResult { kvs, more, count, revision }: RangeResult =
+        let RangeResult { kvs, more, count, revision }: RangeResult<EncodedPair> =
             self.store.read(|view| view.range_counting(&request, Counting::Listed))?;
         if self.revision == 0 {
             self.revision = revision;
@@ -87,7 +86,8 @@ impl RangeStream {
         }
         self.left = self.left.map(|left| left - kvs.len() as i64);
         if let Some(last) = kvs.last().filter(|_| more) {
-            self.request.key = key_after(&last.key);
+            let last = PairFacts::of(last).expect("a read gives no damaged row");
+            self.request.key = key_after(last.key);
             self.adapt_chunk(&kvs);
         }
         self.is_done = !more || self.left == Some(0);
@@ -111,8 +111,8 @@ impl RangeStream {
     }
 
     /// Doubles or halves the number of keys in the next chunk, as etcd does.
-    fn adapt_chunk(&mut self, kvs: &[KeyValue]) {
-        let bytes: usize = kvs.iter().map(KeyValue::encoded_len).sum();
+    fn adapt_chunk(&mut self, kvs: &[EncodedPair]) {
+        let bytes: usize = kvs.iter().map(EncodedPair::len).sum();
         if bytes < self.chunk_bytes / 2 {
             self.chunk_keys = self.chunk_keys.saturating_mul(2);
         } else if bytes > self.chunk_bytes * 2 {

@@ -4,6 +4,7 @@
 
 use super::index::Found;
 use super::pending::Pending;
+use super::rows::decode;
 use super::{KeyRange, MvccError, Pair, Revision, Store};
 use bytes::Bytes;
 use quorate_proto::errors::EtcdError;
@@ -107,7 +108,7 @@ impl<'a> ReadView<'a> {
     ///
     /// # Errors
     /// Storage fails.
-    pub fn get(&self, key: &[u8]) -> Result<Option<KeyValue>, MvccError> {
+    pub fn get<P: Pair>(&self, key: &[u8]) -> Result<Option<P>, MvccError> {
         match self.store.index.row_at(key, self.current) {
             Some(revision) => self.row(revision).map(Some),
             None => Ok(None),
@@ -124,11 +125,11 @@ impl<'a> ReadView<'a> {
     ///
     /// # Errors
     /// Refuses a compacted, future or unknown sort request; fails where storage does.
-    pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, MvccError> {
+    pub fn range<P: Pair>(&self, request: &RangeRequest) -> Result<RangeResult<P>, MvccError> {
         self.range_counting(request, Counting::Interval)
     }
 
-    /// Answers a range request; what is counted, and the form of the pairs, can be chosen.
+    /// Answers a range request; what is counted can be chosen.
     pub(super) fn range_counting<P: Pair>(
         &self,
         request: &RangeRequest,
@@ -184,13 +185,14 @@ impl<'a> ReadView<'a> {
         let kvs = if only_keys {
             candidates.into_iter().map(Candidate::into_pair).map(P::from_decoded).collect()
         } else if let Some(sort) = sort.filter(|_| needs_values) {
-            let mut kvs = self.rows(&candidates)?;
-            sort.apply_to_values(&mut kvs);
+            let mut kvs: Vec<(KeyValue, P)> = self.rows(&candidates)?;
+            kvs.sort_by(|(a, _), (b, _)| sort.direct(a.value.cmp(&b.value)));
             kvs.truncate(limit.unwrap_or(usize::MAX));
-            if request.keys_only {
-                kvs.iter_mut().for_each(|kv| kv.value = Bytes::new());
-            }
-            kvs.into_iter().map(P::from_decoded).collect()
+            let shown = |(decoded, whole)| match request.keys_only {
+                true => P::from_decoded(KeyValue { value: Bytes::new(), ..decoded }),
+                false => whole,
+            };
+            kvs.into_iter().map(shown).collect()
         } else {
             self.rows(&candidates)?
         };
@@ -244,8 +246,8 @@ impl<'a> ReadView<'a> {
     }
 
     fn row<P: Pair>(&self, revision: Revision) -> Result<P, MvccError> {
-        match self.pending.and_then(|pending| pending.get(revision)) {
-            Some(pair) => Ok(P::from_decoded(pair.clone())),
+        match self.pending.and_then(|pending| pending.row(revision)) {
+            Some(row) => decode(&revision.encode(), row.clone()),
             None => self.store.rows.get(revision),
         }
     }
@@ -308,10 +310,6 @@ impl Sort {
             return;
         }
         items.sort_by(|a, b| self.direct(number(a, self.target).cmp(&number(b, self.target))));
-    }
-
-    fn apply_to_values(self, kvs: &mut [KeyValue]) {
-        kvs.sort_by(|a, b| self.direct(a.value.cmp(&b.value)));
     }
 
     fn direct(self, ordering: Ordering) -> Ordering {

@@ -3,7 +3,6 @@
 
 use super::compact_hash::CompactHashes;
 use super::index::Index;
-use super::read_view::Counting;
 use super::rows::Rows;
 use super::watch::{Hub, WatchLimits};
 use super::{Counters, EncodedPair, MvccError, RangeResult, ReadView};
@@ -129,7 +128,7 @@ impl Store {
         &self,
         request: &RangeRequest,
     ) -> Result<RangeResult<EncodedPair>, MvccError> {
-        self.read(|view| view.range_counting(request, Counting::Interval))
+        self.read(|view| view.range(request))
     }
 
     /// Calls `visit` with every live key that is attached to a lease, and the lease: what the leases' keys are rebuilt from.

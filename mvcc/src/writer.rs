@@ -15,7 +15,7 @@ use super::compaction::Compaction;
 use super::pending::Pending;
 use super::rows::{SCHEDULED_COMPACT, compact_mark, encode_pair, row_key};
 use super::{Change, ChangeKind, Changes, KeyRange, MvccError, RangeResult, ReadView, Revision};
-use super::{RevisionKey, Store};
+use super::{Pair, RevisionKey, Store};
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::errors::EtcdError;
@@ -128,7 +128,7 @@ impl WriteTxn<'_> {
     ///
     /// # Errors
     /// Refuses a compacted or future revision; fails where storage does.
-    pub fn range(&mut self, request: &RangeRequest) -> Result<RangeResult, MvccError> {
+    pub fn range<P: Pair>(&mut self, request: &RangeRequest) -> Result<RangeResult<P>, MvccError> {
         self.n_ops += 1;
         self.view().range(request)
     }
@@ -154,6 +154,7 @@ impl WriteTxn<'_> {
         };
         let (row, kv) = encode_pair(kv);
         let key = row_key(RevisionKey { revision, is_tombstone: false });
+        self.writer.pending.push_row(revision, row.clone());
         self.batch.put(Keyspace::Key, key, row);
         let change = Change { kind: ChangeKind::Put, kv, previous_lease: facts.previous_lease };
         self.writer.pending.push(revision.main, change);

@@ -11,7 +11,8 @@ pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descrip
 
 /// Includes one generated package; its items are documented in the `.proto` files.
 macro_rules! package {
-    ($name:ident, $file:literal) => {
+    ($(#[$about:meta])* $name:ident, $file:literal) => {
+        $(#[$about])*
         #[allow(missing_docs, clippy::all, rust_2018_idioms, rustdoc::all)]
         pub mod $name {
             tonic::include_proto!($file);
@@ -30,3 +31,10 @@ package!(raftpb, "raftpb");
 package!(walpb, "walpb");
 package!(snappb, "snappb");
 package!(quoratepb, "quoratepb");
+package!(
+    /// The KV service as a member serves it: each pair in an answer is an encoded `mvccpb.KeyValue`, which is what a row
+    /// holds, and empty where there is none. Protobuf writes a message in a field as it writes bytes, so clients read the
+    /// messages of [`etcdserverpb`](crate::etcdserverpb).
+    stored,
+    "stored/etcdserverpb"
+);

@@ -227,7 +227,7 @@ impl Run {
                 }
             }
             let everything = RangeRequest { limit: 2, ..request("\0", "\0") };
-            let own = txn.range(&everything).unwrap();
+            let own: crate::RangeResult = txn.range(&everything).unwrap();
             assert_eq!((own.kvs, own.more, own.count), self.model.range(&everything));
             assert_eq!(txn.finish().revision, self.model.revision());
         }

@@ -1,9 +1,10 @@
 //! Golden behaviour of reads, writes and compactions: what etcd does, one rule a test.
 
 use super::*;
-use crate::{ChangeKind, MvccError, NEVER_COMPACTED, RangeStream};
+use crate::{ChangeKind, EncodedPair, MvccError, NEVER_COMPACTED, RangeStream};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::Keyspace;
 use std::ops::ControlFlow;
 
@@ -81,7 +82,7 @@ fn a_transaction_takes_one_revision() {
     txn.put("a".into(), "1".into(), 0);
     txn.put("b".into(), "2".into(), 0);
     assert_eq!(txn.revision(), 2);
-    assert_eq!(txn.range(&request("a", "\0")).unwrap().count, 2);
+    assert_eq!(txn.range::<KeyValue>(&request("a", "\0")).unwrap().count, 2);
     assert_eq!(txn.delete_range(&key_range("c", "\0")), 0);
     assert_eq!(txn.finish().changes.len(), 2);
     assert_eq!(harness.publish(batch), 2);
@@ -306,7 +307,7 @@ fn a_streamed_range_is_pinned_to_its_first_chunk() {
     for n in 0..40 {
         harness.put(&format!("k{n:02}"), &"v".repeat(100));
     }
-    let whole = harness.store.range(&request("k", "l")).unwrap();
+    let whole = harness.store.range_encoded(&request("k", "l")).unwrap();
     let limited = RangeRequest { limit: 35, ..request("k", "l") };
     for (request, n_pairs, more) in [(request("k", "l"), 40, false), (limited, 35, true)] {
         let store = Arc::clone(&harness.store);
@@ -327,4 +328,24 @@ fn a_streamed_range_is_pinned_to_its_first_chunk() {
         assert_eq!(end.map(|end| (end.more, end.count)), Some((more, n_before)));
         assert!(end.unwrap().revision < harness.store.revision());
     }
+}
+
+/// However a pair is asked for, before it is published or after, the answer is the row itself and no copy of it.
+#[test]
+fn every_read_gives_the_stored_row() {
+    let mut harness = Harness::new();
+    let plain = request("k", "l");
+    let by_value = RangeRequest { sort_target: SortTarget::Value.into(), ..plain.clone() };
+    let mut batch = harness.batch();
+    let mut txn = harness.writer.txn(&mut batch);
+    txn.put("k".into(), "v".into(), 0);
+    let row: EncodedPair = txn.view().get(b"k").unwrap().unwrap();
+    let mut read: Vec<EncodedPair> = txn.range(&plain).unwrap().kvs;
+    txn.finish();
+    harness.publish(batch);
+    read.extend(harness.store.range_encoded(&plain).unwrap().kvs);
+    read.extend(harness.store.range_encoded(&by_value).unwrap().kvs);
+    let mut stream = RangeStream::new(Arc::clone(&harness.store), plain, 4000);
+    read.extend(stream.next_chunk().unwrap().unwrap().kvs);
+    assert_eq!(read.iter().map(|pair| pair.as_ptr()).collect::<Vec<_>>(), [row.as_ptr(); 4]);
 }

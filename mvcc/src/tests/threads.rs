@@ -5,6 +5,7 @@ use crate::watch::{DeliveryBody, WatchCreate, WatchStream, WatchThreads};
 use crate::{MvccError, Progress};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::WatchCreateRequest;
+use quorate_proto::mvccpb::KeyValue;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc;
 use std::thread;
@@ -44,7 +45,7 @@ fn read(store: &Store, is_done: &AtomicBool) {
     let both = request("x", "z");
     while !is_done.load(Ordering::Relaxed) {
         let pinned = store.read(|view| {
-            let pair = [view.get(b"x")?, view.get(b"y")?];
+            let pair: [Option<KeyValue>; 2] = [view.get(b"x")?, view.get(b"y")?];
             Ok((view.revision(), pair.map(|kv| kv.map_or(0, |kv| number(&kv.value)))))
         });
         let (revision, numbers) = pinned.unwrap();

@@ -6,11 +6,12 @@
 use super::context::SharedContext;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
+use super::status;
 use crate::mvcc::watch::{DeliveryBody, WatchCreate, WatchStream};
 use bytes::Bytes;
+use prost::Message;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
-use quorate_proto::etcdserverpb::kv_server::Kv;
 use quorate_proto::etcdserverpb::lease_server::Lease;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
@@ -21,6 +22,7 @@ use quorate_proto::etcdserverpb::{
     RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
 };
 use quorate_proto::mvccpb::KeyValue;
+use quorate_proto::stored::kv_server::Kv;
 use std::future::Future;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -150,6 +152,11 @@ fn ops(requests: Vec<Op>) -> Vec<RequestOp> {
     requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect()
 }
 
+/// An answer as a client reads it: with its pairs decoded.
+fn as_received<T: Message + Default>(answer: &impl Message) -> Result<T, Status> {
+    T::decode(Bytes::from(answer.encode_to_vec())).map_err(|error| status::from_decode(&error))
+}
+
 /// The pairs of the n-th answer of a transaction.
 fn pairs(response: &TxnResponse, n: usize) -> &[KeyValue] {
     match response.responses.get(n).and_then(|answer| answer.response.as_ref()) {
@@ -187,12 +194,12 @@ impl Caller {
     /// Reads.
     pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
         let answer = self.kv().range(self.request(request)).await;
-        answer.map(tonic::Response::into_inner).map_err(without_code)
+        as_received(answer.map_err(without_code)?.get_ref())
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
         let answer = self.kv().txn(self.request(request)).await;
-        answer.map(tonic::Response::into_inner).map_err(without_code)
+        as_received(answer.map_err(without_code)?.get_ref())
     }
 
     /// Deletes one key; that it is not there is no error.

@@ -3,7 +3,6 @@
 use super::auth_caller::Credentials;
 use super::checks;
 use super::context::SharedContext;
-use super::encoded_range::{EncodedRange, decoded};
 use super::status;
 use crate::apply::{Judge, Reply, read_only_txn};
 use crate::auth::{Access, Caller};
@@ -12,12 +11,14 @@ use crate::mvcc::{EncodedPair, RangeResult};
 use prost::Message;
 use quorate_http::{BudgetFull, Reading, Share, attach};
 use quorate_proto::errors::EtcdError;
-use quorate_proto::etcdserverpb::kv_server::Kv;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::{
-    CompactionRequest, CompactionResponse, DeleteRangeRequest, DeleteRangeResponse,
-    InternalRaftRequest, PutRequest, PutResponse, RangeRequest, RangeResponse, RangeStreamResponse,
-    RequestOp, TxnRequest, TxnResponse,
+    CompactionRequest, CompactionResponse, DeleteRangeRequest, InternalRaftRequest, PutRequest,
+    RangeRequest, RequestOp, TxnRequest,
+};
+use quorate_proto::stored::kv_server::Kv;
+use quorate_proto::stored::{
+    DeleteRangeResponse, PutResponse, RangeResponse, RangeStreamResponse, TxnResponse,
 };
 use std::pin::Pin;
 use std::time::{Duration, Instant};
@@ -42,21 +43,7 @@ impl KvApi {
         KvApi { context }
     }
 
-    /// Answers a range without decoding its pairs.
-    pub(super) async fn range_encoded(
-        &self,
-        request: Request<RangeRequest>,
-    ) -> Result<Response<EncodedRange>, Status> {
-        let credentials = self.context.credentials(&request);
-        let request = request.into_inner();
-        checks::check_range(&request)?;
-        let started = Instant::now();
-        let response = self.range_now(&credentials, request).await;
-        self.note_read(RequestKind::Range, started.elapsed(), response.is_ok());
-        response
-    }
-
-    async fn read(&self, request: RangeRequest) -> Result<Response<EncodedRange>, Status> {
+    async fn read(&self, request: RangeRequest) -> Result<Response<RangeResponse>, Status> {
         let store = self.context.state.store();
         let is_small = request.range_end.is_empty()
             || (request.limit > 0 && request.limit <= INLINE_LIMIT_MAX && !request.count_only);
@@ -89,8 +76,8 @@ impl KvApi {
         }
     }
 
-    fn response(&self, result: RangeResult<EncodedPair>) -> EncodedRange {
-        EncodedRange {
+    fn response(&self, result: RangeResult<EncodedPair>) -> RangeResponse {
+        RangeResponse {
             header: self.context.header(result.revision),
             kvs: result.kvs,
             more: result.more,
@@ -103,7 +90,7 @@ impl KvApi {
         &self,
         credentials: &Credentials,
         request: RangeRequest,
-    ) -> Result<Response<EncodedRange>, Status> {
+    ) -> Result<Response<RangeResponse>, Status> {
         self.reach(&request).await?;
         let caller = self.judge_read(credentials, &request).await?;
         let response = self.read(request).await?;
@@ -265,7 +252,13 @@ impl Kv for KvApi {
         &self,
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
-        decoded(self.range_encoded(request).await?)
+        let credentials = self.context.credentials(&request);
+        let request = request.into_inner();
+        checks::check_range(&request)?;
+        let started = Instant::now();
+        let response = self.range_now(&credentials, request).await;
+        self.note_read(RequestKind::Range, started.elapsed(), response.is_ok());
+        response
     }
 
     type RangeStreamStream =
@@ -281,7 +274,7 @@ impl Kv for KvApi {
         let caller = self.judge_read(&credentials, &request).await?;
         super::range_stream::check(&request)?;
         if super::range_stream::is_sorted_whole(&request) {
-            let range = decoded(self.read(request).await?)?;
+            let range = self.read(request).await?;
             self.context.check_unchanged(&caller)?;
             // Mapped, because its share of the budget goes with it.
             return Ok(range.map(|range| -> Self::RangeStreamStream {
@@ -308,7 +301,7 @@ impl Kv for KvApi {
             Reply::Put(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
-                if response.prev_kv.is_none() {
+                if response.prev_kv.is_empty() {
                     return Ok(Response::new(response));
                 }
                 // Boxed: no put may pay for those few that ask for this.

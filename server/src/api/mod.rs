@@ -12,7 +12,6 @@ mod cluster;
 mod concurrency;
 mod context;
 mod election;
-mod encoded_range;
 mod forward;
 mod health;
 mod jwt;

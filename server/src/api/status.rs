@@ -64,6 +64,11 @@ pub(super) fn from_storage(error: &StorageError) -> Status {
     }
 }
 
+/// The status of bytes that are not the message which they should be, as `tonic` has it.
+pub(super) fn from_decode(error: &prost::DecodeError) -> Status {
+    Status::internal(error.to_string())
+}
+
 /// A login by password of a user that has none. The text is not in etcd's table and goes out as Unknown.
 pub fn no_password_user() -> Status {
     Status::unknown("auth: authentication failed, password was given for no password user")

@@ -4,11 +4,12 @@
 use super::context::SharedContext;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
+use super::status;
 use bytes::Bytes;
 use prost::Message;
 use quorate_http::{CallCounters, Reply, Share};
-use quorate_proto::etcdserverpb::kv_server::Kv;
 use quorate_proto::etcdserverpb::lease_server::Lease;
+use quorate_proto::stored::kv_server::Kv;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::metadata::MetadataMap;
@@ -52,7 +53,7 @@ pub(super) struct CallerParts {
 
 impl CallerParts {
     fn request<T: Message + Default>(self, message: Bytes) -> Result<Request<T>, Status> {
-        let message = T::decode(message).map_err(|error| Status::internal(error.to_string()))?;
+        let message = T::decode(message).map_err(|error| status::from_decode(&error))?;
         Ok(Request::from_parts(self.metadata, self.extensions, message))
     }
 }
@@ -83,10 +84,7 @@ impl StraightCall {
     ) -> Result<Reply, Status> {
         let Handlers { kv, lease } = handlers;
         match self {
-            StraightCall::Range => {
-                // Boxed like the other handlers, so that no call has room for this one.
-                encoded(Box::pin(kv.range_encoded(caller.request(message)?)).await)
-            }
+            StraightCall::Range => encoded(kv.range(caller.request(message)?).await),
             StraightCall::Put => encoded(kv.put(caller.request(message)?).await),
             StraightCall::DeleteRange => encoded(kv.delete_range(caller.request(message)?).await),
             StraightCall::Txn => encoded(kv.txn(caller.request(message)?).await),
