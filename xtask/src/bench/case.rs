@@ -21,10 +21,16 @@ pub enum Work {
     Watch,
     /// Half linearizable gets, a fifth each of serializable gets and puts, a tenth txns.
     Mixed,
+    /// Put of 64 KiB; only where it is named.
+    PutLarge,
+    /// The range as a stream; only where it is named.
+    RangeStream,
+    /// The range in a txn; only where it is named.
+    RangeInTxn,
 }
 
 impl Work {
-    pub const ALL: [Self; 8] = [
+    const USUAL: [Self; 8] = [
         Self::Put,
         Self::Get,
         Self::GetSerializable,
@@ -45,6 +51,9 @@ impl Work {
             Self::Lease => "lease",
             Self::Watch => "watch",
             Self::Mixed => "mixed",
+            Self::PutLarge => "put-large",
+            Self::RangeStream => "range-stream",
+            Self::RangeInTxn => "range-in-txn",
         }
     }
 
@@ -52,7 +61,7 @@ impl Work {
         match self {
             Self::Put => &[1, 64, 1000],
             Self::Get | Self::GetSerializable => &[1, 1000],
-            Self::Range => &[8],
+            Self::Range | Self::RangeStream | Self::RangeInTxn | Self::PutLarge => &[8],
             Self::Txn | Self::Mixed => &[1000],
             Self::Lease => &[500],
             Self::Watch => &[1, 100],
@@ -79,7 +88,7 @@ impl Case {
 
     /// The cases of a run; `clients` replaces each kind's own numbers.
     pub fn all(only: &[Work], clients: &[usize]) -> Vec<Self> {
-        let works = if only.is_empty() { &Work::ALL[..] } else { only };
+        let works = if only.is_empty() { &Work::USUAL[..] } else { only };
         let of = |work: &Work| {
             let work = *work;
             let counts = if clients.is_empty() { work.clients() } else { clients };

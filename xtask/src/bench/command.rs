@@ -22,7 +22,7 @@ pub struct Options {
     /// Cluster sizes
     #[arg(long, value_delimiter = ',', default_values_t = [1, 3])]
     members: Vec<usize>,
-    /// Only these kinds of work (default: all)
+    /// Only these kinds of work
     #[arg(long, value_delimiter = ',')]
     only: Vec<Work>,
     /// Numbers of clients in place of each kind's own

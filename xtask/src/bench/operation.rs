@@ -9,6 +9,7 @@ use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::request_op::Request;
+use quorate_proto::etcdserverpb::response_op::Response;
 use quorate_proto::etcdserverpb::{
     Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest,
 };
@@ -17,8 +18,9 @@ use tonic::transport::{Channel, Endpoint};
 use super::case::Work;
 use crate::random::Random;
 
-/// Bytes of every value.
+/// Bytes of a usual value.
 pub const VALUE_BYTES: usize = 256;
+static LARGE_VALUE: [u8; 64 << 10] = [b'v'; _];
 /// Keys that puts spread over.
 const PUT_KEYS: u64 = 100_000;
 /// Keys loaded beforehand for gets.
@@ -70,6 +72,18 @@ pub fn put(key: Bytes, value: Bytes, lease: i64) -> PutRequest {
     PutRequest { key, value, lease, ..PutRequest::default() }
 }
 
+fn whole_range() -> RangeRequest {
+    let (key, range_end) = ("bench/range/".into(), "bench/range0".into());
+    RangeRequest { key, range_end, ..RangeRequest::default() }
+}
+
+fn check_whole(n_pairs: usize) -> Result<()> {
+    if n_pairs as u64 != RANGE_KEYS {
+        bail!("a range of {RANGE_KEYS} keys gave {n_pairs}");
+    }
+    Ok(())
+}
+
 /// One closed-loop client.
 pub struct Client {
     kv: KvClient<Channel>,
@@ -98,25 +112,28 @@ impl Client {
     /// Does one operation of a kind and waits for its answer.
     pub async fn once(&mut self, work: Work) -> Result<()> {
         match work {
-            Work::Put => self.put_one(0).await,
+            Work::Put => self.put_one(self.value.clone(), 0).await,
             Work::Get => self.get(false).await,
             Work::GetSerializable => self.get(true).await,
             Work::Range => self.range().await,
+            Work::RangeStream => self.range_stream().await,
+            Work::RangeInTxn => self.range_in_txn().await,
+            Work::PutLarge => self.put_one(Bytes::from_static(&LARGE_VALUE), 0).await,
             Work::Txn => self.compare_and_put().await,
             Work::Lease => self.grant_and_put().await,
             Work::Watch => bail!("watching is driven by `fanout`"),
             Work::Mixed => match self.random.below(10) {
                 0..5 => self.get(false).await,
                 5..7 => self.get(true).await,
-                7..9 => self.put_one(0).await,
+                7..9 => self.put_one(self.value.clone(), 0).await,
                 _ => self.compare_and_put().await,
             },
         }
     }
 
-    async fn put_one(&mut self, lease: i64) -> Result<()> {
+    async fn put_one(&mut self, value: Bytes, lease: i64) -> Result<()> {
         let key = key("put", self.random.below(PUT_KEYS));
-        self.kv.put(put(key, self.value.clone(), lease)).await?;
+        self.kv.put(put(key, value, lease)).await?;
         Ok(())
     }
 
@@ -127,16 +144,25 @@ impl Client {
     }
 
     async fn range(&mut self) -> Result<()> {
-        let request = RangeRequest {
-            key: "bench/range/".into(),
-            range_end: "bench/range0".into(),
-            ..RangeRequest::default()
-        };
-        let answer = self.kv.range(request).await?.into_inner();
-        if answer.kvs.len() as u64 != RANGE_KEYS {
-            bail!("a range of {RANGE_KEYS} keys gave {}", answer.kvs.len());
+        check_whole(self.kv.range(whole_range()).await?.into_inner().kvs.len())
+    }
+
+    async fn range_stream(&mut self) -> Result<()> {
+        let mut chunks = self.kv.range_stream(whole_range()).await?.into_inner();
+        let mut n_pairs = 0;
+        while let Some(chunk) = chunks.message().await? {
+            n_pairs += chunk.range_response.map_or(0, |range| range.kvs.len());
         }
-        Ok(())
+        check_whole(n_pairs)
+    }
+
+    async fn range_in_txn(&mut self) -> Result<()> {
+        let success = vec![RequestOp { request: Some(Request::RequestRange(whole_range())) }];
+        let answer = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
+        match answer.into_inner().responses.pop().and_then(|op| op.response) {
+            Some(Response::ResponseRange(range)) => check_whole(range.kvs.len()),
+            _ => bail!("a txn of one range was answered without it"),
+        }
     }
 
     async fn compare_and_put(&mut self) -> Result<()> {
@@ -164,6 +190,6 @@ impl Client {
     async fn grant_and_put(&mut self) -> Result<()> {
         let grant = LeaseGrantRequest { ttl: LEASE_TTL_SECONDS, id: 0 };
         let lease = self.lease.lease_grant(grant).await?.into_inner();
-        self.put_one(lease.id).await
+        self.put_one(self.value.clone(), lease.id).await
     }
 }
