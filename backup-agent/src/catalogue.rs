@@ -41,7 +41,7 @@ pub struct Catalogue {
     /// Clusters whose agents have left notes.
     noted: Vec<String>,
     /// Clusters that `recover --undo` has given up.
-    undone: BTreeSet<String>,
+    pub undone: BTreeSet<String>,
     /// Clusters of the manifests that no index had, one for each manifest.
     read_singly: Vec<String>,
     /// The manifests' objects, for the next index.

@@ -30,6 +30,8 @@ struct Listing<'a> {
     backups: Vec<&'a Manifest>,
     damaged: Vec<Damaged<'a>>,
     unfinished: Vec<&'a str>,
+    /// Clusters of recoveries that were undone.
+    undone: Vec<&'a str>,
     /// Revisions that can be restored one by one.
     recorded: Vec<Stretch>,
     /// What each store has, where there are several.
@@ -56,6 +58,7 @@ impl ListCommand {
         let stores = holdings(&store, self.cluster_id.as_deref()).await;
         match output {
             Output::Json => print::json(&Listing {
+                undone: undone(&backups, &catalogue),
                 backups,
                 damaged: catalogue
                     .damaged
@@ -76,6 +79,12 @@ impl ListCommand {
         }
         Ok(())
     }
+}
+
+/// The clusters among those listed that `recover --undo` has given up. Their backups may well be the newest.
+fn undone<'a>(backups: &[&Manifest], catalogue: &'a Catalogue) -> Vec<&'a str> {
+    let is_listed = |id: &&str| backups.iter().any(|backup| backup.cluster_id == *id);
+    catalogue.undone.iter().map(String::as_str).filter(is_listed).collect()
 }
 
 /// Which backups need which keys, in the order of the listing.
@@ -115,6 +124,9 @@ fn print_listing(backups: &[&Manifest], recorded: &[Stretch], catalogue: &Catalo
     let rows: Vec<_> = backups.iter().map(row).collect();
     let header = ["ID", "TAKEN", "CLUSTER", "REVISION", "KEYS", "SIZE", "SERVER", "CONTENT"];
     print::table(header, &rows);
+    for cluster_id in undone(backups, catalogue) {
+        println!("undone: cluster {cluster_id} was given up by `recover --undo`");
+    }
     for (recipients, ids) in encrypted(backups) {
         match ids[..] {
             [first, .., last] => {

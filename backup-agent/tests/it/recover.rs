@@ -202,6 +202,12 @@ async fn a_backup_brings_a_cluster_back_and_can_be_resumed_and_undone() {
     });
     assert_eq!(aside.count(), 1);
 
+    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    let given_up = listed["backups"][1]["cluster_id"].as_str().expect("the recovery's backup");
+    assert_eq!(listed["undone"], serde_json::json!([given_up]));
+    let table = store.run(&["list"]).await.ok().stdout;
+    assert!(table.contains(&format!("undone: cluster {given_up} ")), "{table}");
+
     // The old cluster runs again: its backups count, before and after the first new one.
     let latest = async |name: &str| {
         let restore = store.clone().with("--data-dir", text(&work.path().join(name)));
