@@ -93,8 +93,7 @@ impl ClientService for Echo {
             if !is_echo {
                 LateWake(None).await;
             }
-            let prefix = (message.len() as u32).to_be_bytes();
-            Ok(Reply { message: [&[0], &prefix[..], &message].concat().into(), share: None })
+            Ok(Reply { message, share: None })
         })
     }
 

@@ -39,4 +39,4 @@ pub use methods::{METHODS, Method, Shape};
 pub use request_budget::{RequestBudget, Reservation};
 #[cfg(feature = "listeners")]
 pub use serve::{Opening, ServeOptions, Shards};
-pub use service::{Answering, ClientService, IncomingBody, Reply, Replying, Serves};
+pub use service::{Answering, ClientService, IncomingBody, PREFIX_BYTES, Reply, Replying, Serves};

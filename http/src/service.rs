@@ -16,7 +16,7 @@ use std::task::{Context, Poll};
 use tonic::Status;
 
 /// Bytes before a message of gRPC: whether it is compressed, and its length.
-pub(crate) const PREFIX_BYTES: usize = 5;
+pub const PREFIX_BYTES: usize = 5;
 
 /// An answer that is being made.
 pub type Answering = Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>;
@@ -70,7 +70,7 @@ pub trait ClientService: Clone + Send + 'static {
     /// How long the message of this request may be, if it is a call of one message that [`ClientService::reply`] answers.
     fn message_max(&self, head: &RequestHead) -> Option<usize>;
 
-    /// Answers a call of one message by one message.
+    /// Answers a call of one message by one message. It comes with its prefix, in a buffer that nobody else has a part of.
     fn reply(&self, head: &RequestHead, message: Bytes) -> Replying;
 
     /// Where messages that are not whole yet are counted.

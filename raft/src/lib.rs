@@ -9,6 +9,7 @@ mod apply;
 mod config;
 mod confirm;
 mod core;
+mod draft;
 mod error;
 mod exchange;
 pub mod grpc;
@@ -37,6 +38,7 @@ mod waiters;
 mod wire;
 
 pub use config::{NoObserver, Observer, RaftConfig};
+pub use draft::{Draft, Received};
 pub use error::{Fatal, ForwardError, ProposeError, ReadIndexError, TimeoutCause, TransferError};
 pub use handle::{Raft, RaftStatus};
 pub use inbound::IsRemoved;

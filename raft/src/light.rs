@@ -48,7 +48,7 @@ fn put_weight(put: &PutRequest) -> Option<usize> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::Command;
+    use crate::Draft;
     use crate::core::ORIGIN;
     use quorate_proto::etcdserverpb::compare::CompareTarget::{self, Lease, Value};
     use quorate_proto::etcdserverpb::{Compare, RequestOp, TxnRequest};
@@ -56,7 +56,7 @@ mod tests {
 
     /// How many of such a request are light together.
     fn n_light(request: InternalRaftRequest) -> usize {
-        let command = Arc::new(Command::new(Box::new(request)));
+        let command = Arc::new(Draft::from(request).into_command());
         let entries = vec![Entry { log_id: ORIGIN, payload: EntryData::Command(command) }; 100];
         (1..=100).filter(|n| is_light(&entries[..*n])).count()
     }

@@ -2,7 +2,6 @@
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use prost::Message;
 use quorate_etcd_files::{RequestError, decode_request, request_id};
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use quorate_proto::raftpb;
@@ -26,9 +25,8 @@ pub struct Command {
 const _: () = assert!(size_of::<InternalRaftRequest>() <= 600, "rare commands are boxed");
 
 impl Command {
-    /// A command from a request of this member.
-    pub fn new(request: Box<InternalRaftRequest>) -> Command {
-        let bytes = request.encode_to_vec().into();
+    /// A command of this member, which has both forms at hand.
+    pub(super) fn new(bytes: Bytes, request: Box<InternalRaftRequest>) -> Command {
         Command { bytes, request: Mutex::new(Some(request)) }
     }
 

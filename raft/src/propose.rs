@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use quorate_proto::etcdserverpb::InternalRaftRequest;
 use quorate_proto::raftpb::ConfChange;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
 use super::config::{APPLY_GAP_MAX, PROPOSALS_MAX, REJECTED_PAUSE};
 use super::core::Setback;
+use super::draft::Draft;
 use super::error::{ProposeError, TimeoutCause};
 use super::handle::{Raft, Shared};
 use super::intake::Submission;
@@ -53,13 +53,12 @@ impl<O: Send + 'static> Raft<O> {
     /// See [`ProposeError`].
     pub fn propose(
         &self,
-        mut request: Box<InternalRaftRequest>,
+        mut draft: Draft,
     ) -> impl Future<Output = Result<O, ProposeError>> + Send + use<'_, O> {
         // Encoded before the future begins: it has no more use for the request.
         let request_id = self.shared.ids.next();
-        request.header.get_or_insert_default().id = request_id;
-        let command = Arc::new(Command::new(request));
-        self.offer(request_id, command)
+        draft.header().id = request_id;
+        self.offer(request_id, Arc::new(draft.into_command()))
     }
 
     async fn offer(&self, request_id: u64, command: Arc<Command>) -> Result<O, ProposeError> {

@@ -9,7 +9,7 @@ use super::streams::{Answer, Message, Place, Request, Stream};
 use crate::http2_debug;
 use crate::request_budget::{CALL_BYTES, Reservation};
 use crate::service::{ClientService, IncomingBody, PREFIX_BYTES};
-use bytes::BytesMut;
+use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -21,6 +21,8 @@ use tonic::Status;
 const CONTINUATIONS_MAX: usize = 32;
 /// What a message that comes in pieces is given room for at first; more as it comes.
 const PIECES_BYTES: usize = 16 * 1024;
+/// Room behind a message, for the header of the log entry that it may become.
+const SPARE_BYTES: usize = 64;
 
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     pub(super) fn take_headers(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
@@ -102,7 +104,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         http2_debug::show(head);
         let (place, call) = self.streams.reserve(&self.wakes);
         if let Some(bytes_max) = self.service.message_max(head).filter(|_| !is_end) {
-            let (head, bytes) = (head.clone(), BytesMut::new());
+            let (head, bytes) = (head.clone(), Vec::new());
             let message = Message { head, bytes, bytes_max, held: None, taken: 0 };
             self.streams.begin(place, Stream::new(id, Request::Message(message)));
             // It is looked at once all that is there has been read: most messages are whole by then.
@@ -172,12 +174,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             Request::Body(inbox) => return if inbox.put(data) { 0 } else { data.len() },
             Request::Unwanted | Request::Over => return data.len(),
         };
-        if message.bytes.is_empty() && !is_end {
-            // Many clients end their stream with a frame of its own, and all is there already.
-            let whole = length(data).map_or(PIECES_BYTES, |length| PREFIX_BYTES + length);
-            message.bytes.reserve(whole.min(PIECES_BYTES));
-        }
-        message.bytes.extend_from_slice(data);
+        gather(&mut message.bytes, data);
         message.taken += data.len();
         let more = if message.taken >= STREAM_WINDOW as usize / 2 {
             std::mem::take(&mut message.taken)
@@ -234,9 +231,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let Request::Message(message) = std::mem::replace(&mut stream.request, next) else {
             return;
         };
-        let (head, bytes) = (message.head, message.bytes.freeze());
+        let (head, bytes) = (message.head, Bytes::from(message.bytes));
         let answer = if is_whole(&bytes) {
-            Answer::Reply(self.service.reply(&head, bytes.slice(PREFIX_BYTES..)))
+            Answer::Reply(self.service.reply(&head, bytes))
         } else {
             // Who reads the messages of all other calls says what is wrong with this one.
             let (inbox, body) = Inbox::open(self.streams.places[place].call.clone(), None);
@@ -335,6 +332,20 @@ impl Message {
     }
 }
 
+/// Adds a piece to a message. Its room grows with what has come, whatever length it tells, and ends just behind that length:
+/// the log may keep the buffer.
+fn gather(message: &mut Vec<u8>, piece: &[u8]) {
+    let come = message.len() + piece.len();
+    if message.capacity() < come + SPARE_BYTES
+        && let Some(length) = length(if message.is_empty() { piece } else { message })
+        && come <= PREFIX_BYTES + length
+    {
+        let room = (PREFIX_BYTES + length).min(PIECES_BYTES.max(2 * come));
+        message.reserve_exact(room + SPARE_BYTES - message.len());
+    }
+    message.extend_from_slice(piece);
+}
+
 fn length(bytes: &[u8]) -> Option<usize> {
     let [_, length @ ..] = *bytes.first_chunk::<PREFIX_BYTES>()?;
     Some(u32::from_be_bytes(length) as usize)
@@ -343,4 +354,23 @@ fn length(bytes: &[u8]) -> Option<usize> {
 /// Whether this is one message, all of it, and not compressed.
 fn is_whole(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0) && length(bytes).is_some_and(|n| n == bytes.len() - PREFIX_BYTES)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_message_has_the_room_that_it_needs() {
+        for (length, piece_bytes) in [(300_u32, 400), (300, 1), (300, 5), (1 << 20, 16_384)] {
+            let sent = [&[0][..], &length.to_be_bytes(), &vec![7; length as usize]].concat();
+            let mut message = Vec::new();
+            for piece in sent.chunks(piece_bytes) {
+                gather(&mut message, piece);
+                assert!(message.capacity() <= PIECES_BYTES.max(2 * message.len()) + SPARE_BYTES);
+            }
+            assert!(message == sent);
+            assert_eq!(message.capacity(), sent.len() + SPARE_BYTES);
+        }
+    }
 }

@@ -8,7 +8,7 @@ use crate::answer_budget::Share;
 use crate::body::ResponseBody;
 use crate::request_budget::Reservation;
 use crate::service::{Answering, Replying};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::task::Waker;
@@ -46,7 +46,7 @@ pub(super) enum Request {
 pub(super) struct Message {
     pub head: Arc<RequestHead>,
     /// What has come, with the prefix.
-    pub bytes: BytesMut,
+    pub bytes: Vec<u8>,
     pub bytes_max: usize,
     /// Once it has had to be waited for.
     pub held: Option<Reservation>,

@@ -330,7 +330,7 @@ fn a_streamed_range_is_pinned_to_its_first_chunk() {
     }
 }
 
-/// However a pair is asked for, before it is published or after, the answer is the row itself and no copy of it.
+/// However a pair is asked for, before it is published or after, a row that is in memory is given itself and no copy of it.
 #[test]
 fn every_read_gives_the_stored_row() {
     let mut harness = Harness::new();

@@ -12,7 +12,7 @@ use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use tokio::sync::watch;
 
 use crate::machine::*;
-use crate::{Fatal, StoredMembership};
+use crate::{Draft, Fatal, StoredMembership};
 use quorate_storage::AppliedMark;
 
 /// The state.
@@ -56,13 +56,13 @@ impl TestMachine {
 }
 
 /// The request that puts a key.
-pub fn put(key: &str, value: &str) -> Box<InternalRaftRequest> {
+pub fn put(key: &str, value: &str) -> Draft {
     let put = PutRequest {
         key: Bytes::from(key.to_owned()),
         value: Bytes::from(value.to_owned()),
         ..PutRequest::default()
     };
-    Box::new(InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() })
+    InternalRaftRequest { put: Some(put), ..InternalRaftRequest::default() }.into()
 }
 
 fn text(bytes: &Bytes) -> String {

@@ -6,10 +6,10 @@ use super::context::Context;
 use super::jwt::Jwt;
 use crate::apply::{Judge, Reply};
 use crate::auth::{Caller, token_index};
+use crate::raft::Draft;
 use futures::future::Either;
 use quorate_http::CertificateName;
 use quorate_proto::errors::EtcdError;
-use quorate_proto::etcdserverpb::InternalRaftRequest;
 use std::fmt;
 use std::sync::Arc;
 use tonic::metadata::MetadataMap;
@@ -194,33 +194,33 @@ impl Context {
     pub fn propose_as<'a>(
         &'a self,
         credentials: &'a Credentials,
-        request: Box<InternalRaftRequest>,
+        draft: Draft,
     ) -> impl Future<Output = Result<Reply, Status>> + Send + use<'a> {
         // A certificate's name is written down even while this member believes that nobody asks for it: it may be behind.
         let is_named = credentials.certificate.is_some() && self.login.by_certificate;
         if is_named || self.state.auth.is_enabled() {
             // Boxed: to find out who calls takes room that a write without a name must not pay for.
-            Either::Right(Box::pin(self.propose_stamped(credentials, request)))
+            Either::Right(Box::pin(self.propose_stamped(credentials, draft)))
         } else {
-            Either::Left(self.propose(request))
+            Either::Left(self.propose(draft))
         }
     }
 
     async fn propose_stamped(
         &self,
         credentials: &Credentials,
-        mut request: Box<InternalRaftRequest>,
+        mut draft: Draft,
     ) -> Result<Reply, Status> {
         let caller = match self.state.auth.is_enabled() {
             true => self.caller(credentials).await?,
             false => self.holder_of_certificate(credentials),
         };
         if !caller.is_nobody() {
-            let header = request.header.get_or_insert_default();
+            let header = draft.header();
             header.username = caller.name.as_ref().to_owned();
             header.auth_revision = caller.revision;
         }
-        self.propose(request).await
+        self.propose(draft).await
     }
 
     /// The same for a request whose answer says no more than the revision.
@@ -230,9 +230,9 @@ impl Context {
     pub async fn propose_done_as(
         &self,
         credentials: &Credentials,
-        request: Box<InternalRaftRequest>,
+        draft: Draft,
     ) -> Result<i64, Status> {
-        super::context::done(self.propose_as(credentials, request).await?)
+        super::context::done(self.propose_as(credentials, draft).await?)
     }
 }
 

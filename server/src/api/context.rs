@@ -7,7 +7,7 @@ use super::status;
 use crate::apply::{Outcome, Reply, State};
 use crate::clock::SharedClock;
 use crate::metrics::{Metrics, RequestKind};
-use crate::raft::Raft;
+use crate::raft::{Draft, Raft};
 use quorate_http::{AnswerBudget, RequestBudget};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -123,9 +123,9 @@ impl Context {
     ///
     /// # Errors
     /// The deterministic error of the outcome, or why there is no outcome.
-    pub async fn propose(&self, request: Box<InternalRaftRequest>) -> Result<Reply, Status> {
-        let (kind, started) = (RequestKind::of(&request), Instant::now());
-        let outcome = self.raft.propose(request).await;
+    pub async fn propose(&self, draft: Draft) -> Result<Reply, Status> {
+        let (kind, started) = (RequestKind::of(draft.request()), Instant::now());
+        let outcome = self.raft.propose(draft).await;
         // As in etcd, a request that was applied is a success whatever it answers.
         let times = &self.metrics.server.request_times;
         times.observe(kind, outcome.is_ok(), started.elapsed());
@@ -140,8 +140,8 @@ impl Context {
     ///
     /// # Errors
     /// As [`Context::propose`].
-    pub async fn propose_done(&self, request: Box<InternalRaftRequest>) -> Result<i64, Status> {
-        done(self.propose(request).await?)
+    pub async fn propose_done(&self, draft: Draft) -> Result<i64, Status> {
+        done(self.propose(draft).await?)
     }
 
     /// Waits until this member's state is at least as new as everything acknowledged before the call.

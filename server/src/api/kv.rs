@@ -8,6 +8,7 @@ use crate::apply::{Judge, Reply, read_only_txn};
 use crate::auth::{Access, Caller};
 use crate::metrics::RequestKind;
 use crate::mvcc::{EncodedPair, RangeResult};
+use crate::raft::Received;
 use prost::Message;
 use quorate_http::{BudgetFull, Reading, Share, attach};
 use quorate_proto::errors::EtcdError;
@@ -41,6 +42,61 @@ impl KvApi {
     /// Handlers of a member.
     pub fn new(context: SharedContext) -> KvApi {
         KvApi { context }
+    }
+
+    /// Answers a put, whose bytes become its entry where they are at hand.
+    pub(super) async fn put_received(
+        &self,
+        request: Request<Received<PutRequest>>,
+    ) -> Result<Response<PutResponse>, Status> {
+        let credentials = self.context.credentials(&request);
+        let received = request.into_inner();
+        let request = received.message();
+        checks::check_put(request)?;
+        let cost = put_cost(request);
+        let _held = self.context.request_budget.reserve_write(cost)?;
+        self.context.admit(cost).await?;
+        match self.context.propose_as(&credentials, received.into()).await? {
+            Reply::Put(mut response) => {
+                let revision = response.header.as_ref().map_or(0, |header| header.revision);
+                response.header = self.context.header(revision);
+                if response.prev_kv.is_empty() {
+                    return Ok(Response::new(response));
+                }
+                // Boxed: no put may pay for those few that ask for this.
+                Box::pin(self.shared(response, None)).await
+            }
+            other => Err(status::unexpected_reply(&other)),
+        }
+    }
+
+    /// Answers a txn, whose bytes become its entry where they are at hand.
+    pub(super) async fn txn_received(
+        &self,
+        request: Request<Received<TxnRequest>>,
+    ) -> Result<Response<TxnResponse>, Status> {
+        let credentials = self.context.credentials(&request);
+        let received = request.into_inner();
+        let request = received.message();
+        checks::check_txn(request, self.context.limits.txn_ops_max)?;
+        if is_read_only(request) {
+            let started = Instant::now();
+            let response = self.read_txn(&credentials, received.into_message()).await;
+            self.note_read(RequestKind::ReadonlyTxn, started.elapsed(), response.is_ok());
+            return response;
+        }
+        let cost = txn_cost(request);
+        let _held = self.context.request_budget.reserve_write(cost)?;
+        self.context.admit(cost).await?;
+        let reading = self.reading(shown_keys(request) > SHOWN_KEYS_MAX).await?;
+        match self.context.propose_as(&credentials, received.into()).await? {
+            Reply::Txn(mut response) => {
+                let revision = response.header.as_ref().map_or(0, |header| header.revision);
+                response.header = self.context.header(revision);
+                self.shared(response, reading).await
+            }
+            other => Err(status::unexpected_reply(&other)),
+        }
     }
 
     async fn read(&self, request: RangeRequest) -> Result<Response<RangeResponse>, Status> {
@@ -289,26 +345,7 @@ impl Kv for KvApi {
     }
 
     async fn put(&self, request: Request<PutRequest>) -> Result<Response<PutResponse>, Status> {
-        let credentials = self.context.credentials(&request);
-        let request = request.into_inner();
-        checks::check_put(&request)?;
-        let cost = put_cost(&request);
-        let _held = self.context.request_budget.reserve_write(cost)?;
-        self.context.admit(cost).await?;
-        let proposal =
-            Box::new(InternalRaftRequest { put: Some(request), ..InternalRaftRequest::default() });
-        match self.context.propose_as(&credentials, proposal).await? {
-            Reply::Put(mut response) => {
-                let revision = response.header.as_ref().map_or(0, |header| header.revision);
-                response.header = self.context.header(revision);
-                if response.prev_kv.is_empty() {
-                    return Ok(Response::new(response));
-                }
-                // Boxed: no put may pay for those few that ask for this.
-                Box::pin(self.shared(response, None)).await
-            }
-            other => Err(status::unexpected_reply(&other)),
-        }
+        self.put_received(request.map(Received::decoded)).await
     }
 
     async fn delete_range(
@@ -320,7 +357,7 @@ impl Kv for KvApi {
         checks::check_delete_range(&request)?;
         let reading = self.reading(request.prev_kv && !request.range_end.is_empty()).await?;
         let proposal =
-            Box::new(InternalRaftRequest { delete_range: Some(request), ..Default::default() });
+            InternalRaftRequest { delete_range: Some(request), ..Default::default() }.into();
         match self.context.propose_as(&credentials, proposal).await? {
             Reply::DeleteRange(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
@@ -332,29 +369,7 @@ impl Kv for KvApi {
     }
 
     async fn txn(&self, request: Request<TxnRequest>) -> Result<Response<TxnResponse>, Status> {
-        let credentials = self.context.credentials(&request);
-        let request = request.into_inner();
-        checks::check_txn(&request, self.context.limits.txn_ops_max)?;
-        if is_read_only(&request) {
-            let started = Instant::now();
-            let response = self.read_txn(&credentials, request).await;
-            self.note_read(RequestKind::ReadonlyTxn, started.elapsed(), response.is_ok());
-            return response;
-        }
-        let cost = txn_cost(&request);
-        let _held = self.context.request_budget.reserve_write(cost)?;
-        self.context.admit(cost).await?;
-        let reading = self.reading(shown_keys(&request) > SHOWN_KEYS_MAX).await?;
-        let proposal =
-            Box::new(InternalRaftRequest { txn: Some(request), ..InternalRaftRequest::default() });
-        match self.context.propose_as(&credentials, proposal).await? {
-            Reply::Txn(mut response) => {
-                let revision = response.header.as_ref().map_or(0, |header| header.revision);
-                response.header = self.context.header(revision);
-                self.shared(response, reading).await
-            }
-            other => Err(status::unexpected_reply(&other)),
-        }
+        self.txn_received(request.map(Received::decoded)).await
     }
 
     async fn compact(
@@ -366,7 +381,7 @@ impl Kv for KvApi {
         let request = request.into_inner();
         let (revision, is_physical) = (request.revision, request.physical);
         let proposal =
-            Box::new(InternalRaftRequest { compaction: Some(request), ..Default::default() });
+            InternalRaftRequest { compaction: Some(request), ..Default::default() }.into();
         let now = self.context.propose_done_as(&credentials, proposal).await?;
         if is_physical {
             let mut compacted = self.context.compacted.clone();

@@ -221,7 +221,7 @@ impl Lease for LeaseApi {
         // The proposer knows the election timeout; apply does not.
         request.ttl = request.ttl.max(self.context.limits.lease_ttl_min);
         let proposal =
-            Box::new(InternalRaftRequest { lease_grant: Some(request), ..Default::default() });
+            InternalRaftRequest { lease_grant: Some(request), ..Default::default() }.into();
         match self.context.propose_as(&credentials, proposal).await? {
             Reply::LeaseGrant { revision, id, ttl } => {
                 let header = self.context.header(revision);
@@ -239,7 +239,7 @@ impl Lease for LeaseApi {
         self.context.require_user(&credentials).await?;
         let lease_revoke = Some(request.into_inner());
         let proposal =
-            Box::new(InternalRaftRequest { lease_revoke, ..InternalRaftRequest::default() });
+            InternalRaftRequest { lease_revoke, ..InternalRaftRequest::default() }.into();
         let revision = self.context.propose_done_as(&credentials, proposal).await?;
         Ok(Response::new(LeaseRevokeResponse { header: self.context.header(revision) }))
     }

@@ -71,10 +71,8 @@ impl Maintenance for MaintenanceApi {
         {
             return Err(Status::invalid_argument("etcdserver: unknown alarm action or type"));
         }
-        let proposal = Box::new(InternalRaftRequest {
-            alarm: Some(request),
-            ..InternalRaftRequest::default()
-        });
+        let proposal =
+            InternalRaftRequest { alarm: Some(request), ..InternalRaftRequest::default() }.into();
         match self.context.propose_as(&credentials, proposal).await? {
             Reply::Alarm { revision, alarms } => {
                 Ok(Response::new(AlarmResponse { header: self.context.header(revision), alarms }))
@@ -236,8 +234,7 @@ impl Maintenance for MaintenanceApi {
         };
         if let Some(info) = info {
             let downgrade_info_set = Some(info);
-            let proposal =
-                Box::new(InternalRaftRequest { downgrade_info_set, ..Default::default() });
+            let proposal = InternalRaftRequest { downgrade_info_set, ..Default::default() }.into();
             self.context.propose_done(proposal).await?;
         }
         let version = self.context.state.cluster.version().unwrap_or_default();

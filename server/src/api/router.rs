@@ -13,8 +13,8 @@ use hyper::body::Body;
 use quorate_http::gateway::{Calls, Gateway, SchemaError};
 use quorate_http::{
     Answering, CallCounters, CertificateName, ClientService, IncomingBody, Leaderless, METHODS,
-    Method, Paced, Replying, RequestBody, RequestBudget, RequestHead, ResponseBody, Serves, Shape,
-    Share, Shares,
+    Method, PREFIX_BYTES, Paced, Replying, RequestBody, RequestBudget, RequestHead, ResponseBody,
+    Serves, Shape, Share, Shares,
 };
 use quorate_proto::errors::EtcdError;
 use std::collections::HashMap;
@@ -150,7 +150,7 @@ impl ClientService for Router {
             return Box::pin(ready(Err(Status::unimplemented(unknown_method(head.path())))));
         };
         let slow = self.inner.context.limits.slow_call;
-        let call = Ending::begin(entry.counters.clone(), slow, message.len());
+        let call = Ending::begin(entry.counters.clone(), slow, message.len() - PREFIX_BYTES);
         if let Err(status) = self.inner.admit(entry, head.headers()) {
             return Box::pin(ready(call.end(Err(status))));
         }

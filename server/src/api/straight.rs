@@ -5,9 +5,10 @@ use super::context::SharedContext;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::status;
-use bytes::Bytes;
+use crate::raft::Received;
+use bytes::{Buf, Bytes};
 use prost::Message;
-use quorate_http::{CallCounters, Reply, Share};
+use quorate_http::{CallCounters, PREFIX_BYTES, Reply, Share};
 use quorate_proto::etcdserverpb::lease_server::Lease;
 use quorate_proto::stored::kv_server::Kv;
 use std::sync::Arc;
@@ -52,8 +53,20 @@ pub(super) struct CallerParts {
 }
 
 impl CallerParts {
-    fn request<T: Message + Default>(self, message: Bytes) -> Result<Request<T>, Status> {
-        let message = T::decode(message).map_err(|error| status::from_decode(&error))?;
+    fn request<T: Message + Default>(self, mut prefixed: Bytes) -> Result<Request<T>, Status> {
+        prefixed.advance(PREFIX_BYTES);
+        self.asks(T::decode(prefixed))
+    }
+
+    fn received<T: Message + Default>(
+        self,
+        prefixed: Bytes,
+    ) -> Result<Request<Received<T>>, Status> {
+        self.asks(Received::decode(prefixed, PREFIX_BYTES))
+    }
+
+    fn asks<T>(self, decoded: Result<T, prost::DecodeError>) -> Result<Request<T>, Status> {
+        let message = decoded.map_err(|error| status::from_decode(&error))?;
         Ok(Request::from_parts(self.metadata, self.extensions, message))
     }
 }
@@ -75,7 +88,7 @@ impl StraightCall {
         })
     }
 
-    /// Answers a message.
+    /// Answers a message, which comes with its prefix.
     pub(super) async fn answer(
         self,
         handlers: &Handlers,
@@ -85,9 +98,14 @@ impl StraightCall {
         let Handlers { kv, lease } = handlers;
         match self {
             StraightCall::Range => encoded(kv.range(caller.request(message)?).await),
-            StraightCall::Put => encoded(kv.put(caller.request(message)?).await),
+            // Boxed like the other handlers, so that no call has room for these two.
+            StraightCall::Put => {
+                encoded(Box::pin(kv.put_received(caller.received(message)?)).await)
+            }
+            StraightCall::Txn => {
+                encoded(Box::pin(kv.txn_received(caller.received(message)?)).await)
+            }
             StraightCall::DeleteRange => encoded(kv.delete_range(caller.request(message)?).await),
-            StraightCall::Txn => encoded(kv.txn(caller.request(message)?).await),
             StraightCall::Compact => encoded(kv.compact(caller.request(message)?).await),
             StraightCall::LeaseGrant => encoded(lease.lease_grant(caller.request(message)?).await),
             StraightCall::LeaseRevoke => {

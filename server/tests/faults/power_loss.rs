@@ -16,7 +16,7 @@ use quorate_server::auth::AuthStore;
 use quorate_server::clock::SystemClock;
 use quorate_server::cluster::ClusterState;
 use quorate_server::raft::grpc::{GrpcTransport, Identity};
-use quorate_server::raft::{Environment, NoObserver, Raft, RaftConfig};
+use quorate_server::raft::{Draft, Environment, NoObserver, Raft, RaftConfig};
 use quorate_server::storage::{Backend, BackendOptions, SyncPolicy};
 use quorate_server::tasks::COMPACTION_QUEUE;
 use quorate_server::tls::TlsDialer;
@@ -109,13 +109,13 @@ impl Member {
     }
 }
 
-fn put(key: &str) -> Box<InternalRaftRequest> {
+fn put(key: &str) -> Draft {
     let put = PutRequest {
         key: key.to_owned().into(),
         value: key.to_owned().into(),
         ..Default::default()
     };
-    Box::new(InternalRaftRequest { put: Some(put), ..Default::default() })
+    InternalRaftRequest { put: Some(put), ..Default::default() }.into()
 }
 
 /// Writers until the member breaks; returns keys with the revisions that were acknowledged.

@@ -111,7 +111,7 @@ async fn write(
     }
     begin(context).await.map_err(|reason| Refusal::of_request(Code::RaftInternal, reason))?;
     let proposal =
-        Box::new(InternalRaftRequest { v2: Some(request), ..InternalRaftRequest::default() });
+        InternalRaftRequest { v2: Some(request), ..InternalRaftRequest::default() }.into();
     let event = match context.propose_as(credentials, proposal).await.map_err(failed)? {
         Reply::V2(outcome) => outcome?,
         other => return Err(from_status(&crate::api::status::unexpected_reply(&other))),

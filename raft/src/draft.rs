@@ -1,0 +1,307 @@
+//! A request before it is an entry. Where a client has sent it, the entry is made around the client's own bytes, in the
+//! buffer that they came in. What a request may ask for is not judged here.
+
+use std::ops::Range;
+
+use bytes::{Buf, Bytes};
+use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, key_len, message};
+use quorate_proto::etcdserverpb::compare::TargetUnion;
+use quorate_proto::etcdserverpb::request_op::Request as Op;
+use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader, TxnRequest};
+
+use super::machine::Command;
+
+/// `InternalRaftRequest.put`.
+const PUT_FIELD: u32 = 4;
+/// `InternalRaftRequest.txn`.
+const TXN_FIELD: u32 = 6;
+/// `InternalRaftRequest.header`.
+const HEADER_FIELD: u32 = 100;
+
+/// A client's message. It cannot be changed, so it says what its bytes say.
+pub struct Received<T> {
+    message: T,
+    origin: Option<Origin>,
+}
+
+/// A buffer that ends with a message; what stands before `start` may be overwritten.
+struct Origin {
+    buffer: Bytes,
+    start: usize,
+}
+
+impl<T: Message + Default> Received<T> {
+    /// Decodes what `buffer`, of which nobody else has a part, holds from `start` on. The entry stays in it if five bytes
+    /// stand before the message and its capacity has room for the header.
+    ///
+    /// # Errors
+    /// The bytes are no such message.
+    pub fn decode(buffer: Bytes, start: usize) -> Result<Received<T>, prost::DecodeError> {
+        let message = T::decode(buffer.slice(start..))?;
+        // Fields that this release passes over must not reach the log, where a later one would heed them. They make a
+        // message longer than what is known of it.
+        let is_all_known = message.encoded_len() == buffer.len() - start;
+        Ok(Received { message, origin: is_all_known.then_some(Origin { buffer, start }) })
+    }
+
+    /// A message whose bytes are not at hand.
+    pub fn decoded(message: T) -> Received<T> {
+        Received { message, origin: None }
+    }
+
+    /// The message.
+    pub fn message(&self) -> &T {
+        &self.message
+    }
+
+    /// The message, for what does not go through the log.
+    pub fn into_message(self) -> T {
+        self.message
+    }
+}
+
+/// What is to be proposed.
+pub struct Draft {
+    request: Box<InternalRaftRequest>,
+    origin: Option<Origin>,
+}
+
+impl From<InternalRaftRequest> for Draft {
+    fn from(request: InternalRaftRequest) -> Draft {
+        Draft { request: Box::new(request), origin: None }
+    }
+}
+
+impl From<Received<PutRequest>> for Draft {
+    fn from(Received { message, origin }: Received<PutRequest>) -> Draft {
+        let request = Box::new(InternalRaftRequest { put: Some(message), ..Default::default() });
+        Draft { request, origin }
+    }
+}
+
+impl From<Received<TxnRequest>> for Draft {
+    fn from(Received { message, origin }: Received<TxnRequest>) -> Draft {
+        let origin = origin.filter(|_| !has_negative_enum(&message));
+        let request = Box::new(InternalRaftRequest { txn: Some(message), ..Default::default() });
+        Draft { request, origin }
+    }
+}
+
+impl Draft {
+    /// The request.
+    pub fn request(&self) -> &InternalRaftRequest {
+        &self.request
+    }
+
+    /// Where the proposer writes who asks.
+    pub fn header(&mut self) -> &mut RequestHeader {
+        self.request.header.get_or_insert_default()
+    }
+
+    pub(super) fn into_command(self) -> Command {
+        let Draft { mut request, origin } = self;
+        let bytes = origin.and_then(|origin| origin.into_entry(&mut request));
+        Command::new(bytes.unwrap_or_else(|| request.encode_to_vec().into()), request)
+    }
+}
+
+impl Origin {
+    /// Writes tag and length before the message and the header behind it; `None` where there is no room before it.
+    fn into_entry(self, request: &mut InternalRaftRequest) -> Option<Bytes> {
+        let Origin { buffer, start } = self;
+        let field = if request.put.is_some() { PUT_FIELD } else { TXN_FIELD };
+        let length = buffer.len() - start;
+        let entry_start =
+            start.checked_sub(key_len(field) + prost::length_delimiter_len(length))?;
+
+        // Only its one owner can write into a buffer: keys and values let go of it meanwhile.
+        let mut slices = Vec::new();
+        let mut let_go = |slice| slices.extend(release(slice, &buffer));
+        request.put.iter_mut().flat_map(slices_of_put).for_each(&mut let_go);
+        request.txn.iter_mut().for_each(|txn| visit_slices(txn, &mut let_go));
+
+        debug_assert!(buffer.is_unique(), "a buffer that others have a part of is copied");
+        let mut buffer = Vec::from(buffer);
+        let mut before = &mut buffer[entry_start..start];
+        encode_key(field, WireType::LengthDelimited, &mut before);
+        encode_varint(length as u64, &mut before);
+        if let Some(header) = &request.header {
+            // No more than that: the log counts an entry by its length.
+            buffer.reserve_exact(message::encoded_len(HEADER_FIELD, header));
+            message::encode(HEADER_FIELD, header, &mut buffer);
+        }
+
+        let mut entry = Bytes::from(buffer);
+        for (slice, place) in slices {
+            *slice = entry.slice(place);
+        }
+        entry.advance(entry_start);
+        Some(entry)
+    }
+}
+
+/// Empties a slice of `buffer` and tells where it lay. Other bytes stay as they are.
+fn release<'a>(slice: &'a mut Bytes, buffer: &[u8]) -> Option<(&'a mut Bytes, Range<usize>)> {
+    // An empty one may hold on to the buffer too.
+    let start = slice.first().map_or(Some(0), |first| buffer.element_offset(first))?;
+    let length = std::mem::take(slice).len();
+    Some((slice, start..start + length))
+}
+
+fn slices_of_put(put: &mut PutRequest) -> [&mut Bytes; 2] {
+    [&mut put.key, &mut put.value]
+}
+
+fn visit_slices<'a>(txn: &'a mut TxnRequest, visit: &mut impl FnMut(&'a mut Bytes)) {
+    for compare in &mut txn.compare {
+        visit(&mut compare.key);
+        visit(&mut compare.range_end);
+        if let Some(TargetUnion::Value(value)) = &mut compare.target_union {
+            visit(value);
+        }
+    }
+    for op in txn.success.iter_mut().chain(&mut txn.failure).flat_map(|op| &mut op.request) {
+        let slices = match op {
+            Op::RequestPut(put) => slices_of_put(put),
+            Op::RequestRange(range) => [&mut range.key, &mut range.range_end],
+            Op::RequestDeleteRange(delete) => [&mut delete.key, &mut delete.range_end],
+            Op::RequestTxn(nested) => {
+                visit_slices(nested, visit);
+                continue;
+            }
+        };
+        slices.into_iter().for_each(&mut *visit);
+    }
+}
+
+/// Such a number alone can be sent in fewer bytes than it is encoded in, which would leave room for an unknown field.
+fn has_negative_enum(txn: &TxnRequest) -> bool {
+    txn.compare.iter().any(|compare| compare.result < 0 || compare.target < 0)
+        || txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
+            Some(Op::RequestRange(range)) => range.sort_order < 0 || range.sort_target < 0,
+            Some(Op::RequestTxn(nested)) => has_negative_enum(nested),
+            Some(Op::RequestPut(_) | Op::RequestDeleteRange(_)) | None => false,
+        })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use proptest::prelude::*;
+    use quorate_proto::etcdserverpb::{Compare, DeleteRangeRequest, RangeRequest, RequestOp};
+
+    /// The entry of a message that `user` has sent, and whether it lies where the message came in.
+    fn entry_of<T: Message + Default>(message: &[u8], user: &str) -> (Bytes, bool)
+    where
+        Draft: From<Received<T>>,
+    {
+        let mut buffer = Vec::with_capacity(5 + message.len() + 64);
+        buffer.extend([0; 5].iter().chain(message));
+        let place = buffer.as_ptr_range();
+        let mut draft = Draft::from(Received::<T>::decode(buffer.into(), 5).unwrap());
+        *draft.header() = header(user);
+        let asked = draft.request().encode_to_vec();
+        let command = draft.into_command();
+        let on_others = Command::encoded(command.bytes().clone());
+        for applied in [&command, &on_others] {
+            assert_eq!(applied.take_request().unwrap().encode_to_vec(), asked);
+        }
+        (command.bytes().clone(), place.contains(&command.bytes().as_ptr()))
+    }
+
+    fn header(user: &str) -> RequestHeader {
+        RequestHeader { id: u64::MAX, username: user.to_owned(), auth_revision: 7 }
+    }
+
+    fn encoded(put: Option<PutRequest>, txn: Option<TxnRequest>, user: &str) -> Bytes {
+        let header = Some(header(user));
+        InternalRaftRequest { put, txn, header, ..Default::default() }.encode_to_vec().into()
+    }
+
+    fn bytes() -> impl Strategy<Value = Bytes> {
+        prop_oneof![Just(Vec::new()), prop::collection::vec(any::<u8>(), 1..200)].prop_map_into()
+    }
+
+    fn txn_of(op: BoxedStrategy<Op>) -> impl Strategy<Value = TxnRequest> {
+        let compare = (bytes(), bytes(), bytes()).prop_map(|(key, range_end, value)| {
+            let target_union = Some(TargetUnion::Value(value));
+            Compare { key, range_end, target_union, ..Default::default() }
+        });
+        let ops = prop::collection::vec(op.prop_map(|op| RequestOp { request: Some(op) }), 0..3);
+        (prop::collection::vec(compare, 0..3), ops.clone(), ops)
+            .prop_map(|(compare, success, failure)| TxnRequest { compare, success, failure })
+    }
+
+    fn txn() -> impl Strategy<Value = TxnRequest> {
+        let plain = (0..3, bytes(), bytes()).prop_map(|(kind, key, other)| match kind {
+            0 => Op::RequestPut(PutRequest { key, value: other, lease: -1, ..Default::default() }),
+            1 => Op::RequestRange(RangeRequest { key, range_end: other, ..Default::default() }),
+            _ => {
+                Op::RequestDeleteRange(DeleteRangeRequest { key, range_end: other, prev_kv: true })
+            }
+        });
+        txn_of(plain.prop_recursive(2, 12, 4, |op| txn_of(op).prop_map(Op::RequestTxn)).boxed())
+    }
+
+    proptest! {
+        #[test]
+        fn a_txn_becomes_its_entry_where_it_lies(txn in txn()) {
+            let entry = entry_of::<TxnRequest>(&txn.encode_to_vec(), "root");
+            prop_assert_eq!(entry, (encoded(None, Some(txn), "root"), true));
+        }
+    }
+
+    /// With a length of one to four bytes. A name that has no room gets what it needs.
+    #[test]
+    fn a_put_becomes_its_entry_where_it_lies() {
+        for length in [0, 200, 20_000, 3 << 20] {
+            let value = vec![7; length].into();
+            let put = PutRequest { key: "k".into(), value, ..Default::default() };
+            let entry = |user: &str| entry_of::<PutRequest>(&put.encode_to_vec(), user);
+            assert!(entry("") == (encoded(Some(put.clone()), None, ""), true), "{length}");
+            let long = "n".repeat(300);
+            let named = entry(&long).0.try_into_mut().unwrap();
+            assert!(named == encoded(Some(put.clone()), None, &long), "{length}");
+            assert_eq!(named.capacity(), named.len());
+        }
+    }
+
+    /// A new field of another kind may be one that `has_negative_enum` must know.
+    #[test]
+    fn all_other_fields_are_encoded_at_their_shortest() {
+        use prost_types::field_descriptor_proto::Type;
+        let files =
+            prost_types::FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).unwrap().file;
+        let rpc = files.iter().find(|file| file.name() == "rpc.proto").unwrap();
+        let (mut names, mut others) = (vec!["TxnRequest"], Vec::new());
+        while let Some(name) = names.pop() {
+            let message = rpc.message_type.iter().find(|message| message.name() == name).unwrap();
+            for field in &message.field {
+                match (field.r#type(), field.type_name().trim_start_matches(".etcdserverpb.")) {
+                    (Type::Bytes | Type::Int64 | Type::Bool, _) | (_, "TxnRequest") => {}
+                    (Type::Message, inner) => names.push(inner),
+                    _ => others.push(field.name()),
+                }
+            }
+        }
+        others.sort_unstable();
+        others.dedup();
+        assert_eq!(others, ["result", "sort_order", "sort_target", "target"]);
+    }
+
+    #[test]
+    fn what_is_not_known_stays_out_of_the_log() {
+        // Field 15 is "new".
+        let put = PutRequest { key: "k".into(), ..Default::default() };
+        let entry = entry_of::<PutRequest>(b"\x0a\x01k\x7a\x03new", "");
+        assert_eq!(entry, (encoded(Some(put), None, ""), false));
+
+        // The same in the five bytes that a result of -1 can be written without.
+        let message = b"\x0a\x0e\x08\xff\xff\xff\xff\x0f\x1a\x01k\x7a\x03new";
+        let compare = vec![Compare { result: -1, key: "k".into(), ..Default::default() }];
+        let txn = TxnRequest { compare, ..Default::default() };
+        assert_eq!(txn.encoded_len(), message.len());
+        assert_eq!(entry_of::<TxnRequest>(message, ""), (encoded(None, Some(txn), ""), false));
+    }
+}
