@@ -21,13 +21,14 @@ use super::{
 };
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use parking_lot::{Condvar, Mutex};
+use parking_lot::Mutex;
+use quorate_etcd_files::disk::Disk;
+use quorate_threads::{Activity, Condvar, IoMutex, JoinHandle};
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::thread::JoinHandle;
 use tokio::sync::watch;
 
 /// Sizes of the state on disk, in bytes.
@@ -94,10 +95,12 @@ pub(super) struct Shared {
     /// See [`Backend::break_rewrites_off`].
     pub(super) breaks_rewrites_off: AtomicBool,
     /// The live generation; held while it is written to or exchanged.
-    pub(super) current: Mutex<Current>,
+    pub(super) current: IoMutex<Current>,
     /// Told when a rewrite has taken rows from `Current::catch_up`, or has ended.
     pub(super) caught_up: Condvar,
-    pub(super) writer: Mutex<WriterState>,
+    pub(super) writer: IoMutex<WriterState>,
+    /// Commits to the live generation.
+    pub(super) commits: Activity,
     /// Bytes in layers, not yet in the engine.
     pub(super) unflushed: AtomicUsize,
     /// Number of batches written, for the flusher to see without the writer's lock.
@@ -152,9 +155,10 @@ impl Backend {
             is_rewriting: Mutex::new(false),
             rewritten: Condvar::new(),
             breaks_rewrites_off: AtomicBool::new(false),
-            current: Mutex::new(Current { generation, catch_up: None }),
+            current: IoMutex::new(Current { generation, catch_up: None }),
             caught_up: Condvar::new(),
-            writer: Mutex::new(WriterState { mark: applied.clone(), n_batches: 0 }),
+            commits: Activity::default(),
+            writer: IoMutex::new(WriterState { mark: applied.clone(), n_batches: 0 }),
             unflushed: AtomicUsize::new(0),
             n_written: AtomicU64::new(0),
             is_idle: AtomicBool::new(false),
@@ -176,9 +180,14 @@ impl Backend {
         Ok(Arc::new(Backend { shared, flusher: Mutex::new(Some(flusher)) }))
     }
 
-    /// Whether [`Backend::write`] would return at once instead of waiting for the disk.
-    pub fn has_room(&self) -> bool {
-        self.shared.has_room()
+    /// Shows whether a commit is waiting for the disk, for stall detection.
+    pub fn commits(&self) -> Activity {
+        self.shared.commits.clone()
+    }
+
+    /// The disk that holds the state.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.shared.options.disk
     }
 
     /// Writes a batch: visible to every later read, durable with one of the next flushes. Waits while too much waits to

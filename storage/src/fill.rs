@@ -5,9 +5,9 @@ use super::backend::Shared;
 use super::engine::{Change, Durability};
 use super::generation::{self, Generation};
 use super::{EngineError, StorageError};
+use quorate_threads::JoinHandle;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
 
 /// Rows and bytes of one commit while a database is filled: large enough to be quick, small in memory.
 const FILL_ROWS_MAX: usize = 10_000;
@@ -96,8 +96,8 @@ impl Fill {
             return Err(StorageError::BrokenOff);
         }
         let engine = self.generation().engine.clone();
-        let thread = std::thread::Builder::new().name("state-fill".to_owned());
-        let writing = thread.spawn(move || engine.commit(&changes, durability));
+        let writing =
+            quorate_threads::spawn("state-fill", move || engine.commit(&changes, durability));
         self.writing = Some(writing.map_err(|error| self.failed(error.into()))?);
         Ok(())
     }

@@ -4,12 +4,12 @@ use super::backend::{Layers, Shared};
 use super::engine::Durability;
 use super::layer::Layer;
 use super::{AppliedMark, StorageError, mark};
+use quorate_threads::JoinHandle;
 use std::io;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
-use std::thread::JoinHandle;
-use std::time::Instant;
+use tokio::time::Instant;
 
 /// How far the flusher is, and what it is asked for. Batches are counted from the open.
 #[derive(Debug, Default)]
@@ -37,7 +37,7 @@ enum Wake {
 
 /// Starts the flusher of a backend.
 pub(super) fn spawn(shared: Arc<Shared>) -> io::Result<JoinHandle<()>> {
-    std::thread::Builder::new().name("state-flusher".to_owned()).spawn(move || run(&shared))
+    quorate_threads::spawn("state-flusher", move || run(&shared))
 }
 
 /// Asks the flusher to end without another flush.
@@ -80,7 +80,7 @@ fn wait(shared: &Shared) -> Wake {
             return Wake::Flush;
         }
         let until = *deadline.get_or_insert_with(|| Instant::now() + shared.options.flush_interval);
-        if shared.work.wait_until(&mut progress, until).timed_out() {
+        if shared.work.wait_until(&mut progress, until) {
             return Wake::Flush;
         }
     }
@@ -100,7 +100,9 @@ fn flush_once(shared: &Shared) -> Result<(), StorageError> {
         mark::insert(&mut changes, mark, shared.synced_log.change());
     }
     let start = Instant::now();
+    let busy = shared.commits.begin();
     current.generation.engine.commit(&changes, Durability::Synced).map_err(failed)?;
+    drop(busy);
     if let Some(observe) = &shared.options.on_commit {
         observe(start.elapsed());
     }
@@ -160,7 +162,7 @@ impl Shared {
     }
 
     /// Whether a batch would be taken without waiting for a flush.
-    pub(super) fn has_room(&self) -> bool {
+    fn has_room(&self) -> bool {
         self.unflushed.load(Ordering::Relaxed) <= self.options.unflushed_bytes_max
     }
 

@@ -218,6 +218,8 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
     let start = Instant::now();
     let mut current = shared.current.lock();
     debug_assert_eq!(number, current.generation.number + 1, "one rewrite at a time");
+    // Flushes wait for this lock, so a hang from here on stalls the backend.
+    let busy = shared.commits.begin();
     let rest = current.catch_up.take().unwrap_or_default();
     rest.add_to(&mut fill)?;
     let next = fill.into_staged();
@@ -226,7 +228,7 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
     // The newest layer stays: its rows are in neither database yet.
     let newest = shared.layers.load().newest.clone();
     current.show(shared, newest)?;
-    drop((writer, current));
+    drop((busy, writer, current));
     let pause = start.elapsed();
     drop(old);
     Ok(pause)

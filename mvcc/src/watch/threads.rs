@@ -2,9 +2,9 @@
 
 use super::Hub;
 use crate::Store;
+use quorate_threads::JoinHandle;
 use std::io;
 use std::sync::Arc;
-use std::thread::{Builder, JoinHandle};
 
 /// Runs the hub of a store for as long as it lives; dropping it ends and joins the threads.
 #[derive(Debug)]
@@ -28,7 +28,7 @@ impl WatchThreads {
 
     fn start(&mut self, name: &str, run: fn(&Hub, &Store)) -> io::Result<()> {
         let store = Arc::clone(&self.store);
-        let thread = Builder::new().name(name.into()).spawn(move || run(&store.hub, &store))?;
+        let thread = quorate_threads::spawn(name, move || run(&store.hub, &store))?;
         self.threads.push(thread);
         Ok(())
     }
