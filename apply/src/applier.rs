@@ -17,11 +17,11 @@ use quorate_state::clock::SharedClock;
 use quorate_state::cluster::{ClusterState, DowngradeInfo, Member};
 use quorate_state::lease::{self, Lessor};
 use quorate_storage::{AppliedMark, Backend, Batch, Image, Keyspace};
+use quorate_threads::Activity;
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::mpsc::SyncSender;
-use tokio::sync::watch;
+use tokio::sync::{mpsc, watch};
 
 /// Why an entry has no reply: the answer all members agree on, or a fault that stops this one.
 #[derive(Debug)]
@@ -52,7 +52,7 @@ pub struct Applier {
     pub(super) v2: quorate_v2::Machine,
     pub(super) membership: StoredMembership,
     mark: Option<AppliedMark>,
-    compactions: SyncSender<Compaction>,
+    compactions: mpsc::Sender<Compaction>,
     observer: Box<dyn ApplyObserver>,
 }
 
@@ -67,7 +67,7 @@ impl Applier {
         cluster: Arc<ClusterState>,
         auth: Arc<AuthStore>,
         clock: SharedClock,
-        compactions: SyncSender<Compaction>,
+        compactions: mpsc::Sender<Compaction>,
     ) -> Result<Applier, Fatal> {
         let Opened { store, writer, compaction } =
             Store::open(backend.clone()).map_err(Fatal::new)?;
@@ -97,7 +97,7 @@ impl Applier {
     fn schedule(&self, compactions: impl IntoIterator<Item = Compaction>) {
         for compaction in compactions {
             // The other side is gone only while the member stops; the next start takes the compaction up again.
-            if self.compactions.send(compaction).is_err() {
+            if quorate_threads::block_on(self.compactions.send(compaction)).is_err() {
                 tracing::debug!("compaction is left to the next start");
             }
         }
@@ -109,6 +109,7 @@ impl Applier {
         state.lessor.clear();
         state.alarms.clear();
         state.cluster.clear();
+        state.load_storage_version().map_err(Fatal::new)?;
         for_each_row(&state.backend, Keyspace::Lease, |_, value| {
             let lease = lease::decode_row(value).map_err(|error| error.to_string())?;
             state.lessor.restore(lease.id, lease.ttl, lease.remaining_ttl);
@@ -294,8 +295,8 @@ impl Machine for Applier {
         Ok(outcomes)
     }
 
-    fn is_ready(&self) -> bool {
-        self.state.backend.has_room()
+    fn commits(&self) -> Activity {
+        self.state.backend.commits()
     }
 
     fn durable(&self) -> watch::Receiver<Option<AppliedMark>> {

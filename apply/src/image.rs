@@ -20,7 +20,8 @@ const ROWS_TOLD: u64 = 1_000_000;
 pub(super) fn install(backend: &Backend, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
     let membership =
         (!state.membership.membership.members.is_empty()).then(|| state.membership.encode());
-    let database = Database::open(file).map_err(Fatal::new)?;
+    let opened = backend.disk().open_read(file)?;
+    let database = Database::from_file(opened.clone(), file, opened.len()?).map_err(Fatal::new)?;
     replace(backend, &database, membership, Vec::new(), &|_, _| false, state.mark.clone()).map_err(
         |error| match error {
             ImportError::Row(damage) => Fatal::new(damage),

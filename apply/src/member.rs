@@ -10,11 +10,42 @@ use quorate_proto::membershippb::{
 use quorate_proto::raftpb::ConfChangeType;
 use quorate_raft::{Fatal, MembershipChange};
 use quorate_state::alarm;
-use quorate_state::cluster::{ConfChangeContext, DowngradeInfo, Member, member_row_key};
+use quorate_state::cluster::{
+    ClusterState, ConfChangeContext, DowngradeInfo, Member, member_row_key,
+};
 use quorate_storage::{Batch, Keyspace};
 
 /// Row of `meta` that holds openraft's membership; etcd's readers pass over it.
 pub(super) const MEMBERSHIP_ROW: &[u8] = b"quorate_membership";
+
+/// Logs how `member` differs from what `cluster` knows of it, with etcd's messages and fields.
+fn log_change(cluster: &ClusterState, member: &Member) {
+    let cluster_id = format_args!("{:x}", cluster.cluster_id());
+    let local_member_id = format_args!("{:x}", cluster.local_id());
+    let id = format_args!("{:x}", member.id);
+    match cluster.member(member.id) {
+        None => tracing::info!(
+            cluster_id,
+            local_member_id,
+            added_peer_id = id,
+            added_peer_peer_urls = ?member.peer_urls,
+            added_peer_is_learner = member.is_learner,
+            "added member"
+        ),
+        Some(known) if known.is_learner && !member.is_learner => {
+            tracing::info!(cluster_id, local_member_id, promoted_member_id = id, "promote member");
+        }
+        Some(known) if known.peer_urls != member.peer_urls => tracing::info!(
+            cluster_id,
+            local_member_id,
+            updated_remote_peer_id = id,
+            updated_remote_peer_urls = ?member.peer_urls,
+            updated_remote_peer_is_learner = member.is_learner,
+            "updated member"
+        ),
+        Some(_) => {}
+    }
+}
 
 impl Applier {
     /// Puts a change of the membership into the rows of `members` and into the cluster's view.
@@ -30,6 +61,16 @@ impl Applier {
         batch.put(Keyspace::Meta, &b"confState"[..], conf_state);
         self.membership = change.after.clone();
         if change.change.r#type() == ConfChangeType::ConfChangeRemoveNode {
+            if let Some(removed) = cluster.member(id) {
+                tracing::info!(
+                    cluster_id = format_args!("{:x}", cluster.cluster_id()),
+                    local_member_id = format_args!("{:x}", cluster.local_id()),
+                    removed_remote_peer_id = format_args!("{id:x}"),
+                    removed_remote_peer_urls = ?removed.peer_urls,
+                    removed_remote_peer_is_learner = removed.is_learner,
+                    "removed member"
+                );
+            }
             cluster.remove_member(id);
             batch.delete(Keyspace::Members, member_row_key(id));
             batch.put(Keyspace::MembersRemoved, member_row_key(id), &b"removed"[..]);
@@ -55,6 +96,7 @@ impl Applier {
             member.peer_urls = peer.peer_urls.clone();
             member.is_learner = peer.is_learner;
         }
+        log_change(&cluster, &member);
         self.put_member(batch, member);
         Ok(())
     }

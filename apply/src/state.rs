@@ -7,7 +7,7 @@ use quorate_state::auth::AuthStore;
 use quorate_state::cluster::ClusterState;
 use quorate_state::lease::Lessor;
 use quorate_state::types::{STORAGE_VERSION, STORAGE_VERSION_ROW};
-use quorate_storage::{Backend, Keyspace};
+use quorate_storage::{Backend, Batch, Keyspace, StorageError};
 use std::sync::Arc;
 use tokio::sync::watch;
 
@@ -16,6 +16,8 @@ pub struct State {
     store: ArcSwap<Store>,
     /// Raised each time a received snapshot has replaced the store.
     generation: watch::Sender<u64>,
+    /// A copy of the row, so that status requests do not read the disk.
+    storage_version: ArcSwap<String>,
     /// Leases.
     pub lessor: Arc<Lessor>,
     /// Members and versions.
@@ -42,7 +44,8 @@ impl State {
     ) -> State {
         let generation = watch::Sender::new(0);
         let (store, v2) = (ArcSwap::new(store), Arc::default());
-        State { store, generation, lessor, auth, cluster, alarms, v2, backend }
+        let storage_version = ArcSwap::from_pointee(STORAGE_VERSION.to_owned());
+        State { store, generation, storage_version, lessor, auth, cluster, alarms, v2, backend }
     }
 
     /// The store as of now. A caller that holds on to it across a wait may be left with one that a snapshot has
@@ -58,9 +61,25 @@ impl State {
 
     /// Storage version of the state and of its snapshots, as `X.Y.Z`.
     pub fn storage_version(&self) -> String {
-        let row = self.backend.get(Keyspace::Meta, STORAGE_VERSION_ROW).ok().flatten();
+        String::clone(&self.storage_version.load())
+    }
+
+    /// Writes this member's storage version, which is not replicated. May wait for the disk.
+    ///
+    /// # Errors
+    /// The backend has failed.
+    pub fn set_storage_version(&self, version: String) -> Result<(), StorageError> {
+        let mut batch = Batch::housekeeping();
+        batch.put(Keyspace::Meta, STORAGE_VERSION_ROW, version);
+        self.backend.write(batch)?;
+        self.load_storage_version()
+    }
+
+    pub(super) fn load_storage_version(&self) -> Result<(), StorageError> {
+        let row = self.backend.get(Keyspace::Meta, STORAGE_VERSION_ROW)?;
         let row = row.and_then(|row| String::from_utf8(row.to_vec()).ok());
-        row.unwrap_or_else(|| STORAGE_VERSION.to_owned())
+        self.storage_version.store(Arc::new(row.unwrap_or_else(|| STORAGE_VERSION.to_owned())));
+        Ok(())
     }
 
     /// Changes each time a received snapshot has replaced the store.

@@ -7,23 +7,24 @@ use std::sync::Arc;
 use futures::{Stream, StreamExt};
 use openraft::RaftSnapshotBuilder;
 use openraft::storage::{EntryResponder, RaftStateMachine};
-use parking_lot::Mutex;
+use quorate_threads::{Activity, JoinHandle};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::config::APPLY_MAX;
+use super::config::{APPLY_BYTES_MAX, APPLY_MAX};
 use super::core::{
     CoreSnapshot, CoreSnapshotMeta, CoreStoredMembership, Entry, EntryData, LogId, TypeConfig,
     core_stored_membership, log_id, mark,
 };
 use super::error::Fatal;
 use super::incoming::Incoming;
-use super::light::is_light;
 use super::log::LogStore;
+use super::log::codec::size;
 use super::machine::{
     AppliedState, CommittedEntry, CommittedPayload, Machine, MembershipChange, SnapshotSource,
 };
 use super::membership::StoredMembership;
 use super::waiters::Waiters;
+use quorate_state::types::MemberId;
 use quorate_storage::AppliedMark;
 
 /// Groups of entries that wait for the apply thread.
@@ -34,6 +35,8 @@ pub(super) struct Progress {
     pub(super) applied: watch::Sender<AppliedMark>,
     pub(super) membership: watch::Sender<Arc<StoredMembership>>,
     pub(super) fatal: watch::Sender<Option<Fatal>>,
+    /// Groups of entries being applied, for stall detection.
+    pub(super) applying: Activity,
 }
 
 impl Progress {
@@ -42,6 +45,7 @@ impl Progress {
             applied: watch::Sender::new(state.mark.clone()),
             membership: watch::Sender::new(Arc::new(state.membership.clone())),
             fatal: watch::Sender::new(None),
+            applying: Activity::default(),
         }
     }
 
@@ -67,78 +71,51 @@ enum Task {
     Install { state: AppliedState, file: Incoming, done: oneshot::Sender<()> },
 }
 
-/// The machine and whom to tell, behind the lock of whoever applies at the moment: the apply thread, or
-/// [`StateMachineAdapter`] for the least of work.
+/// What the apply thread owns.
 struct Worker<M: Machine> {
     machine: M,
     waiters: Arc<Waiters<M::Outcome>>,
     progress: Arc<Progress>,
-    has_failed: bool,
-}
-
-/// A worker whose machine's kind does not matter.
-trait Perform: Send {
-    /// Performs a task. After the first failure nothing is performed any more.
-    fn perform(&mut self, task: Task) -> Result<(), Fatal>;
-    /// Applies entries where that does not wait for anything; `None` where it might.
-    fn apply_now(&mut self, entries: &[Entry]) -> Option<Result<(), Fatal>>;
-}
-
-/// The apply thread: performs tasks in order and ends with the first failure.
-fn run(worker: &Mutex<dyn Perform>, mut tasks: mpsc::Receiver<Task>) {
-    while let Some(task) = tasks.blocking_recv() {
-        // Whoever waits for a failed task sees its sender gone and finds the reason in the progress.
-        if worker.lock().perform(task).is_err() {
-            return;
-        }
-    }
-}
-
-/// Hands a result to whoever waits for it. Of an error they see only that the sender is gone: its reason is in the progress
-/// by then.
-fn answer<T>(done: oneshot::Sender<T>, result: Result<T, Fatal>) -> Result<(), Fatal> {
-    // openraft may be shutting down.
-    let _ = done.send(result?);
-    Ok(())
-}
-
-impl<M: Machine> Perform for Worker<M> {
-    fn perform(&mut self, task: Task) -> Result<(), Fatal> {
-        match task {
-            Task::Apply(entries, done) => {
-                answer(done, self.unless_failed(|worker| worker.apply(&entries)))
-            }
-            Task::Snapshot(done) => {
-                answer(done, self.unless_failed(|worker| worker.machine.snapshot()))
-            }
-            Task::Install { state, file, done } => {
-                answer(done, self.unless_failed(|worker| worker.install(state, file.path())))
-            }
-        }
-    }
-
-    fn apply_now(&mut self, entries: &[Entry]) -> Option<Result<(), Fatal>> {
-        let is_ready = !self.has_failed && self.machine.is_ready();
-        is_ready.then(|| self.unless_failed(|worker| worker.apply(entries)))
-    }
 }
 
 impl<M: Machine> Worker<M> {
-    fn unless_failed<T>(
-        &mut self,
-        work: impl FnOnce(&mut Self) -> Result<T, Fatal>,
-    ) -> Result<T, Fatal> {
-        if self.has_failed {
-            return Err(Fatal::new("an earlier entry could not be applied"));
-        }
-        work(self).inspect_err(|error| {
-            match error.is_asked_for {
-                true => tracing::info!(reason = %error, "snapshot was not applied"),
-                false => tracing::error!(%error, "cannot apply the log"),
+    /// Performs tasks in order and ends with the first failure.
+    fn run(mut self, mut tasks: mpsc::Receiver<Task>) {
+        while let Some(task) = quorate_threads::block_on(tasks.recv()) {
+            let is_done = match task {
+                Task::Apply(entries, done) => self.perform(done, |worker| worker.apply(&entries)),
+                Task::Snapshot(done) => self.perform(done, |worker| worker.machine.snapshot()),
+                Task::Install { state, file, done } => {
+                    self.perform(done, |worker| worker.install(state, file.path()))
+                }
+            };
+            if !is_done {
+                return;
             }
-            self.has_failed = true;
-            self.progress.fail(error);
-        })
+        }
+    }
+
+    /// On failure `done` is dropped, after the reason has been stored in the progress.
+    fn perform<T>(
+        &mut self,
+        done: oneshot::Sender<T>,
+        work: impl FnOnce(&mut Self) -> Result<T, Fatal>,
+    ) -> bool {
+        match work(self) {
+            Ok(result) => {
+                // openraft may be shutting down.
+                let _ = done.send(result);
+                true
+            }
+            Err(error) => {
+                match error.is_asked_for {
+                    true => tracing::info!(reason = %error, "snapshot was not applied"),
+                    false => tracing::error!(%error, "cannot apply the log"),
+                }
+                self.progress.fail(&error);
+                false
+            }
+        }
     }
 
     fn install(&mut self, state: AppliedState, file: &Path) -> Result<(), Fatal> {
@@ -154,7 +131,9 @@ impl<M: Machine> Worker<M> {
         for entry in entries {
             committed.push(self.committed(entry, has_waiters)?);
         }
+        let busy = self.progress.applying.begin();
         let outcomes = self.machine.apply(&committed)?;
+        drop(busy);
         let Some(last) = committed.last() else { return Ok(()) };
         let changes = committed.iter().rev().find_map(|entry| match &entry.payload {
             CommittedPayload::Membership(change) => Some(change.after.clone()),
@@ -206,11 +185,10 @@ pub(super) enum Image {
     },
 }
 
-/// openraft's state machine: hands everything to the apply thread, but for light entries. Applying one takes some
-/// 5 µs, while waking the thread and being woken by it takes ten times that, which a lone client would wait for.
+/// openraft's state machine. It hands all work to the apply thread, because applying may wait for the disk.
 pub(super) struct StateMachineAdapter {
     tasks: mpsc::Sender<Task>,
-    worker: Arc<Mutex<dyn Perform>>,
+    member_id: MemberId,
     progress: Arc<Progress>,
     durable: watch::Receiver<Option<AppliedMark>>,
     log: LogStore,
@@ -224,23 +202,23 @@ pub(super) struct StateMachineAdapter {
 /// # Errors
 /// The system has no thread to give.
 pub(super) fn start<M: Machine>(
+    member_id: MemberId,
     machine: M,
     waiters: Arc<Waiters<M::Outcome>>,
     progress: Arc<Progress>,
     log: LogStore,
     started: Arc<std::sync::atomic::AtomicBool>,
-) -> Result<(StateMachineAdapter, std::thread::JoinHandle<()>), Fatal> {
+) -> Result<(StateMachineAdapter, JoinHandle<()>), Fatal> {
     let (tasks, receiver) = mpsc::channel(TASKS);
     let durable = machine.durable();
     let at_start = Some(progress.state());
-    let worker = Worker { machine, waiters, progress: progress.clone(), has_failed: false };
-    let worker: Arc<Mutex<dyn Perform>> = Arc::new(Mutex::new(worker));
-    let of_thread = worker.clone();
-    let thread = std::thread::Builder::new()
-        .name("apply".to_owned())
-        .spawn(move || run(&*of_thread, receiver))
+    let worker = Worker { machine, waiters, progress: progress.clone() };
+    let thread = quorate_threads::spawn("apply", move || worker.run(receiver))
         .map_err(|error| Fatal::new(format_args!("start the apply thread: {error}")))?;
-    Ok((StateMachineAdapter { tasks, worker, progress, durable, log, at_start, started }, thread))
+    Ok((
+        StateMachineAdapter { tasks, member_id, progress, durable, log, at_start, started },
+        thread,
+    ))
 }
 
 impl StateMachineAdapter {
@@ -253,11 +231,12 @@ impl StateMachineAdapter {
         Ok(result)
     }
 
-    /// Applies on this thread if neither the apply thread nor the disk is in the way.
-    fn apply_here(&self, entries: &[Entry]) -> Option<io::Result<()>> {
-        // Tasks are awaited one by one, so the thread is idle and entries stay in their order.
-        let result = self.worker.try_lock()?.apply_now(entries)?;
-        Some(result.map_err(|_| self.reason()))
+    /// Drops applied entries from the log's cache, unless this member may still have to send them to followers.
+    fn release(&self, last: &LogId) {
+        let has_peers = self.progress.membership.borrow().membership.members.len() > 1;
+        if !has_peers || last.leader_id.node_id != self.member_id {
+            self.log.release(last.index);
+        }
     }
 
     /// Why the apply thread is gone.
@@ -290,32 +269,33 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
         Strm: Stream<Item = Result<EntryResponder<TypeConfig>, io::Error>> + Unpin + Send,
     {
         let mut last = None;
-        let mut group = Vec::new();
+        let (mut group, mut bytes, mut changes) = (Vec::new(), 0, Vec::new());
         while let Some(item) = entries.next().await {
-            // The responder only hears of setbacks, and applying is none.
-            group.push(item?.0);
-            if group.len() == APPLY_MAX {
+            let (entry, responder) = item?;
+            // Requests get their outcome by request id. Only a membership change waits for openraft's response.
+            if matches!(entry.payload, EntryData::Change(_)) {
+                changes.extend(responder);
+            }
+            bytes += size(&entry);
+            group.push(entry);
+            if group.len() == APPLY_MAX || bytes >= APPLY_BYTES_MAX {
                 let full = std::mem::take(&mut group);
+                bytes = 0;
                 last = Some(self.perform(|done| Task::Apply(full, done)).await?);
             }
         }
         if let Some(entry) = group.last() {
-            self.log.release(&entry.log_id);
-        }
-        if last.is_none()
-            && is_light(&group)
-            && let Some(done) = self.apply_here(&group)
-        {
-            return done;
+            self.release(&entry.log_id);
         }
         if !group.is_empty() {
             last = Some(self.perform(|done| Task::Apply(group, done)).await?);
         }
         // The thread works in order and ends at the first error: the last group stands for all.
-        match last {
-            Some(done) => done.await.map_err(|_| self.reason()),
-            None => Ok(()),
+        if let Some(done) = last {
+            done.await.map_err(|_| self.reason())?;
         }
+        changes.into_iter().for_each(|responder| responder.send(()));
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> MarkerBuilder {

@@ -3,10 +3,13 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_etcd_files::wal;
 use quorate_state::types::MemberId;
 
 /// Most entries that are handed to the machine at once.
 pub const APPLY_MAX: usize = 200;
+/// Bytes of entries after which a group for the machine is full.
+pub const APPLY_BYTES_MAX: usize = 4 << 20;
 /// Proposals are refused when the log is this many entries ahead of the machine (etcd's maxGapBetweenApplyAndCommitIndex).
 pub const APPLY_GAP_MAX: u64 = 5000;
 /// Proposals that wait for raft's thread, and there to be sent to the leader.
@@ -56,6 +59,21 @@ pub struct NoObserver;
 
 impl Observer for NoObserver {}
 
+/// Sizes of the write-ahead log that have no flag. The simulator makes them small, to reach them with little data.
+#[derive(Clone, Copy, Debug)]
+pub struct WalLimits {
+    /// How segments are created.
+    pub segments: wal::Options,
+    /// New entries are rejected while this many bytes wait for the disk.
+    pub unsynced_bytes_max: usize,
+}
+
+impl Default for WalLimits {
+    fn default() -> WalLimits {
+        WalLimits { segments: wal::Options::default(), unsynced_bytes_max: 32 << 20 }
+    }
+}
+
 /// Settings of one member.
 #[derive(Clone, Debug)]
 pub struct RaftConfig {
@@ -77,6 +95,8 @@ pub struct RaftConfig {
     pub snapshot_catchup_entries: u64,
     /// `--max-wals`: log segments kept although they are purged; 0 keeps all.
     pub max_wals: usize,
+    /// Segment and queue sizes.
+    pub wal_limits: WalLimits,
     /// `member/wal`. Must hold a bootstrapped log (`quorate_etcd_files`) or one that has been running.
     pub wal_dir: PathBuf,
     /// `member/snap`: received snapshots are written here as `tmp*`.

@@ -35,8 +35,13 @@ pub(super) struct Question {
     pub(super) answer: oneshot::Sender<bool>,
 }
 
-/// Whether those that follow are a majority of the voters, by the newest membership in the log.
-pub(super) fn is_majority(core: &Core, follows: impl Fn(MemberId) -> bool) -> bool {
+/// Whether those that follow `leader` are a majority of the voters, by the newest membership in its log. False once this
+/// member has voted for another leader, because the membership may then be a later leader's.
+pub(super) fn is_majority(
+    core: &Core,
+    leader: LeaderId,
+    follows: impl Fn(MemberId) -> bool,
+) -> bool {
     let metrics = core.server_metrics();
     let metrics = metrics.borrow_watched();
     let (mut voters, mut following) = (0, 0);
@@ -44,7 +49,7 @@ pub(super) fn is_majority(core: &Core, follows: impl Fn(MemberId) -> bool) -> bo
         voters += 1;
         following += usize::from(follows(id));
     }
-    following > voters / 2
+    metrics.vote.leader_id == leader && following > voters / 2
 }
 
 /// What a follower has said, or that it could not be asked.
@@ -133,7 +138,7 @@ impl Confirmer {
     }
 
     async fn hear(&mut self, leader: LeaderId, following: &mut HashSet<MemberId>) -> bool {
-        while !is_majority(&self.core, |id| following.contains(&id)) {
+        while !is_majority(&self.core, leader, |id| following.contains(&id)) {
             let Some(answered) = self.answers.next().await else { return false };
             let (from, follows) = (answered.from, answered.follows());
             self.take_back(from, answered.exchange);

@@ -33,7 +33,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Vote = openraft::Vote<Self::LeaderId>;
     type Payload = EntryData;
     type Entry = openraft::Entry<Self::LeaderId, EntryData>;
-    type AsyncRuntime = openraft::TokioRuntime;
+    type AsyncRuntime = super::runtime::Runtime;
     type Responder<T>
         = SubmissionResponder<T>
     where

@@ -49,9 +49,9 @@ pub enum TimeoutCause {
 /// certain that the proposal is not in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// No member leads.
-    #[error("no leader")]
-    NoLeader,
+    /// A leader's own decision was not appended.
+    #[error("rejected: the term has ended, or the log has no room")]
+    Rejected,
     /// The entry was taken by a leader that lost its office; it may or may not be applied later.
     #[error("leader changed")]
     LeaderChanged,

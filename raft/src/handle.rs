@@ -14,6 +14,7 @@ use tokio_util::sync::CancellationToken;
 use super::apply::Progress;
 use super::config::{Observer, RaftConfig};
 use super::core::Core;
+use super::disk_health::Stall;
 use super::error::{Fatal, ForwardError};
 use super::handover;
 use super::intake::Submission;
@@ -46,7 +47,7 @@ pub(super) struct Shared<O> {
     pub(super) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
     pub(super) removed: watch::Sender<bool>,
     pub(super) stopping: CancellationToken,
-    pub(super) threads: Mutex<Vec<std::thread::JoinHandle<()>>>,
+    pub(super) threads: Mutex<Vec<quorate_threads::JoinHandle<()>>>,
 }
 
 impl<O> Shared<O> {
@@ -84,6 +85,8 @@ pub struct RaftStatus {
     pub applied_index: u64,
     /// Proposals of this member without an outcome.
     pub pending_proposals: usize,
+    /// Bytes of entries that wait to be written to the log.
+    pub unsynced_bytes: usize,
 }
 
 impl<O: Send + 'static> Raft<O> {
@@ -128,7 +131,7 @@ impl<O: Send + 'static> Raft<O> {
         self.shared.leader.borrow().leader
     }
 
-    /// True while this member leads and a quorum answers it.
+    /// Whether this member was the leader when raft last looked. A hint only: see [`Raft::confirm_leadership`].
     pub fn is_leader(&self) -> bool {
         self.shared.is_leader()
     }
@@ -154,7 +157,13 @@ impl<O: Send + 'static> Raft<O> {
             commit_index: self.commit_index(),
             applied_index: self.applied_index(),
             pending_proposals: self.shared.waiters.count(),
+            unsynced_bytes: self.shared.log.unsynced_bytes(),
         }
+    }
+
+    /// The part of this member that is stuck waiting for the disk, if any.
+    pub fn stall(&self) -> Option<Stall> {
+        *self.shared.log.stall().borrow()
     }
 
     /// Who takes part as of the applied entry.
@@ -237,8 +246,12 @@ impl<O: Send + 'static> Raft<O> {
         }
         shared.log.close();
         let threads = std::mem::take(&mut *shared.threads.lock());
-        let join = move || threads.into_iter().for_each(|thread| drop(thread.join()));
-        // A panic in one of them has been reported already.
-        let _ = tokio::task::spawn_blocking(join).await;
+        let join = move || {
+            for thread in threads {
+                // A panic has been reported already.
+                let _ = thread.join();
+            }
+        };
+        let _ = quorate_threads::spawn_blocking(join).await;
     }
 }

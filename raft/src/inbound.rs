@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use futures::future::ready;
 use futures::stream::{self, BoxStream};
@@ -10,6 +10,7 @@ use futures::{FutureExt, StreamExt};
 use openraft::raft::{StreamAppendError, StreamAppendResult};
 use quorate_etcd_files::disk::Disk;
 use quorate_proto::quoratepb as pb;
+use quorate_threads::{Interrupted, spawn_blocking};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
@@ -21,10 +22,11 @@ use super::core::{
     Core, CoreSnapshot, CoreSnapshotMeta, LeaderId, Setback, SetbackSink, TypeConfig,
     core_stored_membership,
 };
+use super::disk_health::{DISK_REPORT, DiskReport};
 use super::error::Fatal;
 use super::handover;
 use super::incoming::Incoming;
-use super::intake::Submission;
+use super::intake::{Origin, Submission};
 use super::leader::Heard;
 use super::leading::{Leading, Refusal};
 use super::log::LogStore;
@@ -36,6 +38,10 @@ use quorate_state::types::MemberId;
 
 /// Answers to a relaying follower that wait to be sent: as many as it may have proposals under way, so that none is lost.
 const RELAY_ANSWERS: usize = PROPOSALS_MAX;
+
+/// How long an append waits for room in the log before its stream is ended, and how often it checks.
+const ROOM_WAIT: Duration = Duration::from_secs(1);
+const ROOM_POLL: Duration = Duration::from_millis(10);
 
 /// Tells whether a member has been removed from the cluster.
 pub type IsRemoved = Arc<dyn Fn(MemberId) -> bool + Send + Sync>;
@@ -82,7 +88,7 @@ impl PeerHandler for Inbound {
             if only_asks {
                 return confirm::answers(log, requests);
             }
-            append(core, from, heard, progress, requests)
+            append(core, from, heard, progress, admitted(log, requests))
         };
         answers.flatten_stream().boxed()
     }
@@ -149,9 +155,8 @@ impl PeerHandler for Inbound {
                         sink.setback(id, Setback::Discarded);
                         continue;
                     }
-                    let (command, follower) = (Arc::new(command), Some(sink.clone()));
-                    if intake.send(Submission { request_id: id, command, follower }).await.is_err()
-                    {
+                    let (command, origin) = (Arc::new(command), Origin::Follower(sink.clone()));
+                    if intake.send(Submission { request_id: id, command, origin }).await.is_err() {
                         sink.setback(id, Setback::Rejected);
                     }
                 }
@@ -171,6 +176,10 @@ impl PeerHandler for Inbound {
     }
 
     fn forward(&self, from: MemberId, request: pb::ForwardRequest) -> Call<pb::ForwardResponse> {
+        if request.kind == DISK_REPORT {
+            let body = DiskReport::of(&self.log).encode();
+            return Box::pin(ready(Ok(pb::ForwardResponse { body, is_refusal: false })));
+        }
         let handler = self.forward.get().cloned();
         Box::pin(async move {
             let handler = handler
@@ -181,6 +190,26 @@ impl PeerHandler for Inbound {
             Ok(pb::ForwardResponse { body, is_refusal })
         })
     }
+}
+
+/// Holds entries back while the log has no room. If that lasts, the stream ends and the leader retries with a backoff.
+fn admitted(
+    log: LogStore,
+    requests: BoxStream<'static, pb::AppendRequest>,
+) -> BoxStream<'static, pb::AppendRequest> {
+    let next = |(log, mut requests): (LogStore, BoxStream<'static, pb::AppendRequest>)| async {
+        let request = requests.next().await?;
+        let mut waited = Duration::ZERO;
+        while !request.entries.is_empty() && !log.has_room() {
+            if waited >= ROOM_WAIT {
+                return None;
+            }
+            tokio::time::sleep(ROOM_POLL).await;
+            waited += ROOM_POLL;
+        }
+        Some((request, (log, requests)))
+    };
+    stream::unfold((log, requests), next).boxed()
 }
 
 /// Hands a leader's entries and heartbeats to openraft.
@@ -237,7 +266,7 @@ async fn answer_read(
     asking: Option<(MemberId, LeaderId)>,
     answers: mpsc::Sender<pb::RelayResponse>,
 ) {
-    let index = leading.read_index(asking).await.ok();
+    let index = leading.read_index(asking).await.ok().map(|last| last.index);
     let answer = pb::RelayResponse { read: Some(number), index, ..Default::default() };
     // The follower may be gone.
     let _ = answers.send(answer).await;
@@ -282,14 +311,14 @@ async fn receive(
     let from = vote.leader_id.node_id;
     tracing::info!(from = format_args!("{from:x}"), index = last.index, "receiving a snapshot");
     let mut arrival = Arrival::new(observer, from);
-    let path = dir.join(format!("tmp{:016x}{:08x}", last.index, rand::random::<u32>()));
-    let mut incoming = Incoming::create(disk, path)?;
+    let path = dir.join(format!("tmp{:016x}{:08x}", last.index, quorate_threads::random() >> 32));
+    let interrupted = |error: Interrupted| PeerError::Refused(error.to_string());
+    let mut incoming =
+        spawn_blocking(move || Incoming::create(disk, path)).await.map_err(interrupted)??;
     while let Some(chunk) = chunks.next().await {
         heard.note(vote.leader_id.node_id);
         let chunk = chunk?;
-        incoming = tokio::task::spawn_blocking(move || incoming.take(&chunk))
-            .await
-            .map_err(|error| PeerError::Refused(error.to_string()))??;
+        incoming = spawn_blocking(move || incoming.take(&chunk)).await.map_err(interrupted)??;
     }
     let file = incoming.finish()?;
     observer.snapshot_saved(arrival.start.elapsed(), file.sync);

@@ -61,8 +61,13 @@ impl Incoming {
 
 impl Drop for Incoming {
     fn drop(&mut self) {
-        // Left-overs are removed at start at the latest.
-        let _ = self.disk.remove_file(&self.path);
+        let (disk, path, file) = (self.disk.clone(), self.path.clone(), self.file.clone());
+        // Left-overs are removed at the next start at the latest.
+        let remove = move || drop((disk.remove_file(&path), file));
+        match tokio::runtime::Handle::try_current() {
+            Ok(_) => drop(quorate_threads::spawn_blocking(remove)),
+            Err(_) => remove(),
+        }
     }
 }
 

@@ -1,10 +1,10 @@
-//! Proposals on their way into the log, in groups. What becomes of them there is `propose`'s matter.
+//! Passes proposals to openraft or to the leader, in groups. `propose` waits for their outcomes.
 //!
-//! openraft begins to write and to send with the first proposal that it is given, so it is given them from its own thread.
+//! openraft starts writing and sending with the first proposal it gets, so a group is submitted from raft's own thread.
 
 use std::sync::Arc;
 
-use super::core::{Setback, SetbackSink, SubmissionResponder};
+use super::core::{LeaderId, Setback, SetbackSink, SubmissionResponder};
 use super::handle::Shared;
 use super::handover::Receiver;
 use super::machine::Command;
@@ -14,8 +14,17 @@ use super::relay::RelayItem;
 pub(super) struct Submission {
     pub(super) request_id: u64,
     pub(super) command: Arc<Command>,
-    /// The follower that has relayed it; none for this member's own.
-    pub(super) follower: Option<Arc<dyn SetbackSink>>,
+    pub(super) origin: Origin,
+}
+
+/// Who made a proposal, which decides where it may go.
+pub(super) enum Origin {
+    /// This member. Any leader may append it.
+    Local,
+    /// This member as the leader of a term. Only that leader may append it.
+    LeaderOf(u64),
+    /// A follower, which is told of setbacks. It is not relayed a second time.
+    Follower(Arc<dyn SetbackSink>),
 }
 
 /// Runs until the member stops.
@@ -32,20 +41,35 @@ pub(super) async fn run<O: Send + 'static>(
 }
 
 impl<O: Send + 'static> Shared<O> {
-    /// To openraft on the leader, to the leader elsewhere. What was relayed is not relayed on: openraft rejects it.
-    async fn pass_on(&self, Submission { request_id, command, follower }: Submission) {
-        if !self.is_leader() && follower.is_none() {
-            // The relay ends only with the member, and of that the caller hears.
-            let _ = self.relay.send(RelayItem::Proposal(request_id, command)).await;
-            return;
-        }
-        let sink = follower.clone().unwrap_or_else(|| self.waiters.clone());
-        let responder = SubmissionResponder::new(request_id, sink);
-        if self.core.client_write_ff(command, Some(responder)).await.is_err() {
-            match follower {
-                Some(follower) => follower.setback(request_id, Setback::Rejected),
-                None => self.waiters.forget(request_id),
+    async fn pass_on(&self, Submission { request_id, command, origin }: Submission) {
+        let is_relayed = matches!(origin, Origin::Follower(_));
+        let (sink, term): (Arc<dyn SetbackSink>, _) = match origin {
+            Origin::Local if !self.is_leader() => {
+                // The relay ends only with the member, which the caller notices.
+                let _ = self.relay.send(RelayItem::Proposal(request_id, command)).await;
+                return;
             }
+            Origin::Local => (self.waiters.clone(), None),
+            Origin::LeaderOf(term) => (self.waiters.clone(), Some(term)),
+            Origin::Follower(follower) => (follower, None),
+        };
+        // Rejected instead of queued: a queue would keep the requests of callers that gave up long ago.
+        if !self.log.has_room() {
+            return sink.setback(request_id, Setback::Rejected);
+        }
+        let responder = SubmissionResponder::new(request_id, sink.clone());
+        let submitted = match term {
+            None => self.core.client_write_ff(command, Some(responder)).await,
+            Some(term) => {
+                let leader = LeaderId { term, node_id: self.config.member_id };
+                self.core.write(command).responder(responder).with_leader(leader).await
+            }
+        };
+        // openraft has stopped. A follower can try the next leader; this member's own callers hear that it stops.
+        match submitted {
+            Err(_) if is_relayed => sink.setback(request_id, Setback::Rejected),
+            Err(_) => self.waiters.forget(request_id),
+            Ok(()) => {}
         }
     }
 }

@@ -42,6 +42,26 @@ pub struct LeaderInfo {
     pub elected_at: Option<Instant>,
 }
 
+/// Logs a change of role or leader with the messages of etcd's raft library, which operators alert on.
+fn log_change(own: MemberId, old: &LeaderInfo, new: &LeaderInfo) {
+    let term = new.term;
+    if (old.role, old.term) != (new.role, term) {
+        let role = match new.role {
+            Role::Leader => "leader",
+            Role::Candidate => "candidate",
+            Role::Follower | Role::Learner => "follower",
+        };
+        tracing::info!(logger = "raft", "{own:x} became {role} at term {term}");
+    }
+    let change = match (old.leader, new.leader) {
+        (None, Some(new)) => format!("elected leader {new:x}"),
+        (Some(old), None) => format!("lost leader {old:x}"),
+        (Some(old), Some(new)) if old != new => format!("changed leader from {old:x} to {new:x}"),
+        _ => return,
+    };
+    tracing::info!(logger = "raft", "raft.node: {own:x} {change} at term {term}");
+}
+
 /// When a leader was heard last.
 #[derive(Debug, Default)]
 pub(super) struct Heard(Mutex<Option<(MemberId, Instant)>>);
@@ -84,6 +104,8 @@ impl LeaderWatch {
                 }
             };
             let info = self.look(&mut first_seen);
+            let old = *self.info.borrow();
+            log_change(self.member_id, &old, &info);
             self.info.send_if_modified(|old| {
                 let is_new = *old != info;
                 *old = info;

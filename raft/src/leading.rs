@@ -1,31 +1,35 @@
 //! What only the leader can do, for itself and for followers that ask: read indexes and configuration changes.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
 use openraft::errors::{ClientWriteError, LinearizableReadError, RaftError};
-use openraft::{LinearizerOption, Precondition};
+use openraft::{Instant as _, LinearizerOption, Precondition};
+use quorate_proto::errors::EtcdError;
 use quorate_proto::raftpb::{ConfChange, ConfChangeType};
 use tokio::sync::{Mutex, mpsc, oneshot};
 
 use super::apply::Progress;
 use super::confirm::{Question, is_majority};
-use super::core::{Change, Core, EntryData, LeaderId, core_membership, core_stored_membership};
+use super::core::{
+    Change, Core, EntryData, LeaderId, LogId, core_membership, core_stored_membership,
+};
 use super::membership::Membership;
 use quorate_state::cluster::{ConfChangeContext, Member};
 use quorate_state::types::MemberId;
 
-/// A joining voter counts once it is at most this many entries behind.
+/// A new voter that lags by at most this many entries does not delay commits noticeably.
 const CAUGHT_UP: u64 = 64;
 
-/// Why the leader did not do it. It is certain that nothing is in the log.
+/// Why the leader did not do it. Except for [`Refusal::Unknown`], nothing is in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Refusal {
     /// This member does not lead (any more), or has no quorum at present: worth asking again.
     NotNow,
     /// The change cannot be made.
     Invalid(String),
-    /// The change may be in the log: leadership ended in between.
+    /// The change may be in the log: leadership, or openraft, ended in between.
     Unknown,
     /// openraft has ended.
     Stopped,
@@ -34,6 +38,7 @@ pub(super) enum Refusal {
 /// The leader's side.
 pub(super) struct Leading {
     pub(super) member_id: MemberId,
+    pub(super) election: Duration,
     pub(super) core: Core,
     pub(super) questions: mpsc::Sender<Question>,
     pub(super) progress: Arc<Progress>,
@@ -42,14 +47,14 @@ pub(super) struct Leading {
 }
 
 impl Leading {
-    /// An index at which a read is linearizable: all that was acknowledged before this call is at or below it.
+    /// This leader's entry at which a read is linearizable: all that was acknowledged before this call is at or below it.
     ///
     /// A follower that asks says whom it followed after its read had begun. With the leader itself that is a majority of
     /// three, and nobody else needs to be asked.
     pub(super) async fn read_index(
         &self,
         asking: Option<(MemberId, LeaderId)>,
-    ) -> Result<u64, Refusal> {
+    ) -> Result<LogId, Refusal> {
         // This tells the index at once where a quorum has answered lately. Whether it follows still is asked below.
         let last = match self.core.get_read_linearizer(LinearizerOption::new(None, true)).await {
             Ok(linearizer) => *linearizer.read_log_id().log_id(),
@@ -61,14 +66,14 @@ impl Leading {
         };
         let leader = last.leader_id;
         let follower = asking.filter(|(_, followed)| *followed == leader).map(|(id, _)| id);
-        if is_majority(&self.core, |id| id == self.member_id || Some(id) == follower) {
-            return Ok(last.index);
+        if is_majority(&self.core, leader, |id| id == self.member_id || Some(id) == follower) {
+            return Ok(last);
         }
         let (answer, is_followed) = oneshot::channel();
         let asked = self.questions.send(Question { leader, answer }).await;
         asked.map_err(|_| Refusal::Stopped)?;
         let is_followed = is_followed.await.map_err(|_| Refusal::Stopped)?;
-        is_followed.then_some(last.index).ok_or(Refusal::NotNow)
+        is_followed.then_some(last).ok_or(Refusal::NotNow)
     }
 
     /// Appends a configuration change and waits until it is applied here.
@@ -76,17 +81,24 @@ impl Leading {
         let _one_at_a_time = self.change.lock().await;
         let base = self.settled().await?;
         let mut after = base.membership.changed_by(&change).map_err(Refusal::Invalid)?;
-        if change.r#type() == ConfChangeType::ConfChangeAddNode {
-            let counts =
-                |m: &Membership| m.members.get(&change.node_id()).is_some_and(|p| p.counts());
-            if let Some(peer) = after.members.get_mut(&change.node_id()) {
-                peer.is_joining = !counts(&base.membership);
+        let id = change.node_id();
+        let known = base.membership.members.get(&id);
+        check_change(&base.membership, &change, &after)
+            .map_err(|error| Refusal::Invalid(error.text().to_owned()))?;
+        if change.r#type() == ConfChangeType::ConfChangeAddNode
+            && let Some(peer) = after.members.get_mut(&id)
+        {
+            match known {
+                None => peer.is_joining = !self.keeps_quorum(&base.membership, id, CAUGHT_UP),
+                // A promotion takes effect at once or not at all. The API has checked the learner's lag.
+                Some(_) if self.keeps_quorum(&base.membership, id, u64::MAX) => {}
+                Some(_) => return Err(Refusal::NotNow),
             }
         }
         self.append(base, change, after).await
     }
 
-    /// Lets voters count that have caught up. Returns at once where there are none.
+    /// Lets joining voters count as soon as the cluster keeps its quorum by that. Returns at once where there are none.
     pub(super) async fn welcome(&self) -> Result<(), Refusal> {
         let joining: Vec<MemberId> = {
             let membership = self.progress.membership.borrow();
@@ -94,7 +106,8 @@ impl Leading {
             members.filter(|(_, peer)| peer.is_joining).map(|(id, _)| *id).collect()
         };
         for id in joining {
-            if self.has_caught_up(id) {
+            let membership = self.progress.membership.borrow().clone();
+            if self.keeps_quorum(&membership.membership, id, CAUGHT_UP) {
                 self.welcome_one(id).await?;
             }
         }
@@ -120,25 +133,35 @@ impl Leading {
             context: Some(context.into()),
             ..ConfChange::default()
         };
-        tracing::info!(
-            member = format_args!("{id:x}"),
-            "a new voter has caught up and counts from now on"
-        );
+        tracing::info!(member = format_args!("{id:x}"), "new voter now counts towards the quorum");
         self.append(base, change, after).await
     }
 
-    fn has_caught_up(&self, id: MemberId) -> bool {
+    /// Whether a quorum would still respond if `new` counted as a voter. `new` itself helps only if it lags by at most
+    /// `lag_max` entries.
+    fn keeps_quorum(&self, membership: &Membership, new: MemberId, lag_max: u64) -> bool {
+        let voters = membership.counting().count();
+        // From an even to an odd number of voters the quorum does not grow.
+        if voters.is_multiple_of(2) {
+            return true;
+        }
         let metrics = self.core.data_metrics();
         let metrics = metrics.borrow_watched();
+        let responds = |id: MemberId| {
+            let answered = metrics.heartbeat.as_ref().and_then(|peers| peers.get(&id)?.as_ref());
+            id == self.member_id || answered.is_some_and(|at| at.elapsed() <= self.election)
+        };
         let last = metrics.last_log.map_or(0, |log_id| log_id.index);
-        let matched =
-            metrics.replication.as_ref().and_then(|peers| peers.get(&id).copied().flatten());
-        matched.is_some_and(|log_id| log_id.index + CAUGHT_UP >= last)
+        let matched = metrics.replication.as_ref().and_then(|peers| *peers.get(&new)?);
+        let helps = responds(new)
+            && matched.is_some_and(|log_id| last.saturating_sub(log_id.index) <= lag_max);
+        let responding = membership.counting().filter(|id| responds(*id)).count();
+        responding + usize::from(helps) > voters.div_ceil(2)
     }
 
     /// The membership that is in force, once everything that an earlier leader left in the log is applied here.
     async fn settled(&self) -> Result<super::membership::StoredMembership, Refusal> {
-        let index = self.read_index(None).await?;
+        let index = self.read_index(None).await?.index;
         let mut applied = self.progress.applied.subscribe();
         applied.wait_for(|mark| mark.index >= index).await.map_err(|_| Refusal::Stopped)?;
         Ok(self.progress.membership.borrow().as_ref().clone())
@@ -161,7 +184,36 @@ impl Leading {
                 ClientWriteError::LogEntryDiscarded(_) => Refusal::Unknown,
                 error => Refusal::Invalid(error.to_string()),
             }),
-            Err(RaftError::Fatal(_)) => Err(Refusal::Stopped),
+            Err(RaftError::Fatal(_)) => Err(Refusal::Unknown),
         }
+    }
+}
+
+/// Checks a change against the membership that it will be applied to. The API makes the same checks, but against its own
+/// member's state, which can lag and which concurrent changes can overtake.
+fn check_change(
+    before: &Membership,
+    change: &ConfChange,
+    after: &Membership,
+) -> Result<(), EtcdError> {
+    let id = change.node_id();
+    let is_promotion = serde_json::from_slice::<ConfChangeContext>(change.context())
+        .is_ok_and(|context| context.is_promote);
+    let is_addition = match change.r#type() {
+        ConfChangeType::ConfChangeAddNode => !is_promotion,
+        ConfChangeType::ConfChangeAddLearnerNode => true,
+        ConfChangeType::ConfChangeUpdateNode | ConfChangeType::ConfChangeRemoveNode => false,
+    };
+    match before.members.get(&id) {
+        Some(_) if is_addition => return Err(EtcdError::MemberExists),
+        Some(peer) if is_promotion && !peer.is_learner => return Err(EtcdError::MemberNotLearner),
+        None if !is_addition => return Err(EtcdError::MemberNotFound),
+        _ => {}
+    }
+    let urls = after.members.get(&id).map_or(&[][..], |peer| &peer.peer_urls);
+    let mut others = after.members.iter().filter(|(other, _)| **other != id);
+    match others.any(|(_, peer)| peer.peer_urls.iter().any(|url| urls.contains(url))) {
+        true => Err(EtcdError::PeerUrlExists),
+        false => Ok(()),
     }
 }

@@ -5,6 +5,7 @@ use parking_lot::Mutex;
 use quorate_etcd_files::{RequestError, decode_request, request_id};
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use quorate_proto::raftpb;
+use quorate_threads::Activity;
 use std::io;
 use std::path::Path;
 use tokio::sync::watch;
@@ -33,11 +34,6 @@ impl Command {
     /// A command as it came from the log or from a peer; it is decoded when it is applied.
     pub fn encoded(bytes: Bytes) -> Command {
         Command { bytes, request: Mutex::default() }
-    }
-
-    /// What `look` sees in the request; `None` where it is not decoded yet.
-    pub(super) fn peek<T>(&self, look: impl FnOnce(&InternalRaftRequest) -> T) -> Option<T> {
-        self.request.lock().as_deref().map(look)
     }
 
     /// Decodes the request ahead of its time, so that the apply thread finds it decoded.
@@ -156,8 +152,7 @@ pub struct SnapshotSource {
     pub write: WriteImage,
 }
 
-/// What raft needs of the state machine. `&mut self` methods are called one at a time: from the apply thread, and
-/// [`Machine::apply`] for a few writes that read no row from a runtime's thread while [`Machine::is_ready`].
+/// What raft needs of the state machine. The `&mut self` methods are called only by the apply thread, and may block.
 pub trait Machine: Send + 'static {
     /// What an applied entry answers to its proposer.
     type Outcome: Send + 'static;
@@ -172,8 +167,8 @@ pub trait Machine: Send + 'static {
     /// Only for what must stop the member.
     fn apply(&mut self, entries: &[CommittedEntry]) -> Result<Vec<Applied<Self::Outcome>>, Fatal>;
 
-    /// Whether applying writes that read no row now changes memory only and waits for nobody.
-    fn is_ready(&self) -> bool;
+    /// The operations that make the state durable, for stall detection.
+    fn commits(&self) -> Activity;
 
     /// The newest mark that is on disk together with its rows. The log is purged only below it.
     fn durable(&self) -> watch::Receiver<Option<AppliedMark>>;

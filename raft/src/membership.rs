@@ -19,8 +19,8 @@ pub struct Peer {
     pub peer_urls: Vec<String>,
     /// True while it does not vote.
     pub is_learner: bool,
-    /// A voter that does not count towards quorums yet: it was added or promoted, and the leader waits until it has
-    /// caught up. etcd counts it at once, and loses its quorum when the second member of two is slow to start.
+    /// A new voter that does not count towards quorums yet, because counting it would have lost the quorum: the second
+    /// member of a cluster before it has started, for example. In every other case a new voter counts at once, as in etcd.
     pub is_joining: bool,
 }
 

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::future::Future;
 use std::io::{self, Write};
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
@@ -21,7 +21,9 @@ use openraft::raft::{
     TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use quorate_proto::quoratepb as pb;
+use quorate_threads::block_on;
 use tokio::sync::mpsc;
+use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
 use super::acknowledged::Acknowledged;
@@ -42,6 +44,7 @@ pub(super) struct Network {
     pub(super) observer: Arc<dyn Observer>,
     /// Told when a peer says that this member has been removed.
     pub(super) removed: tokio::sync::watch::Sender<bool>,
+    pub(super) heartbeat_interval: Duration,
     pub(super) acknowledged: BTreeMap<MemberId, Acknowledged>,
 }
 
@@ -55,7 +58,9 @@ impl Network {
             observer: self.observer.clone(),
             removed: self.removed.clone(),
             heartbeats: None,
+            heartbeat_interval: self.heartbeat_interval,
             last_heartbeat: None,
+            last_response: None,
         }
     }
 }
@@ -83,7 +88,10 @@ pub(super) struct Link {
     observer: Arc<dyn Observer>,
     removed: tokio::sync::watch::Sender<bool>,
     heartbeats: Option<Exchange>,
+    heartbeat_interval: Duration,
     last_heartbeat: Option<Instant>,
+    /// When the previous heartbeat was answered, if it was.
+    last_response: Option<Instant>,
 }
 
 type AppendResults<'s> =
@@ -99,6 +107,7 @@ impl Link {
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
+        self.warn_if_late();
         // Taken out, so that it is gone if this future is dropped in the middle.
         let heartbeats = match self.heartbeats.take() {
             Some(heartbeats) => heartbeats,
@@ -111,7 +120,23 @@ impl Link {
         let request = wire::append_to(&request, self.acknowledged.under(&request.vote));
         let (heartbeats, answer) = heartbeats.ask(request).await?;
         self.heartbeats = Some(heartbeats);
+        self.last_response = Some(Instant::now());
         Ok(wire::appended_from(answer))
+    }
+
+    /// Measures from the previous response, so that a slow or dead peer is not blamed on this member.
+    fn warn_if_late(&mut self) {
+        let expected = 2 * self.heartbeat_interval;
+        let idle = self.last_response.take().map(|at| at.elapsed());
+        if let Some(idle) = idle.filter(|idle| *idle > expected) {
+            tracing::warn!(
+                to = format_args!("{:x}", self.target),
+                heartbeat_interval = ?self.heartbeat_interval,
+                expected_duration = ?expected,
+                exceeded_duration = ?(idle - expected),
+                "leader failed to send out heartbeat on time; took too long, leader is overloaded likely from slow disk"
+            );
+        }
     }
 }
 
@@ -251,9 +276,7 @@ impl NetSnapshot<TypeConfig> for Link {
         let (to, index) = (self.target, last.index);
         tracing::info!(to = format_args!("{to:x}"), index, "sending a snapshot");
         let (sender, chunks) = mpsc::channel(CHUNKS);
-        std::thread::Builder::new()
-            .name("snapshot-send".to_owned())
-            .spawn(move || produce(header, source.write, &sender))
+        quorate_threads::spawn("snapshot-send", move || produce(header, source.write, &sender))
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let sending = self.transport.install_snapshot(to, ReceiverStream::new(chunks).boxed());
         self.observer.snapshot_sending(to);
@@ -298,7 +321,7 @@ fn produce(
     sender: &mpsc::Sender<pb::SnapshotChunk>,
 ) {
     let header = pb::SnapshotChunk { header: Some(header), ..Default::default() };
-    if sender.blocking_send(header).is_err() {
+    if block_on(sender.send(header)).is_err() {
         return;
     }
     let mut chunks = ChunkWriter { sender, buffer: Vec::with_capacity(SNAPSHOT_CHUNK), crc: 0 };
@@ -309,7 +332,7 @@ fn produce(
     }
     let end = pb::SnapshotChunk { crc: Some(chunks.crc), ..Default::default() };
     // The receiver may be gone.
-    let _ = sender.blocking_send(end);
+    let _ = block_on(sender.send(end));
 }
 
 struct ChunkWriter<'a> {
@@ -335,6 +358,6 @@ impl Write for ChunkWriter<'_> {
         self.crc = crc32c::crc32c_append(self.crc, &self.buffer);
         let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(SNAPSHOT_CHUNK));
         let chunk = pb::SnapshotChunk { data: Bytes::from(full), ..Default::default() };
-        self.sender.blocking_send(chunk).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        block_on(self.sender.send(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }

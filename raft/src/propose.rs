@@ -11,7 +11,7 @@ use super::core::Setback;
 use super::draft::Draft;
 use super::error::{ProposeError, TimeoutCause};
 use super::handle::{Raft, Shared};
-use super::intake::Submission;
+use super::intake::{Origin, Submission};
 use super::leading::Refusal;
 use super::machine::Command;
 use super::relay::RelayItem;
@@ -20,7 +20,8 @@ use quorate_state::types::MemberId;
 
 /// What is proposed.
 enum Proposal {
-    Command(Arc<Command>),
+    /// With the term in which this member must still lead, if there is such a condition.
+    Command(Arc<Command>, Option<u64>),
     Change(ConfChange),
 }
 
@@ -53,15 +54,37 @@ impl<O: Send + 'static> Raft<O> {
     /// See [`ProposeError`].
     pub fn propose(
         &self,
+        draft: Draft,
+    ) -> impl Future<Output = Result<O, ProposeError>> + Send + use<'_, O> {
+        self.propose_in(None, draft)
+    }
+
+    /// Proposes a decision that this member made as the leader of `term`. The entry is appended in that term or not at
+    /// all: it is never passed to a later leader, who may have decided otherwise.
+    ///
+    /// # Errors
+    /// As [`Raft::propose`]; [`ProposeError::Rejected`] if it was not appended.
+    pub async fn propose_as_leader(&self, term: u64, draft: Draft) -> Result<O, ProposeError> {
+        self.propose_in(Some(term), draft).await
+    }
+
+    fn propose_in(
+        &self,
+        term: Option<u64>,
         mut draft: Draft,
     ) -> impl Future<Output = Result<O, ProposeError>> + Send + use<'_, O> {
         // Encoded before the future begins: it has no more use for the request.
         let request_id = self.shared.ids.next();
         draft.header().id = request_id;
-        self.offer(request_id, Arc::new(draft.into_command()))
+        self.offer(request_id, Arc::new(draft.into_command()), term)
     }
 
-    async fn offer(&self, request_id: u64, command: Arc<Command>) -> Result<O, ProposeError> {
+    async fn offer(
+        &self,
+        request_id: u64,
+        command: Arc<Command>,
+        term: Option<u64>,
+    ) -> Result<O, ProposeError> {
         let shared = &*self.shared;
         if command.bytes().len() > shared.config.max_request_bytes {
             return Err(ProposeError::TooLarge);
@@ -70,7 +93,7 @@ impl<O: Send + 'static> Raft<O> {
         if gap > APPLY_GAP_MAX || shared.waiters.count() >= PROPOSALS_MAX {
             return Err(ProposeError::TooManyRequests);
         }
-        shared.observed(request_id, Proposal::Command(command)).await
+        shared.observed(request_id, Proposal::Command(command, term)).await
     }
 
     /// Proposes a configuration change of etcd's kind (type, member id, JSON context) and waits until this member has
@@ -98,6 +121,9 @@ impl<O: Send + 'static> Shared<O> {
         let start = Instant::now();
         let deadline = start + self.config.request_timeout();
         loop {
+            if Instant::now() >= deadline {
+                return Err(ProposeError::Timeout(self.cause(start)));
+            }
             let mut waiting = Waiting::new(&self.waiters, request_id);
             let Some(leader) = self.known_leader(deadline).await? else {
                 return Err(ProposeError::Timeout(self.cause(start)));
@@ -112,6 +138,11 @@ impl<O: Send + 'static> Shared<O> {
                 Ok(Ok(Notice::Refused(reason))) => return Err(ProposeError::ChangeRefused(reason)),
                 Ok(Ok(Notice::Setback(Setback::Discarded))) => {
                     return Err(ProposeError::LeaderChanged);
+                }
+                Ok(Ok(Notice::Setback(Setback::Rejected)))
+                    if matches!(proposal, Proposal::Command(_, Some(_))) =>
+                {
+                    return Err(ProposeError::Rejected);
                 }
                 // Certainly not in the log: whoever leads next may have it.
                 Ok(Ok(Notice::Setback(Setback::Rejected))) => {
@@ -148,9 +179,9 @@ impl<O: Send + 'static> Shared<O> {
         proposal: &Proposal,
     ) -> Result<(), ProposeError> {
         match proposal {
-            Proposal::Command(command) => {
-                let submission =
-                    Submission { request_id, command: command.clone(), follower: None };
+            Proposal::Command(command, term) => {
+                let origin = term.map_or(Origin::Local, Origin::LeaderOf);
+                let submission = Submission { request_id, command: command.clone(), origin };
                 self.intake.send(submission).await.map_err(|_| ProposeError::Stopped)
             }
             Proposal::Change(change) if leader == self.config.member_id => {
@@ -182,7 +213,9 @@ impl<O: Send + 'static> Shared<O> {
         let mut leader = self.leader.clone();
         leader.mark_unchanged();
         let limit = deadline.min(Instant::now() + REJECTED_PAUSE);
-        let _ = timeout_at(limit, leader.changed()).await;
+        if let Ok(Err(_)) = timeout_at(limit, leader.changed()).await {
+            tokio::time::sleep_until(limit).await;
+        }
     }
 
     /// etcd's three kinds of timeouts (`etcd:server/etcdserver/server.go`, parseProposeCtxErr).

@@ -1,4 +1,4 @@
-//! Linearizable reads: one question to the leader for all reads that wait.
+//! Linearizable reads and proof of leadership: one read index request serves all callers that wait.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -6,32 +6,63 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::config::{READ_RETRY, REJECTED_PAUSE};
+use super::config::READ_RETRY;
+use super::core::LogId;
 use super::error::ReadIndexError;
 use super::handle::{Raft, Shared};
 use super::handover::{Caller, Receiver};
 use super::relay::RelayItem;
 
-/// A read that waits for its index.
-pub(super) type ReadWaiter = Caller<Result<u64, ReadIndexError>>;
+/// Pause after a leader could not give a read index.
+const REFUSED_PAUSE: Duration = Duration::from_millis(10);
+
+/// A read index, and who confirmed it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct ReadPoint {
+    index: u64,
+    /// The leader's term, if the leader is this member.
+    own_term: Option<u64>,
+}
+
+impl ReadPoint {
+    fn as_leader(last: LogId) -> ReadPoint {
+        ReadPoint { index: last.index, own_term: Some(last.leader_id.term) }
+    }
+}
+
+/// A caller that waits for a read index.
+pub(super) type ReadWaiter = Caller<Result<ReadPoint, ReadIndexError>>;
 
 impl<O: Send + 'static> Raft<O> {
-    /// Waits until this member has applied everything that was acknowledged anywhere before this call; returns the
-    /// index of it. A read of the state after that is linearizable.
+    /// Waits until this member has applied everything that was acknowledged anywhere before this call, and returns that
+    /// index. A read of the state after that is linearizable.
     ///
     /// # Errors
-    /// [`ReadIndexError::Timeout`] and [`ReadIndexError::LeaderChanged`] after `5 s + 2 × election timeout`, or
-    /// the first of them half a second later where an earlier question was under way.
+    /// [`ReadIndexError::Timeout`] or [`ReadIndexError::LeaderChanged`] after `5 s + 2 × election timeout`, or half a
+    /// second later if an earlier request was in flight.
     pub async fn read_index(&self) -> Result<u64, ReadIndexError> {
-        if let Some(index) = self.shared.index_when_alone() {
-            return Ok(index);
+        Ok(self.read_point().await?.index)
+    }
+
+    /// Like [`Raft::read_index`], but returns the term in which a quorum confirmed this member as its leader after the call
+    /// began; `None` if another member leads. Any later leader is therefore elected after the call began.
+    ///
+    /// # Errors
+    /// As [`Raft::read_index`].
+    pub async fn confirm_leadership(&self) -> Result<Option<u64>, ReadIndexError> {
+        Ok(self.read_point().await?.own_term)
+    }
+
+    async fn read_point(&self) -> Result<ReadPoint, ReadIndexError> {
+        if let Some(last) = self.shared.last_as_only_member() {
+            return Ok(ReadPoint::as_leader(last));
         }
         let (waiter, answer) = Caller::new();
         let ask = async {
             self.shared.reads.send(waiter).await.map_err(|_| ReadIndexError::Stopped)?;
             answer.await.map_err(|_| ReadIndexError::Stopped)?
         };
-        // Without a quorum a question may already be waiting out its time; this read must not wait for two of them.
+        // Without a quorum, an earlier request may be waiting out its timeout. This one must not wait for both.
         let limit = self.shared.config.request_timeout() + READ_RETRY;
         timeout(limit, ask).await.unwrap_or(Err(ReadIndexError::Timeout))
     }
@@ -47,11 +78,11 @@ pub(super) async fn collect<O: Send + 'static>(
         let waiters = reads.take();
         let deadline = Instant::now() + shared.config.request_timeout();
         match shared.ask(deadline).await {
-            Ok(index) if shared.progress.applied.borrow().index >= index => {
-                answer_all(waiters, Ok(index));
+            Ok(point) if shared.progress.applied.borrow().index >= point.index => {
+                answer_all(waiters, Ok(point));
             }
-            // The next question need not wait until the answer to this one is applied.
-            Ok(index) => drop(tokio::spawn(release(shared.clone(), index, deadline, waiters))),
+            // The next request need not wait until this index is applied.
+            Ok(point) => drop(tokio::spawn(release(shared.clone(), point, deadline, waiters))),
             Err(error) => {
                 shared.observer.read_index_failed();
                 answer_all(waiters, Err(error));
@@ -62,49 +93,61 @@ pub(super) async fn collect<O: Send + 'static>(
 
 async fn release<O: Send + 'static>(
     shared: Arc<Shared<O>>,
-    index: u64,
+    point: ReadPoint,
     deadline: Instant,
     waiters: Vec<ReadWaiter>,
 ) {
     let mut applied = shared.progress.applied.subscribe();
-    let reached = timeout_at(deadline, applied.wait_for(|mark| mark.index >= index)).await;
+    let reached = timeout_at(deadline, applied.wait_for(|mark| mark.index >= point.index)).await;
     let answer = match reached {
-        Ok(Ok(_)) => Ok(index),
+        Ok(Ok(_)) => Ok(point),
         Ok(Err(_)) => Err(ReadIndexError::Stopped),
         Err(_) => Err(ReadIndexError::Timeout),
     };
     answer_all(waiters, answer);
 }
 
-fn answer_all(waiters: Vec<ReadWaiter>, answer: Result<u64, ReadIndexError>) {
+fn answer_all(waiters: Vec<ReadWaiter>, answer: Result<ReadPoint, ReadIndexError>) {
     Caller::answer_all(waiters.into_iter().map(|waiter| (waiter, answer)).collect());
 }
 
 impl<O: Send + 'static> Shared<O> {
-    /// The only member of a cluster has nobody to ask, and nothing to wait for while its whole log is applied. With an entry
-    /// under way it goes the long way: that entry may add a member, and probes must notice a disk that hangs.
-    fn index_when_alone(&self) -> Option<u64> {
-        // In this order, so that the membership is that of the log's last entry.
+    /// The last entry, if this member is the whole cluster and has applied its whole log.
+    ///
+    /// Such a member is its own quorum: no other member can lead before an entry in this log adds it. With an entry in
+    /// flight the normal path is taken, because that entry may be the one.
+    fn last_as_only_member(&self) -> Option<LogId> {
+        let own = self.config.member_id;
+        // Read in this order, the membership is that of the log's last entry.
         let applied = self.progress.applied.borrow().index;
-        let is_alone = self.progress.membership.borrow().membership.members.len() == 1;
-        if !is_alone || self.log.last().index != applied {
+        let is_alone = self.progress.membership.borrow().membership.members.keys().eq([&own]);
+        if !is_alone {
             return None;
         }
+        let last = self.log.last();
+        let is_own_term = last.leader_id.node_id == own
+            && self.log.vote().is_some_and(|vote| vote.leader_id == last.leader_id);
         let is_sound = !self.stopping.is_cancelled() && self.progress.fatal.borrow().is_none();
-        (self.is_leader() && is_sound).then_some(applied)
+        (last.index == applied && is_own_term && is_sound).then_some(last)
     }
 
-    /// Asks until there is an answer: again after 500 ms without one, and when the leader has changed.
-    async fn ask(&self, deadline: Instant) -> Result<u64, ReadIndexError> {
+    /// Asks until there is an answer: again after [`READ_RETRY`] without one, and when the leader changes.
+    async fn ask(&self, deadline: Instant) -> Result<ReadPoint, ReadIndexError> {
         let elected_before = self.leader.borrow().elected_at;
         loop {
             if self.stopping.is_cancelled() {
                 return Err(ReadIndexError::Stopped);
             }
             match timeout(READ_RETRY, self.ask_once()).await {
-                Ok(Some(index)) => return Ok(index),
-                Ok(None) => sleep(REJECTED_PAUSE.min(Duration::from_millis(10))).await,
-                Err(_) => self.observer.read_index_slow(),
+                Ok(Some(point)) => return Ok(point),
+                Ok(None) => sleep(REFUSED_PAUSE).await,
+                Err(_) => {
+                    self.observer.read_index_slow();
+                    tracing::warn!(
+                        retry_timeout = ?READ_RETRY,
+                        "waiting for ReadIndex response took too long, retrying"
+                    );
+                }
             }
             if Instant::now() >= deadline {
                 let elected = self.leader.borrow().elected_at;
@@ -117,14 +160,14 @@ impl<O: Send + 'static> Shared<O> {
         }
     }
 
-    async fn ask_once(&self) -> Option<u64> {
+    async fn ask_once(&self) -> Option<ReadPoint> {
         let mut leader = self.leader.clone();
         let leader = leader.wait_for(|info| info.leader.is_some()).await.ok()?.leader?;
         if leader == self.config.member_id {
-            return self.leading.read_index(None).await.ok();
+            return self.leading.read_index(None).await.ok().map(ReadPoint::as_leader);
         }
         let (answer, index) = oneshot::channel();
         self.relay.send(RelayItem::Read(answer)).await.ok()?;
-        index.await.ok().flatten()
+        Some(ReadPoint { index: index.await.ok()??, own_term: None })
     }
 }

@@ -1,7 +1,7 @@
 //! The follower's line to the leader: one long-lived stream that carries proposals, questions for a read index and
 //! configuration changes, in batches. Nothing is sent twice.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -63,7 +63,7 @@ pub(super) struct Relay {
     pub(super) patience: Duration,
 }
 
-type Reads = Arc<Mutex<HashMap<u64, Vec<oneshot::Sender<Option<u64>>>>>>;
+type Reads = Arc<Mutex<BTreeMap<u64, Vec<oneshot::Sender<Option<u64>>>>>>;
 
 /// An open line to one leader in one term.
 struct Line {

@@ -9,7 +9,8 @@ use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use quorate_etcd_files::disk::Disk;
-use quorate_etcd_files::wal::Options;
+use quorate_state::clock::SharedClock;
+use quorate_threads::{JoinHandle, spawn_blocking};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
@@ -19,6 +20,7 @@ use super::config::{Observer, PROPOSE_QUEUE, READ_QUEUE, RaftConfig};
 use super::confirm::{self, Confirmer};
 use super::core::Core;
 use super::core::{Setback, SetbackSink};
+use super::disk_health::{StallMonitor, step_down_on_bad_disk};
 use super::error::Fatal;
 use super::handle::{Raft, Shared};
 use super::handover;
@@ -28,7 +30,7 @@ use super::intake::{self, Submission};
 use super::leader::{Heard, LeaderInfo, LeaderWatch, Role};
 use super::leading::{Leading, Refusal};
 use super::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
-use super::machine::Machine;
+use super::machine::{AppliedState, Machine};
 use super::membership::Membership;
 use super::network::Network;
 use super::reach;
@@ -44,6 +46,8 @@ pub struct Environment {
     pub transport: SharedTransport,
     /// Where the log and received snapshots are.
     pub disk: Arc<dyn Disk>,
+    /// The source of request ids that no earlier start has used.
+    pub clock: SharedClock,
     /// Hears what is measured.
     pub observer: Arc<dyn Observer>,
     /// Tells whether a member has been removed, so that it can be told.
@@ -63,12 +67,12 @@ impl<O: Send + 'static> Raft<O> {
         machine: M,
         environment: Environment,
     ) -> Result<Raft<O>, Fatal> {
-        remove_left_overs(environment.disk.as_ref(), &config.snap_dir)
-            .map_err(|error| Fatal::new(format_args!("{}: {error}", config.snap_dir.display())))?;
+        let commits = machine.commits();
         let addresses = Arc::new(Addresses::new(environment.transport.clone()));
         let founded = found(&config, machine, &environment, &addresses).await?;
         let Founded { core, log, progress, waiters, removed, threads } = founded;
-        let Environment { transport, disk, observer, is_removed, .. } = environment;
+        let Environment { transport, disk, observer, is_removed, clock, .. } = environment;
+        let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
         if !config.initial_election_tick_advance {
             let (core, election) = (core.clone(), config.election);
             tokio::spawn(async move {
@@ -81,6 +85,7 @@ impl<O: Send + 'static> Raft<O> {
         let (questions, asked) = mpsc::channel(confirm::QUESTIONS);
         let leading = Arc::new(Leading {
             member_id: config.member_id,
+            election: config.election,
             core: core.clone(),
             questions,
             progress: progress.clone(),
@@ -104,7 +109,7 @@ impl<O: Send + 'static> Raft<O> {
         let (relay, relay_items) = mpsc::channel(PROPOSE_QUEUE);
         let (reads, read_waiters) = handover::queue(READ_QUEUE);
         let shared = Arc::new(Shared {
-            ids: RequestIds::new(config.member_id),
+            ids: RequestIds::new(config.member_id, clock.unix_time()),
             core,
             log,
             waiters,
@@ -125,6 +130,10 @@ impl<O: Send + 'static> Raft<O> {
         });
         Tasks { heard, leader_info, submissions, relay_items, read_waiters, asked, addresses }
             .spawn(&shared);
+        spawn_until(
+            shared.stopping.clone().cancelled_owned(),
+            monitor.run(shared.log.stall().clone()),
+        );
         Ok(Raft { shared })
     }
 }
@@ -136,7 +145,7 @@ struct Founded<O> {
     progress: Arc<Progress>,
     waiters: Arc<Waiters<O>>,
     removed: watch::Sender<bool>,
-    threads: Vec<std::thread::JoinHandle<()>>,
+    threads: Vec<JoinHandle<()>>,
 }
 
 async fn found<M: Machine>(
@@ -146,20 +155,27 @@ async fn found<M: Machine>(
     addresses: &Arc<Addresses>,
 ) -> Result<Founded<M::Outcome>, Fatal> {
     let Environment { transport, observer, .. } = environment;
-    let opened = open_log(config, &machine, addresses, environment).await?;
+    let opened = open_log(config, machine.applied(), addresses, environment).await?;
     let Opened { store: log, thread: writer_thread, applied, newest } = opened;
     addresses.applied(&applied.membership.membership);
     addresses.seen(&newest);
     let progress = Arc::new(Progress::new(&applied));
     let waiters = Arc::new(Waiters::new());
     let started = Arc::new(AtomicBool::new(false));
-    let (state_machine, apply_thread) =
-        apply::start(machine, waiters.clone(), progress.clone(), log.clone(), started.clone())?;
+    let (state_machine, apply_thread) = apply::start(
+        config.member_id,
+        machine,
+        waiters.clone(),
+        progress.clone(),
+        log.clone(),
+        started.clone(),
+    )?;
     let removed = watch::Sender::new(false);
     let network = Network {
         transport: transport.clone(),
         observer: observer.clone(),
         removed: removed.clone(),
+        heartbeat_interval: config.heartbeat,
         acknowledged: BTreeMap::new(),
     };
     let is_alone = newest.counting().eq([config.member_id]);
@@ -175,9 +191,9 @@ async fn found<M: Machine>(
     Ok(Founded { core, log, progress, waiters, removed, threads })
 }
 
-async fn open_log<M: Machine>(
+async fn open_log(
     config: &RaftConfig,
-    machine: &M,
+    applied: Option<AppliedState>,
     addresses: &Arc<Addresses>,
     environment: &Environment,
 ) -> Result<Opened, Fatal> {
@@ -188,9 +204,8 @@ async fn open_log<M: Machine>(
         catchup_entries: config.snapshot_catchup_entries,
         segments_kept: config.max_wals,
         is_sync_off: config.unsafe_no_fsync,
-        options: Options::default(),
+        limits: config.wal_limits,
     };
-    let applied = machine.applied();
     let addresses = addresses.clone();
     let around = LogEnvironment {
         disk: environment.disk.clone(),
@@ -198,8 +213,13 @@ async fn open_log<M: Machine>(
         observer: environment.observer.clone(),
         synced: environment.synced_log.clone(),
     };
-    let open = move || log::open(&identity, applied, around);
-    tokio::task::spawn_blocking(open).await.map_err(Fatal::new)?
+    let snap_dir = config.snap_dir.clone();
+    let open = move || {
+        remove_left_overs(around.disk.as_ref(), &snap_dir)
+            .map_err(|error| Fatal::new(format_args!("{}: {error}", snap_dir.display())))?;
+        log::open(&identity, applied, around)
+    };
+    spawn_blocking(open).await.map_err(Fatal::new)?
 }
 
 /// openraft starts on any log and state that belong together.
@@ -302,6 +322,7 @@ impl Tasks {
         spawn_until(stop(), watch_removal(shared.clone()));
         spawn_until(stop(), watch_fatal(shared.clone()));
         spawn_until(stop(), welcome_joining(shared.clone()));
+        spawn_until(stop(), step_down_on_bad_disk(Raft { shared: shared.clone() }));
         spawn_until(stop(), reach::watch(Raft { shared: shared.clone() }));
     }
 }

@@ -21,8 +21,15 @@ impl<O: Send + 'static> Raft<O> {
         if target == shared.config.member_id {
             return Ok(());
         }
-        let membership = self.membership();
-        if !membership.membership.members.get(&target).is_some_and(|peer| peer.counts()) {
+        // A voter that has only just started counts within a few heartbeats.
+        let mut membership = self.watch_membership();
+        let counts = membership.wait_for(|stored| {
+            stored.membership.members.get(&target).is_none_or(|peer| !peer.is_joining)
+        });
+        if timeout(shared.config.election, counts).await.is_err() {
+            return Err(TransferError::TargetLags);
+        }
+        if !self.membership().membership.members.get(&target).is_some_and(|peer| peer.counts()) {
             return Err(TransferError::BadTarget);
         }
         if !shared.keeps_up(target).await {
@@ -45,9 +52,13 @@ impl<O: Send + 'static> Raft<O> {
         }
     }
 
-    /// The voter to hand leadership to before stopping: of those that are not far behind, the one that has answered for
-    /// the longest time.
+    /// The first of [`Raft::successors`].
     pub fn best_successor(&self) -> Option<MemberId> {
+        self.successors().first().copied()
+    }
+
+    /// The connected voters that could take over leadership: those with little lag first, then the longest connected.
+    pub(super) fn successors(&self) -> Vec<MemberId> {
         /// Entries that a target catches up with in no time.
         const NEAR: u64 = 1000;
         let membership = self.membership();
@@ -58,7 +69,9 @@ impl<O: Send + 'static> Raft<O> {
             Some((is_far, self.peer_stats(id).active_since?, id))
         };
         let others = membership.membership.counting().filter(|id| *id != own);
-        others.filter_map(rank).min().map(|(_, _, id)| id)
+        let mut ranked: Vec<_> = others.filter_map(rank).collect();
+        ranked.sort_unstable();
+        ranked.into_iter().map(|(_, _, id)| id).collect()
     }
 }
 

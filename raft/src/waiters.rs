@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -101,9 +101,8 @@ impl<O: Send + 'static> SetbackSink for Waiters<O> {
 pub(super) struct RequestIds(AtomicU64);
 
 impl RequestIds {
-    pub(super) fn new(member: MemberId) -> RequestIds {
-        let start = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or(Duration::ZERO);
-        let time = (start.as_millis() as u64) & 0x00ff_ffff_ffff;
+    pub(super) fn new(member: MemberId, unix_time: Duration) -> RequestIds {
+        let time = (unix_time.as_millis() as u64) & 0x00ff_ffff_ffff;
         RequestIds(AtomicU64::new((member & 0xffff) << 48 | time << 8))
     }
 
@@ -133,7 +132,7 @@ mod tests {
     /// Ids of different members differ, and one member never makes the same twice.
     #[test]
     fn ids_are_unique() {
-        let (a, b) = (RequestIds::new(1), RequestIds::new(2));
+        let (a, b) = (RequestIds::new(1, Duration::ZERO), RequestIds::new(2, Duration::ZERO));
         let mut ids: Vec<u64> = (0..1000).flat_map(|_| [a.next(), b.next()]).collect();
         ids.sort_unstable();
         ids.dedup();

@@ -2,13 +2,14 @@
 //! is the queue's matter ([`super::writer`]).
 
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use openraft::storage::IOFlushed;
 use parking_lot::Mutex;
 use quorate_etcd_files::wal::{EntryRef, Writer};
 use quorate_proto::raftpb;
 use tokio::sync::{oneshot, watch};
+use tokio::time::Instant;
 
 use super::codec::{Encoded, place};
 use super::fit::new_beginning;
@@ -115,15 +116,16 @@ impl GroupWriter {
         if self.is_sync_off {
             return Ok(Some(Duration::ZERO));
         }
+        let start = Instant::now();
         let took = self.writer.sync().map_err(Fatal::new)?;
         self.observer.wal_synced(took);
         if let Some(last) = group.last {
             self.synced.reach(last);
         }
         if took > SYNC_SLOW {
-            tracing::warn!(took = ?took, "slow fdatasync");
+            tracing::warn!(?took, expected_duration = ?SYNC_SLOW, "slow fdatasync");
         }
-        Ok(Some(took))
+        Ok(Some(start.elapsed()))
     }
 
     fn encode(&mut self, op: Op, group: &mut Group, has_failed: bool) -> Result<(), Fatal> {

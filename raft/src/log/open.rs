@@ -6,17 +6,17 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use quorate_etcd_files::disk::Disk;
-use quorate_etcd_files::wal::{EntryReader, EntryRef, Options, Replay, Writer};
+use quorate_etcd_files::wal::{EntryReader, EntryRef, Replay, Writer};
 use quorate_proto::raftpb::{self, EntryType, HardState};
 use tokio::sync::watch;
 
 use super::codec::{conf_change, entry_log_id, membership_in};
 use super::fit::{StateSide, first_state, join_log_and_state};
 use super::group::GroupWriter;
-use super::store::{LogStore, MembershipSeen, Place};
+use super::store::{LogStore, MembershipSeen};
 use super::view::View;
 use super::writer;
-use crate::config::Observer;
+use crate::config::{Observer, WalLimits};
 use crate::core::{LeaderId, LogId, ORIGIN, Vote, log_id, mark};
 use crate::error::Fatal;
 use crate::machine::AppliedState;
@@ -36,8 +36,7 @@ pub(crate) struct LogIdentity {
     /// Segments kept although purged; 0 keeps all.
     pub(crate) segments_kept: usize,
     pub(crate) is_sync_off: bool,
-    /// How segments are made.
-    pub(crate) options: Options,
+    pub(crate) limits: WalLimits,
 }
 
 /// What a log needs of its environment.
@@ -54,7 +53,7 @@ pub(crate) struct LogEnvironment {
 pub(crate) struct Opened {
     pub(crate) store: LogStore,
     /// The writer thread ends after [`LogStore::close`].
-    pub(crate) thread: std::thread::JoinHandle<()>,
+    pub(crate) thread: quorate_threads::JoinHandle<()>,
     /// The machine's applied state with its membership filled in; [`ORIGIN`] for an empty machine.
     pub(crate) applied: AppliedState,
     /// The newest membership in the log, committed or not.
@@ -71,8 +70,8 @@ pub(crate) fn open(
     around: LogEnvironment,
 ) -> Result<Opened, Fatal> {
     let LogEnvironment { disk, seen, observer, synced } = around;
-    let (mut writer, mut replay) =
-        Writer::open(disk, &identity.dir, identity.options).map_err(|error| unreadable(&error))?;
+    let (mut writer, mut replay) = Writer::open(disk, &identity.dir, identity.limits.segments)
+        .map_err(|error| unreadable(&error))?;
     check_identity(&replay, identity)?;
     if let Some(repair) = &replay.repair {
         tracing::warn!(
@@ -109,8 +108,9 @@ pub(crate) fn open(
         synced,
         fatal: watch::Sender::new(None),
     })?;
-    let place = Arc::new(Place::new(identity.member_id, &newest));
-    let store = LogStore { view, writer, reader: boot.reader, seen, place };
+    let (stall, unsynced_bytes_max) =
+        (watch::Sender::new(None), identity.limits.unsynced_bytes_max);
+    let store = LogStore { view, writer, reader: boot.reader, seen, stall, unsynced_bytes_max };
     Ok(Opened { store, thread, applied, newest })
 }
 

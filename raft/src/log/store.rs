@@ -4,7 +4,6 @@ use std::fmt::Debug;
 use std::io;
 use std::ops::{Bound, RangeBounds};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures::Stream;
 use futures::stream;
@@ -12,12 +11,14 @@ use openraft::storage::{IOFlushed, LogState, RaftLogReader, RaftLogStorage};
 use parking_lot::Mutex;
 use quorate_etcd_files::wal::{EntryReader, EntryRef};
 use quorate_proto::{raftpb, walpb};
+use quorate_threads::Activity;
 use tokio::sync::oneshot;
 
-use super::codec::{from_wire, size};
+use super::codec::from_wire;
 use super::view::{Found, View};
 use super::writer::{Op, WriterHandle, commit_index};
 use crate::core::{Entry, EntryData, LogId, TypeConfig, Vote};
+use crate::disk_health::{Stall, StallState, SyncTimes};
 use crate::error::Fatal;
 use crate::machine::AppliedState;
 use crate::membership::Membership;
@@ -29,58 +30,6 @@ const READ_BYTES: usize = 2 << 20;
 /// the member that it is adding.
 pub(crate) type MembershipSeen = Arc<dyn Fn(&Membership) + Send + Sync>;
 
-/// Up to so many entries, of so many bytes together, may be written on the spot. More are a sign that others will come
-/// meanwhile, and share the writer thread's next sync.
-const FEW_MAX: usize = 16;
-const FEW_BYTES_MAX: usize = 64 << 10;
-
-/// Who writes an entry, by what raft has to do meanwhile.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum WriteWhen {
-    /// Raft does, before anything else: it has nothing else to do with it.
-    Now,
-    /// Raft does, once a leader has sent it out, and a follower has seen that no other append waits behind it.
-    Later,
-    /// The writer thread does, with all that comes meanwhile.
-    Queued,
-}
-
-/// What the log has to know of this member to tell who writes an entry.
-pub(super) struct Place {
-    member_id: u64,
-    /// Nobody else has to be sent what is appended here.
-    is_alone: AtomicBool,
-}
-
-impl Place {
-    /// The place of a member in the newest membership of its log.
-    pub(super) fn new(member_id: u64, newest: &Membership) -> Place {
-        Place { member_id, is_alone: AtomicBool::new(newest.members.len() == 1) }
-    }
-
-    fn see(&self, membership: &Membership) {
-        self.is_alone.store(membership.members.len() == 1, Ordering::Relaxed);
-    }
-
-    /// Whether this member sends the entry to others.
-    fn sends(&self, entry: &LogId) -> bool {
-        entry.leader_id.node_id == self.member_id && !self.is_alone.load(Ordering::Relaxed)
-    }
-
-    fn write_when(&self, entries: &[Entry]) -> WriteWhen {
-        if entries.len() > FEW_MAX || entries.iter().map(size).sum::<usize>() > FEW_BYTES_MAX {
-            return WriteWhen::Queued;
-        }
-        if self.is_alone.load(Ordering::Relaxed) { WriteWhen::Now } else { WriteWhen::Later }
-    }
-}
-
-/// Writes what was left, behind everything that raft has to do now, sending among it.
-async fn write_later(writer: WriterHandle) {
-    tokio::task::yield_now().await;
-    writer.write_left();
-}
-
 /// The log. Clones share everything.
 #[derive(Clone)]
 pub(crate) struct LogStore {
@@ -88,7 +37,8 @@ pub(crate) struct LogStore {
     pub(super) writer: WriterHandle,
     pub(super) reader: EntryReader,
     pub(super) seen: MembershipSeen,
-    pub(super) place: Arc<Place>,
+    pub(super) stall: StallState,
+    pub(super) unsynced_bytes_max: usize,
 }
 
 impl LogStore {
@@ -102,11 +52,33 @@ impl LogStore {
         self.writer.push(Op::Snapshot(Box::new(snapshot_record(state))));
     }
 
-    /// The entries up to `last` have been read to be applied. Only a leader of others has a use for them in memory after that.
-    pub(crate) fn release(&self, last: &LogId) {
-        if !self.place.sends(last) {
-            self.view.lock().evict(last.index);
-        }
+    /// Drops the entries up to index `last` from the cache, as far as they are on disk.
+    pub(crate) fn release(&self, last: u64) {
+        self.view.lock().evict(last);
+    }
+
+    /// Whether new entries may enter raft. This is what bounds memory while the disk is slow or hangs. A stalled log has
+    /// no room even when little is queued, because openraft's core may be waiting for a vote to be synced.
+    pub(crate) fn has_room(&self) -> bool {
+        *self.stall.borrow() != Some(Stall::Wal) && self.unsynced_bytes() < self.unsynced_bytes_max
+    }
+
+    /// Bytes of entries that wait for the disk.
+    pub(crate) fn unsynced_bytes(&self) -> usize {
+        self.writer.unsynced_bytes()
+    }
+
+    pub(crate) fn stall(&self) -> &StallState {
+        &self.stall
+    }
+
+    pub(crate) fn sync_times(&self) -> SyncTimes {
+        self.writer.sync_times()
+    }
+
+    /// The writer thread's operations, for stall detection.
+    pub(crate) fn writes(&self) -> Activity {
+        self.writer.activity()
     }
 
     /// Writes and syncs what is queued and ends the writer thread.
@@ -139,7 +111,7 @@ impl LogStore {
             return Ok(found.into_iter().filter_map(cached).collect());
         }
         let reader = self.reader.clone();
-        let read = tokio::task::spawn_blocking(move || read_from_disk(&reader, found));
+        let read = quorate_threads::spawn_blocking(move || read_from_disk(&reader, found));
         read.await.map_err(io::Error::other)?
     }
 }
@@ -277,22 +249,11 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         for entry in &entries {
             if let EntryData::Change(change) = &entry.payload {
                 (self.seen)(&change.after);
-                self.place.see(&change.after);
             }
         }
-        let when = self.place.write_when(&entries);
         // Nobody else appends meanwhile, so sequence numbers reach the writer in order.
         let first_sequence = self.view.lock().append(&entries).map_err(io::Error::other)?;
-        let append = Op::Append { entries, first_sequence, done };
-        match when {
-            WriteWhen::Now => self.writer.write_now(append),
-            WriteWhen::Later => {
-                if self.writer.leave(append) {
-                    tokio::spawn(write_later(self.writer.clone()));
-                }
-            }
-            WriteWhen::Queued => self.writer.push(append),
-        }
+        self.writer.push(Op::Append { entries, first_sequence, done });
         Ok(())
     }
 

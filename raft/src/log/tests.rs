@@ -68,7 +68,7 @@ impl Bench {
             catchup_entries: self.catchup_entries,
             segments_kept: 5,
             is_sync_off: false,
-            options: OPTIONS,
+            limits: crate::WalLimits { segments: OPTIONS, ..Default::default() },
         };
         // What one start saw on disk, the next must find.
         let synced = Arc::new(SyncedLog::since(self.synced.lock().last()));
@@ -251,7 +251,7 @@ async fn evicted_entries_are_read_back() {
     // A follower keeps only what it has still to apply.
     let mut applied = log_id(1, 197);
     applied.leader_id.node_id = u64::MAX;
-    store.release(&applied);
+    store.release(applied.index);
     assert_eq!(n_cached(), 2);
     assert_eq!(all(&store).await, entries(1, 1..200));
     let stream: Vec<_> = futures::StreamExt::collect(store.entries_stream(5..50).await).await;

@@ -79,6 +79,14 @@ pub fn conf_change(kind: ConfChangeType, id: MemberId) -> ConfChange {
     }
 }
 
+/// The promotion of a learner, as `api` makes it.
+pub fn promotion(id: MemberId) -> ConfChange {
+    let context =
+        ConfChangeContext { member: Member { id, ..Member::default() }, is_promote: true };
+    let context = Some(serde_json::to_vec(&context).unwrap().into());
+    ConfChange { context, ..conf_change(ConfChangeType::ConfChangeAddNode, id) }
+}
+
 /// Writes the log of a fresh member, as etcd's bootstrap does. No members: a member that joins.
 pub fn bootstrap(disk: &Arc<dyn Disk>, wal: PathBuf, id: MemberId, members: &[MemberId]) {
     let add = |id: &MemberId| conf_change(ConfChangeType::ConfChangeAddNode, *id);
@@ -177,6 +185,7 @@ impl Cluster {
             snapshot_count: 10_000,
             snapshot_catchup_entries: 5_000,
             max_wals: 5,
+            wal_limits: Default::default(),
             wal_dir: node.dir.path().join("wal"),
             snap_dir: node.dir.path().join("snap"),
             max_request_bytes: 2 << 20,
@@ -191,6 +200,7 @@ impl Cluster {
             transport: Arc::new(MemoryTransport { from: id, net: self.net.clone() }),
             disk: self.log_disk.clone(),
             observer: node.syncs.clone(),
+            clock: quorate_state::clock::SystemClock::shared(),
             is_removed: Arc::new(move |id| removed.lock().contains(&id)),
             synced_log: node.synced_log.clone(),
         };

@@ -115,8 +115,8 @@ impl Machine for TestMachine {
         Ok(outcomes)
     }
 
-    fn is_ready(&self) -> bool {
-        true
+    fn commits(&self) -> quorate_threads::Activity {
+        quorate_threads::Activity::default()
     }
 
     fn durable(&self) -> watch::Receiver<Option<AppliedMark>> {

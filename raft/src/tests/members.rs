@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_proto::raftpb::ConfChangeType;
 use tokio::time::Instant;
 
-use super::cluster::{Cluster, conf_change, eventually};
+use super::cluster::{Cluster, conf_change, eventually, promotion};
 use super::machine::put;
 use crate::{ProposeError, TransferError};
 
@@ -168,12 +168,23 @@ async fn cluster_grows_from_one() {
     cluster.raft(2).propose(put("b", "2")).await.unwrap();
     cluster.settled().await;
 
-    // Now it counts: without it nothing is committed.
+    // The same holds for a later voter, after the cluster has shrunk again.
+    one.propose_conf_change(conf_change(ConfChangeType::ConfChangeRemoveNode, 2)).await.unwrap();
     cluster.kill(2).await;
+    one.propose_conf_change(conf_change(ConfChangeType::ConfChangeAddNode, 3)).await.unwrap();
+    cluster.prepare(3, &[]);
+    cluster.run(3).await;
+    eventually("the third to count", || {
+        one.membership().membership.members[&3].counts().then_some(())
+    })
+    .await;
+
+    // Now it counts: without it nothing is committed.
+    cluster.kill(3).await;
     let blocked =
         tokio::time::timeout(Duration::from_millis(700), one.propose(put("c", "3"))).await;
     assert!(blocked.is_err());
-    cluster.run(2).await;
+    cluster.run(3).await;
     cluster.leader().await;
     one.propose(put("c", "4")).await.unwrap();
     cluster.stop().await;
@@ -194,12 +205,8 @@ async fn learner_is_promoted_and_removed() {
     assert_eq!(cluster.settled().await.keys.len(), 5);
     assert!(through.membership().membership.members[&4].is_learner);
 
-    let promote = conf_change(ConfChangeType::ConfChangeAddNode, 4);
-    through.propose_conf_change(promote).await.unwrap();
-    eventually("the learner to count", || {
-        cluster.raft(leader).membership().membership.members[&4].counts().then_some(())
-    })
-    .await;
+    through.propose_conf_change(promotion(4)).await.unwrap();
+    assert!(through.membership().membership.members[&4].counts());
 
     let remove = conf_change(ConfChangeType::ConfChangeRemoveNode, 4);
     through.propose_conf_change(remove).await.unwrap();
@@ -273,6 +280,41 @@ async fn removing_the_last_voter_is_refused() {
     let error = cluster.raft(1).propose_conf_change(remove).await.unwrap_err();
     assert!(matches!(error, ProposeError::ChangeRefused(_)), "{error:?}");
     cluster.fill(1, 0..1).await;
+    cluster.stop().await;
+}
+
+/// A change that a lagging member validated against an old membership does not bring a removed member back.
+#[tokio::test(flavor = "multi_thread")]
+async fn changes_are_checked_against_the_current_membership() {
+    let cluster = Cluster::start(1).await;
+    cluster.leader().await;
+    let raft = cluster.raft(1);
+    let refusal = async |change| raft.propose_conf_change(change).await.unwrap_err().to_string();
+    assert!(refusal(promotion(2)).await.ends_with("member not found"));
+    let update = conf_change(ConfChangeType::ConfChangeUpdateNode, 2);
+    assert!(refusal(update).await.ends_with("member not found"));
+    let mut same_url = conf_change(ConfChangeType::ConfChangeAddLearnerNode, 1);
+    same_url.node_id = Some(2);
+    assert!(refusal(same_url).await.ends_with("Peer URLs already exists"));
+    assert_eq!(raft.membership().membership.members.len(), 1);
+    cluster.stop().await;
+}
+
+/// A decision of one term is neither passed to the next leader nor appended when its author leads again.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leaders_decision_ends_with_its_term() {
+    let cluster = Cluster::start(3).await;
+    let first = cluster.leader().await;
+    let (raft, second) = (cluster.raft(first), follower_of(first));
+    let term = raft.confirm_leadership().await.unwrap().unwrap();
+    raft.propose_as_leader(term, put("in time", "v")).await.unwrap();
+    raft.transfer_leader(second).await.unwrap();
+    assert_eq!(raft.confirm_leadership().await, Ok(None));
+    assert_eq!(raft.propose_as_leader(term, put("late", "v")).await, Err(ProposeError::Rejected));
+    cluster.leader().await;
+    cluster.raft(second).transfer_leader(first).await.unwrap();
+    assert_eq!(raft.propose_as_leader(term, put("late", "v")).await, Err(ProposeError::Rejected));
+    assert!(cluster.settled().await.keys.keys().eq(["in time"]));
     cluster.stop().await;
 }
 

@@ -51,6 +51,7 @@ async fn run(id: MemberId, listener: TcpListener, dir: tempfile::TempDir, disk: 
         snapshot_count: 20,
         snapshot_catchup_entries: 10,
         max_wals: 5,
+        wal_limits: Default::default(),
         wal_dir: dir.path().join("wal"),
         snap_dir: dir.path().join("snap"),
         max_request_bytes: 2 << 20,
@@ -63,6 +64,7 @@ async fn run(id: MemberId, listener: TcpListener, dir: tempfile::TempDir, disk: 
         transport: Arc::new(transport.clone()),
         disk: Arc::new(OsDisk),
         observer: Arc::new(NoObserver),
+        clock: quorate_state::clock::SystemClock::shared(),
         is_removed: Arc::new(|id| id == 666),
         synced_log: Arc::default(),
     };

@@ -70,7 +70,7 @@ impl Passwords {
         };
         let thread = self.threads_free.clone().acquire_owned().await;
         let thread = thread.map_err(|closed| Status::internal(closed.to_string()))?;
-        let done = tokio::task::spawn_blocking(move || {
+        let done = quorate_threads::spawn_blocking(move || {
             let done = work();
             // Held by the work and not by its caller, who may be gone before it ends.
             drop((thread, place));

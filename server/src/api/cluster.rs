@@ -113,6 +113,7 @@ pub(super) async fn promote_here(context: &Context, id: u64) -> Result<(), Statu
 }
 
 async fn try_promote(context: &Context, id: u64) -> Result<(), Status> {
+    context.confirm_leadership().await?;
     check(context, &ChangeCheck::Promote { id })?;
     if !is_in_sync(context, id) {
         return Err(EtcdError::LearnerNotReady.into());
@@ -207,14 +208,18 @@ impl Cluster for ClusterApi {
     ) -> Result<Response<MemberPromoteResponse>, Status> {
         self.context.require_root(&self.context.credentials(&request)).await?;
         let request = request.into_inner();
-        if self.context.raft.leader() == Some(self.context.state.cluster.local_id()) {
-            promote_here(&self.context, request.id).await?;
-        } else {
-            let body = request.encode_to_vec();
-            forward::to_leader(&self.context, ForwardKind::MemberPromote, body).await?;
-            // The leader has applied it; this member may be a moment behind.
-            self.context.linearize().await?;
+        let context = &self.context;
+        context.linearize().await?;
+        let was_learner = context.state.cluster.member(request.id).is_some_and(|m| m.is_learner);
+        match forward::to_leader(context, ForwardKind::MemberPromote, request.encode_to_vec()).await
+        {
+            // An earlier attempt succeeded, and its response was lost in a leader change.
+            Err(status)
+                if was_learner && status.message() == EtcdError::MemberNotLearner.text() => {}
+            result => drop(result?),
         }
+        // The leader has applied it; this member may lag.
+        context.linearize().await?;
         Ok(Response::new(MemberPromoteResponse { header: self.header(), members: self.members() }))
     }
 }

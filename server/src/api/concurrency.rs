@@ -4,6 +4,7 @@
 //! reads and writes go through the KV and Lease handlers in the caller's name, so that its permissions hold.
 
 use super::context::SharedContext;
+use super::forward::is_transient;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::status;
@@ -114,11 +115,6 @@ fn without_code(status: Status) -> Status {
         Some(_) => Status::unknown(status.message()),
         None => status,
     }
-}
-
-fn is_passing(status: &Status) -> bool {
-    let passing = [EtcdError::LeaderChanged, EtcdError::NoLeader, EtcdError::Timeout];
-    passing.iter().any(|error| error.text() == status.message())
 }
 
 /// Runs work that must come to its end although its caller may go. The token tells when that has happened.
@@ -287,6 +283,18 @@ impl Caller {
         }
     }
 
+    /// Reads the caller's key again, because its lease may have ended while it waited. Returns the header of that read if
+    /// the key still has its place.
+    pub(super) async fn still_holds(
+        &self,
+        place: &Place,
+    ) -> Result<Option<Option<ResponseHeader>>, Status> {
+        let own = RangeRequest { key: place.key.clone(), ..RangeRequest::default() };
+        let answer = self.range(own).await?;
+        let is_same = answer.kvs.first().is_some_and(|pair| pair.create_revision == place.revision);
+        Ok(is_same.then_some(answer.header))
+    }
+
     /// Watches an interval that the caller has just read.
     pub(super) fn watch(
         &self,
@@ -348,7 +356,7 @@ impl Caller {
     pub(super) async fn leave_for_sure(&self, place: &Place) {
         for _ in 0..RELEASE_TRIES {
             match self.leave(&place.key, place.revision).await {
-                Err(status) if is_passing(&status) => tokio::time::sleep(RETRY_PAUSE).await,
+                Err(status) if is_transient(&status) => tokio::time::sleep(RETRY_PAUSE).await,
                 Err(status) => {
                     tracing::debug!(reason = status.message(), "a key stays until its lease ends");
                     return;

@@ -152,6 +152,15 @@ impl Context {
         self.raft.read_index().await.map(|_| ()).map_err(status::from_read_index)
     }
 
+    /// Like [`Context::linearize`], and returns the term in which a quorum has just confirmed this member as the leader.
+    ///
+    /// # Errors
+    /// As [`Context::linearize`]; [`EtcdError::NotLeader`] if another member leads.
+    pub async fn confirm_leadership(&self) -> Result<u64, Status> {
+        let term = self.raft.confirm_leadership().await.map_err(status::from_read_index)?;
+        term.ok_or_else(|| EtcdError::NotLeader.into())
+    }
+
     /// Refuses a write of this cost, in bytes, that would pass the quota, and raises NOSPACE for this member. What costs nothing is
     /// let through: a full store is emptied by deletes, also by those in transactions.
     ///

@@ -85,7 +85,8 @@ async fn wait(
         let replaced = caller.replace(&place.key, place.revision, lease, value.clone()).await?;
         replaced.ok_or_else(not_leader)?;
     }
-    caller.wait_until_first(prefix, place.revision).await
+    caller.wait_until_first(prefix, place.revision).await?;
+    caller.still_holds(place).await?.map(drop).ok_or_else(not_leader)
 }
 
 /// One observer of an election.

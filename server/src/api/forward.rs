@@ -1,7 +1,7 @@
 //! Requests that only the leader can answer, carried to it by raft's peer connections.
 
 use super::context::{Context, SharedContext};
-use super::{cluster, lease};
+use super::{cluster, lease, status};
 use crate::raft::{ForwardError, ForwardHandler};
 use crate::types::MemberId;
 use bytes::Bytes;
@@ -9,15 +9,16 @@ use futures::future::BoxFuture;
 use prost::Message;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::{
-    InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseKeepAliveRequest,
-    LeaseKeepAliveResponse, LeaseTimeToLiveRequest, MemberPromoteRequest,
+    LeaseKeepAliveRequest, LeaseKeepAliveResponse, LeaseTimeToLiveRequest, MemberPromoteRequest,
 };
-use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 /// How long a member has to say what it knows.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
+/// Pause before the same leader is asked again.
+const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
 /// What is asked. The numbers are on the wire between members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,27 +45,89 @@ impl ForwardKind {
     }
 }
 
-/// Asks the leader.
+/// Has the leader, which may be this member, serve a request that is safe to repeat. Waits for a leader and follows
+/// leader changes until the request timeout.
 ///
 /// # Errors
-/// There is no leader, it cannot be reached, or it answered with an error of its own.
+/// The leader rejected the request, or none served it in time.
 pub async fn to_leader(
     context: &Context,
     kind: ForwardKind,
     body: Vec<u8>,
 ) -> Result<Bytes, Status> {
-    let Some(leader) = context.raft.leader() else {
-        return Err(EtcdError::NoLeader.into());
+    let body = Bytes::from(body);
+    let mut leadership = context.raft.watch_leader();
+    let served = async {
+        loop {
+            let leader = leadership.borrow_and_update().leader;
+            let attempt = async {
+                let result = ask(context, leader, kind, body.clone()).await;
+                if result.as_ref().is_err_and(is_transient) {
+                    sleep(RETRY_PAUSE).await;
+                    return None;
+                }
+                Some(result)
+            };
+            tokio::select! {
+                biased;
+                result = attempt => if let Some(result) = result { return result },
+                // A dead or partitioned leader never responds.
+                Ok(()) = leadership.changed() => {}
+            }
+        }
     };
-    let timeout = context.limits.request_timeout;
-    match context.raft.forward(leader, kind as u32, body.into(), timeout).await {
+    match timeout(context.limits.request_timeout, served).await {
+        Ok(result) => result,
+        Err(_) if context.raft.leader().is_none() => Err(EtcdError::NoLeader.into()),
+        Err(_) => Err(EtcdError::Timeout.into()),
+    }
+}
+
+async fn ask(
+    context: &Context,
+    leader: Option<MemberId>,
+    kind: ForwardKind,
+    body: Bytes,
+) -> Result<Bytes, Status> {
+    if *context.stop.borrow() {
+        return Err(EtcdError::Stopped.into());
+    }
+    let leader = leader.ok_or(EtcdError::NoLeader)?;
+    if leader == context.state.cluster.local_id() {
+        return answer(context, kind, body).await;
+    }
+    match context.raft.forward(leader, kind as u32, body, context.limits.request_timeout).await {
         Ok(answer) => Ok(answer),
-        Err(ForwardError::Refused(refusal)) => Err(decode_status(&refusal)),
+        Err(ForwardError::Refused(refusal)) => match decode_status(&refusal) {
+            // That the leader is stopping is no reason for this member's client to give up.
+            status if status.message() == EtcdError::Stopped.text() => {
+                Err(EtcdError::NotLeader.into())
+            }
+            status => Err(status),
+        },
         Err(ForwardError::Unreachable(reason)) => {
             tracing::debug!(%reason, leader = format_args!("{leader:x}"), "leader cannot be reached");
             Err(EtcdError::TimeoutDueToConnectionLost.into())
         }
     }
+}
+
+/// Whether an error is about leadership rather than about the request.
+pub(super) fn is_transient(status: &Status) -> bool {
+    use EtcdError::{
+        LeaderChanged, NoLeader, NotLeader, Timeout, TimeoutDueToConnectionLost,
+        TimeoutDueToLeaderFail,
+    };
+    [
+        NoLeader,
+        NotLeader,
+        LeaderChanged,
+        Timeout,
+        TimeoutDueToLeaderFail,
+        TimeoutDueToConnectionLost,
+    ]
+    .iter()
+    .any(|error| error.text() == status.message())
 }
 
 /// Asks a member whether it can apply what the v2 API puts into the log.
@@ -103,54 +166,38 @@ fn decode_status(bytes: &[u8]) -> Status {
     }
 }
 
-/// A request that puts the remaining seconds of leases into the log.
-pub fn checkpoint_request(leases: &[(i64, i64)]) -> InternalRaftRequest {
-    let checkpoint = |(id, remaining_ttl): &(i64, i64)| LeaseCheckpoint {
-        id: *id,
-        remaining_ttl: *remaining_ttl,
-    };
-    let checkpoints = leases.iter().map(checkpoint).collect();
-    let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
-    InternalRaftRequest { lease_checkpoint, ..InternalRaftRequest::default() }
-}
-
-/// Answers what followers forward. It exists before the context does, because raft starts first.
-#[derive(Clone, Default)]
-pub struct Forwarded {
-    context: Arc<OnceLock<SharedContext>>,
-}
-
-impl Forwarded {
-    /// Gives the handler what it answers from; until then every request is refused.
-    pub fn open(&self, context: SharedContext) {
-        // A second call would be a defect of the node; the first context stays.
-        let _ = self.context.set(context);
-    }
-}
-
-async fn answer(context: &SharedContext, kind: u32, body: Bytes) -> Result<Bytes, Status> {
-    let damaged = |error: prost::DecodeError| Status::internal(error.to_string());
-    match ForwardKind::from_wire(kind) {
-        Some(ForwardKind::LeaseKeepAlive) => {
+async fn answer(context: &Context, kind: ForwardKind, body: Bytes) -> Result<Bytes, Status> {
+    let damaged = |error| status::from_decode(&error);
+    match kind {
+        ForwardKind::LeaseKeepAlive => {
             let request = LeaseKeepAliveRequest::decode(body).map_err(damaged)?;
             let ttl = lease::renew_here(context, request.id).await?;
             let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             Ok(response.encode_to_vec().into())
         }
-        Some(ForwardKind::LeaseTimeToLive) => {
+        ForwardKind::LeaseTimeToLive => {
             let request = LeaseTimeToLiveRequest::decode(body).map_err(damaged)?;
-            if !context.state.lessor.is_leading() {
-                return Err(EtcdError::LeaderChanged.into());
-            }
-            Ok(lease::time_to_live_here(context, &request).encode_to_vec().into())
+            Ok(lease::time_to_live_here(context, &request).await?.encode_to_vec().into())
         }
-        Some(ForwardKind::MemberPromote) => {
+        ForwardKind::MemberPromote => {
             let request = MemberPromoteRequest::decode(body).map_err(damaged)?;
-            cluster::promote_here(context, request.id).await?;
+            // Boxed: its large future must not weigh on every renewal.
+            Box::pin(cluster::promote_here(context, request.id)).await?;
             Ok(Bytes::new())
         }
-        Some(ForwardKind::KnowsV2) => Ok(Bytes::new()),
-        None => Err(Status::unimplemented("etcdserver: unknown forwarded request")),
+        ForwardKind::KnowsV2 => Ok(Bytes::new()),
+    }
+}
+
+/// Serves the requests that followers forward.
+pub struct Forwarded {
+    context: SharedContext,
+}
+
+impl Forwarded {
+    /// The handler of a member.
+    pub fn new(context: SharedContext) -> Forwarded {
+        Forwarded { context }
     }
 }
 
@@ -161,13 +208,14 @@ impl ForwardHandler for Forwarded {
         kind: u32,
         body: Bytes,
     ) -> BoxFuture<'static, Result<Bytes, Bytes>> {
-        let context = self.context.get().cloned();
-        Box::pin(async move {
-            let Some(context) = context else {
-                return Err(encode_status(&EtcdError::NotLeader.into()));
-            };
-            answer(&context, kind, body).await.map_err(|status| encode_status(&status))
-        })
+        let context = self.context.clone();
+        let served = async move {
+            let unknown = || Status::unimplemented("etcdserver: unknown forwarded request");
+            let kind = ForwardKind::from_wire(kind).ok_or_else(unknown)?;
+            let served = timeout(context.limits.request_timeout, answer(&context, kind, body));
+            served.await.map_err(|_| EtcdError::Timeout)?
+        };
+        Box::pin(async move { served.await.map_err(|status| encode_status(&status)) })
     }
 }
 

@@ -115,7 +115,7 @@ impl KvApi {
         }
         let reading = self.context.answers.read().await?;
         let started = Instant::now();
-        let read = tokio::task::spawn_blocking(move || store.range_encoded(&request)).await;
+        let read = quorate_threads::spawn_blocking(move || store.range_encoded(&request)).await;
         let result = read.map_err(|error| Status::internal(error.to_string()))?;
         self.note_range(started.elapsed(), result.is_ok());
         let response = self.response(result.map_err(|error| status::from_mvcc(&error))?);
@@ -247,7 +247,7 @@ impl KvApi {
         let reading = self.context.answers.read().await?;
         let store = self.context.state.store();
         let read = move || store.read(|view| read_only_txn(view, &request));
-        let read = tokio::task::spawn_blocking(read).await;
+        let read = quorate_threads::spawn_blocking(read).await;
         let read = read.map_err(|error| Status::internal(error.to_string()))?;
         let mut response = read.map_err(|error| status::from_mvcc(&error))?;
         self.context.check_unchanged(&caller)?;
@@ -388,7 +388,7 @@ impl Kv for KvApi {
             let done = compacted.wait_for(|done| *done >= revision).await;
             done.map_err(|_| Status::from(EtcdError::Stopped))?;
             let backend = self.context.state.backend.clone();
-            let flushed = tokio::task::spawn_blocking(move || backend.flush()).await;
+            let flushed = quorate_threads::spawn_blocking(move || backend.flush()).await;
             flushed
                 .map_err(|error| Status::internal(error.to_string()))?
                 .map_err(|error| status::from_storage(&error))?;

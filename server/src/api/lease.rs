@@ -6,7 +6,7 @@ use super::forward::{self, ForwardKind};
 use super::status;
 use crate::apply::{Judge, Reply};
 use crate::auth::Access;
-use crate::lease::Renewal;
+use crate::lease::{Renewal, checkpoint_request};
 use prost::Message;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::lease_server::Lease;
@@ -26,10 +26,10 @@ use tonic::{Request, Response, Status, Streaming};
 const KEEP_ALIVE_QUEUE: usize = 16;
 /// What a lease costs against the quota, in bytes (`etcd:server/storage/quota.go`).
 const LEASE_OVERHEAD_BYTES: usize = 64;
-/// Time the leader waits for its own state before it says that it does not know a lease.
+/// How long a member waits for its own state before it decides that it does not know a lease.
 const APPLIED_WAIT: Duration = Duration::from_secs(1);
-/// Pause between two looks at a lease that is being revoked.
-const REVOKE_POLL: Duration = Duration::from_millis(10);
+/// How often a renewal checks whether a revocation or checkpoint has been applied.
+const PENDING_POLL: Duration = Duration::from_millis(10);
 
 /// Handlers of the Lease service.
 pub struct LeaseApi {
@@ -41,112 +41,66 @@ impl LeaseApi {
     pub fn new(context: SharedContext) -> LeaseApi {
         LeaseApi { context }
     }
-
-    async fn time_to_live(
-        &self,
-        request: &LeaseTimeToLiveRequest,
-    ) -> Result<LeaseTimeToLiveResponse, Status> {
-        if self.context.state.lessor.is_leading() {
-            return Ok(time_to_live_here(&self.context, request));
-        }
-        let (kind, body) = (ForwardKind::LeaseTimeToLive, request.encode_to_vec());
-        let bytes = forward::to_leader(&self.context, kind, body).await?;
-        let mut response = LeaseTimeToLiveResponse::decode(bytes)
-            .map_err(|error| Status::internal(error.to_string()))?;
-        response.header = self.context.header_now();
-        Ok(response)
-    }
 }
 
-/// Renews a lease wherever the leader is, and returns its TTL in seconds; 0 for a lease that is not there.
+/// Renews a lease on the leader, and returns its TTL in seconds; 0 if it does not exist.
 async fn renew(context: &Context, id: i64) -> Result<i64, Status> {
-    let deadline = tokio::time::Instant::now() + context.limits.request_timeout;
-    loop {
-        let answer = if context.state.lessor.is_leading() {
-            renew_here(context, id).await
-        } else {
-            let request = LeaseKeepAliveRequest { id }.encode_to_vec();
-            let answer = forward::to_leader(context, ForwardKind::LeaseKeepAlive, request).await;
-            answer.and_then(|bytes| {
-                let response = LeaseKeepAliveResponse::decode(bytes);
-                response
-                    .map(|response| response.ttl)
-                    .map_err(|error| Status::internal(error.to_string()))
-            })
-        };
-        match answer {
-            // Leadership moves: whoever leads next will know.
-            Err(status) if status.message() == EtcdError::NotLeader.text() => {
-                if tokio::time::Instant::now() >= deadline {
-                    return Err(EtcdError::Timeout.into());
-                }
-                tokio::time::sleep(REVOKE_POLL * 5).await;
-            }
-            other => return other,
-        }
-    }
+    let request = LeaseKeepAliveRequest { id }.encode_to_vec();
+    let bytes = forward::to_leader(context, ForwardKind::LeaseKeepAlive, request).await?;
+    Ok(LeaseKeepAliveResponse::decode(bytes).map_err(|error| status::from_decode(&error))?.ttl)
 }
 
-/// Renews on the leader, once it has proof that it still leads.
+/// Renews a lease on this member, which a quorum must confirm as the leader first.
+///
+/// Any later leader is elected after the confirmation began and restarts the TTL from there, so the lease lives for its
+/// full TTL from the moment the client sent the request.
 pub(super) async fn renew_here(context: &Context, id: i64) -> Result<i64, Status> {
     let lessor = &context.state.lessor;
-    if !context.raft.is_leader() {
-        context.linearize().await?;
+    // The lease must not expire while its renewal waits for the quorum. A later deadline promises nothing yet.
+    if let Some(term) = lessor.term() {
+        lessor.renew(term, id);
     }
-    let deadline = tokio::time::Instant::now() + context.limits.request_timeout;
-    let mut has_waited = false;
+    let term = context.confirm_leadership().await?;
     loop {
-        match lessor.renew(id) {
+        match lessor.renew(term, id) {
             Renewal::Renewed(ttl) => {
                 context.metrics.lease.renewed.inc();
-                undo_checkpoint(context, id, ttl).await;
                 return Ok(ttl);
             }
-            Renewal::NotLeading => return Err(EtcdError::NotLeader.into()),
-            // The grant may be committed and not applied yet.
-            Renewal::NotFound if !has_waited => {
-                has_waited = true;
-                let wait = context.raft.wait_applied(context.raft.commit_index());
-                if tokio::time::timeout(APPLIED_WAIT, wait).await.is_err() {
-                    return Err(EtcdError::TimeoutWaitAppliedIndex.into());
-                }
-            }
             Renewal::NotFound => return Ok(0),
-            Renewal::Expired if tokio::time::Instant::now() >= deadline => {
-                return Err(EtcdError::Timeout.into());
+            Renewal::NotLeading => return Err(EtcdError::NotLeader.into()),
+            Renewal::Pending => tokio::time::sleep(PENDING_POLL).await,
+            Renewal::Checkpointed => {
+                let clear = checkpoint_request(&[(id, 0)]).into();
+                let cleared = context.raft.propose_as_leader(term, clear).await;
+                cleared.map_err(|error| status::from_propose(&error))??;
             }
-            Renewal::Expired => tokio::time::sleep(REVOKE_POLL).await,
         }
     }
 }
 
-/// A renewed lease has its full time again, on every member.
-async fn undo_checkpoint(context: &Context, id: i64, ttl: i64) {
-    if !context.state.lessor.is_checkpointed(id) {
-        return;
-    }
-    let request = super::forward::checkpoint_request(&[(id, ttl)]);
-    if let Err(error) = context.propose(request.into()).await {
-        tracing::debug!(%error, "lease keeps its old checkpoint until the next one");
-    }
-}
-
-/// Answers for a lease on the leader.
-pub(super) fn time_to_live_here(
+/// Reports a lease's remaining time from this member, which a quorum must confirm as the leader first.
+pub(super) async fn time_to_live_here(
     context: &Context,
     request: &LeaseTimeToLiveRequest,
-) -> LeaseTimeToLiveResponse {
-    let header = context.header_now();
-    match context.state.lessor.info(request.id, request.keys) {
-        None => LeaseTimeToLiveResponse { header, id: request.id, ttl: -1, ..Default::default() },
+) -> Result<LeaseTimeToLiveResponse, Status> {
+    let (lessor, id) = (&context.state.lessor, request.id);
+    let term = Some(context.confirm_leadership().await?);
+    let kept_deadlines = lessor.term() == term;
+    let info = lessor.info(id, request.keys);
+    if !kept_deadlines || lessor.term() != term {
+        return Err(EtcdError::NotLeader.into());
+    }
+    Ok(match info {
+        None => LeaseTimeToLiveResponse { id, ttl: -1, ..Default::default() },
         Some(info) => LeaseTimeToLiveResponse {
-            header,
-            id: request.id,
+            header: None,
+            id,
             ttl: info.remaining_ttl,
             granted_ttl: info.granted_ttl,
             keys: info.keys,
         },
-    }
+    })
 }
 
 /// Keeping a lease needs the right to write all keys that hang on it (`etcd:server/etcdserver/v3_server.go`,
@@ -266,8 +220,13 @@ impl Lease for LeaseApi {
         let credentials = self.context.credentials(&request);
         let request = request.into_inner();
         self.context.require_user(&credentials).await?;
+        let body = request.encode_to_vec();
+        let bytes = forward::to_leader(&self.context, ForwardKind::LeaseTimeToLive, body).await?;
+        let mut response =
+            LeaseTimeToLiveResponse::decode(bytes).map_err(|error| status::from_decode(&error))?;
+        // The header and the permissions are this member's, and must be at least as new as the response.
         self.context.linearize().await?;
-        let response = self.time_to_live(&request).await?;
+        response.header = self.context.header_now();
         if request.keys {
             // Judged by the very keys that are about to be shown.
             let judge = |judge: &Judge<'_>| judge.keys(&response.keys, Access::Read);

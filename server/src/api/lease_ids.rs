@@ -11,7 +11,7 @@ impl LeaseIds {
     /// Ids that begin anywhere, so that no other member and no other start has them, whatever the clocks say. They are positive
     /// and have sixteen digits.
     pub fn anywhere() -> LeaseIds {
-        LeaseIds(AtomicI64::new(rand::random_range(1 << 60..7 << 60)))
+        LeaseIds(AtomicI64::new((1 << 60) + (quorate_threads::random() % (6 << 60)).cast_signed()))
     }
 
     /// An id that was not given yet, and that no client has chosen by itself.

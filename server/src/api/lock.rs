@@ -3,7 +3,6 @@
 use super::concurrency::{Caller, Place, prefix, to_its_end};
 use super::context::SharedContext;
 use bytes::Bytes;
-use quorate_proto::etcdserverpb::RangeRequest;
 use quorate_proto::v3lockpb::lock_server::Lock;
 use quorate_proto::v3lockpb::{LockRequest, LockResponse, UnlockRequest, UnlockResponse};
 use tokio_util::sync::CancellationToken;
@@ -56,10 +55,8 @@ async fn wait(
     place: &Place,
 ) -> Result<Option<LockResponse>, Status> {
     caller.wait_until_first(prefix, place.revision).await?;
-    let own = RangeRequest { key: place.key.clone(), ..RangeRequest::default() };
-    let answer = caller.range(own).await?;
-    let is_there = !answer.kvs.is_empty();
-    Ok(is_there.then(|| LockResponse { header: answer.header, key: place.key.clone() }))
+    let header = caller.still_holds(place).await?;
+    Ok(header.map(|header| LockResponse { header, key: place.key.clone() }))
 }
 
 #[tonic::async_trait]

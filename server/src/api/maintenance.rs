@@ -39,7 +39,7 @@ where
     T: Send + 'static,
     E: Send + 'static,
 {
-    tokio::task::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
+    quorate_threads::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
 }
 
 /// How Go prints an alarm; `Status.errors` and `etcdctl alarm list` show it.
@@ -94,6 +94,7 @@ impl Maintenance for MaintenanceApi {
         if leader.is_none() {
             errors.push(EtcdError::NoLeader.text().to_owned());
         }
+        errors.extend(context.raft.stall().map(|part| format!("disk is stalled ({part})")));
         errors.extend(context.state.alarms.list(AlarmType::None).into_iter().map(alarm_text));
         let downgrade = context.state.cluster.downgrade();
         Ok(Response::new(StatusResponse {

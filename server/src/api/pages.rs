@@ -155,6 +155,9 @@ async fn health_fault(context: &Context, query: &Query) -> Option<String> {
             return Some(format!("ALARM {name}"));
         }
     }
+    if !query.is_serializable && context.raft.stall().is_some() {
+        return Some("DISK STALLED".to_owned());
+    }
     if !query.is_serializable && context.raft.leader().is_none() {
         return Some("RAFT NO LEADER".to_owned());
     }
@@ -180,9 +183,11 @@ struct Probe {
     only: Option<&'static str>,
 }
 
+/// Not one of etcd's checks. While it passes it is listed only on request, so that the page reads like etcd's.
+const DISK_CHECK: &str = "disk_progress";
 const LIVE_CHECKS: &[&str] = &["serializable_read"];
 const READY_CHECKS: &[&str] =
-    &["data_corruption", "serializable_read", "linearizable_read", "non_learner"];
+    &[DISK_CHECK, "data_corruption", "serializable_read", "linearizable_read", "non_learner"];
 
 impl Probe {
     fn from_path(path: &str) -> Option<Probe> {
@@ -213,10 +218,15 @@ impl Probe {
             let result = run_check(context, check).await;
             self.count(context, check, result.is_ok());
             match result {
+                Ok(()) if *check == DISK_CHECK && self.only.is_none() => {}
                 Ok(()) => lines.push_str(&format!("[+]{check} ok\n")),
                 Err(reason) => {
                     has_failed = true;
                     lines.push_str(&format!("[-]{check} failed: {reason}\n"));
+                    // The reads would only wait for the same disk.
+                    if *check == DISK_CHECK {
+                        break;
+                    }
                 }
             }
         }
@@ -249,6 +259,7 @@ impl Probe {
 
 async fn run_check(context: &Context, check: &str) -> Result<(), String> {
     match check {
+        DISK_CHECK => context.raft.stall().map_or(Ok(()), |part| Err(format!("{part} is stalled"))),
         "serializable_read" => check_read(context, true).await,
         "linearizable_read" => check_read(context, false).await,
         "data_corruption" if context.state.alarms.is_raised(AlarmType::Corrupt) => {

@@ -82,7 +82,7 @@ async fn next(
     pulse: &Pulse,
 ) -> Result<(Option<Chunk>, RangeStream), Status> {
     let reading = context.answers.read().await?;
-    let read = tokio::task::spawn_blocking(move || (stream.next_chunk(), stream)).await;
+    let read = quorate_threads::spawn_blocking(move || (stream.next_chunk(), stream)).await;
     let (chunk, stream) = read.map_err(|error| Status::internal(error.to_string()))?;
     let Some(chunk) = chunk.map_err(|error| status::from_mvcc(&error))? else {
         return Ok((None, stream));

@@ -177,6 +177,16 @@ impl Router {
     }
 }
 
+impl Router {
+    /// Serves a gRPC call or a page that did not arrive on a socket.
+    pub fn call_in_process(&self, request: Request<RequestBody>) -> Answering {
+        match is_grpc(request.headers()) {
+            true => self.inner.clone().call(request),
+            false => Box::pin(self.inner.clone().answer_other(request, self.serves, self.is_tls)),
+        }
+    }
+}
+
 impl Calls for Inner {
     fn call(self: Arc<Self>, request: Request<RequestBody>) -> Answering {
         match self.methods.get(request.uri().path()).cloned() {

@@ -36,7 +36,7 @@ pub fn start(
     let place = PLACES.try_acquire().map_err(|_| EtcdError::TooManyRequests)?;
     let (sender, receiver) = mpsc::channel(BLOB_QUEUE);
     let context = context.clone();
-    tokio::task::spawn_blocking(move || {
+    let send = move || {
         let timer = context.metrics.disk.backend_snapshot.start_timer();
         match send_image(&context, &sender) {
             Ok(size) => {
@@ -51,7 +51,8 @@ pub fn start(
             }
         }
         drop(place);
-    });
+    };
+    drop(quorate_threads::spawn_blocking(send));
     Ok(ReceiverStream::new(receiver))
 }
 

@@ -11,7 +11,7 @@ use tonic::Status;
 /// The status of a proposal without an outcome.
 pub fn from_propose(error: &ProposeError) -> Status {
     match error {
-        ProposeError::NoLeader => EtcdError::NoLeader,
+        ProposeError::Rejected => EtcdError::NotLeader,
         ProposeError::LeaderChanged => EtcdError::LeaderChanged,
         ProposeError::Timeout(TimeoutCause::Plain) => EtcdError::Timeout,
         ProposeError::Timeout(TimeoutCause::LeaderFailure) => EtcdError::TimeoutDueToLeaderFail,
@@ -20,7 +20,9 @@ pub fn from_propose(error: &ProposeError) -> Status {
         }
         ProposeError::TooManyRequests => EtcdError::TooManyRequests,
         ProposeError::TooLarge => EtcdError::RequestTooLarge,
-        ProposeError::ChangeRefused(_) => EtcdError::UnhealthyCluster,
+        ProposeError::ChangeRefused(reason) => {
+            EtcdError::from_text(reason).unwrap_or(EtcdError::UnhealthyCluster)
+        }
         ProposeError::Stopped => EtcdError::Stopped,
     }
     .into()

@@ -126,7 +126,7 @@ fn interval(period: Duration) -> tokio::time::Interval {
 
 /// etcd adds up to a tenth, so that the notices of many streams do not come all at once.
 fn jittered(period: Duration) -> Duration {
-    period + period.mul_f64(rand::random::<f64>() / 10.0)
+    period + period.mul_f64((quorate_threads::random() % 1000) as f64 / 10_000.0)
 }
 
 impl Session {

@@ -15,15 +15,13 @@ use quorate_etcd_files::wal;
 use quorate_host::Dns;
 use std::fs::{File, TryLockError};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 
 /// A directory that is ours and ready to start from.
 pub(super) struct DataDir {
     pub(super) member_id: u64,
     pub(super) cluster_id: u64,
-    pub(super) wal_dir: PathBuf,
-    pub(super) snap_dir: PathBuf,
     /// Held as long as the member runs.
     _lock: File,
 }
@@ -80,7 +78,7 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
             .context("failed to make the log")?;
     }
     let (member_id, cluster_id) = read_identity(&wal_dir)?;
-    Ok(DataDir { member_id, cluster_id, wal_dir, snap_dir, _lock: lock })
+    Ok(DataDir { member_id, cluster_id, _lock: lock })
 }
 
 /// Warns of what is nobody's business here, in etcd's words: operators keep snapshots, logs and notes beside `member`.

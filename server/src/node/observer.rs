@@ -9,9 +9,6 @@ use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use std::time::{Duration, Instant};
 
-/// Log syncs above this are warned of, as etcd does.
-const SLOW_SYNC: Duration = Duration::from_secs(1);
-
 /// Counts for raft.
 pub(super) struct MetricsObserver {
     pub(super) metrics: Metrics,
@@ -22,9 +19,6 @@ pub(super) struct MetricsObserver {
 impl Observer for MetricsObserver {
     fn wal_synced(&self, took: Duration) {
         self.metrics.disk.wal_fsync.observe(took.as_secs_f64());
-        if took > SLOW_SYNC {
-            tracing::warn!(took_ms = took.as_millis() as u64, "slow fdatasync");
-        }
     }
 
     fn wal_written(&self, bytes: usize, took: Duration) {

@@ -5,14 +5,13 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::storage::{Backend, BackendOptions, Batch, Keyspace, SyncPolicy};
 use crate::types::{STORAGE_VERSION, STORAGE_VERSION_ROW};
-use std::path::Path;
 use std::sync::Arc;
 
 /// Options that the flags ask for.
 ///
 /// # Errors
 /// `--storage-engine` names no engine.
-pub(super) fn backend_options(config: &Config) -> Result<BackendOptions> {
+pub fn backend_options(config: &Config) -> Result<BackendOptions> {
     Ok(BackendOptions {
         engine: config.storage_engine.parse().context("--storage-engine")?,
         flush_interval: config.flush_interval,
@@ -28,16 +27,16 @@ pub(super) fn backend_options(config: &Config) -> Result<BackendOptions> {
 /// It is damaged, another engine's, or the disk failed.
 pub(super) fn open_backend(
     config: &Config,
-    snap_dir: &Path,
+    options: BackendOptions,
     metrics: &Metrics,
 ) -> Result<Arc<Backend>> {
     let commits = metrics.disk.backend_commit.clone();
     let options = BackendOptions {
         on_commit: Some(Arc::new(move |took| commits.observe(took.as_secs_f64()))),
-        ..backend_options(config)?
+        ..options
     };
-    let backend =
-        Backend::open(&snap_dir.join("state"), options).context("the state cannot be used")?;
+    let backend = Backend::open(&config.state_path().join("state"), options)
+        .context("the state cannot be used")?;
     let version =
         backend.get(Keyspace::Meta, STORAGE_VERSION_ROW).context("failed to read the state")?;
     if version.is_none() {

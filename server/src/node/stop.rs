@@ -1,12 +1,12 @@
 //! How a member comes to its end: what ends it, and what it still owes its clients and its cluster. The order in which its
 //! parts are taken down is decided in `run`.
 
+use super::member::Member;
 use super::signals::{StopSignal, StopSignals};
 use crate::api::SharedContext;
 use crate::apply::Outcome;
 use crate::raft::{Fatal, Raft};
 use std::time::Duration;
-use tokio::sync::watch;
 
 /// Time that a leader gives its successor at SIGTERM.
 const HAND_OVER_TIME: Duration = Duration::from_millis(500);
@@ -18,29 +18,36 @@ const FINISH_TIME: Duration = Duration::from_secs(1);
 const QUIET_TIME: Duration = Duration::from_millis(10);
 const QUIET_LOOKS: usize = 3;
 
-/// Why a member ends.
-pub(super) enum Ended {
+/// Why a member stops.
+#[derive(Debug)]
+pub enum Ended {
+    /// The process received a signal.
     Signal(StopSignal),
-    /// It serves for so long still.
+    /// It was removed from the cluster, and keeps serving for this long.
     Removed(Duration),
+    /// It must not continue.
     Fatal(Fatal),
 }
 
-/// Waits for whatever ends a running member.
-pub(super) async fn end_of(
-    raft: &Raft<Outcome>,
-    context: &SharedContext,
-    mut fatal: watch::Receiver<Option<Fatal>>,
-    signals: &mut StopSignals,
-) -> Ended {
-    let mut removed = raft.removed();
+impl Member {
+    /// Waits until the member is removed from the cluster or fails.
+    pub async fn ended(&self) -> Ended {
+        let (mut removed, mut fatal) = (self.context.raft.removed(), self.fatal.clone());
+        tokio::select! {
+            () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => Ended::Removed(Duration::ZERO),
+            () = own_removal(&self.context) => Ended::Removed(REMOVED_TIME),
+            fault = async { fatal.wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()) } => {
+                Ended::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped by itself")))
+            }
+        }
+    }
+}
+
+/// Waits for whatever stops a running member.
+pub(super) async fn end_of(member: &Member, signals: &mut StopSignals) -> Ended {
     tokio::select! {
         signal = signals.next() => Ended::Signal(signal),
-        () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => Ended::Removed(Duration::ZERO),
-        () = own_removal(context) => Ended::Removed(REMOVED_TIME),
-        fault = async { fatal.wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()) } => {
-            Ended::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped by itself")))
-        }
+        ended = member.ended() => ended,
     }
 }
 

@@ -5,8 +5,8 @@ use crate::metrics::StoreMetrics;
 use crate::mvcc::{Compaction, Progress};
 use crate::raft::Fatal;
 use std::num::NonZeroUsize;
-use std::sync::mpsc::Receiver;
 use std::time::{Duration, Instant};
+use tokio::sync::mpsc::Receiver;
 use tokio::sync::watch;
 
 /// Compactions that wait. One more makes apply wait: a cluster that compacts faster than it can remove must slow down.
@@ -30,14 +30,14 @@ pub struct CompactorOptions {
 /// # Errors
 /// The system gives no thread.
 pub fn spawn_compactor(
-    queue: Receiver<Compaction>,
+    mut queue: Receiver<Compaction>,
     options: CompactorOptions,
     done: watch::Sender<i64>,
     fatal: watch::Sender<Option<Fatal>>,
     stop: watch::Receiver<bool>,
-) -> std::io::Result<std::thread::JoinHandle<()>> {
-    std::thread::Builder::new().name("compactor".to_owned()).spawn(move || {
-        for compaction in queue {
+) -> std::io::Result<quorate_threads::JoinHandle<()>> {
+    quorate_threads::spawn("compactor", move || {
+        while let Some(compaction) = quorate_threads::block_on(queue.recv()) {
             let revision = compaction.revision();
             match run(compaction, &options, &stop) {
                 Ok(true) => {
@@ -81,7 +81,7 @@ fn run(
         if *stop.borrow() {
             return Ok(false);
         }
-        std::thread::sleep(options.pause);
+        quorate_threads::sleep(options.pause);
     }
     metrics.compaction_total_ms.observe(milliseconds(start.elapsed()));
     metrics.compaction_last.set(options.clock.unix_time().as_secs().cast_signed());

@@ -59,7 +59,7 @@ fn response(state: &State, hash: &KvHash) -> HashKvResponse {
 
 async fn hash(state: &State, revision: i64) -> Result<KvHash, String> {
     let store = state.store();
-    let hash = tokio::task::spawn_blocking(move || store.hash_kv(revision)).await;
+    let hash = quorate_threads::spawn_blocking(move || store.hash_kv(revision)).await;
     hash.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 

@@ -1,26 +1,24 @@
-//! Leases on the leader: deadlines are taken up and given back with leadership, expired leases are revoked through
-//! the log, long ones are checkpointed.
+//! Leases on the leader: it keeps their deadlines for its term, revokes expired ones through the log, and checkpoints
+//! long ones.
 
 use crate::apply::{Outcome, State};
 use crate::auth::ROOT;
+use crate::lease::checkpoint_request;
 use crate::metrics::Metrics;
-use crate::raft::Raft;
+use crate::raft::{ProposeError, Raft};
 use futures::StreamExt;
 use futures::stream;
 use quorate_proto::errors::EtcdError;
-use quorate_proto::etcdserverpb::{
-    InternalRaftRequest, LeaseCheckpoint, LeaseCheckpointRequest, LeaseRevokeRequest, RequestHeader,
-};
+use quorate_proto::etcdserverpb::{InternalRaftRequest, LeaseRevokeRequest, RequestHeader};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two looks at the deadlines.
+/// Time between two checks of the deadlines.
 const EXPIRY_INTERVAL: Duration = Duration::from_millis(100);
-/// Leases taken in one look; the next look follows at once when there are more.
+/// Leases revoked per check; the next check follows at once if there are more.
 const EXPIRY_BATCH: usize = 2000;
-/// Revocations under way at a time.
 const REVOKES_IN_FLIGHT: usize = 128;
-/// etcd's interval and threshold of checkpoints, and its most per entry.
+/// etcd's checkpoint interval and threshold, and its batch size.
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 const CHECKPOINTS_PER_ENTRY: usize = 1000;
 
@@ -30,79 +28,81 @@ pub struct LeaseKeeper {
     pub raft: Raft<Outcome>,
     /// The leases.
     pub state: Arc<State>,
-    /// What expired is counted.
+    /// Counts expired leases.
     pub metrics: Metrics,
     /// `--election-timeout`: what a new leader adds to every deadline.
     pub election: Duration,
-    /// Feature gate `LeaseCheckpoint`: what is left of a long TTL outlives a change of the leader.
+    /// Feature gate `LeaseCheckpoint`: the remaining time of a long TTL survives a leader change.
     pub keeps_ttl: bool,
 }
 
 impl LeaseKeeper {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        let local = self.state.cluster.local_id();
+        let local = Some(self.state.cluster.local_id());
         let mut leadership = self.raft.watch_leader();
-        let mut generation = self.state.generation();
-        loop {
-            if leadership.borrow_and_update().leader == Some(local) {
-                // Everything of earlier terms must be applied, or a renewal could miss a lease.
-                if self.raft.read_index().await.is_ok() {
-                    self.state.lessor.lead(self.election);
-                    tokio::select! {
-                        () = self.expire() => {}
-                        () = self.checkpoint() => {}
-                        _ = leadership.wait_for(|now| now.leader != Some(local)) => {}
-                        _ = generation.changed() => {}
-                    }
-                    self.state.lessor.follow();
-                    continue;
-                }
+        while leadership.wait_for(|now| now.leader == local).await.is_ok() {
+            // This also applies all entries of earlier terms, so no lease is missed.
+            let Ok(Some(term)) = self.raft.confirm_leadership().await else {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
                 continue;
+            };
+            self.set_term(Some(term)).await;
+            tokio::select! {
+                () = self.expire(term) => {}
+                () = self.checkpoint(term) => {}
+                _ = leadership.wait_for(|now| now.leader != local || now.term != term) => {}
             }
-            self.state.lessor.follow();
-            if leadership.changed().await.is_err() {
-                return;
-            }
+            self.set_term(None).await;
         }
     }
 
-    async fn expire(&self) {
+    /// Visits every lease, which is too much work for raft's thread.
+    async fn set_term(&self, term: Option<u64>) {
+        let (lessor, extension) = (self.state.lessor.clone(), self.election);
+        let set = quorate_threads::spawn_blocking(move || match term {
+            Some(term) => lessor.lead(term, extension),
+            None => lessor.follow(),
+        });
+        if let Err(error) = set.await {
+            tracing::warn!(%error, "failed to update lease deadlines");
+        }
+    }
+
+    async fn expire(&self, term: u64) {
+        let lessor = &self.state.lessor;
         loop {
-            let expired = self.state.lessor.expired(EXPIRY_BATCH);
-            if expired.is_empty() {
+            // Without a quorum the holders cannot renew either, so their leases are spared.
+            if !lessor.has_expired() || self.raft.confirm_leadership().await != Ok(Some(term)) {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
                 continue;
             }
-            // Only a proven leader revokes: one that was cut off must not propose what a new leader may not know.
-            if self.raft.read_index().await.is_err() {
-                tokio::time::sleep(EXPIRY_INTERVAL).await;
-                continue;
-            }
-            let revoke = |id| async move { self.revoke(id).await };
+            let expired = lessor.begin_revocations(EXPIRY_BATCH);
+            let revoke = |id| self.revoke(term, id);
             stream::iter(expired.clone()).for_each_concurrent(REVOKES_IN_FLIGHT, revoke).await;
-            // A refusal may come at once, and again for as long as an alarm is raised.
-            if expired.iter().all(|id| self.state.lessor.exists(*id)) {
+            // An alarm makes revocations fail at once, for as long as it is raised.
+            if expired.iter().all(|id| lessor.exists(*id)) {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
             }
         }
     }
 
-    /// A revocation without an outcome is tried again at the next look, if the lease is still there.
-    async fn revoke(&self, id: i64) {
+    /// A failed revocation is retried at the next check if the lease still exists.
+    async fn revoke(&self, term: u64, id: i64) {
         let lease_revoke = Some(LeaseRevokeRequest { id });
-        // Nobody's wish, but the keys may be anybody's: with authentication on only root may let all of them go.
+        // The keys can belong to any user, so only root may delete them all.
         let header = Some(RequestHeader {
             id: 0,
             username: ROOT.to_owned(),
             auth_revision: self.state.auth.view().revision(),
         });
         let request = InternalRaftRequest { header, lease_revoke, ..Default::default() };
-        match self.raft.propose(request.into()).await {
+        match self.raft.propose_as_leader(term, request.into()).await {
             Ok(Ok(_)) => self.metrics.lease.expired.inc(),
-            // Its holder was faster.
+            // Its holder revoked it first.
             Ok(Err(EtcdError::LeaseNotFound)) => {}
+            // The cause, a leader change or a stalled disk, is logged once and not per lease.
+            Err(ProposeError::Rejected) => {}
             Ok(Err(error)) => {
                 tracing::warn!(lease_id = format_args!("{id:016x}"), %error, "failed to revoke lease");
             }
@@ -112,23 +112,22 @@ impl LeaseKeeper {
         }
     }
 
-    async fn checkpoint(&self) {
+    async fn checkpoint(&self, term: u64) {
         if !self.keeps_ttl {
             std::future::pending::<()>().await;
         }
+        let lessor = &self.state.lessor;
         loop {
             tokio::time::sleep(CHECKPOINT_INTERVAL).await;
-            let leases = self.state.lessor.long_lived(CHECKPOINT_INTERVAL, usize::MAX);
-            for chunk in leases.chunks(CHECKPOINTS_PER_ENTRY) {
-                let checkpoint = |(id, remaining_ttl): &(i64, i64)| LeaseCheckpoint {
-                    id: *id,
-                    remaining_ttl: *remaining_ttl,
-                };
-                let checkpoints = chunk.iter().map(checkpoint).collect();
-                let lease_checkpoint = Some(LeaseCheckpointRequest { checkpoints });
-                let request = InternalRaftRequest { lease_checkpoint, ..Default::default() };
-                if let Err(error) = self.raft.propose(request.into()).await {
+            for ids in lessor.long_lived(CHECKPOINT_INTERVAL).chunks(CHECKPOINTS_PER_ENTRY) {
+                // Renewals of these leases wait for the entry, so it must not be given up.
+                loop {
+                    let request = checkpoint_request(&lessor.begin_checkpoints(ids));
+                    let Err(error) = self.raft.propose_as_leader(term, request.into()).await else {
+                        break;
+                    };
                     tracing::warn!(%error, "failed to checkpoint leases");
+                    tokio::time::sleep(EXPIRY_INTERVAL).await;
                 }
             }
         }

@@ -77,7 +77,7 @@ impl SpaceKeeper {
     async fn defragment(&self) {
         tracing::info!("starting defragment: the quota is reached and much of the file is free");
         let backend = self.state.backend.clone();
-        match tokio::task::spawn_blocking(move || backend.defragment()).await {
+        match quorate_threads::spawn_blocking(move || backend.defragment()).await {
             Ok(Ok(report)) => tracing::info!(?report, "finished defragment"),
             Ok(Err(error)) => tracing::warn!(%error, "failed to defragment"),
             Err(error) => tracing::warn!(%error, "failed to defragment"),

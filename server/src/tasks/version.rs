@@ -3,8 +3,7 @@
 
 use crate::apply::{Outcome, State};
 use crate::raft::Raft;
-use crate::storage::{Batch, Keyspace};
-use crate::types::{CLUSTER_VERSION, STORAGE_VERSION_ROW};
+use crate::types::CLUSTER_VERSION;
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use quorate_proto::membershippb::ClusterVersionSetRequest;
 use std::sync::Arc;
@@ -27,7 +26,7 @@ pub async fn keep_cluster_version(
         if leads {
             keep(&raft, &state).await;
         }
-        follow(&state);
+        follow(&state).await;
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(INTERVAL.min(downgrade_interval)) => {}
@@ -35,7 +34,8 @@ pub async fn keep_cluster_version(
     }
 }
 
-async fn keep(raft: &Raft<Outcome>, state: &State) {
+/// The version that the cluster should have, if it has another.
+fn version_to_set(state: &State) -> Option<String> {
     let downgrade = state.cluster.downgrade();
     let now = state.cluster.version();
     let wanted = match downgrade.enabled {
@@ -43,12 +43,19 @@ async fn keep(raft: &Raft<Outcome>, state: &State) {
         true if now.is_some() => downgrade.target_version,
         _ => CLUSTER_VERSION.to_owned(),
     };
-    if now.as_ref() == Some(&wanted) {
+    (now.as_ref() != Some(&wanted)).then_some(wanted)
+}
+
+async fn keep(raft: &Raft<Outcome>, state: &State) {
+    if version_to_set(state).is_none() {
         return;
     }
+    // Decided again on the current state: a deposed leader's may be old.
+    let Ok(Some(term)) = raft.confirm_leadership().await else { return };
+    let Some(wanted) = version_to_set(state) else { return };
     let cluster_version_set = Some(ClusterVersionSetRequest { ver: wanted.clone() });
     let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
-    match raft.propose(request.into()).await {
+    match raft.propose_as_leader(term, request.into()).await {
         Ok(_) => tracing::info!(cluster_version = short(&wanted), "cluster version is updated"),
         Err(error) => tracing::warn!(%error, "failed to set cluster version"),
     }
@@ -56,15 +63,15 @@ async fn keep(raft: &Raft<Outcome>, state: &State) {
 
 /// Brings the storage version of this member's state to the cluster's. The rows of 3.6 and 3.7 are the same; what the
 /// number changes is which etcd takes a snapshot of them.
-fn follow(state: &State) {
+async fn follow(state: &Arc<State>) {
     let Some(version) = state.cluster.version() else { return };
     if state.storage_version() == version {
         return;
     }
-    let mut batch = Batch::housekeeping();
-    batch.put(Keyspace::Meta, STORAGE_VERSION_ROW, version.clone());
-    match state.backend.write(batch) {
-        Ok(()) => tracing::info!(new_storage_version = version, "updated storage version"),
+    let (writer, new) = (state.clone(), version.clone());
+    match quorate_threads::spawn_blocking(move || writer.set_storage_version(new)).await {
+        Ok(Ok(())) => tracing::info!(new_storage_version = version, "updated storage version"),
+        Ok(Err(error)) => tracing::warn!(%error, "failed to update storage version"),
         Err(error) => tracing::warn!(%error, "failed to update storage version"),
     }
     if state.cluster.downgrade().enabled {

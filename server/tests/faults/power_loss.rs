@@ -68,7 +68,7 @@ impl Member {
         let Identity { cluster_id, member_id } = identity;
         let cluster = Arc::new(ClusterState::new(cluster_id, member_id));
         // Nothing is compacted here.
-        let (compactions, _) = std::sync::mpsc::sync_channel(COMPACTION_QUEUE);
+        let (compactions, _) = tokio::sync::mpsc::channel(COMPACTION_QUEUE);
         let clock = SystemClock::shared();
         let auth = Arc::new(AuthStore::new(clock.clone(), std::time::Duration::from_secs(300)));
         let synced_log = backend.synced_log();
@@ -86,6 +86,7 @@ impl Member {
             snapshot_count: 100,
             snapshot_catchup_entries: 50,
             max_wals: 1,
+            wal_limits: Default::default(),
             wal_dir: WAL.into(),
             snap_dir: SNAP.into(),
             max_request_bytes: 1 << 20,
@@ -100,6 +101,7 @@ impl Member {
             )),
             disk: Arc::new(disk.clone()),
             observer: Arc::new(NoObserver),
+            clock: SystemClock::shared(),
             is_removed: Arc::new(|_| false),
             synced_log,
         };

@@ -30,12 +30,22 @@ pub struct LeaseInfo {
 pub enum Renewal {
     /// Renewed for this many seconds.
     Renewed(i64),
-    /// The deadline has passed and the revocation is under way.
-    Expired,
+    /// The lease has expired, or a checkpoint of it is in flight. The outcome is known once that entry is applied.
+    Pending,
+    /// Renewed here, but the next leader would start from a checkpoint. The caller must clear it through the log.
+    Checkpointed,
     /// No such lease.
     NotFound,
-    /// This member does not lead, so it has no deadlines to move.
+    /// This member does not keep the deadlines in that term.
     NotLeading,
+}
+
+/// An entry about a lease that the leader of a term has proposed. It can be applied until that term ends, even if the
+/// leader loses its quorum in between.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum InFlight {
+    Revocation(u64),
+    Checkpoint(u64),
 }
 
 #[derive(Debug)]
@@ -46,12 +56,17 @@ struct Lease {
     keys: Keys,
     /// Monotonic time of expiry; `None` while this member does not lead.
     deadline: Option<Duration>,
+    in_flight: Option<InFlight>,
 }
 
 impl Lease {
+    fn new(granted_ttl: i64, checkpoint_ttl: i64) -> Lease {
+        let keys = Keys::default();
+        Lease { granted_ttl, checkpoint_ttl, keys, deadline: None, in_flight: None }
+    }
+
     fn full_ttl(&self) -> Duration {
-        let seconds = if self.checkpoint_ttl > 0 { self.checkpoint_ttl } else { self.granted_ttl };
-        Duration::from_secs(seconds.max(0).unsigned_abs())
+        seconds(if self.checkpoint_ttl > 0 { self.checkpoint_ttl } else { self.granted_ttl })
     }
 }
 
@@ -60,7 +75,8 @@ struct Table {
     leases: HashMap<i64, Lease>,
     /// (deadline, id) of every lease while this member leads.
     by_deadline: BTreeSet<(Duration, i64)>,
-    leading: bool,
+    /// The term in which this member keeps the deadlines.
+    term: Option<u64>,
 }
 
 impl Table {
@@ -99,8 +115,7 @@ impl Lessor {
     /// Puts back a stored lease at start. Times in seconds.
     pub fn restore(&self, id: i64, granted_ttl: i64, checkpoint_ttl: i64) {
         let mut table = self.table.lock();
-        let keys = Keys::default();
-        table.leases.insert(id, Lease { granted_ttl, checkpoint_ttl, keys, deadline: None });
+        table.leases.insert(id, Lease::new(granted_ttl, checkpoint_ttl));
         self.start_deadline(&mut table, id, Duration::ZERO);
     }
 
@@ -119,10 +134,7 @@ impl Lessor {
         if table.leases.contains_key(&id) {
             return Err(EtcdError::LeaseExists);
         }
-        let keys = Keys::default();
-        table
-            .leases
-            .insert(id, Lease { granted_ttl: ttl, checkpoint_ttl: 0, keys, deadline: None });
+        table.leases.insert(id, Lease::new(ttl, 0));
         self.start_deadline(&mut table, id, Duration::ZERO);
         Ok(())
     }
@@ -135,12 +147,15 @@ impl Lessor {
         Some(lease.keys.to_vec())
     }
 
-    /// Records the seconds left of a lease and returns its granted TTL; `None` for an unknown lease.
+    /// Records the seconds left of a lease, or with 0 clears the record, and returns its granted TTL; `None` for an unknown lease.
     pub fn checkpoint(&self, id: i64, remaining_ttl: i64) -> Option<i64> {
         let mut table = self.table.lock();
         let lease = table.leases.get_mut(&id)?;
         // A checkpoint never adds time.
         lease.checkpoint_ttl = remaining_ttl.clamp(0, lease.granted_ttl);
+        if remaining_ttl > 0 {
+            lease.in_flight.take_if(|entry| matches!(entry, InFlight::Checkpoint(_)));
+        }
         Some(lease.granted_ttl)
     }
 
@@ -202,9 +217,9 @@ impl Lessor {
 
     /// Takes over the deadlines: every lease gets its full or checkpointed time plus `extension`, so that no
     /// holder loses time to the election.
-    pub fn lead(&self, extension: Duration) {
+    pub fn lead(&self, term: u64, extension: Duration) {
         let mut table = self.table.lock();
-        table.leading = true;
+        table.term = Some(term);
         let ids: Vec<i64> = table.leases.keys().copied().collect();
         for id in ids {
             self.start_deadline(&mut table, id, extension);
@@ -214,65 +229,90 @@ impl Lessor {
     /// Gives the deadlines up.
     pub fn follow(&self) {
         let mut table = self.table.lock();
-        table.leading = false;
+        table.term = None;
         table.by_deadline.clear();
         for lease in table.leases.values_mut() {
             lease.deadline = None;
         }
     }
 
-    /// True while this member keeps the deadlines.
-    pub fn is_leading(&self) -> bool {
-        self.table.lock().leading
+    /// The term in which this member keeps the deadlines. That it still leads is not implied.
+    pub fn term(&self) -> Option<u64> {
+        self.table.lock().term
     }
 
-    /// Renews a lease to its granted TTL and drops its checkpoint in memory. The caller has proof of leadership.
-    pub fn renew(&self, id: i64) -> Renewal {
+    /// Moves a lease's deadline to its granted TTL from now. The client may be told so only if a quorum has confirmed this
+    /// member as the leader of `term` since the request arrived.
+    pub fn renew(&self, term: u64, id: i64) -> Renewal {
         let now = self.clock.now();
         let mut table = self.table.lock();
-        if !table.leading {
+        if table.term != Some(term) {
             return Renewal::NotLeading;
         }
-        let Some(lease) = table.leases.get_mut(&id) else { return Renewal::NotFound };
+        let Some(lease) = table.leases.get(&id) else { return Renewal::NotFound };
         if lease.deadline.is_some_and(|deadline| deadline <= now) {
-            return Renewal::Expired;
+            return Renewal::Pending;
         }
-        lease.checkpoint_ttl = 0;
-        let ttl = lease.granted_ttl;
-        self.start_deadline(&mut table, id, Duration::ZERO);
-        Renewal::Renewed(ttl)
+        let renewal = match lease.checkpoint_ttl {
+            _ if lease.in_flight == Some(InFlight::Checkpoint(term)) => Renewal::Pending,
+            0 => Renewal::Renewed(lease.granted_ttl),
+            _ => Renewal::Checkpointed,
+        };
+        let deadline = now + seconds(lease.granted_ttl);
+        table.set_deadline(id, Some(deadline));
+        renewal
     }
 
-    /// True when the lease was checkpointed, so that a renewal must be replicated to undo the checkpoint.
-    pub fn is_checkpointed(&self, id: i64) -> bool {
-        self.table.lock().leases.get(&id).is_some_and(|lease| lease.checkpoint_ttl > 0)
-    }
-
-    /// Up to `limit` leases whose deadline has passed, the oldest first.
-    pub fn expired(&self, limit: usize) -> Vec<i64> {
+    /// Whether any deadline has passed.
+    pub fn has_expired(&self) -> bool {
         let now = self.clock.now();
-        let table = self.table.lock();
-        let due = table.by_deadline.iter().take_while(|(deadline, _)| *deadline <= now);
-        due.take(limit).map(|(_, id)| *id).collect()
+        self.table.lock().by_deadline.first().is_some_and(|(deadline, _)| *deadline <= now)
     }
 
-    /// (id, whole seconds left) of up to `limit` leases with more than `threshold` left, for a checkpoint.
-    pub fn long_lived(&self, threshold: Duration, limit: usize) -> Vec<(i64, i64)> {
+    /// Returns up to `limit` expired leases, oldest first. They stay expired for the rest of the term.
+    pub fn begin_revocations(&self, limit: usize) -> Vec<i64> {
         let now = self.clock.now();
-        let table = self.table.lock();
-        let rest = table.by_deadline.range((now + threshold, i64::MAX)..).take(limit);
-        rest.map(|(deadline, id)| (*id, deadline.saturating_sub(now).as_secs().cast_signed()))
-            .collect()
+        let Table { leases, by_deadline, term } = &mut *self.table.lock();
+        let due = by_deadline.iter().take_while(|(deadline, _)| *deadline <= now);
+        let mark = |(_, id): &(Duration, i64)| {
+            leases.get_mut(id)?.in_flight = term.map(InFlight::Revocation);
+            Some(*id)
+        };
+        due.take(limit).filter_map(mark).collect()
+    }
+
+    /// The leases with more than `threshold` left.
+    pub fn long_lived(&self, threshold: Duration) -> Vec<i64> {
+        let from = (self.clock.now() + threshold, i64::MAX);
+        self.table.lock().by_deadline.range(from..).map(|(_, id)| *id).collect()
+    }
+
+    /// Returns (id, whole seconds left) of those leases that have time left. Their renewals are [`Renewal::Pending`] until
+    /// the checkpoint is applied, because it would otherwise overwrite them.
+    pub fn begin_checkpoints(&self, ids: &[i64]) -> Vec<(i64, i64)> {
+        let now = self.clock.now();
+        let Table { leases, term, .. } = &mut *self.table.lock();
+        let mark = |id: &i64| {
+            let lease = leases.get_mut(id)?;
+            let left = lease.deadline?.checked_sub(now)?.as_secs().max(1);
+            lease.in_flight = term.map(InFlight::Checkpoint);
+            Some((*id, left.cast_signed()))
+        };
+        ids.iter().filter_map(mark).collect()
     }
 
     fn start_deadline(&self, table: &mut Table, id: i64, extension: Duration) {
-        if !table.leading {
-            return;
-        }
-        let Some(lease) = table.leases.get(&id) else { return };
-        let deadline = self.clock.now() + lease.full_ttl() + extension;
+        let (Some(term), Some(lease)) = (table.term, table.leases.get(&id)) else { return };
+        let deadline = match lease.in_flight == Some(InFlight::Revocation(term)) {
+            true => Duration::ZERO,
+            false => self.clock.now() + lease.full_ttl() + extension,
+        };
         table.set_deadline(id, Some(deadline));
     }
+}
+
+fn seconds(ttl: i64) -> Duration {
+    Duration::from_secs(ttl.max(0).unsigned_abs())
 }
 
 #[cfg(test)]
@@ -292,17 +332,17 @@ mod tests {
         let (clock, lessor) = lessor();
         lessor.grant(7, 10).unwrap();
         clock.advance(Duration::from_secs(60));
-        assert!(lessor.expired(10).is_empty());
-        assert_eq!(lessor.renew(7), Renewal::NotLeading);
-        lessor.lead(Duration::from_secs(1));
+        assert!(lessor.begin_revocations(10).is_empty());
+        assert_eq!(lessor.renew(1, 7), Renewal::NotLeading);
+        lessor.lead(1, Duration::from_secs(1));
         clock.advance(Duration::from_secs(10));
         assert_eq!(lessor.info(7, false).unwrap().remaining_ttl, 1);
-        assert_eq!(lessor.renew(7), Renewal::Renewed(10));
+        assert_eq!(lessor.renew(1, 7), Renewal::Renewed(10));
         clock.advance(Duration::from_secs(10));
-        assert_eq!(lessor.renew(7), Renewal::Expired);
-        assert_eq!(lessor.expired(10), vec![7]);
+        assert_eq!(lessor.renew(1, 7), Renewal::Pending);
+        assert_eq!(lessor.begin_revocations(10), vec![7]);
         lessor.follow();
-        assert!(lessor.expired(10).is_empty());
+        assert!(lessor.begin_revocations(10).is_empty());
     }
 
     /// A new leader starts from the checkpoint, not from the granted TTL, and a checkpoint never adds time.
@@ -312,11 +352,43 @@ mod tests {
         lessor.grant(1, 100).unwrap();
         lessor.checkpoint(1, 500);
         assert_eq!(lessor.checkpoint(1, 40), Some(100));
-        lessor.lead(Duration::ZERO);
+        lessor.lead(1, Duration::ZERO);
         clock.advance(Duration::from_secs(39));
-        assert!(lessor.expired(10).is_empty());
+        assert!(lessor.begin_revocations(10).is_empty());
         clock.advance(Duration::from_secs(1));
-        assert_eq!(lessor.expired(10), vec![1]);
+        assert_eq!(lessor.begin_revocations(10), vec![1]);
+    }
+
+    /// A leader that regains its quorum within a term must not renew a lease whose revocation is still in its log.
+    #[test]
+    fn a_revocation_in_flight_holds_for_the_term() {
+        let (clock, lessor) = lessor();
+        lessor.grant(7, 10).unwrap();
+        lessor.lead(1, Duration::ZERO);
+        clock.advance(Duration::from_secs(10));
+        assert_eq!(lessor.begin_revocations(10), [7]);
+        lessor.follow();
+        lessor.lead(1, Duration::ZERO);
+        assert_eq!(lessor.renew(1, 7), Renewal::Pending);
+        lessor.follow();
+        lessor.lead(3, Duration::ZERO);
+        assert_eq!(lessor.renew(1, 7), Renewal::NotLeading);
+        assert_eq!(lessor.renew(3, 7), Renewal::Renewed(10));
+    }
+
+    /// Otherwise the next leader would expire the lease before the time that its holder was promised.
+    #[test]
+    fn a_renewal_is_complete_only_without_a_checkpoint() {
+        let (clock, lessor) = lessor();
+        lessor.grant(7, 100).unwrap();
+        lessor.lead(1, Duration::ZERO);
+        clock.advance(Duration::from_secs(60));
+        assert_eq!(lessor.begin_checkpoints(&[7, 8]), [(7, 40)]);
+        assert_eq!(lessor.renew(1, 7), Renewal::Pending);
+        lessor.checkpoint(7, 40);
+        assert_eq!(lessor.renew(1, 7), Renewal::Checkpointed);
+        lessor.checkpoint(7, 0);
+        assert_eq!(lessor.renew(1, 7), Renewal::Renewed(100));
     }
 
     /// A key belongs to one lease at a time; revoking returns what is attached, in key order.

@@ -82,7 +82,7 @@ async fn show(context: &SharedContext, path: Path, is_recursive: bool) -> Result
     let failed = |status: tonic::Status| from_status(&status);
     let listed = if is_large {
         let reading = context.answers.read().await.map_err(failed)?;
-        let listed = tokio::task::spawn_blocking(list).await;
+        let listed = quorate_threads::spawn_blocking(list).await;
         let listed: Result<_, Refusal> =
             listed.map_err(|error| Refusal::of_request(Code::RaftInternal, error.to_string()))?;
         let bytes = listed.as_ref().map_or(0, |(body, _)| body.len());

@@ -1,0 +1,122 @@
+//! Decides when a leader's disk has been slower than its followers' for long enough to transfer leadership.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Number of recent WAL syncs whose median stands for a disk's speed.
+const SAMPLES: usize = 16;
+/// A faster disk than this is never worth an election, however fast the others are.
+const SLOW_SYNC: Duration = Duration::from_millis(20);
+/// How many times slower than a follower the leader must be.
+const SLOWER_BY: u32 = 4;
+/// Election timeouts for which the difference must persist.
+const PERSISTENCE: u32 = 10;
+/// Election timeouts before the same member transfers for slowness again. Doubles with each transfer, because slowness
+/// that follows the leader (its load, not its disk) must not pass leadership around forever.
+const COOLDOWN: u32 = 600;
+const COOLDOWN_DOUBLINGS_MAX: u32 = 7;
+
+/// Durations of the most recent WAL syncs.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct SyncTimes {
+    recent: VecDeque<Duration>,
+    count: usize,
+}
+
+impl SyncTimes {
+    pub(crate) fn record(&mut self, took: Duration) {
+        if self.recent.len() == SAMPLES {
+            self.recent.pop_front();
+        }
+        self.recent.push_back(took);
+        self.count += 1;
+    }
+
+    /// `None` until there are enough samples.
+    pub(crate) fn median(&self) -> Option<Duration> {
+        let mut sorted = Vec::from(self.recent.clone());
+        sorted.sort_unstable();
+        (sorted.len() == SAMPLES).then(|| sorted[SAMPLES / 2])
+    }
+
+    /// The sync time below which a follower counts as much faster; `None` if this disk is not slow.
+    pub(super) fn much_faster(&self) -> Option<Duration> {
+        self.median().filter(|median| *median >= SLOW_SYNC).map(|median| median / SLOWER_BY)
+    }
+}
+
+/// The damping of transfers away from a slow disk.
+pub(super) struct Damping {
+    election: Duration,
+    /// When the leader was first seen to be slower, and its number of syncs at that time.
+    slower_since: Option<(Instant, usize)>,
+    cooldown_until: Option<Instant>,
+    transfers: u32,
+}
+
+impl Damping {
+    pub(super) fn new(election: Duration) -> Damping {
+        Damping { election, slower_since: None, cooldown_until: None, transfers: 0 }
+    }
+
+    /// Records one comparison with the followers. Returns true if leadership should be transferred now.
+    pub(super) fn observe(&mut self, now: Instant, own: &SyncTimes, is_slower: bool) -> bool {
+        if !is_slower {
+            self.slower_since = None;
+            return false;
+        }
+        let (since, count) = *self.slower_since.get_or_insert((now, own.count));
+        // An idle member keeps its old samples, which prove nothing about the present.
+        let is_persistent =
+            now - since >= PERSISTENCE * self.election && own.count - count >= SAMPLES;
+        if !is_persistent || self.cooldown_until.is_some_and(|until| now < until) {
+            return false;
+        }
+        let cooldown = COOLDOWN << self.transfers.min(COOLDOWN_DOUBLINGS_MAX);
+        self.cooldown_until = Some(now + cooldown * self.election);
+        self.transfers += 1;
+        self.slower_since = None;
+        true
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SECOND: Duration = Duration::from_secs(1);
+
+    /// The seconds at which a leader transfers, given its syncs per second and whether it is slower in each second.
+    fn transfers(seconds: u32, syncs: usize, is_slower: impl Fn(u32) -> bool) -> Vec<u32> {
+        let (start, mut times) = (Instant::now(), SyncTimes::default());
+        let mut damping = Damping::new(SECOND);
+        let transfers = (0..seconds).filter(|second| {
+            (0..syncs).for_each(|_| times.record(SLOW_SYNC));
+            damping.observe(start + *second * SECOND, &times, is_slower(*second))
+        });
+        transfers.collect()
+    }
+
+    #[test]
+    fn transfers_for_slowness_become_rarer() {
+        assert_eq!(transfers(5000, 10, |_| true), [10, 610, 1810, 4210]);
+    }
+
+    #[test]
+    fn intermittent_or_idle_slowness_causes_no_transfer() {
+        assert_eq!(transfers(100, 10, |second| second % 9 != 0), [0; 0]);
+        assert_eq!(transfers(100, 0, |_| true), [0; 0]);
+    }
+
+    #[test]
+    fn a_few_slow_syncs_do_not_make_a_slow_disk() {
+        let mut times = SyncTimes::default();
+        (0..9).for_each(|_| times.record(Duration::from_millis(1)));
+        (0..7).for_each(|_| times.record(SECOND));
+        assert_eq!(times.much_faster(), None);
+        times.record(SECOND);
+        assert_eq!(times.much_faster(), Some(SECOND / 4));
+    }
+}

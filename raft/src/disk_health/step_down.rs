@@ -1,0 +1,112 @@
+//! A leader with a stalled or slow disk asks its followers about theirs, and transfers leadership to a better one.
+
+use std::time::Duration;
+
+use bytes::{Buf, BufMut, Bytes};
+use futures::future::join_all;
+use tokio::time::{Instant, timeout};
+
+use super::slow::Damping;
+use crate::error::ForwardError;
+use crate::handle::Raft;
+use crate::log::LogStore;
+use quorate_state::types::MemberId;
+
+/// The kind of forwarded request that asks for a [`DiskReport`]. Raft answers it without the forward handler.
+pub(crate) const DISK_REPORT: u32 = 1000;
+
+/// What a member reports about its disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DiskReport {
+    is_stalled: bool,
+    median_sync: Option<Duration>,
+}
+
+impl DiskReport {
+    pub(crate) fn of(log: &LogStore) -> DiskReport {
+        let is_stalled = log.stall().borrow().is_some();
+        DiskReport { is_stalled, median_sync: log.sync_times().median() }
+    }
+
+    /// One byte for the stall, then the median in microseconds if it is known.
+    pub(crate) fn encode(self) -> Bytes {
+        let mut bytes = vec![u8::from(self.is_stalled)];
+        if let Some(median) = self.median_sync {
+            bytes.put_u64(u64::try_from(median.as_micros()).unwrap_or(u64::MAX));
+        }
+        bytes.into()
+    }
+
+    fn decode(mut bytes: Bytes) -> Option<DiskReport> {
+        let is_stalled = bytes.try_get_u8().ok()? != 0;
+        let median_sync = bytes.try_get_u64().ok().map(Duration::from_micros);
+        Some(DiskReport { is_stalled, median_sync })
+    }
+}
+
+/// Runs until it is dropped.
+pub(crate) async fn step_down_on_bad_disk<O: Send + 'static>(raft: Raft<O>) {
+    let election = raft.shared.config.election;
+    let mut stall = raft.shared.log.stall().subscribe();
+    let mut damping = Damping::new(election);
+    loop {
+        // A new stall is handled at once; everything else once per election timeout.
+        let _ = timeout(election, stall.changed()).await;
+        let stalled = *stall.borrow_and_update();
+        let own = raft.shared.log.sync_times();
+        let successor = if let Some(part) = stalled {
+            let successor = healthy_followers(&raft).await.first().map(|(id, _)| *id);
+            successor.inspect(|id| {
+                tracing::warn!(
+                    component = %part,
+                    to = format_args!("{id:x}"),
+                    "transferring leadership: this member's disk is stalled"
+                );
+            })
+        } else {
+            let faster = match own.much_faster() {
+                Some(limit) => faster_follower(&raft, limit).await,
+                None => None,
+            };
+            let is_due = damping.observe(Instant::now(), &own, faster.is_some());
+            faster.filter(|_| is_due).inspect(|id| {
+                tracing::warn!(
+                    median_sync = ?own.median().unwrap_or_default(),
+                    to = format_args!("{id:x}"),
+                    "transferring leadership: this member's disk is much slower than its followers'"
+                );
+            })
+        };
+        if let Some(successor) = successor
+            && let Err(error) = raft.transfer_leader(successor).await
+        {
+            tracing::warn!(%error, "failed to transfer leadership");
+        }
+    }
+}
+
+/// A follower whose syncs take at most `limit`, provided that at least half of the followers are that fast.
+async fn faster_follower<O: Send + 'static>(raft: &Raft<O>, limit: Duration) -> Option<MemberId> {
+    let mut faster = healthy_followers(raft).await;
+    faster.retain(|(_, report)| report.median_sync.is_some_and(|median| median <= limit));
+    let followers = raft.membership().membership.counting().count().saturating_sub(1);
+    faster.first().map(|(id, _)| *id).filter(|_| 2 * faster.len() >= followers)
+}
+
+/// The voters that respond and are not stalled, best successor first. Empty unless this member leads.
+async fn healthy_followers<O: Send + 'static>(raft: &Raft<O>) -> Vec<(MemberId, DiskReport)> {
+    if !raft.is_leader() {
+        return Vec::new();
+    }
+    let ask = async |id| {
+        let limit = raft.shared.config.election;
+        let report = match raft.forward(id, DISK_REPORT, Bytes::new(), limit).await {
+            Ok(bytes) => DiskReport::decode(bytes)?,
+            // An older release does not know the request.
+            Err(ForwardError::Refused(_)) => DiskReport::default(),
+            Err(ForwardError::Unreachable(_)) => return None,
+        };
+        (!report.is_stalled).then_some((id, report))
+    };
+    join_all(raft.successors().into_iter().map(ask)).await.into_iter().flatten().collect()
+}
