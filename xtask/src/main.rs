@@ -13,6 +13,7 @@ mod package;
 mod random;
 mod reference;
 mod repo;
+mod simulate;
 mod soak;
 mod stores;
 mod test;
@@ -58,6 +59,8 @@ enum Command {
     Interface(check::InterfaceOptions),
     /// Puts real etcd 3.7.4, 3.5.1 and 3.4.23 under target/reference
     Reference(reference::Options),
+    /// Runs a cluster through seeded faults on a simulated clock, network and disk
+    Simulate(simulate::Options),
     /// Long crash rounds on a whole cluster under writes
     Soak(soak::Options),
     /// Makes a strict S3 server, for the tests of the backup agent
@@ -83,6 +86,7 @@ fn main() -> ExitCode {
         Command::Interface(options) => check::print_interface(&options),
         Command::Package(options) => package::run(&options),
         Command::Reference(options) => reference::run(&options),
+        Command::Simulate(options) => simulate::run(&options),
         Command::Soak(options) => soak::run(&options),
         Command::Stores(options) => stores::run(&options),
         Command::Test(options) => test::run(&options),

@@ -60,6 +60,10 @@ const CLOCK: &str =
     "what is replayed on every member reads no clock. Let the proposer stamp the time";
 const OUTSIDE: &str =
     "replicated state opens no file, socket or environment. Hand it in from above";
+const THREADS: &str = "use quorate_threads, so that the simulator can schedule it";
+/// The code that runs in the simulator.
+const SIMULATED: &[&str] =
+    &["raft/src/", "apply/src/", "state/src/", "mvcc/src/", "server/src/api/", "server/src/tasks/"];
 const UNBOUNDED: &str = "every queue is bounded and its limit has a name";
 
 const WALLS: &[Wall] = &[
@@ -90,6 +94,18 @@ const WALLS: &[Wall] = &[
     Wall { word: "std::env", within: REPLAYED, except: &[], why: OUTSIDE },
     Wall { word: "tokio::net", within: REPLAYED, except: &[], why: OUTSIDE },
     Wall { word: "tokio::fs", within: REPLAYED, except: &[], why: OUTSIDE },
+    Wall {
+        word: "task::spawn_blocking",
+        within: SIMULATED,
+        except: &["raft/src/grpc/"],
+        why: THREADS,
+    },
+    Wall {
+        word: "std::thread",
+        within: SIMULATED,
+        except: &["mvcc/src/open.rs", "mvcc/src/parallel.rs"],
+        why: THREADS,
+    },
     Wall { word: "unbounded_channel", within: CRATES, except: &[], why: UNBOUNDED },
     Wall { word: "mpsc::channel()", within: CRATES, except: &[], why: UNBOUNDED },
     Wall { word: "todo!", within: CRATES, except: &[], why: "finish it, or leave it out" },

@@ -5,26 +5,43 @@ use std::collections::BTreeSet;
 use super::source::Violation;
 
 /// Crate folder → our crates it may have in `[dependencies]`. Arrows run one way; tests stand outside.
-const ALLOWED: [(&str, &[&str]); 27] = [
+const ALLOWED: [(&str, &[&str]); 29] = [
     ("proto", &[]),
     ("input", &[]),
     ("files", &[]),
     ("host", &[]),
     ("budget", &[]),
+    ("threads", &[]),
     ("openraft-histogram", &[]),
     ("sled-sync", &[]),
     ("v2", &["quorate-proto"]),
     ("etcd-files", &["quorate-proto", "quorate-input", "quorate-files", "quorate-v2"]),
     ("client", &["quorate-proto", "quorate-input", "quorate-host"]),
     ("cluster", &["quorate-proto", "quorate-input", "quorate-files", "quorate-client"]),
-    ("storage", &["quorate-files", "quorate-etcd-files", "quorate-sled-sync"]),
+    ("storage", &["quorate-files", "quorate-etcd-files", "quorate-sled-sync", "quorate-threads"]),
     ("metrics", &["quorate-proto"]),
     ("tls", &["quorate-metrics", "quorate-host"]),
-    ("mvcc", &["quorate-proto", "quorate-budget", "quorate-etcd-files", "quorate-storage"]),
+    (
+        "mvcc",
+        &[
+            "quorate-proto",
+            "quorate-budget",
+            "quorate-etcd-files",
+            "quorate-storage",
+            "quorate-threads",
+        ],
+    ),
     ("state", &["quorate-proto", "quorate-etcd-files", "quorate-storage"]),
     (
         "raft",
-        &["quorate-proto", "quorate-etcd-files", "quorate-storage", "quorate-tls", "quorate-state"],
+        &[
+            "quorate-proto",
+            "quorate-etcd-files",
+            "quorate-storage",
+            "quorate-tls",
+            "quorate-state",
+            "quorate-threads",
+        ],
     ),
     (
         "apply",
@@ -36,6 +53,7 @@ const ALLOWED: [(&str, &[&str]); 27] = [
             "quorate-mvcc",
             "quorate-v2",
             "quorate-raft",
+            "quorate-threads",
         ],
     ),
     ("http", &["quorate-proto", "quorate-budget", "quorate-metrics", "quorate-tls"]),
@@ -55,6 +73,7 @@ const ALLOWED: [(&str, &[&str]); 27] = [
             "quorate-raft",
             "quorate-apply",
             "quorate-http",
+            "quorate-threads",
         ],
     ),
     (
@@ -95,6 +114,16 @@ const ALLOWED: [(&str, &[&str]); 27] = [
         ],
     ),
     ("fuzz", &["quorate-proto", "quorate-etcd-files", "quorate-http"]),
+    (
+        "simulator",
+        &[
+            "quorate-proto",
+            "quorate-etcd-files",
+            "quorate-http",
+            "quorate-server",
+            "quorate-threads",
+        ],
+    ),
     ("testbed", &[]),
     ("packaging/licences", &[]),
     (

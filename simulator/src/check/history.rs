@@ -1,0 +1,36 @@
+//! Everything that a run has observed. The other files of this module each add the part that they check.
+
+use std::sync::LazyLock;
+
+use parking_lot::Mutex;
+
+use super::kv::KvOperation;
+use super::leases::{Hold, LeaseRecord};
+use super::revisions::Revision;
+use super::watches::Delivery;
+
+pub static HISTORY: LazyLock<Mutex<History>> = LazyLock::new(Mutex::default);
+
+#[derive(Default)]
+pub struct History {
+    /// From revision 2 on; revision 1 is the empty store.
+    pub(super) revisions: Vec<Revision>,
+    /// The highest revision in any response so far.
+    pub(super) acknowledged: i64,
+    /// The highest revision that the operator has asked to compact.
+    pub(super) compacted: i64,
+    pub(super) kv: Vec<KvOperation>,
+    /// By id, from 1.
+    pub(super) leases: Vec<LeaseRecord>,
+    pub(super) holds: Vec<Hold>,
+    pub(super) deliveries: Vec<Delivery>,
+}
+
+/// Fails the run if the history is not one of a correct server.
+pub fn check() {
+    let history = HISTORY.lock();
+    history.check_kv();
+    history.check_watches();
+    history.check_leases();
+    history.check_locks();
+}

@@ -1,0 +1,15 @@
+//! What the clients saw, and whether a correct server could have shown it.
+//!
+//! The revisions that members apply are the claimed order of all writes. Every response names its revision, so checking
+//! linearizability needs no search: the order must explain each response, and agree with real time.
+
+mod history;
+mod kv;
+mod leases;
+mod revisions;
+mod watches;
+
+pub use history::{HISTORY, check as history};
+pub use kv::{KEYS, KvOutcome, KvRequest, key_range, value_of};
+pub use leases::{LOCK_NAME, LockKind, lease_key};
+pub use revisions::record_revisions;

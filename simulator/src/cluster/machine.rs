@@ -1,0 +1,176 @@
+//! One machine: a disk that outlives crashes, and the server process that runs on it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use anyhow::{Result, bail};
+use parking_lot::Mutex;
+use quorate_etcd_files::datadir::{InitialCluster, create_log};
+use quorate_server::api::{LoginOptions, Router, SharedContext, TokenKind};
+use quorate_server::clock::Clock;
+use quorate_server::metrics::Metrics;
+use quorate_server::node::{Ended, Member, Platform, backend_options};
+use quorate_server::storage::BackendOptions;
+use quorate_server::tasks::AutoCompaction;
+
+use super::transport::Transport;
+use super::{CLOCK_DRIFT, CLUSTER, Settings};
+use crate::check::record_revisions;
+use crate::world::disk::SimulatedDisk;
+use crate::world::{self, Process, random, trace};
+
+/// The wall-clock time at which every run starts.
+const EPOCH: Duration = Duration::from_secs(1_800_000_000);
+
+pub struct Machine {
+    pub number: usize,
+    pub member_id: u64,
+    pub disk: SimulatedDisk,
+    /// The number of faults that keep the supervisor from restarting it.
+    pub held_down: AtomicU64,
+    /// The highest term in which it has sent a vote.
+    pub(super) voted_in: AtomicU64,
+    is_removed: AtomicBool,
+    server: Mutex<Server>,
+}
+
+/// The latest process, and as much of it as has started.
+#[derive(Clone)]
+pub(super) struct Server {
+    pub(super) process: &'static Process,
+    pub(super) context: Option<SharedContext>,
+    /// Set once the member has joined, as the client port then opens.
+    pub(super) router: Option<Router>,
+}
+
+impl Machine {
+    /// Creates the data directory. A member that joins later gets a `cluster` without members.
+    pub(super) fn new(
+        number: usize,
+        member_id: u64,
+        cluster: &InitialCluster,
+        settings: &Settings,
+    ) -> Result<&'static Machine> {
+        let (disk, config) = (SimulatedDisk::default(), settings.config("new")?);
+        disk.direct().create_dir_all(&config.state_path())?;
+        let options = settings.wal_limits.segments;
+        create_log(disk.direct(), &config.wal_path(), cluster, member_id, false, options)?;
+        let process = Process::start(number, 1000);
+        process.kill();
+        let server = Mutex::new(Server { process, context: None, router: None });
+        let (held_down, voted_in, is_removed) = Default::default();
+        let machine = Machine { number, member_id, disk, held_down, voted_in, is_removed, server };
+        Ok(Box::leak(Box::new(machine)))
+    }
+
+    pub(super) fn server(&self) -> Server {
+        self.server.lock().clone()
+    }
+
+    pub fn process(&self) -> &'static Process {
+        self.server.lock().process
+    }
+
+    /// The running member's internals, for aiming faults and for checks that no API exposes.
+    pub fn context(&self) -> Option<SharedContext> {
+        let server = self.server.lock();
+        server.context.clone().filter(|_| !server.process.is_dead())
+    }
+
+    pub fn is_removed(&self) -> bool {
+        self.is_removed.load(Relaxed)
+    }
+
+    pub(super) fn start(&'static self) {
+        let drift = if CLUSTER.wait().settings.has_clock_drift { CLOCK_DRIFT } else { 0 };
+        let rate = random::between(1000 - drift..=1000 + drift);
+        trace::milestone(format!(
+            "m{} ({:x}) starts, clock rate {rate}‰",
+            self.number, self.member_id
+        ));
+        let process = Process::start(self.number, rate);
+        let old = std::mem::replace(
+            &mut *self.server.lock(),
+            Server { process, context: None, router: None },
+        );
+        std::mem::forget(old);
+        process.spawn(async move {
+            match self.run(process).await {
+                Ok(()) => self.is_removed.store(true, Relaxed),
+                Err(error) if format!("{error:#}").contains("no storage space") => {
+                    trace::note(format!("m{}: {error:#}", self.number));
+                }
+                Err(error) => trace::fail(&format!("m{} stopped: {error:#}", self.number)),
+            }
+            trace::milestone(format!("m{} exits", self.number));
+            process.kill();
+        });
+    }
+
+    /// Returns when the member has been removed.
+    async fn run(&'static self, process: &'static Process) -> Result<()> {
+        let cluster = CLUSTER.wait();
+        let config = cluster.settings.config(&format!("m{}", self.number))?;
+        let platform = Platform {
+            cluster_id: cluster.id,
+            member_id: self.member_id,
+            transport: Arc::new(Transport::new(self)),
+            clock: Arc::new(ProcessClock(process)),
+            backend: BackendOptions {
+                disk: Arc::new(self.disk.clone()),
+                unflushed_bytes_max: cluster.settings.unflushed_bytes_max,
+                ..backend_options(&config)?
+            },
+            wal_limits: cluster.settings.wal_limits,
+            cores: 2,
+            metrics: Metrics::new(false),
+        };
+        let login = LoginOptions { tokens: TokenKind::Simple, by_certificate: false };
+        let member = Member::start(config, AutoCompaction::Off, login, platform).await?;
+        let member = &*Box::leak(Box::new(member));
+        let context = member.context().clone();
+        tokio::spawn(record_revisions(self.number, context.state.clone()));
+        self.check_vote_survived(&context).await;
+        self.server.lock().context = Some(context.clone());
+        let serve = async {
+            member.joined().await?;
+            self.server.lock().router = Some(Router::new(context)?);
+            std::future::pending().await
+        };
+        tokio::select! {
+            failed = serve => failed,
+            ended = member.ended() => match ended {
+                Ended::Removed(delay) => {
+                    tokio::time::sleep(delay).await;
+                    Ok(())
+                }
+                Ended::Fatal(error) => Err(error.into()),
+                Ended::Signal(signal) => bail!("unexpected {signal}"),
+            },
+        }
+    }
+
+    /// Runs before any peer can reach the member and remind it of the term.
+    async fn check_vote_survived(&self, context: &SharedContext) {
+        let voted_in = self.voted_in.load(Relaxed);
+        // Raft publishes its term from a task.
+        world::sleep(1).await;
+        if context.raft.term() < voted_in {
+            trace::fail(&format!("m{} forgot its vote in term {voted_in}", self.number));
+        }
+    }
+}
+
+#[derive(Debug)]
+struct ProcessClock(&'static Process);
+
+impl Clock for ProcessClock {
+    fn now(&self) -> Duration {
+        self.0.uptime()
+    }
+
+    fn unix_time(&self) -> Duration {
+        EPOCH + Duration::from_millis(world::now())
+    }
+}

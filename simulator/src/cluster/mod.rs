@@ -1,0 +1,12 @@
+//! Hosts the production server in the simulated world, and connects members to each other and to clients.
+
+mod client;
+mod machine;
+mod settings;
+mod supervisor;
+mod transport;
+
+pub use client::{Channel, call};
+pub use machine::Machine;
+pub use settings::{CLOCK_DRIFT, ELECTION, Settings};
+pub use supervisor::{CLUSTER, Cluster};

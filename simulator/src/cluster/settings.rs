@@ -1,0 +1,65 @@
+//! The members' configuration. Sizes are tiny, so that a few hundred writes reach every limit.
+
+use quorate_etcd_files::wal;
+use quorate_server::config::{Config, Invocation, parse};
+use quorate_server::raft::WalLimits;
+
+use crate::world::random::{between, chance, pick};
+
+/// The election timeout in milliseconds.
+pub const ELECTION: u64 = 500;
+/// A member's clock is at most this many thousandths fast or slow.
+pub const CLOCK_DRIFT: u64 = 100;
+
+/// What the seed chooses for all members of a run.
+#[derive(Clone, Debug)]
+pub struct Settings {
+    flags: Vec<String>,
+    pub wal_limits: WalLimits,
+    pub unflushed_bytes_max: usize,
+    pub has_clock_drift: bool,
+}
+
+impl Settings {
+    pub fn random() -> Settings {
+        let flags = vec![
+            format!("--snapshot-count={}", pick(&[5, 20, 10_000])),
+            format!("--snapshot-catchup-entries={}", pick(&[1, 10, 5000])),
+            format!("--backend-batch-interval={}ms", pick(&[100, 500, 1500])),
+            format!("--compaction-batch-limit={}", pick(&[3, 1000])),
+            format!("--pre-vote={}", chance(80)),
+            format!("--max-wals={}", between(1..=3)),
+            format!("--corrupt-check-time={}s", pick(&[3, 3600])),
+        ];
+        let segments =
+            wal::Options { segment_bytes: pick(&[8 << 10, 64 << 10]), prepare_ahead: false };
+        Settings {
+            flags,
+            wal_limits: WalLimits { segments, unsynced_bytes_max: pick(&[2 << 10, 1 << 20]) },
+            unflushed_bytes_max: pick(&[4 << 10, 1 << 20]),
+            has_clock_drift: chance(50),
+        }
+    }
+
+    /// Parses the flags of a member, as its binary would.
+    pub fn config(&self, name: &str) -> anyhow::Result<Config> {
+        let fixed = [
+            &format!("--name={name}"),
+            &format!("--election-timeout={ELECTION}"),
+            "--heartbeat-interval=100",
+            "--data-dir=/simulated",
+            "--enable-grpc-gateway=false",
+            // Unsafe changes are wanted, and five seconds between them are not.
+            "--strict-reconfig-check=false",
+            "--max-learners=2",
+            // These warnings compare real time.
+            "--warning-apply-duration=1h",
+            "--warning-unary-request-duration=1h",
+        ];
+        let flags = fixed.map(str::to_owned).into_iter().chain(self.flags.clone());
+        let Invocation::Serve(values, _) = parse(flags, [])? else {
+            anyhow::bail!("the flags do not start a server")
+        };
+        Ok(Config::from_values(&values)?)
+    }
+}

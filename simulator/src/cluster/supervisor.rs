@@ -1,0 +1,108 @@
+//! The machines of a run. Like systemd and an operator together, it restarts members that are down and provisions those
+//! that were added.
+
+use std::sync::OnceLock;
+use std::sync::atomic::Ordering::Relaxed;
+
+use anyhow::{Context, Result};
+use parking_lot::Mutex;
+use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+
+use super::{Machine, Settings};
+use crate::world::{self, random, trace};
+
+pub static CLUSTER: OnceLock<Cluster> = OnceLock::new();
+
+/// Bytes by which the log's queue may exceed its limit: entries that were admitted together.
+const UNSYNCED_SLACK: usize = 64 << 10;
+/// More proposals than the clients can have in flight.
+const PENDING_MAX: usize = 200;
+
+pub struct Cluster {
+    pub(super) id: u64,
+    pub(super) settings: Settings,
+    machines: Mutex<Vec<&'static Machine>>,
+}
+
+impl Cluster {
+    pub fn create(size: usize, settings: Settings) -> Result<&'static Cluster> {
+        let urls: InitialUrls =
+            (1..=size).map(|n| (format!("m{n}"), vec![format!("http://m{n}:2380")])).collect();
+        let initial = InitialCluster::new(&urls, "simulation")?;
+        let mut machines = Vec::new();
+        for number in 1..=size {
+            let member =
+                initial.member_named(&format!("m{number}")).context("a member is missing")?;
+            machines.push(Machine::new(number, member.id, &initial, &settings)?);
+        }
+        let machines = Mutex::new(machines);
+        Ok(CLUSTER.get_or_init(|| Cluster { id: initial.cluster_id, settings, machines }))
+    }
+
+    /// The machines whose member has not exited for being removed. Never empty.
+    pub fn machines(&self) -> Vec<&'static Machine> {
+        self.machines.lock().iter().copied().filter(|machine| !machine.is_removed()).collect()
+    }
+
+    pub fn any(&self) -> &'static Machine {
+        random::pick(&self.machines())
+    }
+
+    pub fn machine(&self, member_id: u64) -> Option<&'static Machine> {
+        self.machines.lock().iter().copied().find(|machine| machine.member_id == member_id)
+    }
+
+    /// The member that claims leadership in the highest term.
+    pub fn leader(&self) -> Option<&'static Machine> {
+        let term = |machine: &Machine| {
+            machine
+                .context()
+                .filter(|context| context.raft.is_leader())
+                .map(|context| context.raft.term())
+        };
+        let leaders = self.machines().into_iter().filter(|machine| term(machine).is_some());
+        leaders.max_by_key(|machine| term(machine))
+    }
+
+    /// Runs until the end of the simulation.
+    pub async fn supervise(&self) {
+        loop {
+            for machine in self.machines() {
+                let may_start = machine.held_down.load(Relaxed) == 0 && !machine.disk.is_full();
+                if may_start && machine.process().is_dead() {
+                    machine.start();
+                }
+                self.check_queues(machine);
+                if let Err(error) = self.provision_added(machine) {
+                    trace::fail(&format!("cannot provision a machine: {error:#}"));
+                }
+            }
+            world::sleep(random::between(20..=150)).await;
+        }
+    }
+
+    fn provision_added(&self, witness: &Machine) -> Result<()> {
+        let Some(context) = witness.context() else { return Ok(()) };
+        for member in context.state.cluster.members() {
+            // The random delay leaves time for a fault between adding a member and starting it.
+            if self.machine(member.id).is_none() && random::chance(15) {
+                let joining = InitialCluster { members: Vec::new(), cluster_id: self.id };
+                let mut machines = self.machines.lock();
+                let machine =
+                    Machine::new(machines.len() + 1, member.id, &joining, &self.settings)?;
+                machines.push(machine);
+            }
+        }
+        Ok(())
+    }
+
+    fn check_queues(&self, machine: &Machine) {
+        let Some(context) = machine.context() else { return };
+        let status = context.raft.status();
+        if status.unsynced_bytes > self.settings.wal_limits.unsynced_bytes_max + UNSYNCED_SLACK
+            || status.pending_proposals > PENDING_MAX
+        {
+            trace::fail(&format!("a queue of m{} is not bounded: {status:?}", machine.number));
+        }
+    }
+}

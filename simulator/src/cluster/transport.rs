@@ -1,0 +1,218 @@
+//! Raft's peer transport over the simulated network, in place of gRPC.
+
+use std::collections::BTreeMap;
+use std::future::ready;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
+use parking_lot::Mutex;
+use quorate_proto::quoratepb as pb;
+use quorate_server::raft::{
+    Answers, Call, Lane, Membership, PeerError, PeerHandler, PeerStats, PeerTransport,
+};
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::{CLUSTER, Machine};
+use crate::world::net::{self, NetFault, Reset};
+use crate::world::{self, random};
+
+type Handler = Arc<dyn PeerHandler>;
+type Requests<T> = BoxStream<'static, Result<T, PeerError>>;
+
+pub(super) struct Transport {
+    own: &'static Machine,
+    /// What the gRPC transport learns from probing, for each member whose address is known.
+    peers: Mutex<BTreeMap<u64, PeerStats>>,
+    told_removed: watch::Sender<bool>,
+}
+
+fn unreachable(reason: &str) -> PeerError {
+    PeerError::Unreachable(reason.to_owned())
+}
+
+fn flatten<T>(received: Result<Result<T, PeerError>, Reset>) -> Result<T, PeerError> {
+    received.unwrap_or_else(|Reset| Err(unreachable("connection reset")))
+}
+
+/// Opens a stream. The first message in each direction is `None` and stands for the headers.
+fn open<Request: Send + 'static, Response: Send + 'static>(
+    from: &'static Machine,
+    to: Option<&'static Machine>,
+    requests: BoxStream<'static, Request>,
+    serve: impl FnOnce(Handler, Requests<Request>) -> Answers<Response> + Send + 'static,
+) -> Call<Answers<Response>> {
+    let Some(to) = to else { return ready(Err(unreachable("no such host"))).boxed() };
+    let requests = stream::once(ready(None)).chain(requests.map(Some));
+    let accept = async move |mut requests: net::Receiver<Option<Request>>| {
+        flatten(requests.next().await.unwrap_or(Err(Reset)).map(Ok))?;
+        let handler =
+            to.context().ok_or_else(|| unreachable("connection refused"))?.raft.peer_handler();
+        handler.admit(from.member_id)?;
+        let requests = requests.filter_map(|request| ready(flatten(request.map(Ok)).transpose()));
+        let responses = serve(handler, requests.boxed()).map(|response| response.map(Some));
+        Ok::<_, PeerError>(stream::once(ready(Ok(None))).chain(responses))
+    };
+    let mut responses = net::open(to.process(), requests, move |requests| {
+        futures::TryFutureExt::try_flatten_stream(accept(requests)).boxed()
+    });
+    Box::pin(async move {
+        flatten(responses.next().await.unwrap_or(Err(Reset)))?;
+        Ok(responses.filter_map(|response| ready(flatten(response).transpose())).boxed())
+    })
+}
+
+/// The requests up to the first error, as the gRPC server passes them on.
+fn until_error<T: Send + 'static>(requests: Requests<T>) -> BoxStream<'static, T> {
+    requests.scan((), |(), request| ready(request.ok())).boxed()
+}
+
+async fn only_response<T>(opening: Call<Answers<T>>) -> Result<T, PeerError> {
+    opening.await?.next().await.unwrap_or_else(|| Err(unreachable("no response")))
+}
+
+/// On a flaky network, sometimes sends a request a second time, much later. Proposals are never duplicated: gRPC delivers
+/// at most once, and raft relies on it.
+fn maybe_duplicate<T: Send + 'static>(send: impl FnOnce() -> Call<T> + Send + 'static) {
+    if net::has(NetFault::Flaky) && random::chance(10) {
+        tokio::spawn(async move {
+            world::sleep(random::between(1..=1500)).await;
+            drop(send().await);
+        });
+    }
+}
+
+impl Transport {
+    pub(super) fn new(own: &'static Machine) -> Transport {
+        Transport { own, peers: Mutex::default(), told_removed: watch::Sender::new(false) }
+    }
+
+    fn resolve(&self, member: u64) -> Option<&'static Machine> {
+        CLUSTER.wait().machine(member).filter(|_| self.peers.lock().contains_key(&member))
+    }
+
+    fn unary<Request: Clone + Send + 'static, Response: Send + 'static>(
+        &self,
+        to: u64,
+        request: Request,
+        limit: Duration,
+        serve: impl FnOnce(Handler, Request) -> Call<Response> + Clone + Send + 'static,
+    ) -> Call<Response> {
+        let (from, to) = (self.own, self.resolve(to));
+        let send = move || {
+            let opening = open(from, to, stream::empty::<()>().boxed(), |handler, _| {
+                serve(handler, request).into_stream().boxed()
+            });
+            let response = tokio::time::timeout(limit, only_response(opening));
+            response.map(|response| response.unwrap_or(Err(PeerError::Timeout))).boxed()
+        };
+        maybe_duplicate(send.clone());
+        send()
+    }
+}
+
+impl PeerTransport for Transport {
+    fn update_peers(&self, membership: &Membership) {
+        let mut peers = self.peers.lock();
+        peers.retain(|id, _| membership.members.contains_key(id));
+        for id in membership.members.keys() {
+            peers.entry(*id).or_default();
+        }
+    }
+
+    fn append(
+        &self,
+        to: u64,
+        _: Lane,
+        requests: BoxStream<'static, pb::AppendRequest>,
+    ) -> Call<Answers<pb::AppendResponse>> {
+        let (from, to) = (self.own, self.resolve(to));
+        let send = move |requests| {
+            open(from, to, requests, move |handler, requests| {
+                handler.append(from.member_id, until_error(requests))
+            })
+        };
+        let duplicate = move |request: &pb::AppendRequest| {
+            let request = request.clone();
+            maybe_duplicate(move || {
+                only_response(send(stream::once(ready(request)).boxed())).boxed()
+            });
+        };
+        send(requests.inspect(duplicate).boxed())
+    }
+
+    fn vote(&self, to: u64, request: pb::VoteRequest, limit: Duration) -> Call<pb::VoteResponse> {
+        self.unary(to, request, limit, move |handler, request| {
+            Box::pin(async move {
+                let response = handler.vote(request).await?;
+                if let (Some(voter), Some(ballot)) = (CLUSTER.wait().machine(to), request.ballot)
+                    && response.granted
+                    && !request.is_pre_vote
+                {
+                    voter.voted_in.fetch_max(ballot.term, Relaxed);
+                }
+                Ok(response)
+            })
+        })
+    }
+
+    fn transfer_leader(
+        &self,
+        to: u64,
+        request: pb::TransferLeaderRequest,
+        limit: Duration,
+    ) -> Call<pb::TransferLeaderResponse> {
+        self.unary(to, request, limit, |handler, request| handler.transfer_leader(request))
+    }
+
+    fn install_snapshot(
+        &self,
+        to: u64,
+        chunks: BoxStream<'static, pb::SnapshotChunk>,
+    ) -> Call<pb::SnapshotResponse> {
+        let serve =
+            |handler: Handler, chunks| handler.install_snapshot(chunks).into_stream().boxed();
+        only_response(open(self.own, self.resolve(to), chunks, serve)).boxed()
+    }
+
+    fn relay(
+        &self,
+        to: u64,
+        requests: BoxStream<'static, pb::RelayRequest>,
+    ) -> Call<Answers<pb::RelayResponse>> {
+        let from = self.own.member_id;
+        let serve = move |handler: Handler, requests| handler.relay(from, until_error(requests));
+        open(self.own, self.resolve(to), requests, serve)
+    }
+
+    fn forward(
+        &self,
+        to: u64,
+        request: pb::ForwardRequest,
+        limit: Duration,
+    ) -> Call<pb::ForwardResponse> {
+        let from = self.own.member_id;
+        self.unary(to, request, limit, move |handler, request| handler.forward(from, request))
+    }
+
+    /// Probes at the moment of the call, which costs no simulated traffic.
+    fn stats(&self, member: u64) -> PeerStats {
+        let Some(peer) = self.resolve(member) else { return PeerStats::default() };
+        let (own, is_up) = (self.own.number, peer.context().is_some());
+        let mut peers = self.peers.lock();
+        let stats = peers.entry(member).or_default();
+        let responds = is_up && net::can_call(own, peer.number);
+        stats.active_since = responds.then(|| stats.active_since.unwrap_or_else(Instant::now));
+        if is_up && net::can_call(peer.number, own) {
+            stats.called_at = Some(Instant::now());
+        }
+        stats.clone()
+    }
+
+    fn told_removed(&self) -> watch::Receiver<bool> {
+        self.told_removed.subscribe()
+    }
+}

@@ -1,0 +1,79 @@
+//! One fault of the leader of a healthy cluster. The clients of the other members must notice nothing but a delay.
+
+use anyhow::{Context, Result, ensure};
+use tower::Service;
+
+use crate::check::HISTORY;
+use crate::cluster::{Channel, Cluster, ELECTION, Machine};
+use crate::faults::{Active, BACKEND, Fault, WAL};
+use crate::scenario::PROMPT;
+use crate::workload::{self, Lease};
+use crate::world::disk::DiskFault;
+use crate::world::{self, random};
+
+/// Longer than the server's request timeout, so that the server decides the outcome.
+const PATIENT: u64 = 8000;
+/// Milliseconds after the fault within which the other members must have a working leader.
+const FAILOVER: u64 = 10 * ELECTION;
+/// Seconds. The lease must outlive any failover.
+const LONG_TTL: i64 = 8;
+
+pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) -> Result<()> {
+    let Some(leader) = cluster.leader() else { return Ok(()) };
+    let others: Vec<_> =
+        voters.iter().copied().filter(|voter| voter.number != leader.number).collect();
+    let follower = random::pick(&others);
+    let Ok(lease) = Lease::grant(follower, LONG_TTL).await else { return Ok(()) };
+    let hung = |devices| Fault::Disk(DiskFault::Hung, devices);
+    let fault = random::pick(&[
+        Fault::Kill,
+        Fault::PowerLoss,
+        Fault::Pause,
+        Fault::Isolate,
+        hung(WAL),
+        hung(BACKEND),
+    ]);
+    let _active = Active::inject(fault, leader);
+    let deadline = world::now() + FAILOVER;
+
+    let (renewed, ()) = tokio::join!(lease.renew(follower, PATIENT), async {
+        // Writes make a hung disk show, and fill the queues in front of it.
+        while !has_failed_over(follower, leader).await && world::now() < deadline {
+            world::sleep(50).await;
+        }
+    });
+    ensure!(
+        renewed.context("a renewal failed during a failover")?,
+        "a lease was lost in a failover"
+    );
+    ensure!(
+        has_failed_over(follower, leader).await,
+        "m{} was not replaced as leader",
+        leader.number
+    );
+    if matches!(fault, Fault::Disk(..)) {
+        ensure!(!is_ready(leader).await?, "m{} passes /readyz with a hung disk", leader.number);
+    }
+
+    lease.revoke(follower).await.context("a revocation failed after a failover")?;
+    let short = Lease::grant(follower, 1).await.context("a grant failed after a failover")?;
+    short.attach_key(follower).await.context("a put failed after a failover")?;
+    let deadline = world::now() + 1000 + 3 * ELECTION;
+    while !HISTORY.lock().has_ended(short.id) {
+        ensure!(world::now() < deadline, "leases do not expire after a failover");
+        world::sleep(50).await;
+    }
+    Ok(())
+}
+
+async fn has_failed_over(follower: &'static Machine, old: &Machine) -> bool {
+    let leader = follower.context().and_then(|context| context.raft.leader());
+    workload::write_and_read(follower).await.is_ok() && leader.is_some_and(|id| id != old.member_id)
+}
+
+async fn is_ready(machine: &'static Machine) -> Result<bool> {
+    let request = http::Request::get("/readyz").header("host", "member").body(Default::default())?;
+    let response = Channel(machine).call(request);
+    let limit = std::time::Duration::from_millis(PROMPT);
+    Ok(tokio::time::timeout(limit, response).await.context("/readyz hangs")??.status().is_success())
+}

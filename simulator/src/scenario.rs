@@ -1,0 +1,116 @@
+//! The phases of a run: random faults under load, recovery, one fault of a healthy cluster, and the final checks.
+
+use anyhow::{Context, Result, ensure};
+use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
+use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
+use quorate_proto::etcdserverpb::{HashKvRequest, MemberListRequest, StatusRequest};
+
+use crate::check::{self, HISTORY};
+use crate::cluster::{Channel, Cluster, Machine, Settings, call};
+use crate::failover;
+use crate::faults::Nemesis;
+use crate::workload::{self, Clients};
+use crate::world::random::{between, chance, pick};
+use crate::world::{self, trace};
+
+/// Milliseconds after the last fault within which every member must serve reads and writes.
+const RECOVERY: u64 = 10_000;
+/// Milliseconds for one request to a healthy cluster.
+pub const PROMPT: u64 = 1000;
+
+pub async fn run() {
+    if let Err(error) = phases().await {
+        trace::fail(&format!("{error:#}"));
+    }
+    check::history();
+}
+
+async fn phases() -> Result<()> {
+    let (size, settings) = (pick(&[1, 2, 2, 3, 3, 3, 3, 4, 5]), Settings::random());
+    trace::milestone(format!("{size} members, {settings:?}"));
+    let cluster = Cluster::create(size, settings)?;
+    tokio::spawn(cluster.supervise());
+    eventually("the cluster did not start", || serving_voters(cluster)).await?;
+
+    let (clients, nemesis) = (Clients::start(), Nemesis::random());
+    tokio::select! {
+        () = world::sleep(between(3000..=7000)) => {}
+        () = nemesis.run() => {}
+        () = workload::maintain(&nemesis) => {}
+        () = workload::reconfigure(&nemesis), if chance(50) => {}
+    }
+    nemesis.heal().await;
+    trace::milestone("all faults have ended".to_owned());
+    let voters = eventually("the cluster did not recover", || serving_voters(cluster)).await?;
+    if voters.len() >= 3 && chance(40) {
+        failover::survives_one_fault(cluster, &voters).await?;
+        eventually("the cluster did not recover", || serving_voters(cluster)).await?;
+    }
+
+    trace::milestone("the clients stop".to_owned());
+    clients.stop_writing().await;
+    eventually("the cluster did not settle", || is_settled(cluster)).await
+}
+
+/// Retries `attempt` for [`RECOVERY`].
+async fn eventually<T, F: Future<Output = Result<T>>>(
+    failure: &str,
+    attempt: impl Fn() -> F,
+) -> Result<T> {
+    let deadline = world::now() + RECOVERY;
+    loop {
+        match attempt().await {
+            Err(_) if world::now() < deadline => world::sleep(200).await,
+            result => return result.with_context(|| format!("{failure} within {RECOVERY} ms")),
+        }
+    }
+}
+
+/// The current members, and whether each is a voter.
+async fn members(cluster: &Cluster) -> Result<Vec<(&'static Machine, bool)>> {
+    let mut client = ClusterClient::new(Channel(cluster.leader().context("there is no leader")?));
+    let list = call(PROMPT, client.member_list(MemberListRequest { linearizable: true })).await?;
+    let machine = |id| cluster.machine(id).context("a member has not been started yet");
+    list.members.iter().map(|member| Ok((machine(member.id)?, !member.is_learner))).collect()
+}
+
+/// The voters, if every one of them serves writes and reads and counts towards the quorum.
+async fn serving_voters(cluster: &Cluster) -> Result<Vec<&'static Machine>> {
+    let members = members(cluster).await?;
+    let voters: Vec<_> =
+        members.iter().filter(|(_, votes)| *votes).map(|(voter, _)| *voter).collect();
+    for voter in &voters {
+        let name = format!("m{}", voter.number);
+        workload::write_and_read(voter).await.context(name.clone())?;
+        let raft = voter.context().context("a member is down")?.raft.clone();
+        ensure!(raft.stall().is_none(), "{name} is still stalled");
+        let counting = raft.membership().membership.counting().count();
+        ensure!(counting == voters.len(), "{name} counts {counting} voters");
+    }
+    Ok(voters)
+}
+
+/// Whether all leases have expired, all watchers are up to date, all queues are empty and all members hold the same data.
+async fn is_settled(cluster: &Cluster) -> Result<()> {
+    let mut hashes = Vec::new();
+    for (machine, is_voter) in members(cluster).await? {
+        let name = format!("m{}", machine.number);
+        let context = machine.context().context("a member is down")?;
+        ensure!(context.state.lessor.is_empty(), "{name} still has leases");
+        let queues = context.raft.status();
+        ensure!(queues.pending_proposals + queues.unsynced_bytes == 0, "{name}: {queues:?}");
+        let mut client = MaintenanceClient::new(Channel(machine));
+        let status = call(PROMPT, client.status(StatusRequest {})).await?;
+        ensure!(status.errors.is_empty(), "{name} reports {:?}", status.errors);
+        let revision = status.header.map_or(0, |header| header.revision);
+        ensure!(revision == HISTORY.lock().latest_revision(), "{name} is at revision {revision}");
+        // Learners do not serve HashKV.
+        if is_voter {
+            let hash = call(PROMPT, client.hash_kv(HashKvRequest { revision: 0 })).await?;
+            hashes.push((hash.hash, hash.compact_revision));
+        }
+    }
+    ensure!(hashes.iter().all(|hash| *hash == hashes[0]), "hashes differ: {hashes:?}");
+    ensure!(HISTORY.lock().watchers_are_current(), "a watcher misses events");
+    Ok(())
+}

@@ -1,0 +1,57 @@
+//! Starts and stops the clients of a run, and holds what they have in common.
+
+use std::fmt::Debug;
+
+use tokio::task::JoinSet;
+use tonic::Status;
+
+use super::{kv, lease, lock, watch};
+use crate::check::LockKind;
+use crate::cluster::Machine;
+use crate::world::random::{between, pick};
+use crate::world::{self, trace};
+
+pub struct Clients(JoinSet<()>);
+
+impl Clients {
+    pub fn start() -> Clients {
+        let mut writers = JoinSet::new();
+        for _ in 0..between(2..=3) {
+            writers.spawn(kv::run());
+        }
+        writers.spawn(lease::run());
+        let kind = pick(&[LockKind::Lock, LockKind::Election]);
+        for _ in 0..between(2..=3) {
+            writers.spawn(lock::run(kind));
+        }
+        tokio::spawn(watch::run());
+        Clients(writers)
+    }
+
+    /// The watcher keeps running.
+    pub async fn stop_writing(mut self) {
+        self.0.shutdown().await;
+    }
+}
+
+/// A client's deadline in milliseconds: impatient clients keep the load up, and patient ones outlast a pause.
+pub(super) fn patience() -> u64 {
+    pick(&[300, 1000, 3500])
+}
+
+/// Runs a request to `machine` and writes it to the trace, with what `summary` makes of its response.
+pub(super) async fn traced<T, S: Debug>(
+    machine: &Machine,
+    what: String,
+    request: impl Future<Output = Result<T, Status>>,
+    summary: impl FnOnce(&T) -> S,
+) -> Result<T, Status> {
+    let sent = world::now();
+    let response = request.await;
+    let outcome = match &response {
+        Ok(response) => format!("{:?}", summary(response)),
+        Err(status) => format!("error: {}", status.message()),
+    };
+    trace::note(format!("client: {what} on m{}, sent at {sent} -> {outcome}", machine.number));
+    response
+}

@@ -1,0 +1,60 @@
+//! The command line. The simulator itself is the crate `simulator`.
+
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+
+use super::planted;
+use crate::repo;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// The first seed [default: random]
+    #[arg(long)]
+    seed: Option<u64>,
+    /// How many consecutive seeds to run [default: 1 with --seed, otherwise 100]
+    #[arg(long)]
+    runs: Option<u64>,
+    /// Print the full trace of each run
+    #[arg(long)]
+    trace: bool,
+    /// Continue after a failure, and list all seeds that fail
+    #[arg(long)]
+    keep_going: bool,
+    /// Build with the release profile, which pays from a few thousand seeds on
+    #[arg(long)]
+    release: bool,
+    /// Plant known bugs in a copy of the source, and report how many seeds it takes to find each
+    #[arg(long, conflicts_with_all = ["trace", "keep_going"])]
+    planted: bool,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    if options.planted {
+        let copy = planted::copy_with_bugs()?;
+        let target = repo::target_dir().join("planted/target");
+        let simulator = build(&copy, &target, options.release)?;
+        return planted::hunt(&simulator, options.seed.unwrap_or(1), options.runs.unwrap_or(5000));
+    }
+    let mut simulator = Command::new(build(&repo::root(), &repo::target_dir(), options.release)?);
+    simulator.args(options.seed.map(|seed| format!("--seed={seed}")));
+    simulator.args(options.runs.map(|runs| format!("--runs={runs}")));
+    simulator.args(options.trace.then_some("--trace"));
+    simulator.args(options.keep_going.then_some("--keep-going"));
+    ensure!(simulator.status()?.success(), "the simulation failed");
+    Ok(())
+}
+
+/// Returns the path of the binary.
+fn build(source: &Path, target: &Path, is_release: bool) -> Result<std::path::PathBuf> {
+    let mut cargo = repo::cargo();
+    cargo.current_dir(source).env("CARGO_TARGET_DIR", target).args(["build", "--locked"]);
+    // The debug build selects what the tests select, so that it shares their compiled dependencies.
+    let (selection, profile): (&[&str], _) = match is_release {
+        true => (&["--release", "--package", "quorate-simulator"], "release"),
+        false => (&["--workspace", "--test", "simulation"], "debug"),
+    };
+    repo::run(cargo.args(selection))?;
+    Ok(target.join(profile).join("quorate-simulator"))
+}

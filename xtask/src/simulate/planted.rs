@@ -1,0 +1,176 @@
+//! Known bugs that the simulator must find. They are planted in a copy of the source, each behind a switch, so that one
+//! build serves for all and the shipped code contains none of them.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+
+use crate::repo;
+
+/// Names the bug that is switched on.
+const VARIABLE: &str = "PLANTED_BUG";
+
+/// Replaces `correct`, which occurs once in `file`, by `faulty`. There, `BUG` is true while the bug is switched on, and
+/// `CORRECT` stands for the original text.
+struct Edit {
+    bug: &'static str,
+    file: &'static str,
+    correct: &'static str,
+    faulty: &'static str,
+}
+
+const EDITS: &[Edit] = &[
+    Edit {
+        bug: "renewal trusts the leader flag",
+        file: "server/src/api/lease.rs",
+        correct: "let term = context.confirm_leadership().await?;",
+        faulty: "let term = match lessor.term().filter(|_| BUG && context.raft.is_leader()) {
+            Some(term) => term, None => context.confirm_leadership().await? };",
+    },
+    Edit {
+        bug: "raft's thread waits for the WAL sync",
+        file: "raft/src/log/store.rs",
+        correct: "self.writer.push(Op::Append { entries, first_sequence, done });",
+        faulty: "CORRECT
+            while BUG && self.unsynced_bytes() > 0 { quorate_threads::sleep(std::time::Duration::from_millis(1)); }",
+    },
+    Edit {
+        bug: "a removed leader reads as the only member",
+        file: "raft/src/read.rs",
+        correct: "members.keys().eq([&own]);",
+        faulty: "CORRECT
+            let is_alone = is_alone || BUG && self.is_leader() && self.progress.membership.borrow().membership.members.len() == 1;",
+    },
+    Edit {
+        bug: "a leader with a hung disk keeps leading",
+        file: "raft/src/disk_health/step_down.rs",
+        correct: "let stalled = *stall.borrow_and_update();",
+        faulty: "CORRECT let stalled = stalled.filter(|_| !BUG);",
+    },
+    Edit {
+        bug: "forwarded requests are not retried",
+        file: "server/src/api/forward.rs",
+        correct: "result.as_ref().is_err_and(is_transient)",
+        faulty: "CORRECT && !BUG",
+    },
+    Edit {
+        bug: "entries are acknowledged before the sync",
+        file: "raft/src/log/group.rs",
+        correct: "if !group.needs_sync {",
+        faulty: "if BUG { group.appended.drain(..).for_each(|done| done.io_completed(Ok(()))); } CORRECT",
+    },
+    Edit {
+        bug: "a read index needs no quorum",
+        file: "raft/src/leading.rs",
+        correct: "if is_majority(",
+        faulty: "if BUG || is_majority(",
+    },
+    Edit {
+        bug: "a vote is not synced",
+        file: "raft/src/log/group.rs",
+        correct: "group.is_state_due = true;\n                group.needs_sync = true;",
+        faulty: "group.is_state_due = true; group.needs_sync |= !BUG;",
+    },
+    Edit {
+        bug: "a read does not wait for its index to be applied",
+        file: "raft/src/read.rs",
+        correct: "Ok(point) if shared",
+        faulty: "Ok(point) if BUG || shared",
+    },
+    Edit {
+        bug: "a proposal with an unknown outcome is retried",
+        file: "raft/src/core.rs",
+        correct: "ClientWriteError::LogEntryDiscarded(_) =>",
+        faulty: "ClientWriteError::LogEntryDiscarded(_) if !BUG =>",
+    },
+    Edit {
+        bug: "the log is purged before the backend is durable",
+        file: "raft/src/apply.rs",
+        correct: "|durable| durable.as_ref()",
+        faulty: "|durable| BUG || durable.as_ref()",
+    },
+    Edit {
+        bug: "a watcher that catches up skips a revision",
+        file: "mvcc/src/watch/catch_up.rs",
+        correct: "from: watcher.next,",
+        faulty: "from: watcher.next + i64::from(BUG && state.served - watcher.next > 3),",
+    },
+    Edit {
+        bug: "a candidate whose lease has ended wins the election",
+        file: "server/src/api/election.rs",
+        correct: "caller.still_holds(place)",
+        faulty: "if BUG { return Ok(()); } CORRECT",
+    },
+    Edit {
+        bug: "a renewal does not move the deadline",
+        file: "state/src/lease/lessor.rs",
+        correct: "table.set_deadline(id, Some(deadline));\n        renewal",
+        faulty: "if !BUG { table.set_deadline(id, Some(deadline)); } renewal",
+    },
+];
+
+fn plant(edit: &Edit, source: &str) -> Result<String> {
+    let Edit { bug, file, correct, faulty } = edit;
+    let count = source.matches(correct).count();
+    ensure!(count == 1, "{file} has {count} places for the bug \"{bug}\"; update its edit");
+    let switch = format!("std::env::var({VARIABLE:?}).is_ok_and(|bug| bug == {bug:?})");
+    Ok(source.replace(correct, &faulty.replace("BUG", &switch).replace("CORRECT", correct)))
+}
+
+/// Copies the tracked files and plants the bugs. Unchanged files keep their dates, so that cargo rebuilds little.
+pub(super) fn copy_with_bugs() -> Result<PathBuf> {
+    let copy = repo::target_dir().join("planted/source");
+    let files = repo::output(Command::new("git").arg("ls-files").current_dir(repo::root()))?;
+    for file in files.lines() {
+        let mut content = fs::read(repo::root().join(file)).with_context(|| file.to_owned())?;
+        for edit in EDITS.iter().filter(|edit| edit.file == file) {
+            content = plant(edit, str::from_utf8(&content)?)?.into_bytes();
+        }
+        let path = copy.join(file);
+        if fs::read(&path).ok().as_ref() != Some(&content) {
+            fs::create_dir_all(path.parent().unwrap_or(&copy))?;
+            fs::write(&path, content).with_context(|| path.display().to_string())?;
+        }
+    }
+    Ok(copy)
+}
+
+/// Prints a Markdown table, and fails if a bug survives `runs` seeds.
+pub(super) fn hunt(simulator: &Path, first_seed: u64, runs: u64) -> Result<()> {
+    let mut survivors = Vec::new();
+    println!("| planted bug | seeds | the check that failed |\n|---|---|---|");
+    for Edit { bug, .. } in EDITS {
+        let mut command = Command::new(simulator);
+        command.env(VARIABLE, bug).args([format!("--seed={first_seed}"), format!("--runs={runs}")]);
+        match first_failure(&String::from_utf8_lossy(&command.output()?.stdout)) {
+            Some((seed, reason)) => println!("| {bug} | {} | {reason} |", seed - first_seed + 1),
+            None => survivors.push(*bug),
+        }
+    }
+    ensure!(survivors.is_empty(), "not found in {runs} seeds: {}", survivors.join("; "));
+    Ok(())
+}
+
+/// The lowest seed with a line `seed N FAILED at T ms: REASON`, and its reason.
+fn first_failure(output: &str) -> Option<(u64, String)> {
+    let failure = |line: &str| {
+        let (seed, rest) = line.strip_prefix("seed ")?.split_once(" FAILED ")?;
+        Some((seed.parse().ok()?, rest.split_once(": ")?.1.to_owned()))
+    };
+    output.lines().filter_map(failure).min()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_bug_can_still_be_planted() {
+        for edit in EDITS {
+            let source = fs::read_to_string(repo::root().join(edit.file)).unwrap();
+            assert_ne!(plant(edit, &source).unwrap(), source);
+        }
+    }
+}
