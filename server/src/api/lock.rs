@@ -36,8 +36,10 @@ async fn lock(
         return Ok(LockResponse { header: place.header, key: place.key });
     }
     let outcome = tokio::select! {
-        outcome = wait(&caller, &prefix, &place) => outcome,
+        // A caller that is gone must not be left holding the lock.
+        biased;
         () = gone.cancelled() => Err(Status::cancelled("context canceled")),
+        outcome = wait(&caller, &prefix, &place) => outcome,
     };
     match outcome {
         Ok(Some(response)) => Ok(response),
