@@ -1,7 +1,7 @@
 //! Bodies of calls, from a socket or made here, and of answers: a page, or a stream whose end is counted by its code.
 
 use super::answer_budget::{Share, Shares};
-use super::call_counters::{CallCounters, MessageMeter};
+use super::call_counters::{CallCounters, CountedCall, MessageMeter};
 use super::leaderless::Leaderless;
 use super::request_budget::{CALL_BYTES, RequestBudget, Reservation};
 use super::request_rest::{AfterRequest, RequestRest, TrackedBody};
@@ -13,7 +13,6 @@ use hyper::body::{Body, Frame, SizeHint};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
-use std::time::Instant;
 use tonic::{Code, Status};
 
 /// Where the bytes of a call come from.
@@ -168,10 +167,8 @@ type Polled = Option<Result<Frame<Bytes>, Status>>;
 #[derive(Debug)]
 pub struct Counted {
     body: tonic::body::Body,
-    counters: Arc<CallCounters>,
+    call: CountedCall,
     meter: MessageMeter,
-    started: Instant,
-    is_over: bool,
     /// Ends a stream whose caller wants a leader.
     leaderless: Option<Leaderless>,
     /// Hands large answers out in pieces, from their parts of the budget.
@@ -253,26 +250,16 @@ impl ResponseBody {
         ResponseBody::Plain(body)
     }
 
-    /// The answer of a call that began at `started`, whose end is to be counted.
+    /// The answer of a call whose end is to be counted.
     pub fn counted(
         body: tonic::body::Body,
-        counters: Arc<CallCounters>,
-        started: Instant,
+        call: CountedCall,
         leaderless: Option<Leaderless>,
         paced: Option<Paced>,
     ) -> ResponseBody {
         let paced = paced.map(Box::new);
-        let (meter, is_over, ahead) = (MessageMeter::default(), false, None);
-        ResponseBody::Counted(Counted {
-            body,
-            counters,
-            meter,
-            started,
-            is_over,
-            leaderless,
-            paced,
-            ahead,
-        })
+        let (meter, ahead) = (MessageMeter::default(), None);
+        ResponseBody::Counted(Counted { body, call, meter, leaderless, paced, ahead })
     }
 
     /// An answer of one message that has this share, which keeps it from now on: encoded here and not where the client
@@ -358,14 +345,14 @@ impl Counted {
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
         if let Some(piece) = self.paced.as_mut().and_then(|paced| paced.piece()) {
             if let Err(status) = &piece {
-                self.end(status.code());
+                self.call.finish(status.code());
             }
             return Poll::Ready(Some(piece));
         }
         if let Some(ahead) = self.ahead.take() {
             return Poll::Ready(*ahead);
         }
-        if self.is_over {
+        if self.call.is_finished() {
             return Poll::Ready(None);
         }
         match (self.answer(cx), &mut self.paced) {
@@ -388,25 +375,12 @@ impl Counted {
         }
         if let Poll::Ready(Some(Ok(frame))) = &polled {
             if let Some(data) = frame.data_ref() {
-                self.counters.send(self.meter.see(data));
+                self.call.counters().send(self.meter.see(data));
             } else if let Some(trailers) = frame.trailers_ref() {
                 let status = Status::from_header_map(trailers);
-                self.end(status.map_or(Code::Ok, |status| status.code()));
+                self.call.finish(status.map_or(Code::Ok, |status| status.code()));
             }
         }
         polled
-    }
-
-    fn end(&mut self, code: Code) {
-        self.counters.finish(code, self.started);
-        self.is_over = true;
-    }
-}
-
-impl Drop for Counted {
-    fn drop(&mut self) {
-        if !self.is_over {
-            self.counters.finish(Code::Cancelled, self.started);
-        }
     }
 }

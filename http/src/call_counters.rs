@@ -1,11 +1,12 @@
 //! Counters of one method, looked up once, and what tells messages apart in a stream of bytes.
 
+use super::grpc_headers::Deadline;
 use super::methods::{Method, Shape};
 use super::request_budget::RequestBudget;
 use prometheus::{Histogram, IntCounter};
 use quorate_metrics::Metrics;
 use std::sync::Arc;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 use tonic::Code;
 
 /// grpc-go's names of codes, by number, as its interceptors write them into labels.
@@ -95,9 +96,15 @@ impl CallCounters {
         self.request_budget.clone()
     }
 
-    /// Counts a call that begins.
-    pub fn start(&self) {
+    /// Counts a call that begins. The result counts its end.
+    pub fn start(self: &Arc<Self>, deadline: Option<Deadline>) -> CountedCall {
         self.started.inc();
+        CountedCall {
+            counters: self.clone(),
+            started: Instant::now(),
+            deadline,
+            is_finished: false,
+        }
     }
 
     /// Counts messages of the client.
@@ -121,12 +128,49 @@ impl CallCounters {
     pub fn send_one(&self, bytes: usize) {
         self.send(Seen { messages: 1, bytes: bytes as u64 });
     }
+}
 
-    /// Counts a call that ended.
-    pub fn finish(&self, code: Code, started: Instant) {
-        self.handled[code as usize].inc();
-        if let Some(times) = &self.times {
-            times.observe(started.elapsed().as_secs_f64());
+/// A running RPC. Its end is counted exactly once: if it is dropped unfinished, as `DeadlineExceeded` or `Canceled`.
+#[derive(Debug)]
+pub struct CountedCall {
+    counters: Arc<CallCounters>,
+    started: Instant,
+    deadline: Option<Deadline>,
+    is_finished: bool,
+}
+
+impl CountedCall {
+    /// The counters of its method.
+    pub fn counters(&self) -> &CallCounters {
+        &self.counters
+    }
+
+    /// Time since it began.
+    pub fn elapsed(&self) -> Duration {
+        self.started.elapsed()
+    }
+
+    pub(crate) fn is_finished(&self) -> bool {
+        self.is_finished
+    }
+
+    /// Counts its end, unless that has been counted already.
+    pub fn finish(&mut self, code: Code) {
+        if std::mem::replace(&mut self.is_finished, true) {
+            return;
+        }
+        self.counters.handled[code as usize].inc();
+        if let Some(times) = &self.counters.times {
+            times.observe(self.elapsed().as_secs_f64());
+        }
+    }
+}
+
+impl Drop for CountedCall {
+    fn drop(&mut self) {
+        if !self.is_finished {
+            let is_expired = self.deadline.is_some_and(Deadline::has_passed);
+            self.finish(if is_expired { Code::DeadlineExceeded } else { Code::Cancelled });
         }
     }
 }

@@ -1,6 +1,7 @@
 //! Who answers in tests of this crate and in the fuzzer: what it is asked, with what it is asked.
 
 use crate::body::{RequestBody, ResponseBody};
+use crate::grpc_headers::Deadline;
 use crate::http2::RequestHead;
 use crate::identity::CertificateName;
 use crate::request_budget::RequestBudget;
@@ -87,7 +88,7 @@ impl ClientService for Echo {
         head.path().starts_with("/test.Test/").then_some(MESSAGE_MAX)
     }
 
-    fn reply(&self, head: &RequestHead, message: Bytes) -> Replying {
+    fn reply(&self, head: &RequestHead, message: Bytes, _: Option<Deadline>) -> Replying {
         let is_echo = head.path() == "/test.Test/Echo";
         Box::pin(async move {
             if !is_echo {

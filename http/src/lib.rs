@@ -7,6 +7,7 @@ mod call_counters;
 #[cfg(any(test, feature = "fuzz"))]
 mod echo;
 pub mod gateway;
+mod grpc_headers;
 // The fuzzer has no use for all of it.
 #[cfg_attr(not(feature = "listeners"), allow(dead_code, unused_imports))]
 mod http2;
@@ -27,7 +28,8 @@ mod status;
 
 pub use answer_budget::{AnswerBudget, BudgetFull, Pulse, Reading, Share, Shares, attach};
 pub use body::{Paced, RequestBody, ResponseBody};
-pub use call_counters::{CallCounters, code_name};
+pub use call_counters::{CallCounters, CountedCall, code_name};
+pub use grpc_headers::{Deadline, is_grpc, validate_rpc};
 pub use http2::RequestHead;
 #[cfg(feature = "fuzz")]
 pub use http2::nonsense;

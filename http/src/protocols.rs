@@ -2,7 +2,7 @@
 
 use super::http2::{Connection, Limits, PREFACE};
 use super::serve::{ServeOptions, stopped};
-use super::service::{ClientService, IncomingBody};
+use super::service::{ClientService, IncomingBody, Serves};
 use http::Request;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
@@ -21,6 +21,8 @@ use tokio::time::timeout;
 const STREAMS_MAX: u32 = 100_000;
 /// Time that calls under way have to end once no more are taken: longer than the member waits for their outcomes.
 const DRAIN_TIME: Duration = Duration::from_millis(1500);
+/// grpc-go raises a shorter keepalive interval to this.
+const KEEPALIVE_INTERVAL_MIN: Duration = Duration::from_secs(1);
 /// Time for the last words of a connection.
 const PART_TIME: Duration = Duration::from_secs(1);
 
@@ -35,9 +37,12 @@ impl Protocols {
     pub(super) fn new(options: &ServeOptions) -> Protocols {
         let mut http1 = http1::Builder::new();
         http1.timer(TokioTimer::new()).header_read_timeout(options.head_time);
-        let keepalive = options.keepalive_interval.map(|time| (time, options.keepalive_timeout));
+        // As in etcd, both settings must be positive: no client can acknowledge a ping in zero time.
+        let interval = options.keepalive_interval.filter(|_| !options.keepalive_timeout.is_zero());
+        let keepalive =
+            interval.map(|time| (time.max(KEEPALIVE_INTERVAL_MIN), options.keepalive_timeout));
         let streams_max = options.concurrent_streams_max.min(STREAMS_MAX);
-        let http2 = Limits { streams_max, ping_min: options.ping_min, keepalive };
+        let http2 = Limits { streams_max, ping_min: Some(options.ping_min), keepalive };
         Protocols { http1, http2 }
     }
 
@@ -46,7 +51,8 @@ impl Protocols {
         &self,
         mut socket: T,
         service: S,
-        takes_pages: bool,
+        serves: Serves,
+        is_tls: bool,
         mut stop: watch::Receiver<bool>,
     ) where
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,
@@ -59,9 +65,12 @@ impl Protocols {
         };
         match read {
             Ok(read) if read == PREFACE.len() && first == *PREFACE => {
-                self.serve_http2(socket, service, stop).await;
+                // etcd enforces `--grpc-keepalive-min-time` only where grpc-go owns the connection. A TLS port that also serves
+                // HTTP belongs to Go's net/http, which answers every ping.
+                let has_ping_policy = serves == Serves::Grpc || (serves == Serves::All && !is_tls);
+                self.serve_http2(socket, service, has_ping_policy, stop).await;
             }
-            Ok(read) if takes_pages && read > 0 => {
+            Ok(read) if serves != Serves::Grpc && read > 0 => {
                 let socket = Begun { first, at: 0, end: read, socket };
                 // Boxed: what is rare must not make all connections larger.
                 Box::pin(self.serve_http1(socket, service, stop)).await;
@@ -70,12 +79,18 @@ impl Protocols {
         }
     }
 
-    async fn serve_http2<T, S>(&self, socket: T, service: S, mut stop: watch::Receiver<bool>)
-    where
+    async fn serve_http2<T, S>(
+        &self,
+        socket: T,
+        service: S,
+        has_ping_policy: bool,
+        mut stop: watch::Receiver<bool>,
+    ) where
         T: AsyncRead + AsyncWrite + Unpin,
         S: ClientService,
     {
-        let mut connection = Connection::new(socket, service, &self.http2);
+        let ping_min = self.http2.ping_min.filter(|_| has_ping_policy);
+        let mut connection = Connection::new(socket, service, &Limits { ping_min, ..self.http2 });
         let is_stopped = tokio::select! {
             biased;
             () = poll_fn(|cx| connection.poll(cx)) => false,
@@ -211,7 +226,7 @@ mod tests {
             let (_stop, stopped) = watch::channel(false);
             let protocols = Protocols::new(&options);
             tokio::spawn(async move {
-                protocols.serve(server, Echo::new(1 << 20), true, stopped).await;
+                protocols.serve(server, Echo::new(1 << 20), Serves::All, false, stopped).await;
             });
             client.write_all(served.as_bytes()).await.unwrap();
             client.write_all(b"GET / HTTP/1.1\r\nHost: a\r\nX-Slow: ").await.unwrap();

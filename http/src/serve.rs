@@ -201,16 +201,15 @@ async fn admit<T: Peek + 'static, S: ClientService>(
         admitted = acceptor.admit(stream, remote) => admitted,
         () = stopped(&mut stop) => return,
     };
-    let takes_pages = serves != Serves::Grpc;
     match admitted {
         None => {}
         Some(Admitted::Plain(stream)) => {
             let service = service.on_connection(serves, false, None);
-            protocols.serve(stream, service, takes_pages, stop).await;
+            protocols.serve(stream, service, serves, false, stop).await;
         }
         Some(Admitted::Tls(stream, name)) => {
             let service = service.on_connection(serves, true, name.map(CertificateName));
-            protocols.serve(stream, service, takes_pages, stop).await;
+            protocols.serve(stream, service, serves, true, stop).await;
         }
     }
 }

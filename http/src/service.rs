@@ -2,6 +2,7 @@
 
 use crate::answer_budget::Share;
 use crate::body::ResponseBody;
+use crate::grpc_headers::Deadline;
 use crate::http2::{RequestHead, StreamBody};
 use crate::identity::CertificateName;
 use crate::request_budget::RequestBudget;
@@ -71,7 +72,7 @@ pub trait ClientService: Clone + Send + 'static {
     fn message_max(&self, head: &RequestHead) -> Option<usize>;
 
     /// Answers a call of one message by one message. It comes with its prefix, in a buffer that nobody else has a part of.
-    fn reply(&self, head: &RequestHead, message: Bytes) -> Replying;
+    fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> Replying;
 
     /// Where messages that are not whole yet are counted.
     fn request_budget(&self) -> &Arc<RequestBudget>;

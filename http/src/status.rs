@@ -9,14 +9,19 @@ pub fn too_many_requests() -> Status {
     EtcdError::TooManyRequests.into()
 }
 
+/// An RPC whose `grpc-timeout` has expired, with grpc-go's message.
+pub fn deadline_exceeded() -> Status {
+    Status::deadline_exceeded("context deadline exceeded")
+}
+
 /// A request that has not gone on for too long while others need its room. The text is grpc-go's of a call without time.
 pub fn stalled_request() -> Status {
-    Status::deadline_exceeded("context deadline exceeded")
+    deadline_exceeded()
 }
 
 /// An answer that its client has not taken for too long while others need its room.
 pub fn stalled_answer() -> Status {
-    Status::deadline_exceeded("context deadline exceeded")
+    deadline_exceeded()
 }
 
 /// Messages of a stream that its client has not taken for too long while others need their room. Clients open such a

@@ -5,6 +5,8 @@ use super::frames::Answer;
 use super::metadata::{http_status, to_headers};
 use super::schema::Schema;
 use crate::body::ResponseBody;
+use crate::grpc_headers::Deadline;
+use crate::status::deadline_exceeded;
 use bytes::Bytes;
 use http::header::{CONTENT_TYPE, WWW_AUTHENTICATE};
 use http::{HeaderValue, Response};
@@ -80,17 +82,29 @@ struct Lines {
     output: usize,
     answer: Answer,
     is_over: bool,
+    deadline: Option<Deadline>,
     /// Holds the call's place among those that may run at once.
     _permit: OwnedSemaphorePermit,
 }
 
 impl Lines {
+    async fn message(&mut self) -> Result<Option<Bytes>, Status> {
+        match self.deadline {
+            None => self.answer.message().await,
+            // `timeout_at` never interrupts a stream that always has a message ready.
+            Some(deadline) if deadline.has_passed() => Err(deadline_exceeded()),
+            Some(Deadline(at)) => tokio::time::timeout_at(at.into(), self.answer.message())
+                .await
+                .unwrap_or_else(|_| Err(deadline_exceeded())),
+        }
+    }
+
     /// The next line, and whether it is an error.
     async fn next(&mut self) -> Option<(Bytes, Option<Status>)> {
         if self.is_over {
             return None;
         }
-        let result = match self.answer.message().await {
+        let result = match self.message().await {
             Ok(None) => return None,
             Ok(Some(message)) => {
                 encode(&self.schema, self.output, &message, Escape::Html).map_err(unreadable)
@@ -115,9 +129,13 @@ pub async fn stream(
     output: usize,
     answer: Answer,
     permit: OwnedSemaphorePermit,
+    deadline: Option<Deadline>,
 ) -> Response<ResponseBody> {
-    let mut lines = Lines { schema, output, answer, is_over: false, _permit: permit };
+    let mut lines =
+        Lines { schema, output, answer, is_over: false, deadline: None, _permit: permit };
     let first = lines.next().await;
+    // The caller enforces the deadline until the response headers are ready.
+    lines.deadline = deadline;
     let code = match &first {
         Some((_, Some(status))) => http_status(status.code()),
         _ => http::StatusCode::OK,

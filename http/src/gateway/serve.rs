@@ -8,11 +8,14 @@ use super::routes::ROUTES;
 use super::schema::{MethodShape, Schema, SchemaError};
 use super::websocket;
 use crate::body::{RequestBody, ResponseBody};
+use crate::grpc_headers::Deadline;
 use crate::request_budget::RequestBudget;
 use crate::service::Answering;
+use crate::status::deadline_exceeded;
 use http::{HeaderMap, Method, Request, Response};
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
@@ -99,12 +102,13 @@ impl Gateway {
             Ok(timeout) => timeout.filter(|time| !time.is_zero()),
             Err(status) => return call::refusal(&status),
         };
-        let answered = self.call(calls, *route, request);
-        match timeout {
+        let deadline = timeout.and_then(|timeout| Deadline::after(Instant::now(), timeout));
+        let answered = self.call(calls, *route, request, deadline);
+        match deadline {
             None => answered.await,
-            Some(time) => tokio::time::timeout(time, answered).await.unwrap_or_else(|_| {
-                call::refusal(&Status::deadline_exceeded("context deadline exceeded"))
-            }),
+            Some(Deadline(at)) => tokio::time::timeout_at(at.into(), answered)
+                .await
+                .unwrap_or_else(|_| call::refusal(&deadline_exceeded())),
         }
     }
 
@@ -113,6 +117,7 @@ impl Gateway {
         calls: Arc<dyn Calls>,
         route: Route,
         request: Request<RequestBody>,
+        deadline: Option<Deadline>,
     ) -> Response<ResponseBody> {
         let Ok(permit) = self.places.clone().acquire_owned().await else {
             return call::refusal(&quorate_proto::errors::EtcdError::Stopped.into());
@@ -131,7 +136,10 @@ impl Gateway {
                 }
             }
         };
-        let request = grpc_request(route.grpc_path, &parts.headers, body);
+        let mut request = grpc_request(route.grpc_path, &parts.headers, body);
+        if let Some(deadline) = deadline {
+            request.extensions_mut().insert(deadline);
+        }
         self.answer_call(calls, route, request, permit).await
     }
 
@@ -142,10 +150,11 @@ impl Gateway {
         request: Request<RequestBody>,
         permit: OwnedSemaphorePermit,
     ) -> Response<ResponseBody> {
+        let deadline = request.extensions().get().copied();
         let answer = Answer::new(calls.call(request).await);
         let output = route.shape.output;
         if route.shape.is_server_stream {
-            return call::stream(self.schema.clone(), output, answer, permit).await;
+            return call::stream(self.schema.clone(), output, answer, permit, deadline).await;
         }
         call::single(&self.schema, output, answer).await
     }

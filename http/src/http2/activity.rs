@@ -1,71 +1,125 @@
-//! What a client may do on its connection beside calls: frames that only make work are paid from an allowance, and pings are
-//! judged by grpc-go's rule (`grpc-go:internal/transport/http2_server.go`), whose clients know the answer.
+//! Flood protection for one connection: rate limits on frames that cause work without carrying a request, and grpc-go's ping
+//! policy (`grpc-go:internal/transport/http2_server.go`).
 
 use super::frame::{Fault, Reason};
 use std::time::{Duration, Instant};
 
-/// Pings too soon after another that are forgiven until the server sends something.
+/// Early pings that are tolerated until the server sends something.
 const STRIKES_MAX: u32 = 2;
-/// Time between pings where no call is under way: none are expected, so grpc-go allows one in two hours.
+/// Minimum time between pings on a connection without streams, as in grpc-go.
 const IDLE_PING_MIN: Duration = Duration::from_secs(2 * 3600);
-/// Frames that make work and move nothing, which a client may send at once, and which it gets back each second. Clients
-/// cancel calls in bursts, and no faster than this in the long run.
+/// Burst of frames that carry no request.
 const IDLE_FRAMES_MAX: f64 = 10_000.0;
-const IDLE_FRAMES_PER_SECOND: f64 = 1_000.0;
+/// A stream that is cancelled this soon, before any response, counts as a rapid reset (CVE-2023-44487). A client that waits
+/// longer is held back by the limit on concurrent streams.
+const RAPID_RESET_AGE: Duration = Duration::from_millis(10);
+/// Burst of rapid resets. It is large because a server that was paused finds ordinary requests and their cancellations side by
+/// side in its socket buffer.
+const RAPID_RESETS_MAX: f64 = 100_000.0;
+/// Refill rate of both limits.
+const REFILL_PER_SECOND: f64 = 1_000.0;
 
 /// grpc-go's text; its clients double their ping interval when they read it.
-pub(super) const TOO_MANY_PINGS: Fault = Fault(Reason::Calm, "too_many_pings");
+const TOO_MANY_PINGS: Fault = Fault(Reason::Calm, "too_many_pings");
 const TOO_MANY_FRAMES: Fault = Fault(Reason::Calm, "too_many_empty_frames");
+const TOO_MANY_RESETS: Fault = Fault(Reason::Calm, "too_many_resets");
+
+#[derive(Debug)]
+struct TokenBucket {
+    capacity: f64,
+    tokens: f64,
+    refilled: Option<Instant>,
+}
+
+impl TokenBucket {
+    fn full(capacity: f64) -> TokenBucket {
+        TokenBucket { capacity, tokens: capacity, refilled: None }
+    }
+
+    /// False if there were not enough tokens.
+    fn take(&mut self, tokens: f64, now: Instant) -> bool {
+        let since = self.refilled.replace(now).map_or(Duration::ZERO, |at| now.duration_since(at));
+        let refilled = self.tokens + since.as_secs_f64() * REFILL_PER_SECOND;
+        self.tokens = refilled.min(self.capacity) - tokens;
+        self.tokens >= 0.0
+    }
+}
 
 /// What one client has done.
 #[derive(Debug)]
 pub(super) struct Activity {
-    ping_min: Duration,
+    ping_min: Option<Duration>,
     last_ping: Option<Instant>,
     strikes: u32,
-    /// The server has sent headers or data since the last ping, which wipes out strikes.
+    /// The server has sent headers or data since the last ping, which clears the strikes.
     has_answered: bool,
-    allowance: f64,
-    refilled: Option<Instant>,
+    idle_frames: TokenBucket,
+    rapid_resets: TokenBucket,
+    /// Streams opened minus resets received: a client may reset each stream once, even if the server has just closed it.
+    resets_allowed: u32,
 }
 
 impl Activity {
-    pub(super) fn new(ping_min: Duration) -> Activity {
+    /// Without `ping_min`, pings are limited only like other frames that carry no request.
+    pub(super) fn new(ping_min: Option<Duration>) -> Activity {
         Activity {
             ping_min,
             last_ping: None,
             strikes: 0,
             has_answered: false,
-            allowance: IDLE_FRAMES_MAX,
-            refilled: None,
+            idle_frames: TokenBucket::full(IDLE_FRAMES_MAX),
+            rapid_resets: TokenBucket::full(RAPID_RESETS_MAX),
+            resets_allowed: 0,
         }
     }
 
-    /// Notes that the server has sent something of an answer.
-    pub(super) fn answered(&mut self) {
-        self.has_answered = true;
+    /// Records a new stream.
+    pub(super) fn opened(&mut self) {
+        self.resets_allowed = self.resets_allowed.saturating_add(1);
     }
 
-    /// Judges a ping.
+    /// Records that the server has sent part of a response.
+    pub(super) fn answered(&mut self) {
+        self.has_answered = true;
+        // A busy client may cancel a share of its requests early, for example when it hedges them.
+        self.rapid_resets.tokens += 1.0;
+    }
+
+    /// Accounts for a RST_STREAM. `unanswered_since` is when the stream was opened, if it is open and has no response yet.
+    pub(super) fn reset(
+        &mut self,
+        unanswered_since: Option<Instant>,
+        now: Instant,
+    ) -> Result<(), Fault> {
+        let is_rapid = unanswered_since.is_some_and(|at| now.duration_since(at) < RAPID_RESET_AGE);
+        if is_rapid && !self.rapid_resets.take(1.0, now) {
+            return Err(TOO_MANY_RESETS);
+        }
+        if self.resets_allowed == 0 {
+            return self.spend(1, now);
+        }
+        self.resets_allowed -= 1;
+        Ok(())
+    }
+
+    /// Accounts for a ping.
     pub(super) fn ping(&mut self, has_calls: bool, now: Instant) -> Result<(), Fault> {
         let last = self.last_ping.replace(now);
         if std::mem::take(&mut self.has_answered) {
             self.strikes = 0;
             return Ok(());
         }
-        let min = if has_calls { self.ping_min } else { IDLE_PING_MIN };
+        let Some(ping_min) = self.ping_min else { return self.spend(1, now) };
+        let min = if has_calls { ping_min } else { IDLE_PING_MIN };
         if last.is_some_and(|last| now.duration_since(last) < min) {
             self.strikes += 1;
         }
         if self.strikes > STRIKES_MAX { Err(TOO_MANY_PINGS) } else { Ok(()) }
     }
 
-    /// Pays for a frame that makes as much work as so many.
+    /// Accounts for a frame that carries no request and costs as much as `frames` simple ones.
     pub(super) fn spend(&mut self, frames: usize, now: Instant) -> Result<(), Fault> {
-        let since = self.refilled.replace(now).map_or(Duration::ZERO, |at| now.duration_since(at));
-        let refilled = self.allowance + since.as_secs_f64() * IDLE_FRAMES_PER_SECOND;
-        self.allowance = refilled.min(IDLE_FRAMES_MAX) - frames as f64;
-        if self.allowance < 0.0 { Err(TOO_MANY_FRAMES) } else { Ok(()) }
+        if self.idle_frames.take(frames as f64, now) { Ok(()) } else { Err(TOO_MANY_FRAMES) }
     }
 }
 
@@ -78,13 +132,13 @@ mod tests {
     fn pings_are_judged_as_grpc_go_does() {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
-        let mut idle = Activity::new(Duration::from_secs(5));
+        let mut idle = Activity::new(Some(Duration::from_secs(5)));
         for n in 0..3 {
             assert_eq!(idle.ping(false, at(100 * n)), Ok(()));
         }
         assert_eq!(idle.ping(false, at(300)), Err(TOO_MANY_PINGS));
 
-        let mut busy = Activity::new(Duration::from_secs(5));
+        let mut busy = Activity::new(Some(Duration::from_secs(5)));
         for n in 0..50 {
             assert_eq!(busy.ping(true, at(5 * n)), Ok(()));
         }
@@ -98,7 +152,7 @@ mod tests {
     #[test]
     fn transfers_may_be_measured() {
         let now = Instant::now();
-        let mut activity = Activity::new(Duration::from_secs(5));
+        let mut activity = Activity::new(Some(Duration::from_secs(5)));
         for _ in 0..1000 {
             activity.answered();
             assert_eq!(activity.ping(true, now), Ok(()));
@@ -109,9 +163,37 @@ mod tests {
     #[test]
     fn empty_frames_have_an_allowance() {
         let start = Instant::now();
-        let mut activity = Activity::new(Duration::from_secs(5));
+        let mut activity = Activity::new(Some(Duration::from_secs(5)));
         let told = (0..10_001).map(|_| activity.spend(1, start));
         assert_eq!(told.filter(Result::is_err).count(), 1);
         assert_eq!(activity.spend(1, start + Duration::from_secs(3)), Ok(()));
+    }
+
+    /// Without the gRPC policy, only a flood of pings ends the connection.
+    #[test]
+    fn pings_without_a_policy_are_rate_limited() {
+        let (now, mut activity) = (Instant::now(), Activity::new(None));
+        assert_eq!((0..20_000).position(|_| activity.ping(false, now).is_err()), Some(10_000));
+    }
+
+    #[test]
+    fn only_rapid_and_repeated_resets_are_limited() {
+        let opened = Instant::now();
+        let accepted = |unanswered_since, now, before: fn(&mut Activity)| {
+            let mut activity = Activity::new(None);
+            (0..300_000).position(|_| {
+                before(&mut activity);
+                activity.reset(unanswered_since, now).is_err()
+            })
+        };
+        let hedged = |activity: &mut Activity| {
+            activity.opened();
+            activity.answered();
+        };
+        assert_eq!(accepted(None, opened, Activity::opened), None);
+        assert_eq!(accepted(Some(opened), opened + RAPID_RESET_AGE, Activity::opened), None);
+        assert_eq!(accepted(Some(opened), opened, hedged), None);
+        assert_eq!(accepted(Some(opened), opened, Activity::opened), Some(100_000));
+        assert_eq!(accepted(None, opened, |_| {}), Some(10_000));
     }
 }

@@ -1,7 +1,7 @@
 //! Answers on their way out, within what the client allows.
 
 use super::connection::{Connection, SENDING_MAX};
-use super::frame::{PAYLOAD_MAX, Reason, put_headers};
+use super::frame::{PAYLOAD_MAX, Reason};
 use super::hpack::{CALL_HEAD, GOOD_END, block};
 use super::streams::{Answer, Place, Sending, Source};
 use crate::body::{PIECE_BYTES, ResponseBody};
@@ -41,17 +41,17 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             Ok(reply) => reply,
             Err(status) => {
                 let head = block(Some(StatusCode::OK), &status_headers(&status, true));
-                put_headers(self.output.tail(), id, &head, true);
+                self.output.headers(id, &head, true);
                 return self.close(place);
             }
         };
-        put_headers(self.output.tail(), id, CALL_HEAD, false);
+        self.output.headers(id, CALL_HEAD, false);
         let length = reply.message.len();
         let room = self.outbound.min(stream.outbound + self.stream_window);
         if reply.share.is_none() && length <= PAYLOAD_MAX && length as i64 <= room {
             self.outbound -= length as i64;
             self.output.data(id, reply.message, false);
-            put_headers(self.output.tail(), id, GOOD_END, true);
+            self.output.headers(id, GOOD_END, true);
             return self.close(place);
         }
         let end = || Source::End(Some(GOOD_END.to_vec()));
@@ -92,7 +92,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             stream.answer = Answer::Sending(Box::new(sending));
         }
         self.activity.answered();
-        put_headers(self.output.tail(), id, &block(Some(head.status), &head.headers), is_end);
+        self.output.headers(id, &block(Some(head.status), &head.headers), is_end);
         if is_end { self.close(place) } else { self.send(place) }
     }
 
@@ -112,7 +112,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 && let Source::End(end) = &sending.source
             {
                 match end {
-                    Some(end) => put_headers(self.output.tail(), stream.id, end, true),
+                    Some(end) => self.output.headers(stream.id, end, true),
                     None => self.output.data(stream.id, Bytes::new(), true),
                 }
                 return self.close(place);
@@ -161,7 +161,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     }
 
     /// Ends a stream whose answer has been sent. What the client still wants to say of it, nobody reads.
-    fn close(&mut self, place: usize) {
+    pub(super) fn close(&mut self, place: usize) {
         let Some(stream) = self.streams.remove(place) else { return };
         if !matches!(stream.request, super::streams::Request::Over) {
             self.reset(stream.id, Reason::None);
@@ -208,7 +208,7 @@ impl Sending {
 }
 
 /// A status as headers: of an answer that is nothing else, or behind one.
-fn status_headers(status: &Status, is_alone: bool) -> HeaderMap {
+pub(super) fn status_headers(status: &Status, is_alone: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
     if is_alone {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));

@@ -59,9 +59,12 @@ impl Inbox {
         if state.is_left {
             return false;
         }
-        state.waiting_bytes += piece.len();
-        state.pieces.push_back(Bytes::copy_from_slice(piece));
-        state.wake();
+        // Flow control does not bound empty pieces.
+        if !piece.is_empty() {
+            state.waiting_bytes += piece.len();
+            state.pieces.push_back(Bytes::copy_from_slice(piece));
+            state.wake();
+        }
         true
     }
 

@@ -9,8 +9,9 @@ use super::frame::{
 };
 use super::head::{HEADERS_BYTES_MAX, Heads};
 use super::hpack::Broken;
+use super::keepalive::{Due, Keepalive};
 use super::output::Output;
-use super::streams::Streams;
+use super::streams::{Answer, Streams};
 use super::wakes::Wakes;
 use crate::service::ClientService;
 use std::cell::Cell;
@@ -46,8 +47,8 @@ thread_local! {
 pub(crate) struct Limits {
     /// Calls at a time.
     pub streams_max: u32,
-    /// Shortest time between a client's pings.
-    pub ping_min: Duration,
+    /// Shortest time between a client's pings; `None` where grpc-go's ping policy does not apply.
+    pub ping_min: Option<Duration>,
     /// Time of silence after which the client is asked whether it is there, and time for its answer.
     pub keepalive: Option<(Duration, Duration)>,
 }
@@ -91,14 +92,6 @@ pub(super) enum Leaving {
     After(u32),
 }
 
-/// Pings of ours.
-struct Keepalive {
-    interval: Duration,
-    timeout: Duration,
-    sleep: Pin<Box<tokio::time::Sleep>>,
-    is_asked: bool,
-}
-
 /// A client's connection.
 pub(crate) struct Connection<T, S> {
     pub(super) socket: T,
@@ -110,10 +103,13 @@ pub(crate) struct Connection<T, S> {
     pub(super) heads: Heads,
     has_settings: bool,
     pub(super) newest: u32,
+    /// The highest stream that the server has reset or ignored. Frames for closed streams up to this one may have been in flight
+    /// at the time and are discarded (RFC 9113, section 5.1).
+    pub(super) discard_up_to: u32,
     pub(super) leaving: Leaving,
     pub(super) activity: Activity,
     keepalive: Option<Keepalive>,
-    last_read: Instant,
+    pub(super) last_read: Instant,
     /// What the client may still send, and what was taken since it was last told.
     pub(super) inbound: i64,
     pub(super) taken: usize,
@@ -140,12 +136,6 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         ];
         frame::put_settings(output.tail(), &settings);
         frame::put_window_update(output.tail(), 0, CONNECTION_WINDOW - FIRST_WINDOW);
-        let keepalive = limits.keepalive.map(|(interval, timeout)| Keepalive {
-            interval,
-            timeout,
-            sleep: Box::pin(tokio::time::sleep(interval)),
-            is_asked: false,
-        });
         Connection {
             socket,
             service,
@@ -154,9 +144,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             heads: Heads::new(),
             has_settings: false,
             newest: 0,
+            discard_up_to: 0,
             leaving: Leaving::No,
             activity: Activity::new(limits.ping_min),
-            keepalive,
+            keepalive: limits.keepalive.map(Keepalive::new),
             last_read: Instant::now(),
             inbound: i64::from(CONNECTION_WINDOW),
             taken: 0,
@@ -184,7 +175,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 } else {
                     tracing::debug!(?fault, "client connection ended");
                 }
-                frame::put_goaway(self.output.tail(), self.newest, fault);
+                // A later GOAWAY must not name a higher stream than an earlier one (RFC 9113, section 6.8).
+                let last = if let Leaving::After(last) = self.leaving { last } else { self.newest };
+                frame::put_goaway(self.output.tail(), last, fault);
             }
         }
         // Whatever was under way is over for those who made it, too.
@@ -245,23 +238,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// Pings a client that has been silent for long, and gives one up that does not answer.
     fn look_after(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
         let Some(keepalive) = &mut self.keepalive else { return Ok(()) };
-        while keepalive.sleep.as_mut().poll(cx).is_ready() {
-            let silent = self.last_read.elapsed();
-            let next = if silent < keepalive.interval {
-                keepalive.is_asked = false;
-                keepalive.interval - silent
-            } else if keepalive.is_asked {
-                let text = "the client has not answered a ping";
+        while let Poll::Ready(due) = keepalive.poll(self.last_read, cx) {
+            if let Due::Close = due {
+                let text = "keepalive ping not acknowledged within the timeout";
                 return Err(End::Broken(io::Error::new(io::ErrorKind::TimedOut, text)));
-            } else {
-                keepalive.is_asked = true;
-                frame::put_ping(self.output.tail(), 0, &[0; 8]);
-                if let Poll::Ready(Err(error)) = self.output.poll_write(&mut self.socket, cx) {
-                    return Err(End::Broken(error));
-                }
-                keepalive.timeout
-            };
-            keepalive.sleep.as_mut().reset(tokio::time::Instant::now() + next);
+            }
+            frame::put_ping(self.output.tail(), 0, &[0; 8]);
+            if let Poll::Ready(Err(error)) = self.output.poll_write(&mut self.socket, cx) {
+                return Err(End::Broken(error));
+            }
         }
         Ok(())
     }
@@ -292,6 +277,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             return Err(End::Gone);
         }
         self.last_read = Instant::now();
+        if let Some(keepalive) = &mut self.keepalive {
+            keepalive.received();
+        }
         let bytes = &buffer[..before + read];
         let taken = self.take_frames(bytes)?;
         self.unread.clear();
@@ -345,12 +333,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             PRIORITY => self.take_priority(head, payload),
             PUSH_PROMISE => Err(Fault(Reason::Protocol, "clients promise nothing")),
             GOAWAY => Ok(()),
-            _ => self.activity.spend(1, Instant::now()),
+            _ => self.activity.spend(1, self.last_read),
         }
     }
 
     fn take_priority(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
-        self.activity.spend(1, Instant::now())?;
+        self.activity.spend(1, self.last_read)?;
         if payload.len() != 5 {
             self.reset(head.stream, Reason::FrameSize);
         } else if number(payload) == Some(head.stream) {
@@ -363,16 +351,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let payload: &[u8; 8] =
             payload.try_into().map_err(|_| Fault(Reason::FrameSize, "a ping of another length"))?;
         if !head.has(ACK) {
-            self.activity.ping(self.streams.len() > 0, Instant::now())?;
             frame::put_ping(self.output.tail(), ACK, payload);
-            return Ok(());
+            return self.activity.ping(self.streams.len() > 0, self.last_read);
         }
         if self.leaving == Leaving::Told && *payload == LEAVING {
             self.leaving = Leaving::After(self.newest);
             frame::put_goaway(self.output.tail(), self.newest, Fault(Reason::None, ""));
             return Ok(());
         }
-        self.activity.spend(1, Instant::now())
+        self.activity.spend(1, self.last_read)
     }
 
     fn take_settings(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
@@ -381,7 +368,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             return Err(Fault(Reason::FrameSize, "settings of another length"));
         }
         // A new size of windows may wake every call.
-        self.activity.spend(1 + self.streams.len() / 64, Instant::now())?;
+        self.activity.spend(1 + self.streams.len() / 64, self.last_read)?;
         if head.has(ACK) {
             return Ok(());
         }
@@ -389,6 +376,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             let [a, b, value @ ..] = *setting;
             let value = u32::from_be_bytes(value);
             match u16::from_be_bytes([a, b]) {
+                frame::SETTING_HEADER_TABLE => self.output.header_table_changed(),
                 frame::SETTING_PUSH if value > 1 => {
                     return Err(Fault(Reason::Protocol, "a setting that cannot be"));
                 }
@@ -430,9 +418,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let Some(stream) = self.streams.get(place) else { return Ok(()) };
         stream.outbound += more;
         if more == 0 {
-            self.reset(head.stream, Reason::Protocol);
+            self.reject(head.stream, Reason::Protocol)?;
         } else if stream.outbound + self.stream_window > WINDOW_MAX {
-            self.reset(head.stream, Reason::FlowControl);
+            self.reject(head.stream, Reason::FlowControl)?;
         } else {
             self.due.push(place);
         }
@@ -444,15 +432,14 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             return Err(Fault(Reason::FrameSize, "a reset of another length"));
         }
         self.stray(head.stream)?;
-        if let Some(place) = self.streams.find(head.stream) {
-            self.streams.remove(place);
-        }
-        self.activity.spend(1, Instant::now())
+        let stream = self.streams.find(head.stream).and_then(|place| self.streams.remove(place));
+        let unanswered = stream.filter(|stream| !matches!(stream.answer, Answer::Sending(_)));
+        self.activity.reset(unanswered.map(|stream| stream.opened), self.last_read)
     }
 
     /// Judges a frame for a stream that is not there: it may have ended a moment ago, or never begun.
     pub(super) fn stray(&self, stream: u32) -> Result<(), Fault> {
-        if stream > self.newest {
+        if stream > self.newest || stream.is_multiple_of(2) {
             return Err(Fault(Reason::Protocol, "a frame on a stream that has not begun"));
         }
         Ok(())

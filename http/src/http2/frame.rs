@@ -30,6 +30,7 @@ pub(super) const END_HEADERS: u8 = 0x4;
 pub(super) const PADDED: u8 = 0x8;
 pub(super) const WITH_PRIORITY: u8 = 0x20;
 
+pub(super) const SETTING_HEADER_TABLE: u16 = 1;
 pub(super) const SETTING_PUSH: u16 = 2;
 pub(super) const SETTING_STREAMS_MAX: u16 = 3;
 pub(super) const SETTING_WINDOW: u16 = 4;
@@ -46,6 +47,7 @@ pub(super) enum Reason {
     StreamClosed = 5,
     FrameSize = 6,
     Refused = 7,
+    Cancel = 8,
     Compression = 9,
     Calm = 11,
 }

@@ -2,10 +2,12 @@
 //! and again.
 
 use super::hpack::{Broken, Decoder, Field, Name};
+use crate::grpc_headers::{Deadline, is_grpc, validate_rpc};
 use http::header::{CONNECTION, CONTENT_LENGTH, TE, TRANSFER_ENCODING, UPGRADE};
 use http::uri::{Authority, PathAndQuery, Scheme};
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use std::sync::Arc;
+use std::time::Duration;
 
 /// Bytes of a request's decoded headers. A token is the longest of them.
 pub(super) const HEADERS_BYTES_MAX: usize = 64 * 1024;
@@ -22,6 +24,9 @@ pub struct RequestHead {
     headers: HeaderMap,
     /// Bytes that the body must have, where the client says it.
     pub(super) body_bytes: Option<u64>,
+    is_valid_rpc: bool,
+    /// The `grpc-timeout` of a valid RPC.
+    pub(super) timeout: Option<Duration>,
 }
 
 /// Why a request is not served though its headers could be read.
@@ -43,6 +48,11 @@ impl RequestHead {
         &self.headers
     }
 
+    /// Whether this is a gRPC request that [`validate_rpc`] accepts.
+    pub fn is_valid_rpc(&self) -> bool {
+        self.is_valid_rpc
+    }
+
     /// Method, scheme, path and authority, as the client wrote them.
     pub(crate) fn pseudo_headers(&self) -> [(&'static str, &str); 4] {
         let authority = self.authority.as_ref().map_or("", |value| value.to_str().unwrap_or(""));
@@ -55,12 +65,15 @@ impl RequestHead {
     }
 
     /// The request for those who want it whole.
-    pub(super) fn request(&self) -> Request<()> {
+    pub(super) fn request(&self, deadline: Option<Deadline>) -> Request<()> {
         let mut request = Request::new(());
         *request.method_mut() = self.method.clone();
         *request.version_mut() = Version::HTTP_2;
         *request.uri_mut() = self.uri();
         *request.headers_mut() = self.headers.clone();
+        if let Some(deadline) = deadline {
+            request.extensions_mut().insert(deadline);
+        }
         request
     }
 
@@ -163,7 +176,18 @@ impl Parts {
             None => None,
         };
         let (scheme, authority, headers) = (self.scheme, self.authority, self.headers);
-        Ok(RequestHead { method, scheme, authority, path, headers, body_bytes })
+        let rpc = is_grpc(&headers).then(|| validate_rpc(&method, &headers).ok()).flatten();
+        let (is_valid_rpc, timeout) = (rpc.is_some(), rpc.flatten());
+        Ok(RequestHead {
+            method,
+            scheme,
+            authority,
+            path,
+            headers,
+            body_bytes,
+            is_valid_rpc,
+            timeout,
+        })
     }
 }
 

@@ -10,9 +10,11 @@ mod activity;
 mod answers;
 mod body;
 mod connection;
+mod deadlines;
 mod frame;
 mod head;
 mod hpack;
+mod keepalive;
 #[cfg(any(test, feature = "fuzz"))]
 pub mod nonsense;
 mod output;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, duplex};
 
 pub(super) const LIMITS: Limits =
-    Limits { streams_max: 100, ping_min: Duration::from_secs(5), keepalive: None };
+    Limits { streams_max: 100, ping_min: Some(Duration::from_secs(5)), keepalive: None };
 
 /// Says `bytes` to a connection, in pieces of so many, after the settings that each client begins with. The connection ends or
 /// goes on, and what it says are whole frames.

@@ -1,6 +1,7 @@
 //! Bytes on their way to the socket. Small ones are put side by side, large ones are passed on as they are.
 
-use super::frame::{DATA, END_STREAM, put_head};
+use super::frame::{DATA, END_STREAM, put_head, put_headers};
+use super::hpack::EMPTY_TABLE;
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -21,6 +22,7 @@ pub(super) struct Output {
     before: VecDeque<Bytes>,
     before_bytes: usize,
     tail: BytesMut,
+    owes_table_size: bool,
 }
 
 impl Output {
@@ -32,6 +34,21 @@ impl Output {
     /// Where small frames are written.
     pub(super) fn tail(&mut self) -> &mut BytesMut {
         &mut self.tail
+    }
+
+    /// Records that the client has set SETTINGS_HEADER_TABLE_SIZE. The next header block must begin with a size update, even
+    /// though responses never use the table (RFC 7541, section 4.2).
+    pub(super) fn header_table_changed(&mut self) {
+        self.owes_table_size = true;
+    }
+
+    /// A header block.
+    pub(super) fn headers(&mut self, stream: u32, block: &[u8], is_end: bool) {
+        if std::mem::take(&mut self.owes_table_size) {
+            put_headers(&mut self.tail, stream, &[EMPTY_TABLE, block].concat(), is_end);
+        } else {
+            put_headers(&mut self.tail, stream, block, is_end);
+        }
     }
 
     /// A DATA frame.

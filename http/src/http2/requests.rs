@@ -6,6 +6,7 @@ use super::frame::{self, END_HEADERS, END_STREAM, Fault, Head, Reason, WITH_PRIO
 use super::head::{BadHead, HEADERS_BYTES_MAX, RequestHead};
 use super::hpack;
 use super::streams::{Answer, Message, Place, Request, Stream};
+use crate::grpc_headers::Deadline;
 use crate::http2_debug;
 use crate::request_budget::{CALL_BYTES, Reservation};
 use crate::service::{ClientService, IncomingBody, PREFIX_BYTES};
@@ -13,7 +14,6 @@ use bytes::Bytes;
 use http::{HeaderMap, Method, StatusCode};
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Instant;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 
@@ -23,6 +23,8 @@ const CONTINUATIONS_MAX: usize = 32;
 const PIECES_BYTES: usize = 16 * 1024;
 /// Room behind a message, for the header of the log entry that it may become.
 const SPARE_BYTES: usize = 64;
+/// Padding that is worth a WINDOW_UPDATE. Consumed data can hold back another half of the window, so this must be well below half.
+const PADDING_CREDIT_BYTES: usize = STREAM_WINDOW as usize / 8;
 
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     pub(super) fn take_headers(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
@@ -65,20 +67,25 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             self.heads.skip(block)?;
             let place = self.streams.find(id);
             let is_over = |stream: &mut Stream| matches!(stream.request, Request::Over);
-            match place {
+            return match place {
                 Some(place) if self.streams.get(place).is_some_and(is_over) => {
-                    self.reset(id, Reason::StreamClosed);
+                    self.reject(id, Reason::StreamClosed)
                 }
-                Some(place) if is_end => self.finish_request(place),
-                Some(_) => self.reset(id, Reason::Protocol),
-                None => self.reset(id, Reason::StreamClosed),
-            }
-            return Ok(());
+                Some(place) if is_end => {
+                    self.finish_request(place);
+                    Ok(())
+                }
+                Some(_) => self.reject(id, Reason::Protocol),
+                None if id <= self.discard_up_to => self.activity.spend(1, self.last_read),
+                None => self.reject(id, Reason::StreamClosed),
+            };
         }
         let head = self.heads.read(block)?;
         self.newest = id;
+        self.activity.opened();
         if matches!(self.leaving, Leaving::After(last) if id > last) {
             // The client knows by now that nobody has seen this one.
+            self.discard_up_to = id;
             return Ok(());
         }
         if self.streams.len() >= self.limits.streams_max as usize {
@@ -87,11 +94,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         match head {
             Ok(head) => self.open(id, &head, is_end),
-            Err(BadHead::Malformed) => self.reset(id, Reason::Protocol),
+            Err(BadHead::Malformed) => self.reject(id, Reason::Protocol)?,
             Err(BadHead::TooLarge) => {
                 let status = StatusCode::REQUEST_HEADER_FIELDS_TOO_LARGE;
                 let answer = hpack::block(Some(status), &HeaderMap::new());
-                frame::put_headers(self.output.tail(), id, &answer, true);
+                self.output.headers(id, &answer, true);
                 if !is_end {
                     self.reset(id, Reason::None);
                 }
@@ -103,10 +110,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     fn open(&mut self, id: u32, head: &Arc<RequestHead>, is_end: bool) {
         http2_debug::show(head);
         let (place, call) = self.streams.reserve(&self.wakes);
+        let opened = self.last_read;
+        let deadline = head.timeout.and_then(|timeout| Deadline::after(opened, timeout));
         if let Some(bytes_max) = self.service.message_max(head).filter(|_| !is_end) {
             let (head, bytes) = (head.clone(), Vec::new());
             let message = Message { head, bytes, bytes_max, held: None, taken: 0 };
-            self.streams.begin(place, Stream::new(id, Request::Message(message)));
+            self.streams.begin(place, Stream::new(id, Request::Message(message), opened, deadline));
             // It is looked at once all that is there has been read: most messages are whole by then.
             self.due.push(place);
             return;
@@ -115,9 +124,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         if is_end {
             inbox.finish();
         }
-        let request = head.request().map(|()| IncomingBody::Http2(body));
+        let request = head.request(deadline).map(|()| IncomingBody::Http2(body));
         let wants_no_body = request.method() == Method::HEAD;
-        let mut stream = Stream::new(id, if is_end { Request::Over } else { Request::Body(inbox) });
+        let rest = if is_end { Request::Over } else { Request::Body(inbox) };
+        let mut stream = Stream::new(id, rest, opened, deadline);
         stream.answer = Answer::Call(self.service.call(request));
         stream.missing = head.body_bytes.filter(|_| !is_end);
         stream.wants_no_body = wants_no_body;
@@ -129,7 +139,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let data = head.unpadded(payload)?;
         let is_end = head.has(END_STREAM);
         if data.is_empty() && !is_end {
-            self.activity.spend(1, Instant::now())?;
+            self.activity.spend(1, self.last_read)?;
         }
         self.inbound -= payload.len() as i64;
         if self.inbound < 0 {
@@ -139,7 +149,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             self.stray(head.stream)?;
             // What was on its way when the stream ended.
             self.credit(payload.len());
-            self.reset(head.stream, Reason::StreamClosed);
+            if head.stream > self.discard_up_to {
+                self.reject(head.stream, Reason::StreamClosed)?;
+            }
             return Ok(());
         };
         let Some(stream) = self.streams.get(place) else { return Ok(()) };
@@ -155,10 +167,16 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         stream.missing = missing.flatten();
         if let Some(reason) = wrong {
             self.credit(payload.len());
-            self.reset(head.stream, reason);
-            return Ok(());
+            return self.reject(head.stream, reason);
         }
-        let read = self.put(place, data, is_end) + payload.len() - data.len();
+        // Padding counts against both windows, but no reader consumes it (RFC 9113, section 6.1).
+        let padding = payload.len() - data.len();
+        stream.padding += padding;
+        if stream.padding >= PADDING_CREDIT_BYTES && !is_end {
+            let bytes = std::mem::take(&mut stream.padding);
+            self.allow(place, bytes);
+        }
+        let read = self.put(place, data, is_end) + padding;
         self.credit(read);
         if is_end {
             self.finish_request(place);
@@ -231,15 +249,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let Request::Message(message) = std::mem::replace(&mut stream.request, next) else {
             return;
         };
-        let (head, bytes) = (message.head, Bytes::from(message.bytes));
+        let (head, bytes, deadline) = (message.head, Bytes::from(message.bytes), stream.deadline);
         let answer = if is_whole(&bytes) {
-            Answer::Reply(self.service.reply(&head, bytes))
+            Answer::Reply(self.service.reply(&head, bytes, deadline))
         } else {
             // Who reads the messages of all other calls says what is wrong with this one.
             let (inbox, body) = Inbox::open(self.streams.places[place].call.clone(), None);
             inbox.put(&bytes);
             inbox.finish();
-            let request = head.request().map(|()| IncomingBody::Http2(body));
+            let request = head.request(deadline).map(|()| IncomingBody::Http2(body));
             Answer::Call(self.service.call(request))
         };
         if let Some(stream) = self.streams.get(place) {
@@ -248,8 +266,16 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
     }
 
+    /// Resets a stream on which the client has violated the protocol. This is rate-limited, because provoking resets would
+    /// otherwise evade the limit on rapid resets (CVE-2025-8671).
+    pub(super) fn reject(&mut self, id: u32, reason: Reason) -> Result<(), Fault> {
+        self.reset(id, reason);
+        self.activity.spend(1, self.last_read)
+    }
+
     /// Ends a stream before its time.
     pub(super) fn reset(&mut self, id: u32, reason: Reason) {
+        self.discard_up_to = self.discard_up_to.max(id);
         frame::put_reset(self.output.tail(), id, reason);
         if let Some(place) = self.streams.find(id) {
             self.streams.remove(place);
@@ -286,6 +312,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         // Also where the call has ended meanwhile: the next one in this place must be woken again.
         call.looked_at();
         let Some(stream) = stream else { return };
+        if stream.is_expired_on_arrival() {
+            return self.enforce_deadline(place);
+        }
         let mut cx = Context::from_waker(waker);
         match &mut stream.answer {
             Answer::Awaited => {
@@ -315,6 +344,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 self.allow(place, taken);
             }
         }
+        self.enforce_deadline(place);
     }
 }
 

@@ -6,12 +6,16 @@ use super::head::RequestHead;
 use super::wakes::{CallWaker, Wakes};
 use crate::answer_budget::Share;
 use crate::body::ResponseBody;
+use crate::grpc_headers::Deadline;
 use crate::request_budget::Reservation;
 use crate::service::{Answering, Replying};
 use bytes::Bytes;
 use std::collections::HashMap;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::task::Waker;
+use std::time::Instant;
+use tokio::time::Sleep;
 
 /// One call.
 pub(super) struct Stream {
@@ -22,12 +26,19 @@ pub(super) struct Stream {
     pub outbound: i64,
     /// What the client may still send.
     pub inbound: i64,
+    /// Bytes of padding that have not been returned to `inbound` yet.
+    pub padding: usize,
     /// Bytes that are missing of a body whose length was told.
     pub missing: Option<u64>,
     /// It asks for the head alone.
     pub wants_no_body: bool,
     /// It stands among those that wait for room on the connection.
     pub is_waiting: bool,
+    /// When its headers were read.
+    pub opened: Instant,
+    pub deadline: Option<Deadline>,
+    /// Wakes the stream at its deadline. Created when the stream first has to wait.
+    pub timer: Option<Pin<Box<Sleep>>>,
 }
 
 /// What comes from the client.
@@ -82,16 +93,25 @@ pub(super) enum Source {
 }
 
 impl Stream {
-    pub(super) fn new(id: u32, request: Request) -> Stream {
+    pub(super) fn new(
+        id: u32,
+        request: Request,
+        opened: Instant,
+        deadline: Option<Deadline>,
+    ) -> Stream {
         Stream {
             id,
             request,
             answer: Answer::Awaited,
             outbound: 0,
             inbound: i64::from(STREAM_WINDOW),
+            padding: 0,
             missing: None,
             wants_no_body: false,
             is_waiting: false,
+            opened,
+            deadline,
+            timer: None,
         }
     }
 }

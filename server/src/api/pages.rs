@@ -5,7 +5,8 @@ use super::{scrape, vars};
 use crate::types::ETCD_VERSION;
 use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST};
-use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
+use http::request::Parts;
+use http::{HeaderValue, Method, Request, Response, StatusCode};
 use quorate_http::Serves;
 use quorate_proto::etcdserverpb::{AlarmType, RangeRequest};
 
@@ -13,13 +14,14 @@ use quorate_proto::etcdserverpb::{AlarmType, RangeRequest};
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 /// Answers a request that is no gRPC call.
-pub async fn answer(context: &SharedContext, method: &Method, uri: &Uri) -> Response<Bytes> {
+pub async fn answer(context: &SharedContext, request: &Parts) -> Response<Bytes> {
+    let Parts { method, uri, headers, .. } = request;
     let query = Query::parse(uri.query().unwrap_or_default());
     let is_get = method == Method::GET;
     match uri.path() {
         "/health" if is_get => health(context, &query).await,
         "/version" if is_get => version(context),
-        "/metrics" => scrape::answer(context),
+        "/metrics" => scrape::answer(context, headers),
         "/debug/vars" if is_get => vars::answer(context),
         "/health" | "/version" | "/debug/vars" => not_allowed(),
         path => match Probe::from_path(path) {

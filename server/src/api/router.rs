@@ -8,13 +8,13 @@ use super::context::SharedContext;
 use super::straight::{CallerParts, Ending, Handlers, StraightCall};
 use super::{pages, v2};
 use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, Response};
+use http::{HeaderMap, HeaderValue, Request, Response, Version};
 use hyper::body::Body;
 use quorate_http::gateway::{Calls, Gateway, SchemaError};
 use quorate_http::{
-    Answering, CallCounters, CertificateName, ClientService, IncomingBody, Leaderless, METHODS,
-    Method, PREFIX_BYTES, Paced, Replying, RequestBody, RequestBudget, RequestHead, ResponseBody,
-    Serves, Shape, Share, Shares,
+    Answering, CallCounters, CertificateName, ClientService, CountedCall, Deadline, IncomingBody,
+    Leaderless, METHODS, Method, PREFIX_BYTES, Paced, Replying, RequestBody, RequestBudget,
+    RequestHead, ResponseBody, Serves, Shape, Share, Shares, is_grpc, validate_rpc,
 };
 use quorate_proto::errors::EtcdError;
 use std::collections::HashMap;
@@ -22,7 +22,7 @@ use std::convert::Infallible;
 use std::future::{Future, ready};
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 use tower::Service;
@@ -111,7 +111,14 @@ impl ClientService for Router {
         if let Some(name) = &self.certificate_name {
             request.extensions_mut().insert(name.clone());
         }
-        let is_call = serves.takes_calls() && is_grpc(request.headers());
+        let is_call = serves.takes_calls()
+            && request.version() == Version::HTTP_2
+            && is_grpc(request.headers());
+        if is_call && let Err((code, status)) = validate_rpc(request.method(), request.headers()) {
+            let mut response = refusal(&status);
+            *response.status_mut() = code;
+            return Box::pin(ready(response));
+        }
         let known = inner.methods.get(request.uri().path()).filter(|_| is_call);
         match known.cloned() {
             Some(entry) => inner.answer_call(entry, request.map(RequestBody::incoming)),
@@ -136,21 +143,22 @@ impl ClientService for Router {
 
     fn message_max(&self, head: &RequestHead) -> Option<usize> {
         let headers = head.headers();
-        let is_ours = self.serves.takes_calls() && is_grpc(headers);
+        let is_ours = self.serves.takes_calls() && head.is_valid_rpc();
         let entry = self.inner.methods.get(head.path()).filter(|_| is_ours)?;
         let is_plain = headers.get("grpc-encoding").is_none_or(|name| name == "identity");
         let limit = self.inner.context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
         (entry.straight.is_some() && is_plain).then_some(limit)
     }
 
-    fn reply(&self, head: &RequestHead, message: Bytes) -> Replying {
+    fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> Replying {
         let known = self.inner.methods.get(head.path());
         let known = known.and_then(|entry| Some((entry, entry.straight?)));
         let Some((entry, method)) = known else {
             return Box::pin(ready(Err(Status::unimplemented(unknown_method(head.path())))));
         };
         let slow = self.inner.context.limits.slow_call;
-        let call = Ending::begin(entry.counters.clone(), slow, message.len() - PREFIX_BYTES);
+        let call =
+            Ending::begin(entry.counters.start(deadline), slow, message.len() - PREFIX_BYTES);
         if let Err(status) = self.inner.admit(entry, head.headers()) {
             return Box::pin(ready(call.end(Err(status))));
         }
@@ -196,10 +204,9 @@ impl Inner {
             Ok(encoding) => encoding,
             Err(status) => return Box::pin(ready(refusal(&status))),
         };
-        let started = Instant::now();
-        entry.counters.start();
+        let mut call = entry.counters.start(request.extensions().get().copied());
         if let Err(status) = self.admit(&entry, request.headers()) {
-            entry.counters.finish(status.code(), started);
+            call.finish(status.code());
             return Box::pin(ready(refusal(&status)));
         }
         let leaderless = self.leaderless(&entry, request.headers());
@@ -208,9 +215,9 @@ impl Inner {
         Box::pin(async move {
             let response = answer.await.unwrap_or_else(|never| match never {});
             if entry.shape == Shape::Unary {
-                self.note_slow(&entry, started.elapsed());
+                self.note_slow(&entry, call.elapsed());
             }
-            counted(response, &entry, started, leaderless)
+            counted(response, call, leaderless)
         })
     }
 
@@ -251,7 +258,7 @@ impl Inner {
 
     async fn page(&self, request: Request<RequestBody>) -> Response<ResponseBody> {
         let (parts, _) = request.into_parts();
-        pages::answer(&self.context, &parts.method, &parts.uri).await.map(ResponseBody::page)
+        pages::answer(&self.context, &parts).await.map(ResponseBody::page)
     }
 
     fn note_slow(&self, entry: &Entry, took: Duration) {
@@ -333,11 +340,6 @@ fn needs_leader(headers: &HeaderMap) -> bool {
     headers.get("hasleader").is_some_and(|value| value == "true")
 }
 
-fn is_grpc(headers: &HeaderMap) -> bool {
-    let content_type = headers.get(http::header::CONTENT_TYPE).map(HeaderValue::as_bytes);
-    content_type.is_some_and(|value| value.starts_with(b"application/grpc"))
-}
-
 /// grpc-go's texts for what it does not know.
 fn unknown_method(path: &str) -> String {
     let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
@@ -361,8 +363,7 @@ fn refusal(status: &Status) -> Response<ResponseBody> {
 /// Wraps the answer so that its end is counted, and gives an unreadable message the code and text of grpc-go.
 fn counted(
     mut response: Response<tonic::body::Body>,
-    entry: &Entry,
-    started: Instant,
+    mut call: CountedCall,
     leaderless: Option<Leaderless>,
 ) -> Response<ResponseBody> {
     let status = Status::from_header_map(response.headers());
@@ -374,18 +375,16 @@ fn counted(
         if let Ok(text) = HeaderValue::from_str(translated.message()) {
             headers.insert("grpc-message", text);
         }
-        entry.counters.finish(translated.code(), started);
+        call.finish(translated.code());
         return response.map(ResponseBody::plain);
     }
     if let Some(status) = status {
-        entry.counters.finish(status.code(), started);
+        call.finish(status.code());
         return response.map(ResponseBody::plain);
     }
-    let counters = Arc::clone(&entry.counters);
     let paced = response.extensions_mut().remove::<Shares>().map(Paced::new);
     let share = response.extensions_mut().remove::<Share>();
-    let response =
-        response.map(|body| ResponseBody::counted(body, counters, started, leaderless, paced));
+    let response = response.map(|body| ResponseBody::counted(body, call, leaderless, paced));
     match share {
         Some(share) => response.map(|body| body.with_share(share)),
         None => response,

@@ -5,17 +5,21 @@ use super::pages::{page, text_page};
 use crate::metrics::{Metrics, catch_up};
 use crate::types::ETCD_VERSION;
 use bytes::Bytes;
-use http::{Response, StatusCode};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING};
+use http::{HeaderMap, HeaderValue, Response, StatusCode};
 use prometheus::core::Collector as _;
 use prometheus::proto::MetricFamily;
 use quorate_proto::etcdserverpb::AlarmType;
 use rustix::process::{Resource, getrlimit};
+use std::io::{self, Write};
 
 /// Scrapes may come from several clients at once; counters are caught up by one at a time.
 static REFRESH: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
-/// Answers with the text of all metrics.
-pub fn answer(context: &Context) -> Response<Bytes> {
+/// Answers with the text of all metrics, compressed if the request headers ask for it.
+pub fn answer(context: &Context, headers: &HeaderMap) -> Response<Bytes> {
     let http = &context.metrics.http;
     http.scrapes_in_flight.inc();
     refresh(context);
@@ -24,17 +28,43 @@ pub fn answer(context: &Context) -> Response<Bytes> {
     match text {
         Ok(text) => {
             http.scrapes.with_label_values(&["200"]).inc();
-            page(
-                StatusCode::OK,
-                "text/plain; version=0.0.4; charset=utf-8; escaping=underscores",
-                text,
-            )
+            let content_type = "text/plain; version=0.0.4; charset=utf-8; escaping=underscores";
+            let mut response = page(StatusCode::OK, content_type, text);
+            if prefers_gzip(headers)
+                && let Ok(compressed) = gzip(response.body())
+            {
+                *response.body_mut() = compressed.into();
+                response.headers_mut().insert(CONTENT_ENCODING, HeaderValue::from_static("gzip"));
+            }
+            response
         }
         Err(error) => {
             http.scrapes.with_label_values(&["500"]).inc();
             text_page(StatusCode::INTERNAL_SERVER_ERROR, format!("{error}\n"))
         }
     }
+}
+
+/// Whether `Accept-Encoding` ranks gzip above no compression. A tie means no compression, as in Prometheus's Go library.
+fn prefers_gzip(headers: &HeaderMap) -> bool {
+    let weight = |coding: &str| {
+        let values =
+            headers.get_all(ACCEPT_ENCODING).iter().filter_map(|value| value.to_str().ok());
+        let weights = values.flat_map(|value| value.split(',')).filter_map(|item| {
+            let (name, parameter) = item.split_once(';').unwrap_or((item, "q=1"));
+            let weight: f32 = parameter.trim().strip_prefix("q=")?.parse().ok()?;
+            [coding, "*"].contains(&name.trim()).then_some(weight)
+        });
+        weights.fold(0.0, f32::max)
+    };
+    weight("gzip") > weight("identity")
+}
+
+fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
+    // The fastest level, because this runs on a thread that serves connections.
+    let mut encoder = GzEncoder::new(Vec::new(), Compression::fast());
+    encoder.write_all(bytes)?;
+    encoder.finish()
 }
 
 /// Writes what lives elsewhere into the metrics.

@@ -8,11 +8,10 @@ use super::status;
 use crate::raft::Received;
 use bytes::{Buf, Bytes};
 use prost::Message;
-use quorate_http::{CallCounters, PREFIX_BYTES, Reply, Share};
+use quorate_http::{CountedCall, PREFIX_BYTES, Reply, Share};
 use quorate_proto::etcdserverpb::lease_server::Lease;
 use quorate_proto::stored::kv_server::Kv;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
@@ -137,45 +136,29 @@ fn encoded<T: Message>(answer: Result<Response<T>, Status>) -> Result<Reply, Sta
 
 /// A call that is counted when it ends, or as cancelled when its client does not wait for that.
 pub(super) struct Ending {
-    counters: Arc<CallCounters>,
+    call: CountedCall,
     slow: Duration,
-    started: Instant,
-    is_over: bool,
 }
 
 impl Ending {
     /// A call begins with a message of so many bytes. It is warned of when it takes longer than `slow`.
-    pub(super) fn begin(counters: Arc<CallCounters>, slow: Duration, bytes: usize) -> Ending {
-        counters.start();
-        counters.receive_one(bytes);
-        Ending { counters, slow, started: Instant::now(), is_over: false }
+    pub(super) fn begin(call: CountedCall, slow: Duration, bytes: usize) -> Ending {
+        call.counters().receive_one(bytes);
+        Ending { call, slow }
     }
 
     /// The call ends.
     pub(super) fn end(mut self, answer: Result<Reply, Status>) -> Result<Reply, Status> {
         let code = answer.as_ref().map_or_else(Status::code, |_| Code::Ok);
         if let Ok(reply) = &answer {
-            self.counters.send_one(reply.message_bytes());
+            self.call.counters().send_one(reply.message_bytes());
         }
-        self.finish(code);
-        let took = self.started.elapsed();
+        self.call.finish(code);
+        let took = self.call.elapsed();
         if took > self.slow {
-            let (response_type, took_ms) = (self.counters.path(), took.as_millis() as u64);
+            let (response_type, took_ms) = (self.call.counters().path(), took.as_millis() as u64);
             tracing::warn!(response_type, took_ms, "request stats");
         }
         answer
-    }
-
-    fn finish(&mut self, code: Code) {
-        self.is_over = true;
-        self.counters.finish(code, self.started);
-    }
-}
-
-impl Drop for Ending {
-    fn drop(&mut self) {
-        if !self.is_over {
-            self.finish(Code::Cancelled);
-        }
     }
 }

@@ -3,7 +3,7 @@
 use super::ask::{Answer, Lone, etcd, etcdctl, ours, run, until};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
-    SETTINGS, Wire, call_headers, frame,
+    SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
 };
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -90,6 +90,22 @@ fn floods_end_their_own_connection() {
         let open = frame(HEADERS, END_HEADERS, stream, &headers);
         [open, frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
     };
+    let rapid_reset_of_requests = |n: u32| {
+        let stream = 2 * n + 1;
+        let open = frame(HEADERS, END_HEADERS, stream, &headers);
+        let request = frame(DATA, END_STREAM, stream, b"\0\0\0\0\x03\x0a\x01k");
+        [open, request, frame(RST_STREAM, 0, stream, &8_u32.to_be_bytes())].concat()
+    };
+    let repeated_reset = |n: u32| match n {
+        0 => frame(HEADERS, END_HEADERS, 1, &headers),
+        _ => frame(RST_STREAM, 0, 1, &8_u32.to_be_bytes()),
+    };
+    // A window update of zero makes the server reset the stream.
+    let provoked_reset = |n: u32| {
+        let stream = 2 * n + 1;
+        [frame(HEADERS, END_HEADERS, stream, &headers), frame(WINDOW_UPDATE, 0, stream, &[0; 4])]
+            .concat()
+    };
     let empty_data = |n: u32| match n {
         0 => frame(HEADERS, END_HEADERS, 1, &headers),
         _ => frame(DATA, 0, 1, &[]),
@@ -104,8 +120,11 @@ fn floods_end_their_own_connection() {
         _ => frame(CONTINUATION, 0, 1, &[]),
     };
     type Flood<'a> = (&'a str, &'a dyn Fn(u32) -> Vec<u8>);
-    let floods: [Flood<'_>; 6] = [
+    let floods: [Flood<'_>; 9] = [
         ("rapid reset", &rapid_reset),
+        ("rapid reset of complete requests", &rapid_reset_of_requests),
+        ("repeated reset", &repeated_reset),
+        ("provoked reset", &provoked_reset),
         ("settings", &|_| frame(SETTINGS, 0, 0, &[])),
         ("pings", &|_| frame(PING, 0, 0, &[0; 8])),
         ("empty data", &empty_data),

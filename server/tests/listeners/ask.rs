@@ -1,5 +1,7 @@
 //! How the suite starts members and calls them with other people's programs.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -39,7 +41,6 @@ pub fn run(program: &Path, args: &[String]) -> Answer {
 
 /// Runs a program to its end.
 pub fn run_with_input(program: &Path, args: &[String], input: &str) -> Answer {
-    use std::io::Write;
     let mut command = Command::new(program);
     command.env_remove("ETCDCTL_ENDPOINTS").env("ETCDCTL_API", "3").args(args);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -125,6 +126,24 @@ impl Lone {
         self.process.wait_ready(Duration::from_secs(60)).unwrap();
         self
     }
+}
+
+/// Starts a single member of Quorate and then one of etcd, each when the iterator reaches it, named `ours` and `etcd`.
+pub fn both(folder: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, Lone)> {
+    let programs = [("ours", ours()), ("etcd", etcd())];
+    programs
+        .into_iter()
+        .map(move |(kind, program)| (kind, Lone::plain(&program, folder, kind, flags)))
+}
+
+/// A value of the member's metrics.
+pub fn metric(port: u16, name: &str) -> u64 {
+    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
+    socket.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").unwrap();
+    let mut text = String::new();
+    socket.read_to_string(&mut text).unwrap();
+    let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
+    line.unwrap_or_else(|| panic!("no {name}")).parse::<f64>().unwrap() as u64
 }
 
 /// Looks again until it is so; the limit is for broken programs, not for slow machines.

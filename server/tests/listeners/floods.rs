@@ -1,7 +1,7 @@
 //! Requests that never end and answers that nobody takes, more of both than fits into memory: the member stays small and
 //! serves others, at once what is small, and what is large as soon as those who do nothing have given way.
 
-use super::ask::{Lone, ours, until};
+use super::ask::{Lone, metric, ours, until};
 use super::calls::{connect, framed, open, send};
 use bytes::Bytes;
 use h2::RecvStream;
@@ -81,16 +81,6 @@ async fn until_good(port: u16, path: &str, message: &impl Message) -> usize {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-}
-
-/// A value of the member's metrics.
-fn metric(port: u16, name: &str) -> u64 {
-    let mut socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-    socket.write_all(b"GET /metrics HTTP/1.1\r\nHost: a\r\nConnection: close\r\n\r\n").unwrap();
-    let mut text = String::new();
-    socket.read_to_string(&mut text).unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
-    line.unwrap_or_else(|| panic!("no {name}")).parse::<f64>().unwrap() as u64
 }
 
 #[track_caller]

@@ -15,6 +15,8 @@ mod crowd;
 mod early;
 mod floods;
 mod gateway_http2;
+mod grpc_headers;
+mod http2;
 mod names;
 mod passwords;
 mod refusals;

@@ -11,9 +11,12 @@ pub const RST_STREAM: u8 = 3;
 pub const SETTINGS: u8 = 4;
 pub const PING: u8 = 6;
 pub const GOAWAY: u8 = 7;
+pub const WINDOW_UPDATE: u8 = 8;
 pub const CONTINUATION: u8 = 9;
+pub const ACK: u8 = 1;
 pub const END_STREAM: u8 = 1;
 pub const END_HEADERS: u8 = 4;
+pub const PADDED: u8 = 8;
 
 /// A frame as it goes over the wire.
 pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
@@ -73,6 +76,50 @@ impl Wire {
         let mut wire = Wire::connect(port);
         wire.send(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat());
         wire
+    }
+
+    /// Connects and waits until the server has acknowledged the initial settings.
+    pub fn established(port: u16) -> Wire {
+        let mut wire = Wire::open(port);
+        wire.until_settings_ack();
+        wire
+    }
+
+    /// Waits until the server has processed everything sent so far, and returns what it sent meanwhile. Uses SETTINGS because
+    /// pings are rate-limited.
+    #[track_caller]
+    pub fn round_trip(&mut self) -> Vec<Received> {
+        self.send(&frame(SETTINGS, 0, 0, &[]));
+        self.until_settings_ack()
+    }
+
+    #[track_caller]
+    fn until_settings_ack(&mut self) -> Vec<Received> {
+        let mut received = Vec::new();
+        loop {
+            match self.expect_any("SETTINGS acknowledgement") {
+                got if got.kind == SETTINGS && got.flags == ACK => return received,
+                got => received.push(got),
+            }
+        }
+    }
+
+    /// Skips to the next frame of this type.
+    #[track_caller]
+    pub fn expect(&mut self, kind: u8, what: &str) -> Received {
+        loop {
+            let got = self.expect_any(what);
+            if got.kind == kind {
+                return got;
+            }
+        }
+    }
+
+    #[track_caller]
+    fn expect_any(&mut self, what: &str) -> Received {
+        let Some(got) = self.receive() else { panic!("{what}: connection closed or silent") };
+        assert_ne!(got.kind, GOAWAY, "{what}: {:?}", String::from_utf8_lossy(&got.payload));
+        got
     }
 
     /// Sends; false when the server has closed, which is what much of this suite wants.

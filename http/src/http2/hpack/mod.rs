@@ -10,4 +10,4 @@ mod write;
 
 pub(super) use decoder::{Broken, Decoder};
 pub(super) use table::{Field, Name};
-pub(super) use write::{CALL_HEAD, GOOD_END, block};
+pub(super) use write::{CALL_HEAD, EMPTY_TABLE, GOOD_END, block};

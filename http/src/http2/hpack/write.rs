@@ -6,6 +6,8 @@ use http::{HeaderMap, StatusCode};
 pub(in crate::http2) const CALL_HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
 /// The end of a call that went well: `grpc-status: 0`.
 pub(in crate::http2) const GOOD_END: &[u8] = b"\x00\x0bgrpc-status\x010";
+/// A dynamic table size update to 0, which satisfies every limit that a client can set (section 6.3).
+pub(in crate::http2) const EMPTY_TABLE: &[u8] = b"\x20";
 
 /// `:status` in the fixed table; the value follows.
 const STATUS: u8 = 8;

@@ -1,0 +1,57 @@
+//! Ends RPCs whose `grpc-timeout` has expired. This is the connection's job because only it sees every phase: a request that is
+//! still arriving, a running handler, and a response that is blocked by flow control.
+
+use super::answers::status_headers;
+use super::connection::Connection;
+use super::frame::Reason;
+use super::hpack::block;
+use super::streams::{Answer, Place, Source, Stream};
+use crate::grpc_headers::Deadline;
+use crate::service::ClientService;
+use crate::status::deadline_exceeded;
+use std::task::Context;
+use tokio::io::{AsyncRead, AsyncWrite};
+
+impl Stream {
+    /// Whether the deadline passed before the stream was first polled. Its handler must not start then.
+    pub(super) fn is_expired_on_arrival(&self) -> bool {
+        self.timer.is_none() && self.deadline.is_some_and(Deadline::has_passed)
+    }
+}
+
+impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
+    /// Ends the stream if its deadline has passed, and otherwise arranges a wakeup for it.
+    ///
+    /// Call this after polling the handler: a finished result, such as an acquired lock, must reach the client, and an RPC that
+    /// completes at once needs no timer.
+    pub(super) fn enforce_deadline(&mut self, place: usize) {
+        let Some(Place { stream: Some(stream), waker, .. }) = self.streams.places.get_mut(place)
+        else {
+            return;
+        };
+        let Some(deadline) = stream.deadline else { return };
+        // The clock is checked first because tokio lets a task complete only 128 timers per poll.
+        if !deadline.has_passed() {
+            let sleep = || Box::pin(tokio::time::sleep_until(deadline.0.into()));
+            let timer = stream.timer.get_or_insert_with(sleep);
+            if timer.as_mut().poll(&mut Context::from_waker(waker)).is_pending() {
+                return;
+            }
+        }
+        let id = stream.id;
+        let Answer::Sending(sending) = &stream.answer else {
+            return self.begin_reply(place, Err(deadline_exceeded()));
+        };
+        let is_between_messages = sending.rest.is_empty()
+            && !stream.is_waiting
+            && matches!(sending.source, Source::Body(..));
+        if is_between_messages {
+            let trailers = block(None, &status_headers(&deadline_exceeded(), false));
+            self.output.headers(id, &trailers, true);
+            self.close(place);
+        } else {
+            // Clients report trailers in the middle of a message as an internal error.
+            self.reset(id, Reason::Cancel);
+        }
+    }
+}
