@@ -44,6 +44,18 @@ impl Cluster {
         Self::lay_out(plan, "http")?.started()
     }
 
+    /// Like [`Cluster::start`], with extra environment variables for every member.
+    pub fn start_with_variables(plan: &Plan<'_>, variables: &[(&str, &str)]) -> Result<Self> {
+        let with_variables = |mut member: Member| {
+            for (name, value) in variables {
+                member.process = member.process.with_variable(name, value);
+            }
+            member
+        };
+        let members = Self::lay_out(plan, "http")?.members.into_iter().map(with_variables);
+        Self { members: members.collect() }.started()
+    }
+
     /// The same with TLS: clients and peers must show a certificate of `pki`'s authority. `plan.extra` comes behind the
     /// TLS flags, so that it can change them. See [`Pki`] for what clients need.
     pub fn start_tls(plan: &Plan<'_>, pki: &Pki) -> Result<Self> {

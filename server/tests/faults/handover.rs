@@ -11,6 +11,7 @@ use quorate_proto::etcdserverpb::{MoveLeaderRequest, PutRequest};
 use rustix::process::Signal;
 
 use super::ask;
+use super::rpc::member_id;
 use super::stage::Stage;
 
 /// A new leader must be there 500 ms after SIGTERM, the process gone after 1.5 s. Tests share their machine: twice that.
@@ -29,10 +30,6 @@ async fn next_leader(urls: &[String], old: u64) -> (u64, u64) {
             .then_some(seen[0])
     })
     .await
-}
-
-async fn member_id(url: &str) -> u64 {
-    ask::status(url).await.and_then(|status| status.header).expect("a member answers").member_id
 }
 
 /// SIGTERM of the leader: another one leads soon, one term later, and the process ends by that signal, as etcd does.

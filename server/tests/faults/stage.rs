@@ -1,16 +1,23 @@
 //! What every fault test begins with: a seed that is told, a folder, a cluster of three; and how its members come back.
 
-use std::path::Path;
+use std::path::PathBuf;
 use std::time::Duration;
 
+use quorate_proto::etcdserverpb::MemberAddResponse;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use serde_json::Value;
 use tempfile::TempDir;
-use testbed::{Cluster, Plan};
+use testbed::{Cluster, Member, Plan, Process, free_ports};
+
+use super::ask;
+use super::disk::{self, Component, Disk};
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// How long a member may take to serve again. Tests share their machine.
 pub const READY_MAX: Duration = Duration::from_secs(60);
+/// Time limit for something that takes a few seconds on an idle host.
+pub const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Choices that can be repeated: `FAULT_SEED` sets the seed, which is printed.
 pub fn dice(test: &str) -> StdRng {
@@ -21,22 +28,104 @@ pub fn dice(test: &str) -> StdRng {
     StdRng::seed_from_u64(seed)
 }
 
-/// Three members and where they live.
+/// The server under test: `FAULT_SERVER` if it is set, otherwise this build.
+fn program() -> PathBuf {
+    std::env::var_os("FAULT_SERVER").map_or_else(|| SERVER.into(), PathBuf::from)
+}
+
+/// A running cluster and its temporary directory.
 pub struct Stage {
     pub cluster: Cluster,
     pub urls: Vec<String>,
-    _folder: TempDir,
+    folder: TempDir,
 }
 
 impl Stage {
+    /// Starts three members.
     pub fn start(extra: &[&str]) -> Stage {
+        Stage::with_members(3, extra)
+    }
+
+    pub fn with_members(members: usize, extra: &[&str]) -> Stage {
+        Stage::start_in(tempfile::tempdir().unwrap(), members, extra, &[])
+    }
+
+    /// Starts members whose syncs can be delayed or blocked with [`Stage::disk`].
+    pub fn with_faulty_disks(members: usize, extra: &[&str]) -> Stage {
         let folder = tempfile::tempdir().unwrap();
+        // The shim compares this prefix with paths from /proc, which have no symbolic links.
+        let root = folder.path().canonicalize().unwrap();
+        let shim = disk::compile_shim(&root);
+        let variables =
+            [("LD_PRELOAD", shim.to_str().unwrap()), ("DISK_FAULT_DIR", root.to_str().unwrap())];
+        Stage::start_in(folder, members, extra, &variables)
+    }
+
+    fn start_in(
+        folder: TempDir,
+        members: usize,
+        extra: &[&str],
+        variables: &[(&str, &str)],
+    ) -> Stage {
         let extra: Vec<String> = extra.iter().map(|&flag| flag.to_owned()).collect();
-        let program = Path::new(SERVER);
-        let plan = Plan { program, members: 3, folder: folder.path(), extra: &extra };
-        let cluster = Cluster::start(&plan).unwrap();
+        let plan = Plan { program: &program(), members, folder: folder.path(), extra: &extra };
+        let cluster = Cluster::start_with_variables(&plan, variables).unwrap();
         let urls = cluster.client_urls();
-        Stage { cluster, urls, _folder: folder }
+        Stage { cluster, urls, folder }
+    }
+
+    pub fn process(&self, n: usize) -> &Process {
+        &self.cluster.members[n].process
+    }
+
+    pub fn disk(&self, n: usize, component: Component) -> Disk {
+        Disk::new(self.folder.path(), &self.process(n).name, component)
+    }
+
+    /// Client URLs of all members except `n`.
+    pub fn urls_except(&self, n: usize) -> Vec<String> {
+        self.urls.iter().filter(|url| **url != self.urls[n]).cloned().collect()
+    }
+
+    /// Starts the member that `added` announced, with the same `extra` flags as the others, and
+    /// returns its index. Does not wait until it is ready.
+    pub fn join(&mut self, added: &MemberAddResponse, extra: &[&str]) -> usize {
+        let (n, new) = (self.urls.len(), added.member.as_ref().unwrap());
+        let name = format!("m{}", n + 1);
+        let peers = added.members.iter().map(|member| {
+            let name = if member.id == new.id { &name } else { &member.name };
+            format!("{name}={}", member.peer_ur_ls[0])
+        });
+        let client_url = unused_url();
+        let mut flags = vec![
+            format!("--name={name}"),
+            format!("--data-dir={}", self.folder.path().join(&name).display()),
+            format!("--listen-client-urls={client_url}"),
+            format!("--advertise-client-urls={client_url}"),
+            format!("--listen-peer-urls={}", new.peer_ur_ls[0]),
+            format!("--initial-advertise-peer-urls={}", new.peer_ur_ls[0]),
+            format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")),
+            "--initial-cluster-state=existing".to_owned(),
+        ];
+        flags.extend(extra.iter().map(|&flag| flag.to_owned()));
+        let mut process = Process::new(&name, self.folder.path(), &program(), &flags);
+        process.start().unwrap();
+        self.urls.push(client_url.clone());
+        self.cluster.members.push(Member { process, client_url });
+        n
+    }
+
+    /// The JSON log records of member `n` whose message is `message`.
+    pub fn logged(&self, n: usize, message: &str) -> Vec<Value> {
+        let log = self.process(n).log_text();
+        let records = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
+        records.filter(|record| record["msg"] == message).collect()
+    }
+
+    /// Waits until member `n` has logged `message`, and returns the first such record.
+    pub async fn wait_for_log(&self, n: usize, message: &str) -> Value {
+        let what = format!("{} to log `{message}`", self.process(n).name);
+        ask::until(&what, PATIENCE, async || self.logged(n, message).into_iter().next()).await
     }
 
     pub fn kill(&mut self, members: &[usize]) {
@@ -54,4 +143,20 @@ impl Stage {
             self.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
         }
     }
+}
+
+impl Drop for Stage {
+    /// The logs are deleted with the directory, so a failed test prints their last lines.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            for member in &self.cluster.members {
+                println!("--- {}\n{}", member.process.name, member.process.log_end());
+            }
+        }
+    }
+}
+
+/// A loopback URL on which nothing listens yet.
+pub fn unused_url() -> String {
+    format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0])
 }

@@ -1,0 +1,193 @@
+//! Membership changes combined with crashes, pauses and each other.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_proto::etcdserverpb::kv_client::KvClient;
+use quorate_proto::etcdserverpb::{
+    MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest,
+};
+use rustix::process::Signal;
+use tokio::net::TcpListener;
+use tokio::time::{sleep, timeout};
+use tonic::Status;
+
+use super::disk::Component;
+use super::pause::put;
+use super::stage::{PATIENCE, READY_MAX, Stage, unused_url};
+use super::{ask, rpc};
+
+/// The strict check rejects changes until all members have been connected for five seconds.
+const FLAGS: &[&str] = &["--strict-reconfig-check=false"];
+
+/// The member ids that one member has applied.
+async fn member_ids(url: &str) -> Vec<u64> {
+    let list = rpc::cluster(url).member_list(MemberListRequest { linearizable: false }).await;
+    list.unwrap().into_inner().members.iter().map(|member| member.id).collect()
+}
+
+/// Adds a learner through the leader, starts it and waits until it has caught up. Returns its index and id.
+async fn start_learner(stage: &mut Stage, leader: usize) -> (usize, u64) {
+    let added = rpc::add_member(&stage.urls[leader], true).await;
+    let id = added.member.as_ref().unwrap().id;
+    // The new member compares its flags with the member list of any peer.
+    for url in &stage.urls {
+        let is_listed = async || member_ids(url).await.contains(&id).then_some(());
+        ask::until("the learner to be listed", PATIENCE, is_listed).await;
+    }
+    let n = stage.join(&added, FLAGS);
+    stage.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
+    put(&stage.urls[leader], "k", "v").await;
+    ask::same_revision(&stage.urls, PATIENCE).await;
+    (n, id)
+}
+
+/// The one member that remains is not the removed leader, so that leader must not read without a quorum.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_removed_leader_of_two_serves_no_stale_read() {
+    for _ in 0..3 {
+        let stage = Stage::with_members(2, FLAGS);
+        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+        let url = &stage.urls[leader];
+        put(url, "k", "old").await;
+        let channels = join_all((0..8).map(|_| rpc::connect(url))).await;
+        let id = rpc::member_id(url).await;
+        // A member that is shutting down may lose the response to its own removal.
+        let _ = rpc::cluster(url).member_remove(MemberRemoveRequest { id }).await;
+        // The pause keeps the removed leader from stepping down before the reads arrive.
+        stage.process(leader).signal(Signal::STOP).unwrap();
+        let mut survivor = ask::kv(&stage.urls[1 - leader], Duration::from_secs(6));
+        if survivor.put(rpc::put_request("k", "new")).await.is_err() {
+            println!("the leader was paused before the other member learned of the removal");
+            continue;
+        }
+        let reads = channels.into_iter().map(|channel| async {
+            let request = RangeRequest { key: "k".into(), ..RangeRequest::default() };
+            timeout(rpc::ATTEMPT, KvClient::new(channel).range(request)).await
+        });
+        let resume = async {
+            sleep(Duration::from_millis(100)).await;
+            stage.process(leader).signal(Signal::CONT).unwrap();
+        };
+        let (reads, ()) = tokio::join!(join_all(reads), resume);
+        for response in reads.into_iter().flatten().flatten() {
+            assert_eq!(response.get_ref().kvs[0].value, "new", "stale linearizable read");
+        }
+    }
+}
+
+/// Adds a third voter to two, and kills one of the two before the third starts.
+async fn replace_one_of_two(kills_leader: bool) {
+    let mut stage = Stage::with_members(2, FLAGS);
+    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let (killed, survivor) = if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
+    let added = rpc::add_member(&stage.urls[leader], false).await;
+    let is_listed = async || (member_ids(&stage.urls[survivor]).await.len() == 3).then_some(());
+    ask::until("the new member to be listed", PATIENCE, is_listed).await;
+    stage.kill(&[killed]);
+    stage.join(&added, FLAGS);
+    let mut kv = ask::kv(&stage.urls[survivor], rpc::ATTEMPT);
+    let write = async || kv.put(rpc::put_request("k", "v")).await.ok();
+    ask::until("a write with two of three voters running", PATIENCE, write).await;
+    ask::members_agree(&stage.urls_except(killed)).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_voter_restores_quorum_after_the_leader_died() {
+    replace_one_of_two(true).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_voter_restores_quorum_after_the_follower_died() {
+    replace_one_of_two(false).await;
+}
+
+/// Grows a cluster from one member to three, since the second voter is a special case.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promoted_member_can_lead_at_once() {
+    let mut stage = Stage::with_members(1, FLAGS);
+    for _ in 0..2 {
+        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+        let (n, id) = start_learner(&mut stage, leader).await;
+        let mut client = rpc::cluster(&stage.urls[leader]);
+        let promote = async || client.member_promote(MemberPromoteRequest { id }).await.ok();
+        ask::until("the promotion", PATIENCE, promote).await;
+        rpc::move_leader(&stage.urls[leader], id).await.unwrap();
+        assert_eq!(ask::leader(&stage.urls, PATIENCE).await.0, n);
+    }
+}
+
+/// etcd loses quorum here.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_single_member_stays_writable_if_the_second_never_starts() {
+    let mut stage = Stage::with_members(1, &[]);
+    let id = rpc::add_member(&stage.urls[0], false).await.member.unwrap().id;
+    put(&stage.urls[0], "k", "after the addition").await;
+    stage.kill(&[0]);
+    stage.start_again(&[0]);
+    put(&stage.urls[0], "k", "after a restart").await;
+    rpc::cluster(&stage.urls[0]).member_remove(MemberRemoveRequest { id }).await.unwrap();
+}
+
+/// Sends `change` while the removal of `id` is being synced: it passes validation and is ordered after the removal.
+async fn race_with_removal<T>(
+    stage: &Stage,
+    id: u64,
+    change: impl Future<Output = Result<T, Status>>,
+) {
+    let url = &stage.urls[0];
+    let disk = stage.disk(0, Component::Wal);
+    disk.slow_down(Duration::from_millis(400));
+    put(url, "k", "before").await;
+    let earlier_syncs = disk.delayed_syncs().len();
+    let mut client = rpc::cluster(url);
+    let (removal, change) = tokio::join!(client.member_remove(MemberRemoveRequest { id }), async {
+        let is_syncing = async || (disk.delayed_syncs().len() > earlier_syncs).then_some(());
+        ask::until("the removal to be written", PATIENCE, is_syncing).await;
+        change.await
+    });
+    disk.recover();
+    removal.unwrap();
+    println!("the concurrent change returned {:?}", change.map(drop));
+    assert!(!member_ids(url).await.contains(&id), "the removed member is listed");
+}
+
+/// The member list does not show raft's configuration, but the leader connects to everyone in it.
+async fn assert_not_contacted(peer_url: &str) {
+    // Connection attempts that began before the removal may still be under way.
+    sleep(Duration::from_secs(1)).await;
+    let listener = TcpListener::bind(peer_url.trim_start_matches("http://")).await.unwrap();
+    let connection = timeout(Duration::from_secs(3), listener.accept()).await;
+    assert!(connection.is_err(), "the leader still connects to the removed member");
+}
+
+/// If the member came back as a voter, the cluster would lose quorum.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_update_does_not_bring_back_a_removed_member() {
+    let stage = Stage::with_faulty_disks(1, FLAGS);
+    let id = rpc::add_member(&stage.urls[0], true).await.member.unwrap().id;
+    let peer_url = unused_url();
+    let update = MemberUpdateRequest { id, peer_ur_ls: vec![peer_url.clone()] };
+    race_with_removal(&stage, id, rpc::cluster(&stage.urls[0]).member_update(update)).await;
+    let write = ask::kv(&stage.urls[0], PATIENCE).put(rpc::put_request("k", "after")).await;
+    write.expect("the only member must have quorum");
+    assert_not_contacted(&peer_url).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_promotion_does_not_bring_back_a_removed_member() {
+    let mut stage = Stage::with_faulty_disks(1, FLAGS);
+    let (n, id) = start_learner(&mut stage, 0).await;
+    let mut client = rpc::cluster(&stage.urls[0]);
+    let list = client.member_list(MemberListRequest::default()).await.unwrap().into_inner();
+    let learner = list.members.into_iter().find(|member| member.id == id).unwrap();
+    // A learner counts as caught up with 90% of the log, so the log must dwarf the entries in flight.
+    for _ in 0..50 {
+        put(&stage.urls[0], "k", "v").await;
+    }
+    race_with_removal(&stage, id, client.member_promote(MemberPromoteRequest { id })).await;
+    stage.kill(&[n]);
+    let write = ask::kv(&stage.urls[0], PATIENCE).put(rpc::put_request("k", "after")).await;
+    write.expect("the only member must have quorum");
+    assert_not_contacted(&learner.peer_ur_ls[0]).await;
+}

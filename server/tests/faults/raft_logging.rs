@@ -1,0 +1,164 @@
+//! The log messages about raft that operators search for and alert on. Their texts and fields are etcd's.
+
+use std::time::Duration;
+
+use quorate_proto::etcdserverpb::MemberRemoveRequest;
+use rustix::process::Signal;
+use serde_json::{Value, json};
+use tokio::time::sleep;
+
+use super::disk::Component;
+use super::pause::put;
+use super::stage::{PATIENCE, Stage};
+use super::{ask, rpc};
+
+async fn hex_ids(stage: &Stage) -> Vec<String> {
+    let mut ids = Vec::new();
+    for url in &stage.urls {
+        ids.push(format!("{:x}", rpc::member_id(url).await));
+    }
+    ids
+}
+
+/// Checks that the record has these fields. Lists and booleans may also be logged as their JSON text.
+fn assert_fields(record: &Value, expected: &Value) {
+    let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
+    for (name, value) in expected.as_object().unwrap() {
+        assert_eq!(text(&record[name]), text(value), "field {name} of {record}");
+    }
+}
+
+/// Checks that the field is a duration with a unit, such as `1.2s` or `350ms`.
+fn assert_duration(record: &Value, name: &str) {
+    let text = record[name].as_str().unwrap_or_default();
+    let is_duration = text.starts_with(|c: char| c.is_ascii_digit()) && text.ends_with('s');
+    assert!(is_duration, "field {name} of {record}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_failover_is_logged() {
+    let mut stage = Stage::start(&[]);
+    let ids = hex_ids(&stage).await;
+    let (old, old_term) = ask::leader(&stage.urls, PATIENCE).await;
+    let old_id = &ids[old];
+    stage.wait_for_log(old, &format!("{old_id} became leader at term {old_term}")).await;
+    for (n, id) in ids.iter().enumerate() {
+        let elected = format!("raft.node: {id} elected leader {old_id} at term {old_term}");
+        stage.wait_for_log(n, &elected).await;
+    }
+
+    stage.kill(&[old]);
+    let (new, term) = ask::leader(&stage.urls, PATIENCE).await;
+    let new_id = &ids[new];
+    stage.wait_for_log(new, &format!("{new_id} became leader at term {term}")).await;
+    for (n, id) in ids.iter().enumerate().filter(|(n, _)| *n != old) {
+        let lost = format!("raft.node: {id} lost leader {old_id} at term ");
+        let elected = format!("raft.node: {id} elected leader {new_id} at term {term}");
+        let changed = format!("raft.node: {id} changed leader from {old_id} to {new_id} at term ");
+        ask::until(&format!("`{lost}` and `{elected}`, or `{changed}`"), PATIENCE, async || {
+            let log = stage.process(n).log_text();
+            (log.contains(&lost) && log.contains(&elected) || log.contains(&changed)).then_some(())
+        })
+        .await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn membership_changes_are_logged_by_every_member() {
+    let stage = Stage::start(&["--strict-reconfig-check=false"]);
+    let ids = hex_ids(&stage).await;
+    let added = rpc::add_member(&stage.urls[0], true).await;
+    let (header, learner) = (added.header.unwrap(), added.member.unwrap());
+    let (cluster_id, learner_id) =
+        (format!("{:x}", header.cluster_id), format!("{:x}", learner.id));
+    let removal = MemberRemoveRequest { id: learner.id };
+    rpc::cluster(&stage.urls[0]).member_remove(removal).await.unwrap();
+
+    for (n, id) in ids.iter().enumerate() {
+        let removed = stage.wait_for_log(n, "removed member").await;
+        let expected = json!({
+            "removed-remote-peer-id": learner_id,
+            "removed-remote-peer-urls": learner.peer_ur_ls,
+        });
+        assert_fields(&removed, &expected);
+        // The initial members may have been logged before it.
+        let added = stage.logged(n, "added member").pop().expect("`added member` is logged");
+        let expected = json!({
+            "added-peer-id": learner_id,
+            "added-peer-peer-urls": learner.peer_ur_ls,
+            "added-peer-is-learner": true,
+        });
+        assert_fields(&added, &expected);
+        let published =
+            stage.wait_for_log(n, "published local member to cluster through raft").await;
+        for record in [removed, added, published] {
+            assert_fields(&record, &json!({"cluster-id": cluster_id, "local-member-id": id}));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_late_heartbeat_is_logged() {
+    const LATE: &str = "leader failed to send out heartbeat on time; took too long, \
+                        leader is overloaded likely from slow disk";
+    let stage = Stage::start(&[]);
+    let ids = hex_ids(&stage).await;
+    // Repeated because a loaded host can stretch the pause until the leader is replaced.
+    let (leader, record) = ask::until(&format!("`{LATE}`"), PATIENCE, async || {
+        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+        sleep(Duration::from_millis(300)).await;
+        stage.process(leader).signal(Signal::STOP).unwrap();
+        sleep(Duration::from_millis(500)).await;
+        stage.process(leader).signal(Signal::CONT).unwrap();
+        sleep(Duration::from_millis(500)).await;
+        Some((leader, stage.logged(leader, LATE).pop()?))
+    })
+    .await;
+    let expected =
+        json!({"level": "warn", "heartbeat-interval": "100ms", "expected-duration": "200ms"});
+    assert_fields(&record, &expected);
+    assert_duration(&record, "exceeded-duration");
+    assert!(record["to"] != ids[leader] && ids.iter().any(|id| record["to"] == *id), "{record}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_read_index_is_logged() {
+    // With two members the follower cannot elect another leader, so the read keeps waiting.
+    let stage = Stage::with_members(2, &[]);
+    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let url = stage.urls[1 - leader].clone();
+    put(&url, "k", "v").await;
+    stage.process(leader).signal(Signal::STOP).unwrap();
+    tokio::spawn(async move { ask::get(&url, "k", false, PATIENCE).await });
+    let message = "waiting for ReadIndex response took too long, retrying";
+    let record = stage.wait_for_log(1 - leader, message).await;
+    assert_fields(&record, &json!({"level": "warn", "retry-timeout": "500ms"}));
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_slow_sync_is_logged_once() {
+    let stage = Stage::with_faulty_disks(1, &[]);
+    let url = &stage.urls[0];
+    put(url, "k", "fast").await;
+    let disk = stage.disk(0, Component::Wal);
+    disk.slow_down(Duration::from_millis(1200));
+    put(url, "k", "first").await;
+    put(url, "k", "second").await;
+    // A sync of a background proposal that is still running must complete as a slow one.
+    sleep(Duration::from_secs(2)).await;
+    disk.recover();
+    put(url, "k", "fast").await;
+
+    // Preallocating the next segment also syncs, but no write waits for that.
+    let syncs = disk.delayed_syncs().iter().filter(|path| path.ends_with(".wal")).count();
+    stage.wait_for_log(0, "slow fdatasync").await;
+    let records = stage.logged(0, "slow fdatasync");
+    for record in &records {
+        println!("{record}");
+    }
+    assert_eq!(records.len(), syncs, "one record for each slow sync");
+    for record in &records {
+        assert_fields(record, &json!({"level": "warn", "expected-duration": "1s"}));
+        assert_duration(record, "took");
+    }
+}
