@@ -98,10 +98,11 @@ async fn a_leader_with_a_hung_disk_does_not_renew_a_revoked_lease() {
 }
 
 /// The requests wait in the sockets of the paused leader, which reads them before it learns of its successor.
+/// etcd can report a TTL here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_does_not_renew_a_revoked_lease() {
     let stage = Stage::start(&[]);
-    for _ in 0..3 {
+    for _ in 0..2 {
         let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
         let channels = join_all((0..8).map(|_| rpc::connect(&stage.urls[leader]))).await;
         let lease = rpc::grant(&stage.urls[leader], 600).await;

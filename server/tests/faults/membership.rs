@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
+use futures::FutureExt as _;
 use futures::future::join_all;
+use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::{
     MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest,
@@ -24,6 +26,12 @@ const FLAGS: &[&str] = &["--strict-reconfig-check=false"];
 async fn member_ids(url: &str) -> Vec<u64> {
     let list = rpc::cluster(url).member_list(MemberListRequest { linearizable: false }).await;
     list.unwrap().into_inner().members.iter().map(|member| member.id).collect()
+}
+
+async fn peer_urls(url: &str, id: u64) -> Vec<String> {
+    let list = rpc::cluster(url).member_list(MemberListRequest { linearizable: false }).await;
+    let mut members = list.unwrap().into_inner().members.into_iter();
+    members.find(|member| member.id == id).unwrap().peer_ur_ls
 }
 
 /// Adds a learner through the leader, starts it and waits until it has caught up. Returns its index and id.
@@ -52,15 +60,19 @@ async fn a_removed_leader_of_two_serves_no_stale_read() {
         put(url, "k", "old").await;
         let channels = join_all((0..8).map(|_| rpc::connect(url))).await;
         let id = rpc::member_id(url).await;
+        let survivor = stage.urls_except(leader);
+        let mut observer = ClusterClient::new(rpc::connect(&survivor[0]).await);
         // A member that is shutting down may lose the response to its own removal.
         let _ = rpc::cluster(url).member_remove(MemberRemoveRequest { id }).await;
-        // The pause keeps the removed leader from stepping down before the reads arrive.
+        // Polls without sleeping: the removed leader steps down within about 100 ms.
+        let removal_is_applied = async {
+            let request = MemberListRequest { linearizable: false };
+            while observer.member_list(request).await.unwrap().get_ref().members.len() > 1 {}
+        };
+        timeout(PATIENCE, removal_is_applied).await.expect("the other member applies the removal");
         stage.process(leader).signal(Signal::STOP).unwrap();
-        let mut survivor = ask::kv(&stage.urls[1 - leader], Duration::from_secs(6));
-        if survivor.put(rpc::put_request("k", "new")).await.is_err() {
-            println!("the leader was paused before the other member learned of the removal");
-            continue;
-        }
+        ask::leader(&survivor, PATIENCE).await;
+        put(&survivor[0], "k", "new").await;
         let reads = channels.into_iter().map(|channel| async {
             let request = RangeRequest { key: "k".into(), ..RangeRequest::default() };
             timeout(rpc::ATTEMPT, KvClient::new(channel).range(request)).await
@@ -129,25 +141,31 @@ async fn a_single_member_stays_writable_if_the_second_never_starts() {
     rpc::cluster(&stage.urls[0]).member_remove(MemberRemoveRequest { id }).await.unwrap();
 }
 
-/// Sends `change` while the removal of `id` is being synced: it passes validation and is ordered after the removal.
+/// Queues the removal of `id` and then `change` behind a slow, unrelated membership change.
+///
+/// Both pass validation while the member still exists, and `change` is ordered after the removal.
 async fn race_with_removal<T>(
     stage: &Stage,
     id: u64,
     change: impl Future<Output = Result<T, Status>>,
 ) {
     let url = &stage.urls[0];
+    let own_id = rpc::member_id(url).await;
+    let unrelated = MemberUpdateRequest { id: own_id, peer_ur_ls: peer_urls(url, own_id).await };
+    let remove = async || rpc::cluster(url).member_remove(MemberRemoveRequest { id }).await;
     let disk = stage.disk(0, Component::Wal);
-    disk.slow_down(Duration::from_millis(400));
+    disk.slow_down(Duration::from_millis(900));
     put(url, "k", "before").await;
-    let earlier_syncs = disk.delayed_syncs().len();
-    let mut client = rpc::cluster(url);
-    let (removal, change) = tokio::join!(client.member_remove(MemberRemoveRequest { id }), async {
-        let is_syncing = async || (disk.delayed_syncs().len() > earlier_syncs).then_some(());
-        ask::until("the removal to be written", PATIENCE, is_syncing).await;
-        change.await
-    });
+    let (_, removal, change) = tokio::join!(
+        async { rpc::cluster(url).member_update(unrelated).await },
+        sleep(Duration::from_millis(300)).then(|()| remove()),
+        sleep(Duration::from_millis(600)).then(|()| change),
+    );
     disk.recover();
-    removal.unwrap();
+    // etcd drops a membership change that is proposed while another is pending.
+    if removal.is_err() && member_ids(url).await.contains(&id) {
+        remove().await.unwrap();
+    }
     println!("the concurrent change returned {:?}", change.map(drop));
     assert!(!member_ids(url).await.contains(&id), "the removed member is listed");
 }
@@ -179,8 +197,7 @@ async fn a_promotion_does_not_bring_back_a_removed_member() {
     let mut stage = Stage::with_faulty_disks(1, FLAGS);
     let (n, id) = start_learner(&mut stage, 0).await;
     let mut client = rpc::cluster(&stage.urls[0]);
-    let list = client.member_list(MemberListRequest::default()).await.unwrap().into_inner();
-    let learner = list.members.into_iter().find(|member| member.id == id).unwrap();
+    let peer_url = peer_urls(&stage.urls[0], id).await.remove(0);
     // A learner counts as caught up with 90% of the log, so the log must dwarf the entries in flight.
     for _ in 0..50 {
         put(&stage.urls[0], "k", "v").await;
@@ -189,5 +206,5 @@ async fn a_promotion_does_not_bring_back_a_removed_member() {
     stage.kill(&[n]);
     let write = ask::kv(&stage.urls[0], PATIENCE).put(rpc::put_request("k", "after")).await;
     write.expect("the only member must have quorum");
-    assert_not_contacted(&learner.peer_ur_ls[0]).await;
+    assert_not_contacted(&peer_url).await;
 }

@@ -35,31 +35,45 @@ fn assert_duration(record: &Value, name: &str) {
     assert!(is_duration, "field {name} of {record}");
 }
 
+/// Waits until member `n` has logged a message that starts with `start` and ends with one of `ends`.
+async fn wait_for_message(stage: &Stage, n: usize, start: &str, ends: &[String]) {
+    let matches = |line: &str| {
+        let record: Value = serde_json::from_str(line).unwrap_or_default();
+        let message = record["msg"].as_str().unwrap_or_default();
+        message.starts_with(start) && ends.iter().any(|end| message.ends_with(end))
+    };
+    let is_logged = async || stage.process(n).log_text().lines().any(matches).then_some(());
+    ask::until(&format!("`{start}` with one of {ends:?}"), PATIENCE, is_logged).await;
+}
+
+/// Waits until the current leader and the `running` members have logged its election. Returns the leader.
+async fn election_is_logged(stage: &Stage, ids: &[String], running: &[usize]) -> usize {
+    let (leader, term) = ask::leader(&stage.urls, PATIENCE).await;
+    let id = &ids[leader];
+    stage.wait_for_log(leader, &format!("{id} became leader at term {term}")).await;
+    let changed =
+        ids.iter().map(|old| format!(" changed leader from {old} to {id} at term {term}"));
+    let ends: Vec<_> = changed.chain([format!(" elected leader {id} at term {term}")]).collect();
+    for &n in running {
+        wait_for_message(stage, n, &format!("raft.node: {}", ids[n]), &ends).await;
+    }
+    leader
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failover_is_logged() {
     let mut stage = Stage::start(&[]);
     let ids = hex_ids(&stage).await;
-    let (old, old_term) = ask::leader(&stage.urls, PATIENCE).await;
-    let old_id = &ids[old];
-    stage.wait_for_log(old, &format!("{old_id} became leader at term {old_term}")).await;
-    for (n, id) in ids.iter().enumerate() {
-        let elected = format!("raft.node: {id} elected leader {old_id} at term {old_term}");
-        stage.wait_for_log(n, &elected).await;
-    }
-
+    let old = election_is_logged(&stage, &ids, &[0, 1, 2]).await;
     stage.kill(&[old]);
-    let (new, term) = ask::leader(&stage.urls, PATIENCE).await;
-    let new_id = &ids[new];
-    stage.wait_for_log(new, &format!("{new_id} became leader at term {term}")).await;
-    for (n, id) in ids.iter().enumerate().filter(|(n, _)| *n != old) {
+    let survivors = [(old + 1) % 3, (old + 2) % 3];
+    election_is_logged(&stage, &ids, &survivors).await;
+    for n in survivors {
+        let (id, old_id, log) = (&ids[n], &ids[old], stage.process(n).log_text());
         let lost = format!("raft.node: {id} lost leader {old_id} at term ");
-        let elected = format!("raft.node: {id} elected leader {new_id} at term {term}");
-        let changed = format!("raft.node: {id} changed leader from {old_id} to {new_id} at term ");
-        ask::until(&format!("`{lost}` and `{elected}`, or `{changed}`"), PATIENCE, async || {
-            let log = stage.process(n).log_text();
-            (log.contains(&lost) && log.contains(&elected) || log.contains(&changed)).then_some(())
-        })
-        .await;
+        let changed = format!("raft.node: {id} changed leader from {old_id} to ");
+        assert!(log.contains(&format!("raft.node: {id} elected leader ")), "{log}");
+        assert!(log.contains(&lost) || log.contains(&changed), "{log}");
     }
 }
 

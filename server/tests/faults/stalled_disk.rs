@@ -44,6 +44,7 @@ async fn leader_steps_aside_and_recovers(component: Component) {
     let _ = kv.put(rpc::put_request("large", vec![b'x'; MIB as usize])).await;
     let writer = rpc::keep_writing(&healthy[0]);
 
+    ask::until("a blocked sync", PATIENCE, async || disk.delayed_syncs().pop()).await;
     let is_replaced = async || {
         let status = ask::status(&healthy[0]).await?;
         let ids = [status.header?.member_id, rpc::member_id(&healthy[1]).await];
