@@ -51,6 +51,7 @@ async fn start_learner(stage: &mut Stage, leader: usize) -> (usize, u64) {
 }
 
 /// The one member that remains is not the removed leader, so that leader must not read without a quorum.
+/// etcd can serve a stale read here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_leader_of_two_serves_no_stale_read() {
     for _ in 0..3 {
