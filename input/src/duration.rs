@@ -23,35 +23,48 @@ pub fn parse_duration(text: &str) -> Result<i64, NotDuration<'_>> {
     if rest.is_empty() {
         return Err(NotDuration::Malformed);
     }
-    let mut nanos = 0_f64;
+    let mut nanos = 0_i128;
     while !rest.is_empty() {
         let number_end = rest.find(|c| !is_of_number(c)).unwrap_or(rest.len());
-        let number: f64 = rest[..number_end].parse().map_err(|_| NotDuration::Malformed)?;
+        let (whole, fraction) = split_number(&rest[..number_end]).ok_or(NotDuration::Malformed)?;
         rest = &rest[number_end..];
         let unit_end = rest.find(is_of_number).unwrap_or(rest.len());
-        nanos += number * unit_nanos(&rest[..unit_end])?;
+        let unit = unit_nanos(&rest[..unit_end])?;
+        let part = whole * unit + fraction * unit / 10_i128.pow(FRACTION_DIGITS as u32);
+        nanos = nanos.saturating_add(part);
         rest = &rest[unit_end..];
     }
-    if nanos >= i64::MAX as f64 {
-        return Err(NotDuration::Malformed);
+    let nanos = if text.starts_with('-') { -nanos } else { nanos };
+    i64::try_from(nanos).map_err(|_| NotDuration::Malformed)
+}
+
+/// Digits after the decimal point that are read; further ones are far below a nanosecond.
+const FRACTION_DIGITS: usize = 18;
+
+/// Returns the integer part and the scaled fraction. Floating point would lose nanoseconds of long durations.
+fn split_number(number: &str) -> Option<(i128, i128)> {
+    let (whole, fraction) = number.split_once('.').unwrap_or((number, ""));
+    if (whole.is_empty() && fraction.is_empty()) || fraction.contains('.') {
+        return None;
     }
-    let nanos = nanos.round() as i64;
-    Ok(if text.starts_with('-') { -nanos } else { nanos })
+    let whole: u64 = format!("0{whole}").parse().ok()?;
+    let fraction = format!("{fraction:0<FRACTION_DIGITS$.FRACTION_DIGITS$}").parse().ok()?;
+    Some((whole.into(), fraction))
 }
 
 fn is_of_number(c: char) -> bool {
     c.is_ascii_digit() || c == '.'
 }
 
-fn unit_nanos(unit: &str) -> Result<f64, NotDuration<'_>> {
+fn unit_nanos(unit: &str) -> Result<i128, NotDuration<'_>> {
     Ok(match unit {
-        "ns" => 1.0,
+        "ns" => 1,
         // U+00B5 micro sign and U+03BC Greek mu are both in use.
-        "us" | "\u{b5}s" | "\u{3bc}s" => 1e3,
-        "ms" => 1e6,
-        "s" => 1e9,
-        "m" => 60e9,
-        "h" => 3600e9,
+        "us" | "\u{b5}s" | "\u{3bc}s" => 1_000,
+        "ms" => 1_000_000,
+        "s" => 1_000_000_000,
+        "m" => 60_000_000_000,
+        "h" => 3_600_000_000_000,
         "" => return Err(NotDuration::MissingUnit),
         unknown => return Err(NotDuration::UnknownUnit(unknown)),
     })
@@ -69,6 +82,8 @@ mod tests {
         assert_eq!(parse_duration("+2\u{b5}s3ns"), Ok(2_003));
         assert_eq!(parse_duration("2\u{3bc}s"), Ok(2_000));
         assert_eq!(parse_duration("-0"), Ok(0));
+        assert_eq!(parse_duration("2562047h47m16.854775807s"), Ok(i64::MAX));
+        assert_eq!(parse_duration("1.s.9ns"), Ok(1_000_000_000));
         for malformed in ["", "-", "s", "1.2.3s", "--1s", "2562048h"] {
             assert_eq!(parse_duration(malformed), Err(NotDuration::Malformed), "{malformed}");
         }

@@ -6,8 +6,10 @@
 
 mod decode;
 mod duration;
+mod literal;
 mod tidy;
 
 pub use decode::{NotText, decode};
 pub use duration::{NotDuration, parse_duration};
+pub use literal::{NotInteger, parse_bool, parse_int, parse_uint};
 pub use tidy::{Slip, Tidied, tidy, tidy_list};

@@ -2,14 +2,14 @@
 
 use std::time::Duration;
 
-/// A signed decimal number.
+/// A signed Go integer literal, such as `-5`, `1_000` or `0x1f`.
 pub fn int(text: &str) -> Result<i64, String> {
-    crate::go::parse_int(text, 10)
+    crate::go::parse_int(text, 0)
 }
 
-/// An unsigned decimal number.
+/// An unsigned Go integer literal.
 pub fn unsigned(text: &str) -> Result<u64, String> {
-    crate::go::parse_uint(text, 10)
+    crate::go::parse_uint(text, 0)
 }
 
 /// A duration such as `5s`.

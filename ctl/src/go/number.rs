@@ -1,13 +1,18 @@
 //! Go's `strconv.ParseInt`, `ParseUint` and `ParseBool`, with their error texts.
 
 use super::quote;
+use quorate_input::NotInteger;
 use std::num::IntErrorKind;
 
-/// Reads a signed number in `radix`.
+/// Reads a signed number in `radix`. With radix 0, the prefix selects the base, as in Go.
 ///
 /// # Errors
 /// Go's text, for example `strconv.ParseInt: parsing "x": invalid syntax`.
 pub fn parse_int(text: &str, radix: u32) -> Result<i64, String> {
+    if radix == 0 {
+        return quorate_input::parse_int(text)
+            .map_err(|error| literal_error("ParseInt", text, error));
+    }
     i64::from_str_radix(text, radix).map_err(|error| number_error("ParseInt", text, error.kind()))
 }
 
@@ -16,6 +21,10 @@ pub fn parse_int(text: &str, radix: u32) -> Result<i64, String> {
 /// # Errors
 /// Go's text.
 pub fn parse_uint(text: &str, radix: u32) -> Result<u64, String> {
+    if radix == 0 {
+        return quorate_input::parse_uint(text)
+            .map_err(|error| literal_error("ParseUint", text, error));
+    }
     if text.starts_with('+') {
         return Err(number_error("ParseUint", text, &IntErrorKind::InvalidDigit));
     }
@@ -27,11 +36,16 @@ pub fn parse_uint(text: &str, radix: u32) -> Result<u64, String> {
 /// # Errors
 /// Go's text.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
-    match text {
-        "1" | "t" | "T" | "true" | "TRUE" | "True" => Ok(true),
-        "0" | "f" | "F" | "false" | "FALSE" | "False" => Ok(false),
-        _ => Err(number_error("ParseBool", text, &IntErrorKind::InvalidDigit)),
-    }
+    let invalid = || number_error("ParseBool", text, &IntErrorKind::InvalidDigit);
+    quorate_input::parse_bool(text).ok_or_else(invalid)
+}
+
+fn literal_error(function: &str, text: &str, error: NotInteger) -> String {
+    let kind = match error {
+        NotInteger::Syntax => IntErrorKind::InvalidDigit,
+        NotInteger::Range => IntErrorKind::PosOverflow,
+    };
+    number_error(function, text, &kind)
 }
 
 fn number_error(function: &str, text: &str, kind: &IntErrorKind) -> String {
@@ -55,6 +69,7 @@ mod tests {
         assert_eq!(parse_int("99999999999999999999", 10), Err(text.to_owned()));
         let text = "strconv.ParseUint: parsing \"-1\": invalid syntax";
         assert_eq!(parse_uint("-1", 16), Err(text.to_owned()));
+        assert_eq!((parse_int("-0x1_0", 0), parse_uint("010", 0)), (Ok(-16), Ok(8)));
         assert_eq!(parse_bool("T"), Ok(true));
     }
 }

@@ -4,9 +4,9 @@
 use super::commands::HELP;
 use super::definition::{Flag, Takes};
 use crate::go::{parse_bool, parse_duration, quote};
+use quorate_input::NotInteger;
 use std::borrow::Cow;
 use std::ffi::OsString;
-use std::num::IntErrorKind;
 use std::time::Duration;
 
 /// Where flags may stand.
@@ -158,24 +158,9 @@ impl Named {
 
 /// A number as Go's literals have it: `10`, `-5`, `0x1f`, `0b1`, `017`, `1_000`.
 fn number(text: &str) -> Result<i64, &'static str> {
-    let (sign, digits) = match text.strip_prefix('-') {
-        Some(digits) => ("-", digits),
-        None => ("", text.strip_prefix('+').unwrap_or(text)),
-    };
-    let lower = digits.to_ascii_lowercase();
-    let prefixes = [("0x", 16), ("0b", 2), ("0o", 8), ("0", 8)];
-    let marked = prefixes.iter().find_map(|(prefix, radix)| {
-        let rest = lower.strip_prefix(prefix).filter(|rest| !rest.is_empty())?;
-        Some((rest, *radix))
-    });
-    let (digits, radix) = marked.unwrap_or((&lower, 10));
-    if digits.starts_with(['+', '-']) {
-        return Err("parse error");
-    }
-    let whole = format!("{sign}{}", digits.replace('_', ""));
-    i64::from_str_radix(&whole, radix).map_err(|error| match error.kind() {
-        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
-        _ => "parse error",
+    quorate_input::parse_int(text).map_err(|error| match error {
+        NotInteger::Range => "value out of range",
+        NotInteger::Syntax => "parse error",
     })
 }
 
