@@ -74,7 +74,14 @@ pub async fn restore(
 ) -> Result<RestoredMember> {
     check_room(snapshot, &target.data_dir)?;
     let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
-    let mut peer_urls = target.peer_urls.clone();
+    let (advertised, listed) =
+        (target.peer_urls.clone(), target.initial_cluster.get(&target.name).cloned());
+    let compare_urls = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
+    let compared = tokio::task::spawn_blocking(compare_urls).await;
+    let mut peer_urls = compared.map_err(|_| AgentError::Cancelled)?.map_err(|error| {
+        let hint = "Use the same URLs in --initial-advertise-peer-urls and --initial-cluster.";
+        AgentError::refused(error.to_string(), hint)
+    })?;
     peer_urls.sort_unstable();
     let options = RestoreOptions {
         data_dir: data_dir.clone(),

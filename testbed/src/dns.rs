@@ -4,9 +4,12 @@
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
 
 use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
-use hickory_proto::rr::rdata::{A, SRV};
+use hickory_proto::rr::rdata::{A, PTR, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
 /// Addresses of 127.54.0.0/16 that are tried for port 53.
@@ -27,35 +30,68 @@ pub struct Dns {
     /// Where it answers, on port 53.
     pub address: Ipv4Addr,
     resolver: PathBuf,
+    hosts: PathBuf,
+    behavior: Arc<Behavior>,
+}
+
+#[derive(Debug, Default)]
+struct Behavior {
+    delay_ms: AtomicU64,
+    is_empty: AtomicBool,
 }
 
 impl Dns {
     /// Starts one that knows these services and that every host under `domain` is this machine. `folder` is for the resolver's
-    /// configuration.
+    /// configuration. 127.0.0.1 has three PTR records: `host.first.<domain>`, `host.second.<domain>` and
+    /// `host.third.<domain>`.
     pub fn start(folder: &Path, domain: &str, services: Vec<Service>) -> anyhow::Result<Dns> {
         let (address, socket) = bind()?;
         let resolver = folder.join("resolv.conf");
         std::fs::write(&resolver, format!("nameserver {address}\n"))?;
-        let hosts = format!(".{domain}.");
+        // An entry for 127.0.0.1 would take precedence over the PTR records.
+        let hosts = folder.join("hosts");
+        std::fs::write(&hosts, "::1 localhost\n")?;
+        let dns = Dns { address, resolver, hosts, behavior: Arc::default() };
+        let (suffix, behavior) = (format!(".{domain}."), dns.behavior.clone());
+        let socket = Arc::new(socket);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok((n, from)) = socket.recv_from(&mut buffer) {
                 let Ok(question) = Message::from_vec(&buffer[..n]) else { continue };
-                let answer = answer(&question, &hosts, &services);
-                let Ok(bytes) = answer.to_vec() else { continue };
-                if socket.send_to(&bytes, from).is_err() {
-                    break;
+                let mut answer = answer(&question, &suffix, &services);
+                if behavior.is_empty.load(Ordering::Relaxed) {
+                    answer.answers.clear();
+                    answer.metadata.response_code = ResponseCode::NXDomain;
                 }
+                let Ok(bytes) = answer.to_vec() else { continue };
+                let delay = Duration::from_millis(behavior.delay_ms.load(Ordering::Relaxed));
+                let socket = socket.clone();
+                // One thread per response, so that delays do not add up.
+                std::thread::spawn(move || {
+                    std::thread::sleep(delay);
+                    socket.send_to(&bytes, from).ok();
+                });
             }
         });
-        Ok(Dns { address, resolver })
+        Ok(dns)
+    }
+
+    /// Delays every response from now on.
+    pub fn set_delay(&self, delay: Duration) {
+        self.behavior.delay_ms.store(delay.as_millis() as u64, Ordering::Relaxed);
+    }
+
+    /// While set, no name exists, as before a pod's records are published.
+    pub fn set_empty(&self, is_empty: bool) {
+        self.behavior.is_empty.store(is_empty, Ordering::Relaxed);
     }
 
     /// What `unshare` has to be told so that `program`, with the arguments that follow, asks this server.
     pub fn arguments(&self, program: &Path) -> Vec<String> {
         let mount = format!(
-            "mount --bind {} /etc/resolv.conf && exec \"$0\" \"$@\"",
-            self.resolver.display()
+            "mount --bind {} /etc/resolv.conf && mount --bind {} /etc/hosts && exec \"$0\" \"$@\"",
+            self.resolver.display(),
+            self.hosts.display()
         );
         let program = program.display().to_string();
         ["-m", "sh", "-c", &mount, &program].map(str::to_owned).into()
@@ -84,6 +120,7 @@ fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
         return answer;
     };
     answer.add_query(query.clone());
+    answer.metadata.recursion_available = true;
     let (name, kind) = (query.name().to_utf8().to_lowercase(), query.query_type());
     let record = |data| Record::from_rdata(query.name().clone(), 60, data);
     let service = services.iter().find(|service| format!("{}.", service.name) == name);
@@ -96,6 +133,12 @@ fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
         }
         (None, RecordType::A) if name.ends_with(hosts) => {
             answer.add_answer(record(RData::A(A(Ipv4Addr::LOCALHOST))));
+        }
+        (None, RecordType::PTR) if name == "1.0.0.127.in-addr.arpa." => {
+            for zone in ["first", "second", "third"] {
+                let Ok(host) = Name::from_utf8(format!("host.{zone}{hosts}")) else { continue };
+                answer.add_answer(record(RData::PTR(PTR(host))));
+            }
         }
         // The name is known, but has nothing of this kind.
         (Some(_), _) => {}

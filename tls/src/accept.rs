@@ -4,6 +4,7 @@
 //! to the newest, so that a flood of half-open ones cannot keep others out (GHSA-6vch-q96h-7gc3).
 
 use super::keeper::TlsKeeper;
+use super::peer_address::AddressCheck;
 use super::refusal;
 use super::verify::Why;
 use parking_lot::Mutex;
@@ -11,7 +12,7 @@ use quorate_host::Facts;
 use rustix::net::RecvFlags;
 use std::collections::BTreeMap;
 use std::io;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, Interest};
@@ -26,8 +27,6 @@ const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
 const FIRST_BYTE_TIME: Duration = Duration::from_secs(300);
 /// Unfinished handshakes of a listener.
 const UNFINISHED_MAX: usize = 1024;
-/// Time to find out whether a name belongs to a caller's address.
-const LOOKUP_TIME: Duration = Duration::from_secs(5);
 /// What every TLS connection begins with: the kind "handshake" of its first record.
 const TLS_FIRST_BYTE: u8 = 0x16;
 
@@ -107,6 +106,7 @@ pub struct Acceptor {
     tls: Option<Arc<TlsKeeper>>,
     takes_plain: bool,
     handshakes: Handshakes,
+    address_check: Arc<AddressCheck>,
 }
 
 /// A connection that was let in.
@@ -176,11 +176,20 @@ impl Acceptor {
                 Ok(None) | Err(_) => return Ok(None),
             }
         }
-        let shaking = shake_hands(keeper, stream, remote);
-        match tokio::time::timeout(HANDSHAKE_TIME, shaking).await {
-            Ok(outcome) => outcome.map(Some),
-            Err(_) => Err(Refused::new("TLS handshake timed out")),
+        let stream = tokio::time::timeout(HANDSHAKE_TIME, shake_hands(keeper, stream)).await;
+        let stream = Box::new(stream.map_err(|_| Refused::new("TLS handshake timed out"))??);
+        let (options, connection) = (keeper.options(), stream.get_ref().1);
+        let shown = connection.peer_certificates().and_then(|chain| chain.first());
+        let Some(shown) = shown else { return Ok(Some(Admitted::Tls(stream, None))) };
+        let server_name = connection.server_name().unwrap_or_default();
+        let refused = |error| Refused { server_name: server_name.to_owned(), error };
+        let facts = Facts::read(shown).map_err(refused)?;
+        if let (true, Some(remote)) = (options.checks_address, remote) {
+            self.address_check.check(&facts, remote.ip()).await.map_err(refused)?;
         }
+        let name = (options.client_cert_auth && !facts.common_name.is_empty())
+            .then(|| Arc::from(facts.common_name));
+        Ok(Some(Admitted::Tls(stream, name)))
     }
 }
 
@@ -213,83 +222,14 @@ impl Refused {
     }
 }
 
-async fn shake_hands<S: Duplex>(
-    keeper: &TlsKeeper,
-    stream: S,
-    remote: Option<SocketAddr>,
-) -> Result<Admitted<S>, Refused> {
+async fn shake_hands<S: Duplex>(keeper: &TlsKeeper, stream: S) -> Result<TlsStream<S>, Refused> {
     let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await;
     let hello = hello.map_err(|error| Refused::new(&refusal::describe(&error)))?;
     let server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
     let refused = |error: String| Refused { server_name: server_name.clone(), error };
     let why = Why::default();
-    let config = keeper.material().server(&why).map_err(|error| refused(error.to_string()))?;
-    let stream = hello
-        .into_stream(config)
-        .await
-        .map_err(|error| refused(why.lock().take().unwrap_or_else(|| refusal::describe(&error))))?;
-    let options = keeper.options();
-    let shown = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
-    let Some(shown) = shown else { return Ok(Admitted::Tls(Box::new(stream), None)) };
-    let facts = Facts::read(shown).map_err(refused)?;
-    if let (true, Some(remote)) = (options.checks_address, remote) {
-        check_address(&facts, remote.ip()).await.map_err(refused)?;
-    }
-    let name = (options.client_cert_auth && !facts.common_name.is_empty())
-        .then(|| Arc::from(facts.common_name));
-    Ok(Admitted::Tls(Box::new(stream), name))
-}
-
-/// A peer's certificate that names addresses or hosts must name where it calls from, by address, by looking up the
-/// address, or by looking up the names.
-async fn check_address(facts: &Facts, remote: IpAddr) -> Result<(), String> {
-    let remote = remote.to_canonical();
-    if facts.addresses.is_empty() && facts.hosts.is_empty() {
-        return Ok(());
-    }
-    if facts.addresses.contains(&remote) {
-        return Ok(());
-    }
-    if facts.hosts.is_empty() {
-        let addresses: Vec<String> = facts.addresses.iter().map(ToString::to_string).collect();
-        return Err(format!(
-            "x509: certificate is valid for {}, not {remote}",
-            addresses.join(", ")
-        ));
-    }
-    match tokio::time::timeout(LOOKUP_TIME, belongs(&facts.hosts, remote)).await {
-        Ok(true) => Ok(()),
-        Ok(false) => Err(mismatch(facts, remote, "")),
-        Err(_) => Err(mismatch(facts, remote, " (the names were not found in time)")),
-    }
-}
-
-/// Go's text.
-fn mismatch(facts: &Facts, remote: IpAddr, more: &str) -> String {
-    let names: Vec<String> = facts.hosts.iter().map(|host| format!("{host:?}")).collect();
-    let remote = remote.to_string();
-    format!("tls: {remote:?} does not match any of DNSNames [{}]{more}", names.join(" "))
-}
-
-async fn belongs(hosts: &[String], remote: IpAddr) -> bool {
-    let found = tokio::task::spawn_blocking(move || dns_lookup::lookup_addr(&remote).ok()).await;
-    if let Ok(Some(found)) = found {
-        let found = found.trim_end_matches('.').to_owned();
-        let fits = |host: &String| match host.strip_prefix('*') {
-            // etcd's rule: any number of labels.
-            Some(end) => end.starts_with('.') && found.ends_with(end),
-            None => *host == found,
-        };
-        if hosts.iter().any(fits) {
-            return true;
-        }
-    }
-    for host in hosts.iter().filter(|host| !host.starts_with("*.")) {
-        if let Ok(mut addresses) = tokio::net::lookup_host((host.as_str(), 0)).await
-            && addresses.any(|address| address.ip().to_canonical() == remote)
-        {
-            return true;
-        }
-    }
-    false
+    let material = keeper.material().await;
+    let config = material.server(&why).map_err(|error| refused(error.to_string()))?;
+    let stream = hello.into_stream(config).await;
+    stream.map_err(|error| refused(why.lock().take().unwrap_or_else(|| refusal::describe(&error))))
 }

@@ -3,13 +3,19 @@
 use super::accept::Socket;
 use super::keeper::TlsKeeper;
 use super::refusal;
+use quorate_host::lookup_host;
 use rustls::pki_types::ServerName;
 use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::net::{TcpSocket, TcpStream, UnixStream, lookup_host};
+use tokio::net::{TcpSocket, TcpStream, UnixStream};
+use tokio::time::timeout;
 use tokio_rustls::TlsConnector;
+
+/// Time limit for resolving a peer's name. It is independent of the connection timeout, which follows the election
+/// timeout: slow DNS must delay a connection, not prevent it.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Why no connection was made.
 #[derive(Debug, thiserror::Error)]
@@ -56,7 +62,8 @@ impl TlsDialer {
         TlsDialer { source, ..self }
     }
 
-    /// Opens a connection over which `protocol` (`h2` or `http/1.1`) will be spoken.
+    /// Opens a connection over which `protocol` (`h2` or `http/1.1`) will be spoken. `limit` applies separately to each
+    /// address of the host and to the TLS handshake, and does not include the name lookup.
     ///
     /// # Errors
     /// The URL cannot be used, nobody listens there, or the certificates do not fit.
@@ -66,10 +73,35 @@ impl TlsDialer {
         protocol: &'static [u8],
         limit: Duration,
     ) -> Result<Socket, DialError> {
-        match tokio::time::timeout(limit, self.connect(url, protocol)).await {
-            Ok(outcome) => outcome,
-            Err(_) => Err(DialError::Late(limit)),
-        }
+        let (target, tls) = self.target(url)?;
+        let socket: Socket = match target {
+            Target::Tcp(address) => Box::new(self.connect_tcp(address, limit).await?),
+            Target::Unix(path) => {
+                let stream = timeout(limit, UnixStream::connect(path)).await;
+                let stream = stream.map_err(|_| DialError::Late(limit))?;
+                let failed = |error| DialError::Refused(format!("dial unix {path}: {error}"));
+                Box::new(stream.map_err(failed)?)
+            }
+        };
+        let Some(keeper) = tls else { return Ok(socket) };
+        let host = match (&keeper.options().server_name, target) {
+            (Some(name), _) => name.as_str(),
+            (None, Target::Tcp(address)) => host_of(address),
+            (None, Target::Unix(_)) => "localhost",
+        };
+        let name = ServerName::try_from(host.to_owned())
+            .map_err(|_| DialError::Url { url: url.to_owned(), why: "no host for TLS in it" })?;
+        let why = super::verify::Why::default();
+        let config = keeper.material().await.client(&why, protocol);
+        let config = config.map_err(|error| DialError::Refused(error.to_string()))?;
+        let connected = timeout(limit, TlsConnector::from(config).connect(name, socket)).await;
+        let connected =
+            connected.map_err(|_| DialError::Refused("TLS handshake timed out".to_owned()))?;
+        let stream = connected.map_err(|error| {
+            let text = why.lock().take().unwrap_or_else(|| refusal::describe(&error));
+            DialError::Refused(text)
+        })?;
+        Ok(Box::new(stream))
     }
 
     /// Says before any connection whether a URL can be used at all.
@@ -98,52 +130,36 @@ impl TlsDialer {
         }
     }
 
-    async fn connect(&self, url: &str, protocol: &'static [u8]) -> Result<Socket, DialError> {
-        let refused = |error: std::io::Error| DialError::Refused(error.to_string());
-        let (target, tls) = self.target(url)?;
-        let socket: Socket = match target {
-            Target::Tcp(address) => {
-                let stream = tcp(address, self.source).await.map_err(refused)?;
-                stream.set_nodelay(true).map_err(refused)?;
-                Box::new(stream)
+    /// Tries the host's addresses in the resolver's order.
+    async fn connect_tcp(&self, address: &str, limit: Duration) -> Result<TcpStream, DialError> {
+        let failed = |reason: String| DialError::Refused(format!("dial tcp {address}: {reason}"));
+        let port = address.rsplit_once(':').and_then(|(_, port)| port.parse().ok());
+        let port = port.ok_or_else(|| failed("invalid port".to_owned()))?;
+        let found = timeout(LOOKUP_TIMEOUT, lookup_host(host_of(address), port)).await;
+        let found = found.map_err(|_| failed("DNS lookup timed out".to_owned()))?;
+        let mut reason = "no address in the same family as the local address".to_owned();
+        for to in found.map_err(|error| failed(error.to_string()))? {
+            if self.source.is_some_and(|source| source.is_ipv4() != to.is_ipv4()) {
+                continue;
             }
-            Target::Unix(path) => Box::new(UnixStream::connect(path).await.map_err(refused)?),
-        };
-        let Some(keeper) = tls else { return Ok(socket) };
-        let host = match (&keeper.options().server_name, target) {
-            (Some(name), _) => name.as_str(),
-            (None, Target::Tcp(address)) => host_of(address),
-            (None, Target::Unix(_)) => "localhost",
-        };
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| DialError::Url { url: url.to_owned(), why: "no host for TLS in it" })?;
-        let why = super::verify::Why::default();
-        let config = keeper.material().client(&why, protocol);
-        let config = config.map_err(|error| DialError::Refused(error.to_string()))?;
-        let connected = TlsConnector::from(config).connect(name, socket).await;
-        let stream = connected.map_err(|error| {
-            let text = why.lock().take().unwrap_or_else(|| refusal::describe(&error));
-            DialError::Refused(text)
-        })?;
-        Ok(Box::new(stream))
+            reason = match timeout(limit, connect_from(self.source, to)).await {
+                Ok(Ok(stream)) => return Ok(stream),
+                Ok(Err(error)) => error.to_string(),
+                Err(_) => DialError::Late(limit).to_string(),
+            };
+        }
+        Err(failed(reason))
     }
 }
 
-async fn tcp(address: &str, source: Option<IpAddr>) -> io::Result<TcpStream> {
-    let Some(source) = source else { return TcpStream::connect(address).await };
-    let mut refused = io::Error::other(format!("{address} has no address of the kind of {source}"));
-    for to in lookup_host(address).await? {
-        if to.is_ipv4() != source.is_ipv4() {
-            continue;
-        }
-        let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+async fn connect_from(source: Option<IpAddr>, to: SocketAddr) -> io::Result<TcpStream> {
+    let socket = if to.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    if let Some(source) = source {
         socket.bind(SocketAddr::new(source, 0))?;
-        match socket.connect(to).await {
-            Ok(stream) => return Ok(stream),
-            Err(error) => refused = error,
-        }
     }
-    Err(refused)
+    let stream = socket.connect(to).await?;
+    stream.set_nodelay(true)?;
+    Ok(stream)
 }
 
 /// The host of `host:port`, without the brackets of an IPv6 address.

@@ -3,23 +3,32 @@
 //! New files hold for connections made from then on. Files that cannot be used change nothing; that is logged once.
 //! While files are being replaced one by one they do not belong together: a state is reported only when it has
 //! rested for a moment.
+//!
+//! A dedicated thread reads the files, because a file system can hang and handshakes run on the threads that serve raft
+//! and clients.
 
 use super::error::TlsError;
 use super::material::{Contents, Material};
 use super::options::TlsOptions;
 use arc_swap::ArcSwap;
-use parking_lot::Mutex;
 use quorate_metrics::Metrics;
 use sha2::{Digest, Sha256};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, SyncSender, sync_channel};
+use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
+use tokio::sync::oneshot;
 
 /// Time between two looks without a handshake, so that a bad file is told before a client finds out.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
 /// A file that changed less than this ago may change again without a difference in its times.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
+/// How long a handshake waits for the file check before it uses the certificates that are already loaded.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
+/// Handshakes that can wait for one file check.
+const WAITERS_MAX: usize = 1024;
 
 /// What tells a file from its successor without reading it.
 type Stamp = Option<(u64, u64, u64, i64, i64)>;
@@ -41,7 +50,10 @@ pub struct TlsKeeper {
     options: TlsOptions,
     files: Vec<PathBuf>,
     current: ArcSwap<Material>,
-    seen: Mutex<Seen>,
+    /// Asks the reload thread for a check. It replies by dropping the sender.
+    checks: SyncSender<oneshot::Sender<()>>,
+    /// Set while a check is overdue, so that further handshakes do not wait for it.
+    is_stalled: AtomicBool,
     metrics: Metrics,
 }
 
@@ -63,15 +75,22 @@ impl TlsKeeper {
         let material = Material::read(&options, &contents)?;
         let is_settled = is_settled(&stamps);
         let seen = Seen { stamps, is_settled, used: digest(&files, &contents), refused: None };
-        let keeper = TlsKeeper {
+        let (checks, requests) = sync_channel(WAITERS_MAX);
+        let keeper = Arc::new(TlsKeeper {
             current: ArcSwap::from_pointee(material),
-            seen: Mutex::new(seen),
+            checks,
+            is_stalled: AtomicBool::new(false),
             options,
             files,
             metrics,
-        };
+        });
         keeper.publish();
-        Ok(Arc::new(keeper))
+        let weak = Arc::downgrade(&keeper);
+        std::thread::Builder::new()
+            .name("tls-reload".to_owned())
+            .spawn(move || reload_files(&weak, &requests, seen))
+            .map_err(|error| TlsError::Setup(format!("cannot start a thread: {error}")))?;
+        Ok(keeper)
     }
 
     /// What it was opened with.
@@ -84,27 +103,23 @@ impl TlsKeeper {
         &self.metrics
     }
 
-    /// What the files say now. Asks the system for the times of the files, and reads them when these have changed.
-    pub(super) fn material(&self) -> Arc<Material> {
-        self.look();
+    /// Returns the current certificates, after a check for changed files unless the file system hangs.
+    pub(super) async fn material(&self) -> Arc<Material> {
+        let (waiter, checked) = oneshot::channel();
+        if self.checks.try_send(waiter).is_ok()
+            && !self.is_stalled.load(Ordering::Relaxed)
+            && tokio::time::timeout(CHECK_TIMEOUT, checked).await.is_err()
+            && !self.is_stalled.swap(true, Ordering::Relaxed)
+        {
+            tracing::warn!(
+                door = self.options.listener,
+                "reading the TLS files takes too long; using the certificates that are already loaded"
+            );
+        }
         self.current.load_full()
     }
 
-    /// Looks at the files from time to time, until it is dropped.
-    pub async fn watch_files(self: Arc<Self>) {
-        let mut ticks = tokio::time::interval(LOOK_EVERY);
-        loop {
-            ticks.tick().await;
-            let keeper = self.clone();
-            // File systems may hang; a runtime's thread must not.
-            if tokio::task::spawn_blocking(move || keeper.look()).await.is_err() {
-                return;
-            }
-        }
-    }
-
-    fn look(&self) {
-        let mut seen = self.seen.lock();
+    fn look(&self, seen: &mut Seen) {
         let now = stamps(&self.files);
         if seen.is_settled && seen.stamps == now {
             return;
@@ -166,6 +181,27 @@ impl TlsKeeper {
                 "the certificate has expired: whoever checks it refuses this member. Renew it; the files are read again"
             );
         }
+    }
+}
+
+/// Checks the files on request and periodically, until the keeper is dropped.
+fn reload_files(
+    keeper: &Weak<TlsKeeper>,
+    requests: &Receiver<oneshot::Sender<()>>,
+    mut seen: Seen,
+) {
+    loop {
+        let first = match requests.recv_timeout(LOOK_EVERY) {
+            Err(RecvTimeoutError::Disconnected) => return,
+            received => received.ok(),
+        };
+        // Collected first: a check answers only the handshakes that began before it.
+        let waiters: Vec<_> =
+            first.into_iter().chain(requests.try_iter().take(WAITERS_MAX)).collect();
+        let Some(keeper) = keeper.upgrade() else { return };
+        keeper.look(&mut seen);
+        keeper.is_stalled.store(false, Ordering::Relaxed);
+        drop(waiters);
     }
 }
 
@@ -232,45 +268,45 @@ mod unit {
     }
 
     /// A change is seen by the very next handshake, and the metrics tell of it.
-    #[test]
-    fn the_next_handshake_sees_a_change() {
+    #[tokio::test]
+    async fn the_next_handshake_sees_a_change() {
         let folder = tempfile::tempdir().unwrap();
         let pki = Pki::new(folder.path()).unwrap();
         let leaf = Leaf { file: "server", ..Leaf::default() };
         let keeper = open(&pki.issue(&leaf).unwrap());
-        let before = keeper.material();
-        assert!(Arc::ptr_eq(&before, &keeper.material()), "nothing has changed");
+        let before = keeper.material().await;
+        assert!(Arc::ptr_eq(&before, &keeper.material().await), "nothing has changed");
         pki.issue(&leaf).unwrap();
-        assert!(!Arc::ptr_eq(&before, &keeper.material()));
+        assert!(!Arc::ptr_eq(&before, &keeper.material().await));
         let reloads = &keeper.metrics.tls.reloads;
         assert_eq!(reloads.with_label_values(&["client", "success"]).get(), 1);
     }
 
     /// Files that cannot be used change nothing, however often they are looked at, and are counted once when they have
     /// rested; the next good ones are taken.
-    #[test]
-    fn bad_files_change_nothing() {
+    #[tokio::test]
+    async fn bad_files_change_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let pki = Pki::new(folder.path()).unwrap();
         let leaf = Leaf { file: "server", ..Leaf::default() };
         let pair = pki.issue(&leaf).unwrap();
         let keeper = open(&pair);
-        let before = keeper.material();
+        let before = keeper.material().await;
         std::fs::write(&pair.key, "no key").unwrap();
-        assert!(Arc::ptr_eq(&before, &keeper.material()));
+        assert!(Arc::ptr_eq(&before, &keeper.material().await));
         let failures =
             || keeper.metrics.tls.reloads.with_label_values(&["client", "failure"]).get();
         let start = std::time::Instant::now();
         while failures() == 0 {
             assert!(start.elapsed() < Duration::from_secs(60), "never told");
-            assert!(Arc::ptr_eq(&before, &keeper.material()));
+            assert!(Arc::ptr_eq(&before, &keeper.material().await));
             std::thread::sleep(Duration::from_millis(50));
         }
         for _ in 0..10 {
-            keeper.material();
+            keeper.material().await;
         }
         assert_eq!(failures(), 1);
         pki.issue(&leaf).unwrap();
-        assert!(!Arc::ptr_eq(&before, &keeper.material()));
+        assert!(!Arc::ptr_eq(&before, &keeper.material().await));
     }
 }

@@ -9,6 +9,7 @@ mod error;
 mod keeper;
 mod material;
 mod options;
+mod peer_address;
 mod refusal;
 mod revocation;
 mod self_signed;

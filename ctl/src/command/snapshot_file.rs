@@ -171,11 +171,14 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     let members = InitialCluster::new(&initial_cluster, &args.initial_cluster_token)
         .map_err(files_failure)?
         .members;
+    let peer_urls = parse_urls(&args.initial_advertise_peer_urls).map_err(files_failure)?;
+    let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&args.name))
+        .map_err(|error| Failure::new(exit::ERROR, error.to_string()))?;
     let options = RestoreOptions {
         data_dir: DataDir::new(&data_dir, args.wal_dir.as_deref()),
         initial_cluster,
         initial_cluster_token: args.initial_cluster_token,
-        peer_urls: parse_urls(&args.initial_advertise_peer_urls).map_err(files_failure)?,
+        peer_urls,
         skip_hash_check: args.skip_hash_check,
         bump_revision: (args.bump_revision > 0).then_some(args.bump_revision),
         name: args.name,

@@ -2,6 +2,7 @@
 //! about the peer. How a connection comes about is the dialer's part.
 
 use std::collections::HashMap;
+use std::error::Error as _;
 use std::pin::Pin;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
@@ -22,7 +23,8 @@ use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
 use super::dialer::{ChannelSettings, Dialer};
-use super::peer::PeerLink;
+use super::peer::{PeerLink, Route};
+use super::prober::Prober;
 use super::wire::{CALLER, CLUSTER, Identity, KIND_PING, MESSAGE_MAX, REMOVED, TARGET};
 use crate::Membership;
 use crate::transport::{Answers, Call, Lane, PeerError, PeerStats, PeerTransport};
@@ -86,7 +88,11 @@ impl Inner {
         self.peers.read().get(&id).cloned().ok_or_else(unknown)
     }
 
-    fn client(&self, peer: &PeerLink, lane: Lane) -> Result<PeerClient<Channel>, PeerError> {
+    fn client(
+        &self,
+        peer: &PeerLink,
+        lane: Lane,
+    ) -> Result<(PeerClient<Channel>, Route), PeerError> {
         let patience = self.election.max(Duration::from_millis(500));
         let settings = ChannelSettings {
             lane,
@@ -99,9 +105,9 @@ impl Inner {
                 Lane::Bulk => 5 * patience,
             },
         };
-        let channel = peer.channel(self.dialer.as_ref(), &settings)?;
-        let client = PeerClient::new(channel);
-        Ok(client.max_decoding_message_size(MESSAGE_MAX).max_encoding_message_size(MESSAGE_MAX))
+        let (channel, route) = peer.channel(self.dialer.as_ref(), &settings)?;
+        let client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
+        Ok((client.max_encoding_message_size(MESSAGE_MAX), route))
     }
 
     fn request<T>(&self, to: MemberId, message: T) -> Request<T> {
@@ -126,7 +132,7 @@ impl Inner {
         match status.code() {
             tonic::Code::DeadlineExceeded => PeerError::Timeout,
             tonic::Code::Aborted => PeerError::Refused(status.message().to_owned()),
-            _ => PeerError::Unreachable(status.message().to_owned()),
+            _ => PeerError::Unreachable(with_root_cause(status)),
         }
     }
 
@@ -151,7 +157,7 @@ impl Inner {
         let inner = self.clone();
         Box::pin(async move {
             let peer = inner.peer(to)?;
-            let client = inner.client(&peer, lane)?;
+            let (client, route) = inner.client(&peer, lane)?;
             let sending = send(client, inner.request(to, message));
             let answer = match limit {
                 None => sending.await,
@@ -160,11 +166,9 @@ impl Inner {
                     Err(_) => Err(Status::deadline_exceeded("no answer in time")),
                 },
             };
-            answer.map(Response::into_inner).map_err(|status| {
-                let error = inner.error(&status);
-                peer.failed(&error);
-                error
-            })
+            let answer = answer.map(Response::into_inner).map_err(|status| inner.error(&status));
+            peer.record(route, answer.as_ref().err());
+            answer.inspect_err(|_| peer.count_failure())
         })
     }
 
@@ -185,11 +189,10 @@ impl Inner {
                     Ok(answer)
                 }
                 Err(status) => {
-                    let error = inner.error(&status);
                     if let Some(peer) = &peer {
-                        peer.failed(&error);
+                        peer.count_failure();
                     }
-                    Err(error)
+                    Err(inner.error(&status))
                 }
             })
             .boxed()
@@ -214,7 +217,7 @@ impl Inner {
         let limit = self.election.max(PING_MIN);
         let mut ticks = tokio::time::interval((5 * self.heartbeat).max(PING_MIN).min(limit));
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut is_stranger = false;
+        let mut prober = Prober::default();
         loop {
             let news = async {
                 // Whoever calls and cannot be reached is not asked without a pause.
@@ -237,48 +240,32 @@ impl Inner {
                 self.call(peer.id, Lane::Control, message, Some(limit), |mut client, request| {
                     async move { client.forward(request).await }.boxed()
                 });
-            self.note_ping(&peer, ping.await.map(|_| start.elapsed()), &mut is_stranger);
+            match ping.await {
+                Ok(_) => {
+                    let round_trip = start.elapsed();
+                    if let Some(hear) = self.round_trips.get() {
+                        hear(peer.id, round_trip);
+                    }
+                    prober.succeeded(&peer, round_trip);
+                }
+                Err(error) => {
+                    prober.failed(&peer, &error);
+                    if error == PeerError::Removed {
+                        self.removed.send_if_modified(|removed| !std::mem::replace(removed, true));
+                    }
+                }
+            }
         }
     }
+}
 
-    fn note_ping(
-        &self,
-        peer: &PeerLink,
-        answer: Result<Duration, PeerError>,
-        is_stranger: &mut bool,
-    ) {
-        let id = format!("{:x}", peer.id);
-        let error = match answer {
-            Ok(round_trip) => {
-                *is_stranger = false;
-                if let Some(hear) = self.round_trips.get() {
-                    hear(peer.id, round_trip);
-                }
-                if peer.answered(round_trip) {
-                    tracing::info!(peer = id, "peer became active");
-                }
-                return;
-            }
-            Err(error) => error,
-        };
-        if peer.silent(&error) {
-            tracing::warn!(peer = id, %error, "lost the connection to a peer");
-        }
-        match error {
-            PeerError::Removed => {
-                self.removed.send_if_modified(|removed| !std::mem::replace(removed, true));
-            }
-            PeerError::ClusterMismatch { ours, theirs } if !*is_stranger => {
-                *is_stranger = true;
-                tracing::error!(
-                    peer = id,
-                    local_cluster_id = format_args!("{ours:x}"),
-                    remote_cluster_id = theirs,
-                    "request sent was ignored by remote peer due to cluster ID mismatch"
-                );
-            }
-            _ => {}
-        }
+/// Tonic reports most connection failures as just "transport error"; the reason is at the end of the source chain.
+fn with_root_cause(status: &Status) -> String {
+    let message = status.message();
+    let root = std::iter::successors(status.source(), |&error| error.source()).last();
+    match root.map(ToString::to_string) {
+        Some(cause) if !message.contains(&cause) => format!("{message}: {cause}"),
+        _ => message.to_owned(),
     }
 }
 

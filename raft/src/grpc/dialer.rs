@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
+use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint, Uri};
 
 use crate::transport::{Lane, PeerError};
@@ -18,7 +19,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 pub struct ChannelSettings {
     /// Which of the two connections.
     pub lane: Lane,
-    /// Limit for connecting.
+    /// Limit for connecting to one address, and for the TLS handshake. Name lookups have a separate limit.
     pub connect_timeout: Duration,
     /// Pause between pings on a silent connection.
     pub ping_interval: Duration,
@@ -63,7 +64,11 @@ impl Dialer for TlsDialer {
         let (dialer, url, limit) = (self.clone(), url.to_owned(), settings.connect_timeout);
         let connect = tower::service_fn(move |_: Uri| {
             let (dialer, url) = (dialer.clone(), url.clone());
-            async move { TlsDialer::dial(&dialer, &url, b"h2", limit).await.map(TokioIo::new) }
+            // The channel polls this future only while a request waits. As a task, the attempt continues after the
+            // request that started it has timed out, and a later request gets the connection.
+            let attempt = async move { TlsDialer::dial(&dialer, &url, b"h2", limit).await };
+            let attempt = AbortOnDropHandle::new(tokio::spawn(attempt));
+            async move { Ok::<_, tower::BoxError>(TokioIo::new(attempt.await??)) }
         });
         Ok(endpoint(uri, settings).connect_with_connector_lazy(connect))
     }

@@ -7,6 +7,7 @@
 mod client;
 mod dialer;
 mod peer;
+mod prober;
 mod server;
 mod wire;
 

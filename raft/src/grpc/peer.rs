@@ -18,9 +18,15 @@ struct Connections {
     urls: Vec<String>,
     /// Which URL is in use; advances when it does not work.
     current: usize,
+    /// Whether a request to the current URL has succeeded.
+    has_responded: bool,
     control: Option<Channel>,
     bulk: Option<Channel>,
 }
+
+/// Identifies the URL that a request used, so that a late result does not count against the URL that replaced it.
+#[derive(Clone, Copy)]
+pub(super) struct Route(usize);
 
 /// A peer that merely takes long to answer is not taken for gone before this time, as with etcd (`ConnReadTimeout`): a
 /// membership change needs members that have been there for a while, and a hiccup must not begin that while anew.
@@ -79,19 +85,24 @@ impl PeerLink {
         }
     }
 
+    pub(super) fn urls(&self) -> Vec<String> {
+        self.connections.lock().urls.clone()
+    }
+
     /// The connection of a lane, made when there is none.
     pub(super) fn channel(
         &self,
         dialer: &dyn Dialer,
         settings: &ChannelSettings,
-    ) -> Result<Channel, PeerError> {
+    ) -> Result<(Channel, Route), PeerError> {
         let mut connections = self.connections.lock();
+        let route = Route(connections.current);
         let slot = match settings.lane {
             Lane::Control => &connections.control,
             Lane::Bulk => &connections.bulk,
         };
         if let Some(channel) = slot {
-            return Ok(channel.clone());
+            return Ok((channel.clone(), route));
         }
         let count = connections.urls.len().max(1);
         let url = connections
@@ -103,20 +114,31 @@ impl PeerLink {
             Lane::Control => &mut connections.control,
             Lane::Bulk => &mut connections.bulk,
         };
-        Ok(slot.insert(channel).clone())
+        Ok((slot.insert(channel).clone(), route))
     }
 
-    /// Notes a failed call. A peer with several URLs is tried at the next one.
-    pub(super) fn failed(&self, error: &PeerError) {
+    /// Counts a failed request or a broken stream.
+    pub(super) fn count_failure(&self) {
         self.failures.fetch_add(1, Ordering::Relaxed);
-        if !matches!(error, PeerError::Unreachable(_) | PeerError::Timeout) {
+    }
+
+    /// Records the result of a request. If the URL does not work and the peer has several, switches to the next one.
+    pub(super) fn record(&self, route: Route, error: Option<&PeerError>) {
+        let mut connections = self.connections.lock();
+        if route.0 != connections.current {
             return;
         }
-        let mut connections = self.connections.lock();
-        if connections.urls.len() > 1 {
-            connections.current += 1;
-            connections.control = None;
-            connections.bulk = None;
+        let is_broken = match error {
+            Some(PeerError::Unreachable(_)) => true,
+            // Before the first response, the connection attempt may still be running. Switching would cancel it, and it
+            // fails by itself if the URL does not work.
+            Some(PeerError::Timeout) => connections.has_responded,
+            _ => false,
+        };
+        connections.has_responded |= error.is_none();
+        if is_broken && connections.urls.len() > 1 {
+            let urls = std::mem::take(&mut connections.urls);
+            *connections = Connections { urls, current: route.0 + 1, ..Connections::default() };
         }
     }
 

@@ -222,9 +222,17 @@ async fn plan_bootstrap(
         config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
     advertised.sort();
     let (initial_cluster, token) = learn_cluster(config, &advertised).await?;
-    if let Err(error) = datadir::check_local_member(&initial_cluster, &config.name, &advertised)
-        && !matches!(config.discovery, Some(Discovery::Srv { .. }))
-    {
+    let listed = initial_cluster.get(&config.name).cloned();
+    let own_urls = match (&config.discovery, listed) {
+        // SRV discovery has already matched the records against the advertised URLs.
+        (Some(Discovery::Srv { .. }), Some(listed)) => listed,
+        (_, listed) => {
+            let compare = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
+            let step = "cannot match --initial-advertise-peer-urls with --initial-cluster";
+            tokio::task::spawn_blocking(compare).await.context(step)?.context(step)?
+        }
+    };
+    if let Err(error) = datadir::check_local_member(&initial_cluster, &config.name, &own_urls) {
         refuse!("{error}. Make --name, --initial-advertise-peer-urls and --initial-cluster agree.");
     }
     if config.initial_cluster_is_new {
@@ -237,6 +245,6 @@ async fn plan_bootstrap(
         join::refuse_if_bootstrapped(dialer, &cluster, id).await?;
         return Ok((cluster, id, false));
     }
-    let (cluster, id) = join::find_cluster(dialer, &initial_cluster, &advertised).await?;
+    let (cluster, id) = join::find_cluster(dialer, &initial_cluster, &own_urls).await?;
     Ok((cluster, id, true))
 }

@@ -12,18 +12,24 @@ use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use quorate_etcd_files::rows::Member;
+use quorate_host::same_urls;
 use std::time::Duration;
 
 /// Header with the cluster id in hex.
 pub(super) const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
 /// Largest answer that is read, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
-/// Time a member has to answer.
-const ANSWER_TIME: Duration = Duration::from_secs(2);
+/// Time limit for connecting to a member.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
+/// Time limit for the response, as in etcd. It includes the member's DNS lookups for our certificate.
+const ANSWER_TIME: Duration = Duration::from_secs(10);
+/// How long a new member waits for the others to say whether it has run before. They usually are not running yet.
+const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends a `GET`; the connection lives as long as the answer is read.
 async fn get(dialer: &TlsDialer, peer_url: &str, path: &str) -> Result<Response<Incoming>> {
-    let socket = dialer.dial(peer_url, b"http/1.1", ANSWER_TIME).await.context("no connection")?;
+    let socket =
+        dialer.dial(peer_url, b"http/1.1", CONNECT_TIMEOUT).await.context("no connection")?;
     let host = peer_url.split_once("://").map_or(peer_url, |(_, address)| address);
     let request = Request::get(path)
         .header(http::header::HOST, host)
@@ -51,19 +57,25 @@ async fn ask(dialer: &TlsDialer, peer_url: &str) -> Result<(u64, Vec<Member>)> {
     Ok((cluster_id, serde_json::from_slice(&body).context("answer is no list of members")?))
 }
 
-/// Finds the cluster that `existing` means, and this member in it by its peer URLs.
+/// Finds the cluster that `existing` means, and this member in it by `own_urls`, its entry in `urls`.
 ///
 /// # Errors
 /// No member answers, or the running cluster is not the one of the flags.
 pub(super) async fn find_cluster(
     dialer: &TlsDialer,
     urls: &InitialUrls,
-    advertised: &[String],
+    own_urls: &[String],
 ) -> Result<(InitialCluster, u64)> {
     let mut reason = "--initial-cluster names no other member".to_owned();
-    for peer_url in urls.values().flatten().filter(|url| !advertised.contains(url)) {
+    for peer_url in urls.values().flatten().filter(|url| !own_urls.contains(url)) {
         match ask(dialer, peer_url).await {
-            Ok((cluster_id, members)) => return check(cluster_id, members, urls, advertised),
+            Ok((cluster_id, members)) => {
+                let (urls, own_urls) = (urls.clone(), own_urls.to_vec());
+                let check = move || check(cluster_id, members, &urls, &own_urls);
+                return tokio::task::spawn_blocking(check)
+                    .await
+                    .context("cannot match peer URLs")?;
+            }
             Err(error) => reason = format!("{peer_url}: {error}"),
         }
     }
@@ -73,11 +85,12 @@ pub(super) async fn find_cluster(
     )
 }
 
+/// Pairs each entry of `urls` with a different member. Blocks while it resolves names.
 fn check(
     cluster_id: u64,
     mut members: Vec<Member>,
     urls: &InitialUrls,
-    advertised: &[String],
+    own_urls: &[String],
 ) -> Result<(InitialCluster, u64)> {
     if members.len() != urls.len() {
         refuse!(
@@ -86,25 +99,50 @@ fn check(
             urls.len()
         );
     }
-    for wanted in urls.values() {
-        let is_known = members.iter().any(|member| same_urls(&member.peer_urls, wanted));
-        if !is_known {
-            refuse!("unmatched member while checking PeerURLs: no member has {}", wanted.join(","));
+    // Identical text takes precedence, so that such members are neither resolved nor confused with others.
+    let mut unmatched: Vec<&Member> = members.iter().collect();
+    let (mut matched, mut to_resolve) = (Vec::new(), Vec::new());
+    for listed in urls.values() {
+        match unmatched.iter().position(|member| is_identical(&member.peer_urls, listed)) {
+            Some(index) => matched.push((listed, unmatched.swap_remove(index).id)),
+            None => to_resolve.push(listed),
         }
     }
-    let Some(own) = members.iter().find(|member| same_urls(&member.peer_urls, advertised)) else {
+    for listed in to_resolve {
+        let index = find_by_address(&unmatched, listed)?;
+        matched.push((listed, unmatched.swap_remove(index).id));
+    }
+    let Some(&(_, id)) = matched.iter().find(|(listed, _)| is_identical(listed, own_urls)) else {
         refuse!(
             "no member of the cluster has the peer URLs {}. Run `member add` first.",
-            advertised.join(",")
+            own_urls.join(",")
         );
     };
-    let id = own.id;
     members.sort_by_key(|member| member.id);
     Ok((InitialCluster { members, cluster_id }, id))
 }
 
-fn same_urls(left: &[String], right: &[String]) -> bool {
+fn is_identical(left: &[String], right: &[String]) -> bool {
     left.len() == right.len() && left.iter().all(|url| right.contains(url))
+}
+
+/// Returns the index of the only member whose peer URLs resolve to the same addresses as `listed`.
+fn find_by_address(members: &[&Member], listed: &[String]) -> Result<usize> {
+    let mut found = Vec::new();
+    for (index, member) in members.iter().enumerate() {
+        if same_urls(&member.peer_urls, listed).context("cannot match peer URLs")? {
+            found.push(index);
+        }
+    }
+    let listed = listed.join(",");
+    match found[..] {
+        [index] => Ok(index),
+        [] => refuse!("unmatched member while checking PeerURLs: no member has {listed}"),
+        // A guess could give this process the identity of another member.
+        _ => refuse!(
+            "{listed} in --initial-cluster resolves to several members. Use the line that `member add` printed."
+        ),
+    }
 }
 
 /// A `new` start is refused where a running member knows this one as started: its data was lost, and as a new member
@@ -118,9 +156,9 @@ pub(super) async fn refuse_if_bootstrapped(
     id: u64,
 ) -> Result<()> {
     let others = cluster.members.iter().filter(|member| member.id != id);
-    let asked = others
-        .flat_map(|member| &member.peer_urls)
-        .map(|url| async move { ask(dialer, url).await.ok() });
+    let asked = others.flat_map(|member| &member.peer_urls).map(|url| async move {
+        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, ask(dialer, url)).await.ok()?.ok()
+    });
     let answers = futures::future::join_all(asked).await;
     for (cluster_id, members) in answers.into_iter().flatten() {
         let is_started =

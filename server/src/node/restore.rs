@@ -17,13 +17,18 @@ pub fn restore(args: &RestoreArgs) -> Result<()> {
         Some(dir) => PathBuf::from(dir),
         None => PathBuf::from(format!("{}.etcd", args.name)),
     };
+    let initial_cluster =
+        InitialCluster::parse(&args.initial_cluster).context("--initial-cluster")?;
+    let peer_urls =
+        datadir::parse_urls(&args.peer_urls).context("--initial-advertise-peer-urls")?;
+    let peer_urls = quorate_host::urls_as_listed(&peer_urls, initial_cluster.get(&args.name))
+        .context("cannot match --initial-advertise-peer-urls with --initial-cluster")?;
     let options = RestoreOptions {
         data_dir: DataDir::new(&root, args.wal_dir.as_deref().map(Path::new)),
         name: args.name.clone(),
-        initial_cluster: InitialCluster::parse(&args.initial_cluster)
-            .context("--initial-cluster")?,
+        initial_cluster,
         initial_cluster_token: args.token.clone(),
-        peer_urls: datadir::parse_urls(&args.peer_urls).context("--initial-advertise-peer-urls")?,
+        peer_urls,
         skip_hash_check: args.skip_hash_check,
         bump_revision: (args.bump_revision > 0).then_some(args.bump_revision),
     };

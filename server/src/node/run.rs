@@ -229,9 +229,6 @@ async fn start(
     let mut tasks = JoinSet::new();
     let service = peer_service(identity, raft.peer_handler(), transport);
     peer_listener::open(&mut tasks, peer_listeners, service, &cluster);
-    for keeper in [&tls.client, &tls.peer].into_iter().flatten() {
-        tasks.spawn(keeper.clone().watch_files());
-    }
     tasks.spawn(watch_fatal(raft.fatal(), backend.fatal(), fatal_sender));
     background::spawn(&mut tasks, &config, retention, &raft, &state, &metrics);
     Ok(Member {

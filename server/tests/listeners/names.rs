@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use testbed::{Leaf, Pair, Pki, Process, free_ports};
 
-const HOSTS: &str = "127.0.0.1 node1.cluster.test localhost\n127.0.0.2 node2.cluster.test\n";
+const HOSTS: &str =
+    "127.0.0.1 node1.cluster.test localhost node1.alias.test\n127.0.0.2 node2.cluster.test\n";
 
 /// A member with TLS and demanded certificates on both ports.
 struct Member {
@@ -84,6 +85,7 @@ const PEERS: Named<'_> = &[
     ("a name that nobody knows", "", &["node3.cluster.test"]),
     ("two names, one of them its own", "", &["node2.cluster.test", "node1.cluster.test"]),
     ("a wildcard over the name of its address", "", &["*.cluster.test"]),
+    ("a wildcard over an alias of its address", "", &["*.alias.test"]),
     ("a wildcard over other names", "", &["*.other.test"]),
     ("its address and a name of another", "", &["127.0.0.1", "node2.cluster.test"]),
     ("its address and an allowed name", "", &["127.0.0.1", "node1.cluster.test"]),
@@ -150,6 +152,7 @@ fn names_of_certificates_are_judged_as_by_etcd() {
         ("client with a name: a wildcard over it", true),
         ("client with a name: the name as common name alone", false),
         ("any peer: a wildcard over the name of its address", true),
+        ("any peer: a wildcard over an alias of its address", true),
         ("any peer: a name of another address", false),
         ("peer with a name: its address", false),
         ("peer with a name: its address and an allowed name", true),

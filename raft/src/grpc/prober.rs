@@ -1,0 +1,74 @@
+//! Logs the results of pinging one peer, with etcd's messages and fields. The pings are sent by `client`.
+
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::peer::PeerLink;
+use crate::transport::PeerError;
+
+/// Time before the first warning about an unreachable peer, and between warnings (etcd's `statusErrorInterval`).
+const WARNING_INTERVAL: Duration = Duration::from_secs(5);
+
+/// What has been logged about one peer.
+#[derive(Default)]
+pub(super) struct Prober {
+    outage: Option<Outage>,
+}
+
+/// A series of failed pings.
+struct Outage {
+    reason: PeerError,
+    next_warning: Instant,
+}
+
+impl Prober {
+    pub(super) fn succeeded(&mut self, peer: &PeerLink, round_trip: Duration) {
+        self.outage = None;
+        if peer.answered(round_trip) {
+            tracing::info!(peer_id = format_args!("{:x}", peer.id), "peer became active");
+        }
+    }
+
+    pub(super) fn failed(&mut self, peer: &PeerLink, error: &PeerError) {
+        let id = format!("{:x}", peer.id);
+        if peer.silent(error) {
+            tracing::warn!(
+                peer_id = id,
+                %error,
+                "peer became inactive (message send to peer failed)"
+            );
+        }
+        if let PeerError::ClusterMismatch { ours, theirs } = error
+            && self.outage.as_ref().is_none_or(|outage| outage.reason != *error)
+        {
+            tracing::error!(
+                peer = id,
+                local_cluster_id = format_args!("{ours:x}"),
+                remote_cluster_id = theirs,
+                "request sent was ignored by remote peer due to cluster ID mismatch"
+            );
+        }
+        let now = Instant::now();
+        let outage = self.outage.get_or_insert_with(|| Outage {
+            reason: PeerError::Timeout,
+            next_warning: now + WARNING_INTERVAL,
+        });
+        // Pings time out while a slow connection attempt runs. The attempt's own error is more useful.
+        if *error != PeerError::Timeout {
+            outage.reason = error.clone();
+        }
+        if now >= outage.next_warning {
+            outage.next_warning = now + WARNING_INTERVAL;
+            let rtt = peer.stats().round_trip;
+            tracing::warn!(
+                round_tripper_name = "ROUND_TRIPPER_RAFT_MESSAGE",
+                remote_peer_id = id,
+                remote_peer_urls = peer.urls().join(","),
+                rtt = rtt.map_or_else(|| "0s".to_owned(), |rtt| format!("{rtt:?}")),
+                error = %outage.reason,
+                "prober detected unhealthy status"
+            );
+        }
+    }
+}
