@@ -179,9 +179,6 @@ async fn start(
     let Member { context, tasks, .. } = &mut member;
     let service = peer_service(identity, context.raft.peer_handler(), transport);
     peer_listener::open(tasks, peer_listeners, service, &context.state.cluster);
-    for keeper in [&tls.client, &tls.peer].into_iter().flatten() {
-        tasks.spawn(keeper.clone().watch_files());
-    }
     Ok(Server { member, closing: watch::Sender::new(false), _data_dir: data_dir })
 }
 
