@@ -108,7 +108,7 @@ impl Model {
 }
 
 /// The keys in a data directory, read from its rows.
-fn keys_in(data_dir: &Path) -> Keys {
+pub fn keys_in(data_dir: &Path) -> Keys {
     let database = Database::open(&data_dir.join("member/snap/db")).expect("a database");
     let rows = database.bucket(bucket::KEY).expect("readable").expect("keys").rows();
     let mut keys = Keys::new();

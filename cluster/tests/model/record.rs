@@ -55,3 +55,23 @@ async fn a_session_is_played_again() {
     assert!(matches!(refused, ReplayError::TooNew { found: 99 }), "{refused}");
     assert!(Replay::new(b"no record".to_vec()).is_err());
 }
+
+/// Every line of a release's recording is still understood.
+#[test]
+fn recordings_of_every_release_replay() {
+    let releases = std::fs::read_dir(testbed::repository().join("released")).expect("the releases");
+    let paths = releases.map(|release| release.expect("a release").path());
+    let recordings = paths.map(|path| path.join("dashboard-recording.gz"));
+    // The first release could not record.
+    let recordings: Vec<_> = recordings.filter(|path| path.exists()).collect();
+    assert!(!recordings.is_empty());
+    for path in recordings {
+        let recording = std::fs::read(&path).expect("readable");
+        let mut replay = Replay::new(recording.clone()).expect("a recording");
+        replay.by_ref().for_each(drop);
+        assert_eq!(replay.n_skipped(), 0, "{}", path.display());
+        let pictures = pictures(recording);
+        let last = pictures.last().expect("a snapshot of the cluster");
+        assert!(pictures.len() > 1 && is_healthy(last), "{}: {last:#?}", path.display());
+    }
+}

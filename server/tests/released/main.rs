@@ -30,6 +30,9 @@ struct Written {
     lease: String,
     lease_ttl: i64,
     keys: BTreeMap<String, Key>,
+    /// Values by path.
+    #[serde(default)]
+    v2_keys: BTreeMap<String, String>,
 }
 
 #[derive(Debug, PartialEq, Eq, Deserialize)]
@@ -48,7 +51,7 @@ impl Written {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
             let name = format!("m{}", i + 1);
-            let flags = [
+            let mut flags = vec![
                 format!("--name={name}"),
                 format!("--data-dir={}", folder.join(&name).display()),
                 format!("--listen-client-urls={client}"),
@@ -59,6 +62,7 @@ impl Written {
                 format!("--initial-cluster-token={}", self.token),
                 format!("--storage-engine={}", self.engine),
             ];
+            flags.extend((!self.v2_keys.is_empty()).then(|| "--enable-v2".to_owned()));
             let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
             Process::new(&name, folder, program, &flags)
         };
@@ -97,10 +101,16 @@ impl Written {
         let lease = i64::from_str_radix(&self.lease, 16).unwrap();
         let left = client.lease().time_to_live(lease, false).await.unwrap().ttl;
         assert!((1..=self.lease_ttl).contains(&left), "{url}: {left} s left");
+        for (path, value) in &self.v2_keys {
+            let read =
+                Command::new("curl").args(["-sSf", &format!("{url}/v2/keys{path}")]).output();
+            let read: serde_json::Value = serde_json::from_slice(&read.unwrap().stdout).unwrap();
+            assert_eq!(read["node"]["value"], *value, "{url}: {path}");
+        }
     }
 }
 
-/// Every key with its revisions, the KV hash, the lease and the cluster's id are as they were.
+/// Every key with its revisions, the v2 keys, the KV hash, the lease and the cluster's id are as they were.
 async fn opens_whole(release: &Path, name: &str) {
     let description = fs::read(release.join(format!("{name}.json"))).unwrap();
     let written: Written = serde_json::from_slice(&description).unwrap();
@@ -136,5 +146,5 @@ async fn data_of_every_release_opens_whole() {
             opened += 1;
         }
     }
-    assert!(opened >= 4, "{} holds too little", releases.display());
+    assert!(opened >= 8, "{} holds too little", releases.display());
 }
