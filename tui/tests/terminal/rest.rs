@@ -10,7 +10,7 @@ use crate::tmux::Terminal;
 /// Long enough for several rounds, short enough for every run of the tests.
 const WINDOW: Duration = Duration::from_secs(20);
 
-/// The goals are for the release build. Without optimisation the program needs many times as much, so only a loop that never rests,
+/// The goals are for the `dist` build. Without optimisation the program needs many times as much, so only a loop that never rests,
 /// or memory that grows with every round, is found then.
 const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 

@@ -65,9 +65,8 @@ fn built_programs(dev: bool) -> Result<PathBuf> {
         repo::build_all()?;
         return Ok(repo::target_dir().join("debug"));
     }
-    // As `cargo build --release` of the README, so that whoever has run that waits for nothing here.
-    repo::run(repo::cargo().args(["build", "--release", "--locked"]))?;
-    Ok(repo::target_dir().join("release"))
+    repo::run(repo::cargo().args(["build", "--profile", "dist", "--locked"]))?;
+    Ok(repo::target_dir().join("dist"))
 }
 
 /// Builds every package from programs and pages that are already built.
