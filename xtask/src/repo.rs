@@ -31,6 +31,18 @@ pub fn build_all() -> Result<()> {
     run(cargo().args(["test", "--workspace", "--no-run", "--locked", "--quiet"]))
 }
 
+/// Builds only these binaries, and returns their directory. The features of dependencies are those of `cargo test --workspace` or of
+/// `cargo build --release`, so nothing that those have compiled is compiled again.
+pub fn build_binaries(names: &[&str], is_release: bool) -> Result<PathBuf> {
+    let mut build = cargo();
+    build.args(["build", "--locked"]).args(names.iter().flat_map(|name| ["--bin", name]));
+    // Selecting any test enables the features of dev-dependencies. The launcher has already built this one.
+    let selection: &[&str] =
+        if is_release { &["--release"] } else { &["--workspace", "--test", "demo"] };
+    run(build.args(selection))?;
+    Ok(target_dir().join(if is_release { "release" } else { "debug" }))
+}
+
 /// Runs a command with its output shown; fails when it does.
 pub fn run(command: &mut Command) -> Result<()> {
     let shown = shown(command);

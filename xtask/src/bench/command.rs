@@ -69,10 +69,10 @@ pub fn run(options: &Options) -> Result<()> {
 /// Builds this program and these packages optimised, and runs the same command with that build.
 pub(super) fn run_optimised(packages: &[&str]) -> Result<()> {
     eprintln!("bench: building with the release profile; the first time this takes minutes");
-    let mut build = repo::cargo();
-    build.args(["build", "--release", "--locked", "--package", "xtask"]);
-    build.args(packages.iter().flat_map(|package| ["--package", package]));
-    repo::run(&mut build)?;
+    if !packages.is_empty() {
+        repo::build_binaries(packages, true)?;
+    }
+    repo::run(repo::cargo().args(["build", "--release", "--locked", "--package", "xtask"]))?;
     let words: Vec<_> = std::env::args_os().skip(1).chain(["--built".into()]).collect();
     let mut optimised = std::process::Command::new(repo::target_dir().join("release/xtask"));
     repo::run(optimised.args(words).current_dir(repo::root()))

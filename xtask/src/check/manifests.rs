@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::source::Violation;
 
 /// Crate folder → our crates it may have in `[dependencies]`. Arrows run one way; tests stand outside.
-const ALLOWED: [(&str, &[&str]); 27] = [
+const ALLOWED: [(&str, &[&str]); 28] = [
     ("proto", &[]),
     ("input", &[]),
     ("files", &[]),
@@ -97,6 +97,7 @@ const ALLOWED: [(&str, &[&str]); 27] = [
     ("fuzz", &["quorate-proto", "quorate-etcd-files", "quorate-http"]),
     ("testbed", &[]),
     ("packaging/licences", &[]),
+    ("xtask/launcher", &[]),
     (
         "xtask",
         &["testbed", "quorate-proto", "quorate-etcd-files", "quorate-client", "quorate-server"],

@@ -40,9 +40,8 @@ pub fn run(options: &Options) -> Result<()> {
     if !options.no_build {
         test::install("demo", &[test::MAKE])?;
         println!("demo: building; the first time this takes some minutes");
-        let mut build = repo::cargo();
-        build.args(["build", "--workspace", "--bins", "--locked"]);
-        repo::run(build.args(options.release.then_some("--release")))?;
+        let binaries = ["quorate-server", "quorate-backup-agent", "quorate-tui"];
+        repo::build_binaries(&binaries, options.release)?;
     }
     let programs = Programs::in_folder(&repo::target_dir().join(profile), options.server.clone());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

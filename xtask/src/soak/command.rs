@@ -79,11 +79,7 @@ fn take_over(rounds: u64) -> Result<()> {
 }
 
 fn build(is_release: bool) -> Result<PathBuf> {
-    let mut build = repo::cargo();
-    build.args(["build", "--locked", "--package", "quorate-server"]);
-    repo::run(build.args(is_release.then_some("--release")))?;
-    let profile = if is_release { "release" } else { "debug" };
-    Ok(repo::target_dir().join(profile).join("quorate-server"))
+    Ok(repo::build_binaries(&["quorate-server"], is_release)?.join("quorate-server"))
 }
 
 struct Soak<'a> {

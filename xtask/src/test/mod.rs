@@ -1,6 +1,8 @@
 //! `cargo xtask test`: everything that CI runs, in the order that tells soonest what is wrong.
 
 mod command;
+#[cfg(test)]
+mod environment_tests;
 mod needs;
 pub mod network;
 mod suites;

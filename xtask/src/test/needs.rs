@@ -19,7 +19,7 @@ pub struct Need {
 pub const MAKE: Need =
     Need { program: "make", package: "make", why: "the build of the server's allocator" };
 
-const NEEDS: [Need; 18] = [
+const NEEDS: [Need; 19] = [
     Need { program: "cc", package: "build-essential", why: "crates with C or assembly in them" },
     MAKE,
     Need { program: "git", package: "git", why: "the list of files that the check reads" },
@@ -48,6 +48,7 @@ const NEEDS: [Need; 18] = [
     Need { program: "mvn", package: "maven", why: "the packages of jetcd" },
     Need { program: "node", package: "nodejs", why: "Node's etcd3, other people's client" },
     Need { program: "npm", package: "npm", why: "the packages of Node's etcd3" },
+    Need { program: "strace", package: "strace", why: "simulating a hung disk" },
     Need { program: "jq", package: "jq", why: "a command of the backup manual" },
     Need { program: "rpm", package: "rpm", why: "reading the .rpm as its users do" },
 ];

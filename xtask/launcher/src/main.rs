@@ -1,0 +1,19 @@
+//! Builds `xtask` and executes it. This crate must stay free of dependencies.
+//!
+//! Cargo picks the features of dependencies from the packages that are selected, and `cargo run` selects only one. Running `xtask`
+//! directly would therefore compile tokio, tonic, TLS and everything above them twice: once for it, and once for the demo or the tests.
+
+use std::io;
+use std::os::unix::process::CommandExt;
+use std::process::{Command, ExitCode};
+
+fn main() -> io::Result<ExitCode> {
+    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+    // Selecting any test also enables the features of dev-dependencies, as `cargo test --workspace` does.
+    let build = ["build", "--workspace", "--test", "demo", "--bin", "xtask"];
+    if !Command::new(cargo).args(build).status()?.success() {
+        return Ok(ExitCode::FAILURE);
+    }
+    let xtask = std::env::current_exe()?.with_file_name("xtask");
+    Err(Command::new(xtask).args(std::env::args_os().skip(1)).exec())
+}
