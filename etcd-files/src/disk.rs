@@ -15,6 +15,10 @@ use std::sync::Arc;
 pub trait File: Send + Sync + std::fmt::Debug {
     /// Fills `buffer` from `offset`; fails with `UnexpectedEof` where the file is shorter.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
+    /// Fills `buffer` from `offset` if that needs no wait for the disk; otherwise returns false.
+    fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
+        false
+    }
     /// Writes all of `data` at `offset`, growing the file where needed.
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
     /// Makes all bytes written so far, and the length, durable.
@@ -71,6 +75,10 @@ impl File for fs::File {
         quorate_files::read_exact_at(self, buffer, offset)
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        quorate_files::read_cached_at(self, buffer, offset)
+    }
+
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         quorate_files::write_all_at(self, data, offset)
     }
@@ -94,7 +102,9 @@ impl File for fs::File {
 
 impl Disk for OsDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(Arc::new(fs::OpenOptions::new().read(true).write(true).open(path)?))
+        let file = fs::OpenOptions::new().read(true).write(true).open(path)?;
+        quorate_files::skip_access_times(&file);
+        Ok(Arc::new(file))
     }
 
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
@@ -104,6 +114,7 @@ impl Disk for OsDisk {
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         let mut options = fs::OpenOptions::new();
         let file = options.read(true).write(true).create_new(true).owner_only().open(path)?;
+        quorate_files::skip_access_times(&file);
         Ok(Arc::new(file))
     }
 

@@ -39,6 +39,34 @@ pub fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<
     system::read_exact_at(file, buffer, offset)
 }
 
+/// Fills `buffer` from the kernel's page cache, without waiting for the disk. Returns false if any part is not cached, or if the
+/// system cannot read without waiting: only Linux can, and not on every file system.
+pub fn read_cached_at(file: &File, buffer: &mut [u8], offset: u64) -> bool {
+    #[cfg(target_os = "linux")]
+    {
+        let length = buffer.len();
+        let flags = rustix::io::ReadWriteFlags::NOWAIT;
+        rustix::io::preadv2(file, &mut [io::IoSliceMut::new(buffer)], offset, flags) == Ok(length)
+    }
+    #[cfg(not(target_os = "linux"))]
+    {
+        let _ = (file, buffer, offset);
+        false
+    }
+}
+
+/// Stops reads from updating the file's access time, where the system allows it. That update goes through the file system's journal,
+/// so it could make even [`read_cached_at`] wait for the disk.
+pub fn skip_access_times(file: &File) {
+    #[cfg(target_os = "linux")]
+    if let Ok(flags) = rustix::fs::fcntl_getfl(file) {
+        // Only the file's owner may set the flag.
+        let _ = rustix::fs::fcntl_setfl(file, flags | rustix::fs::OFlags::NOATIME);
+    }
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
+}
+
 /// Writes all of `data` at `offset`, growing the file where needed.
 ///
 /// # Errors

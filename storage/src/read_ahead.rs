@@ -74,6 +74,10 @@ impl File for ReadAhead {
         })
     }
 
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        self.file.read_cached_at(buffer, offset)
+    }
+
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.changed(self.file.write_all_at(data, offset))
     }

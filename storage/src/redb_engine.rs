@@ -10,6 +10,7 @@
 //! Long because what names redb stands in one file.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
+use super::nonblocking::{self, interruptible};
 use super::pieces::{may_go_on, next_piece};
 use super::read_ahead::{ReadAhead, Scanning};
 use super::written::Written;
@@ -391,16 +392,14 @@ impl RedbView {
         // `Keyspace::ALL` is in the order of the discriminants, which count from one.
         self.tables[keyspace as usize - 1].as_ref()
     }
-}
 
-impl EngineView for RedbView {
-    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+    fn find(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let Some(rows) = self.rows(keyspace) else { return Ok(None) };
         let Some(first) = rows.get(key).map_err(storage_error)? else { return Ok(None) };
         Ok(Some(owned(self.whole(keyspace, key, first.value())?)))
     }
 
-    fn get_many(
+    fn find_many(
         &self,
         keyspace: Keyspace,
         keys: &[&[u8]],
@@ -425,7 +424,7 @@ impl EngineView for RedbView {
             if steps == 0 && !position.is_multiple_of(STEPS_MAX) {
                 // The keys lie far apart: a plain search is cheaper than one that can be walked on from.
                 walk = None;
-                if let Some(value) = self.get(keyspace, key)? {
+                if let Some(value) = self.find(keyspace, key)? {
                     found(position, value);
                 }
                 continue;
@@ -438,6 +437,21 @@ impl EngineView for RedbView {
             walk = Some(range);
         }
         Ok(())
+    }
+}
+
+impl EngineView for RedbView {
+    fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        interruptible(|| self.find(keyspace, key))
+    }
+
+    fn get_many(
+        &self,
+        keyspace: Keyspace,
+        keys: &[&[u8]],
+        found: &mut dyn FnMut(usize, Bytes),
+    ) -> Result<(), EngineError> {
+        interruptible(|| self.find_many(keyspace, keys, found))
     }
 
     fn scan(
@@ -513,7 +527,14 @@ impl StorageBackend for RedbFile {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read_exact_at(out, offset)
+        if !nonblocking::is_active() {
+            return self.file.read_exact_at(out, offset);
+        }
+        if !self.file.read_cached_at(out, offset) {
+            // Here redb holds only a shared lock, and has not yet touched its cache.
+            nonblocking::interrupt();
+        }
+        Ok(())
     }
 
     fn set_len(&self, len: u64) -> io::Result<()> {
@@ -620,6 +641,36 @@ mod tests {
             assert_eq!(facts.get(FORMAT_VERSION_FACT).unwrap().unwrap().value(), wanted);
             assert_eq!(engine.latest().unwrap().get(keyspace, b"k").unwrap(), Some(value));
         }
+    }
+
+    /// A read that gives up at any page leaves redb usable for reads, commits and a clean close.
+    #[test]
+    fn interrupted_reads_leave_the_engine_usable() {
+        // This disk has no page cache, and the values are larger than redb's.
+        let disk = quorate_etcd_files::lossy_disk::LossyDisk::default();
+        disk.create_dir_all(Path::new("/state")).unwrap();
+        let engine = RedbEngine::create(&disk, Path::new("/state/a"), OPTIONS).unwrap();
+        let key = |n: u8| Bytes::from(vec![n]);
+        let value = |n: u8| Some(Bytes::from(vec![n; 30_000]));
+        let change = |n| Change { keyspace: Keyspace::Key, key: key(n), value: value(n) };
+        engine.commit(&(0..200).map(change).collect::<Vec<_>>(), Durability::Synced).unwrap();
+        let view = engine.latest().unwrap();
+        let mut n_interrupted = 0;
+        for n in 0..200 {
+            let get = || view.get(Keyspace::Key, &key(n));
+            let get_many = || view.get_many(Keyspace::Key, &[&[n], &[n + 1]], &mut |_, _| {});
+            nonblocking::nonblocking(get_many).transpose().unwrap();
+            match nonblocking::nonblocking(get) {
+                Some(found) => assert_eq!(found.unwrap(), value(n)),
+                None => n_interrupted += 1,
+            }
+            assert_eq!(get().unwrap(), value(n));
+        }
+        assert!(n_interrupted > 100, "{n_interrupted}");
+        engine.commit(&[change(200)], Durability::Synced).unwrap();
+        drop((view, engine));
+        let engine = RedbEngine::open(&disk, Path::new("/state/a"), OPTIONS).unwrap();
+        assert_eq!(engine.latest().unwrap().get(Keyspace::Key, &key(200)).unwrap(), value(200));
     }
 
     /// A state of a newer version is told from a damaged one.

@@ -341,6 +341,10 @@ struct LatestView {
 
 impl EngineView for LatestView {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
+        // sled does its own I/O and does not reveal what it has cached.
+        if super::nonblocking::is_active() {
+            return Err(super::nonblocking::give_up());
+        }
         self.store.get(keyspace, key)
     }
 
