@@ -4,6 +4,7 @@
 //! Reading order: [`KeyRange`] and `index` for the history in memory, [`Store`] and
 //! [`ReadView`] for reading, [`Writer`] for the protocol of writing, [`Compaction`], `hash`, then [`watch`].
 
+mod bounded_read;
 mod change;
 mod compact_hash;
 mod compaction;
@@ -23,6 +24,7 @@ mod store;
 pub mod watch;
 mod writer;
 
+pub use bounded_read::BoundedRead;
 pub use change::{Change, ChangeKind, Changes};
 pub use compaction::{Compaction, Progress};
 pub use counters::{Counter, Counters, Gauge};

@@ -2,6 +2,7 @@
 //!
 //! Source: `etcd:server/etcdserver/txn/range.go`.
 
+use super::bounded_read::Meter;
 use super::index::Found;
 use super::pending::Pending;
 use super::rows::decode;
@@ -35,6 +36,8 @@ pub struct ReadView<'a> {
     compact: i64,
     /// Rows that are not in storage yet; only the writer's own views have them.
     pending: Option<&'a Pending>,
+    /// Set for a bounded read. Once it is exceeded the view's results are incomplete, and the store discards them.
+    meter: Option<&'a Meter>,
 }
 
 /// What a range counts.
@@ -70,7 +73,12 @@ impl<'a> ReadView<'a> {
     pub(super) fn published(store: &'a Store) -> ReadView<'a> {
         // In this order a compact revision above the current one can be seen, and is taken for an overtaken view.
         let current = store.revision();
-        ReadView { store, current, compact: store.compact_revision(), pending: None }
+        ReadView { store, current, compact: store.compact_revision(), pending: None, meter: None }
+    }
+
+    /// The same view, with its work limited by `meter`.
+    pub(super) fn metered(self, meter: Option<&'a Meter>) -> ReadView<'a> {
+        ReadView { meter, ..self }
     }
 
     /// The writer's view of its own unpublished state.
@@ -80,7 +88,7 @@ impl<'a> ReadView<'a> {
         compact: i64,
         pending: &'a Pending,
     ) -> ReadView<'a> {
-        ReadView { store, current, compact, pending: Some(pending) }
+        ReadView { store, current, compact, pending: Some(pending), meter: None }
     }
 
     /// The revision that the view is pinned to.
@@ -135,7 +143,10 @@ impl<'a> ReadView<'a> {
         request: &RangeRequest,
         counting: Counting,
     ) -> Result<RangeResult<P>, MvccError> {
-        self.store.counters.ranges.add(1);
+        match self.meter {
+            Some(meter) => meter.add_range(),
+            None => self.store.counters.ranges.add(1),
+        }
         // Outside a transaction etcd takes a negative revision for the newest one.
         let at = if request.revision <= 0 { self.current } else { request.revision };
         Store::check_revision(at, self.current, self.compact)?;
@@ -204,6 +215,9 @@ impl<'a> ReadView<'a> {
         let mut candidates = Vec::new();
         let mut count = 0;
         self.store.index.walk_while(range, |key, history| {
+            if !self.meter.is_none_or(Meter::admit_key) {
+                return ControlFlow::Break(());
+            }
             if candidates.len() >= wanted.fetch {
                 if wanted.counting == Counting::Listed {
                     return ControlFlow::Break(());
@@ -222,6 +236,9 @@ impl<'a> ReadView<'a> {
                     true => key.to_vec().into(),
                     false => Bytes::new(),
                 };
+                if let Some(meter) = self.meter {
+                    meter.add_bytes(key.len());
+                }
                 candidates.push(Candidate { found, key });
             }
             ControlFlow::Continue(())
@@ -232,7 +249,13 @@ impl<'a> ReadView<'a> {
     /// Keys in the interval at `at`.
     pub(super) fn count(&self, range: &KeyRange, at: i64) -> i64 {
         let mut count = 0;
-        self.store.index.walk(range, |_, history| count += i64::from(history.row_at(at).is_some()));
+        self.store.index.walk_while(range, |_, history| {
+            if !self.meter.is_none_or(Meter::admit_key) {
+                return ControlFlow::Break(());
+            }
+            count += i64::from(history.row_at(at).is_some());
+            ControlFlow::Continue(())
+        });
         count
     }
 
@@ -248,7 +271,7 @@ impl<'a> ReadView<'a> {
     fn row<P: Pair>(&self, revision: Revision) -> Result<P, MvccError> {
         match self.pending.and_then(|pending| pending.row(revision)) {
             Some(row) => decode(&revision.encode(), row.clone()),
-            None => self.store.rows.get(revision),
+            None => self.store.rows.get_metered(revision, self.meter),
         }
     }
 
@@ -258,7 +281,7 @@ impl<'a> ReadView<'a> {
             Some(pending) if !pending.is_empty() => {
                 revisions.iter().map(|revision| self.row(*revision)).collect()
             }
-            _ => self.store.rows.get_many(&revisions),
+            _ => self.store.rows.get_many_metered(&revisions, self.meter),
         }
     }
 }

@@ -1,5 +1,6 @@
 //! The rows of the `key` keyspace and the compaction marks, as the store reads them from storage. No rules live here.
 
+use super::bounded_read::{Meter, ROWS_PER_CHECK};
 use super::{MvccError, Pair, Revision, RevisionKey};
 use bytes::Bytes;
 use prost::Message;
@@ -49,27 +50,55 @@ impl Rows {
 
     /// The pair stored under `revision`.
     pub(super) fn get<P: Pair>(&self, revision: Revision) -> Result<P, MvccError> {
+        self.get_metered(revision, None)
+    }
+
+    /// Like [`Rows::get`], within the bounds of `meter`.
+    pub(super) fn get_metered<P: Pair>(
+        &self,
+        revision: Revision,
+        meter: Option<&Meter>,
+    ) -> Result<P, MvccError> {
+        meter.map_or(Ok(()), |meter| meter.admit_rows(1))?;
         let key = revision.encode();
-        match self.backend.get(Keyspace::Key, &key)? {
-            Some(row) => decode(&key, row),
-            None => Err(MvccError::MissingRow(revision)),
+        let row = self.backend.get(Keyspace::Key, &key)?.ok_or(MvccError::MissingRow(revision))?;
+        if let Some(meter) = meter {
+            meter.add_bytes(row.len());
         }
+        decode(&key, row)
     }
 
     /// The pairs stored under `revisions`, in their order.
     pub(super) fn get_many<P: Pair>(&self, revisions: &[Revision]) -> Result<Vec<P>, MvccError> {
+        self.get_many_metered(revisions, None)
+    }
+
+    /// Like [`Rows::get_many`], within the bounds of `meter`.
+    pub(super) fn get_many_metered<P: Pair>(
+        &self,
+        revisions: &[Revision],
+        meter: Option<&Meter>,
+    ) -> Result<Vec<P>, MvccError> {
         if let [only] = revisions {
-            return Ok(vec![self.get(*only)?]);
+            return Ok(vec![self.get_metered(*only, meter)?]);
         }
+        meter.map_or(Ok(()), |meter| meter.admit_rows(revisions.len()))?;
         // Storage finds ascending keys fastest, and these come in the order of the user's keys.
         let mut order: Vec<usize> = (0..revisions.len()).collect();
         order.sort_unstable_by_key(|position| revisions[*position]);
-        let keys: Vec<_> = order.iter().map(|position| revisions[*position].encode()).collect();
-        let rows = self.backend.get_many(Keyspace::Key, &keys)?;
         let mut pairs = vec![P::default(); revisions.len()];
-        for ((position, key), row) in order.into_iter().zip(&keys).zip(rows) {
-            let row = row.ok_or(MvccError::MissingRow(revisions[position]))?;
-            pairs[position] = decode(key, row)?;
+        for chunk in order.chunks(if meter.is_some() { ROWS_PER_CHECK } else { usize::MAX }) {
+            // The rows are already admitted; this checks the bytes fetched so far.
+            meter.map_or(Ok(()), |meter| meter.admit_rows(0))?;
+            let keys: Vec<_> = chunk.iter().map(|position| revisions[*position].encode()).collect();
+            let rows = self.backend.get_many(Keyspace::Key, &keys)?;
+            for ((position, key), row) in chunk.iter().zip(&keys).zip(rows) {
+                let row = row.ok_or(MvccError::MissingRow(revisions[*position]))?;
+                if let Some(meter) = meter {
+                    meter.add_bytes(row.len());
+                }
+                pairs[*position] = decode(key, row)?;
+            }
         }
         Ok(pairs)
     }

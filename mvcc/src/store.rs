@@ -1,6 +1,7 @@
 //! The store: one index, one set of revisions and the rows below them, shared by all readers. Writing is the
 //! [`super::Writer`]'s, of which there is one.
 
+use super::bounded_read::Meter;
 use super::compact_hash::CompactHashes;
 use super::index::Index;
 use super::rows::Rows;
@@ -88,8 +89,16 @@ impl Store {
         &self,
         read: impl Fn(&ReadView<'_>) -> Result<T, MvccError>,
     ) -> Result<T, MvccError> {
+        self.read_metered(None, read)
+    }
+
+    pub(super) fn read_metered<T>(
+        &self,
+        meter: Option<&Meter>,
+        read: impl Fn(&ReadView<'_>) -> Result<T, MvccError>,
+    ) -> Result<T, MvccError> {
         loop {
-            let view = ReadView::published(self);
+            let view = ReadView::published(self).metered(meter);
             let outcome = read(&view);
             if self.is_retired() {
                 // The rows below may be those of another state by now.

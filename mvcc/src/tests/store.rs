@@ -1,7 +1,7 @@
 //! Golden behaviour of reads, writes and compactions: what etcd does, one rule a test.
 
 use super::*;
-use crate::{ChangeKind, EncodedPair, MvccError, NEVER_COMPACTED, RangeStream};
+use crate::{BoundedRead, ChangeKind, EncodedPair, MvccError, NEVER_COMPACTED, RangeStream};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::mvccpb::KeyValue;
@@ -348,4 +348,57 @@ fn every_read_gives_the_stored_row() {
     let mut stream = RangeStream::new(Arc::clone(&harness.store), plain, 4000);
     read.extend(stream.next_chunk().unwrap().unwrap().kvs);
     assert_eq!(read.iter().map(|pair| pair.as_ptr()).collect::<Vec<_>>(), [row.as_ptr(); 4]);
+}
+
+/// A bounded read goes by the work that it does, whatever its limit. It is either exact or abandoned, and is counted once.
+#[test]
+fn bounded_reads_are_exact_or_abandoned() {
+    let mut harness = Harness::new();
+    for (prefix, n_keys, value_bytes) in
+        [("few", 100, 1), ("rows", 300, 1), ("keys", 3000, 1), ("bytes", 100, 50_000)]
+    {
+        for n in 0..n_keys {
+            harness.put(&format!("{prefix}/{n:04}"), &"v".repeat(value_bytes));
+        }
+    }
+    let is_small = |request: RangeRequest| {
+        let before = harness.store.counters().ranges.get();
+        let read = harness.store.read_nonblocking(|view| view.range::<KeyValue>(&request)).unwrap();
+        let counted = harness.store.counters().ranges.get() - before;
+        let is_done = matches!(read, BoundedRead::Done(_));
+        if let BoundedRead::Done(result) = read {
+            assert_eq!(result.unwrap(), harness.store.range(&request).unwrap());
+        }
+        assert_eq!(counted, u64::from(is_done));
+        is_done
+    };
+    let all = |prefix: &str| request(&format!("{prefix}/"), &format!("{prefix}0"));
+    let first = |prefix: &str| RangeRequest { limit: 1, ..all(prefix) };
+    let by_value = |prefix: &str| RangeRequest {
+        sort_order: SortOrder::Ascend as i32,
+        sort_target: SortTarget::Value as i32,
+        ..first(prefix)
+    };
+    assert!(is_small(all("few")) && is_small(by_value("few")));
+    for prefix in ["rows", "bytes"] {
+        assert!(
+            is_small(first(prefix)) && is_small(RangeRequest { keys_only: true, ..all(prefix) })
+        );
+        assert!(!is_small(all(prefix)) && !is_small(by_value(prefix)));
+    }
+    assert!(!is_small(first("keys")));
+    assert!(!is_small(RangeRequest { count_only: true, ..all("keys") }));
+    assert!(!is_small(RangeRequest { keys_only: true, ..first("keys") }));
+    assert!(!is_small(RangeRequest { max_mod_revision: 1, ..first("keys") }));
+}
+
+/// sled cannot read without the risk of waiting, so only rows in the write buffer are served.
+#[test]
+fn nonblocking_reads_do_not_reach_sled() {
+    let mut harness = Harness::on(EngineKind::Sled, WatchLimits::default());
+    harness.put("a", "1");
+    harness.backend.flush().unwrap();
+    let get = |view: &crate::ReadView<'_>| view.get::<KeyValue>(b"a");
+    assert!(harness.store.read_nonblocking(get).is_none());
+    assert!(matches!(harness.store.read_bounded(get), BoundedRead::Done(Ok(Some(_)))));
 }

@@ -14,7 +14,11 @@ use crate::{Changes, Counters, KeyRange, Store};
 use parking_lot::{Condvar, Mutex};
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use tokio::sync::Semaphore;
+
+/// Threads of the blocking pool that may wait for the hub's lock at a time.
+const LOCK_WAITERS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct State {
@@ -22,6 +26,7 @@ pub(super) struct State {
     pub(super) served: i64,
     pub(super) watchers: HashMap<WatcherKey, Watcher>,
     pub(super) synced: Registry,
+    /// A stream is entered by its first request, so that opening one needs no lock.
     streams: HashMap<StreamKey, StreamIds>,
     last_key: u64,
     /// Scratch space of [`Hub::fan_out`].
@@ -32,6 +37,9 @@ pub(super) struct State {
 #[derive(Debug)]
 pub(crate) struct Hub {
     pub(super) state: Mutex<State>,
+    /// Limits the threads that wait for `state` on behalf of async tasks.
+    pub(super) lock_waiters: Arc<Semaphore>,
+    last_stream: AtomicU64,
     pub(super) recent: Mutex<Recent>,
     /// Told when there is something new in `recent`.
     published: Condvar,
@@ -58,6 +66,8 @@ impl Hub {
         };
         Hub {
             state: Mutex::new(state),
+            lock_waiters: Arc::new(Semaphore::new(LOCK_WAITERS_MAX)),
+            last_stream: AtomicU64::new(0),
             recent: Mutex::new(Recent::new(head, limits)),
             published: Condvar::new(),
             behind: Mutex::default(),
@@ -151,18 +161,13 @@ impl Hub {
     }
 
     pub(super) fn open_stream(&self) -> StreamKey {
-        let mut state = self.state.lock();
-        state.last_key += 1;
-        let key = StreamKey::new(state.last_key);
-        state.streams.insert(key, StreamIds::default());
         self.counters.watch_streams.add(1);
-        key
+        StreamKey::new(self.last_stream.fetch_add(1, Ordering::Relaxed) + 1)
     }
 
     pub(super) fn close_stream(&self, stream: StreamKey) {
         let mut state = self.state.lock();
-        let Some(ids) = state.streams.remove(&stream) else { return };
-        for key in ids.watchers.into_values() {
+        for key in state.streams.remove(&stream).unwrap_or_default().watchers.into_values() {
             self.remove_watcher(&mut state, key);
         }
         self.counters.watch_streams.add(-1);
@@ -180,8 +185,7 @@ impl Hub {
         // Counted first: what is published from here on wakes the thread that serves this watcher.
         self.n_watchers.fetch_add(1, Ordering::SeqCst);
         self.serve_all(state, store);
-        let Some(id) = state.streams.get_mut(&stream).and_then(|ids| ids.allot(request.watch_id))
-        else {
+        let Some(id) = state.streams.entry(stream).or_default().allot(request.watch_id) else {
             self.n_watchers.fetch_sub(1, Ordering::SeqCst);
             return Err(WatchRefusal::DuplicateId);
         };
@@ -257,6 +261,7 @@ impl Hub {
         let mut state = self.state.lock();
         let state = &mut *state;
         self.serve_all(state, store);
+        state.streams.entry(stream).or_default();
         Self::tell_progress(state, stream, queue);
     }
 

@@ -9,6 +9,7 @@
 //! Locks are taken in this order: the hub's state, a stream's queue, the recent log or the list of watchers behind.
 //! The apply thread takes only the recent log's.
 
+mod async_stream;
 mod catch_up;
 mod delivery;
 mod events;
@@ -27,6 +28,7 @@ mod watcher;
 
 pub(super) use hub::Hub;
 
+pub use async_stream::AsyncWatchStream;
 pub use delivery::{Delivery, DeliveryBody};
 pub use events::EncodedEvents;
 pub use limits::WatchLimits;

@@ -151,6 +151,10 @@ impl WatchStream {
     pub fn n_waiting(&self) -> usize {
         self.queue.len()
     }
+
+    pub(super) fn hub(&self) -> &super::Hub {
+        &self.store.hub
+    }
 }
 
 impl Drop for WatchStream {

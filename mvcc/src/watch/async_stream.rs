@@ -1,0 +1,102 @@
+//! A [`WatchStream`] for async tasks.
+//!
+//! Whoever holds the hub's lock may be fanning out to every watcher, or reading previous values from a slow disk. So every operation
+//! that takes the lock runs on the blocking pool. Receiving does not take it.
+
+use super::{Delivery, WatchCreate, WatchRefusal, WatchStream};
+use crate::{KeyRange, Store};
+use std::sync::Arc;
+
+/// Has the methods of [`WatchStream`], none of which blocks the calling thread.
+#[derive(Debug)]
+pub struct AsyncWatchStream(Option<Arc<WatchStream>>);
+
+impl Store {
+    /// Opens a stream without watchers.
+    pub fn async_watch_stream(self: &Arc<Self>) -> AsyncWatchStream {
+        AsyncWatchStream(Some(Arc::new(self.watch_stream())))
+    }
+}
+
+impl AsyncWatchStream {
+    /// See [`WatchStream::create`].
+    ///
+    /// # Errors
+    /// The id is in use.
+    pub async fn create(&self, request: WatchCreate) -> Result<i64, WatchRefusal> {
+        run(self.stream().clone(), move |stream| stream.create(request)).await
+    }
+
+    /// See [`WatchStream::cancel`].
+    pub async fn cancel(&self, watch_id: i64) -> bool {
+        run(self.stream().clone(), move |stream| stream.cancel(watch_id)).await
+    }
+
+    /// See [`WatchStream::ranges`].
+    pub async fn ranges(&self) -> Vec<(i64, KeyRange)> {
+        run(self.stream().clone(), WatchStream::ranges).await
+    }
+
+    /// See [`WatchStream::request_progress`].
+    pub async fn request_progress(&self) {
+        run(self.stream().clone(), WatchStream::request_progress).await;
+    }
+
+    /// See [`WatchStream::tick_progress`].
+    pub async fn tick_progress(&self) {
+        run(self.stream().clone(), WatchStream::tick_progress).await;
+    }
+
+    /// See [`WatchStream::recv`].
+    pub async fn recv(&self) -> Delivery {
+        self.stream().recv().await
+    }
+
+    /// See [`WatchStream::try_recv`].
+    pub fn try_recv(&self) -> Option<Delivery> {
+        self.stream().try_recv()
+    }
+
+    /// See [`WatchStream::handed_on`].
+    pub fn handed_on(&self) {
+        self.stream().handed_on();
+    }
+
+    /// See [`WatchStream::n_waiting`].
+    pub fn n_waiting(&self) -> usize {
+        self.stream().n_waiting()
+    }
+
+    fn stream(&self) -> &Arc<WatchStream> {
+        self.0.as_ref().expect("only `drop` takes the stream")
+    }
+}
+
+impl Drop for AsyncWatchStream {
+    fn drop(&mut self) {
+        // The inner stream closes when its last reference goes, which is on the blocking pool.
+        if let (Some(stream), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
+        {
+            runtime.spawn(run(stream, |_| ()));
+        }
+    }
+}
+
+async fn run<T: Send + 'static>(
+    stream: Arc<WatchStream>,
+    operation: impl FnOnce(&WatchStream) -> T + Send + 'static,
+) -> T {
+    // The semaphore is never closed. The permit moves to the thread, so that cancelled callers cannot pile threads up.
+    let permit = stream.hub().lock_waiters.clone().acquire_owned().await;
+    let task = tokio::task::spawn_blocking(move || {
+        let outcome = operation(&stream);
+        drop((stream, permit));
+        outcome
+    });
+    match task.await.map_err(tokio::task::JoinError::try_into_panic) {
+        Ok(outcome) => outcome,
+        Err(Ok(panic)) => std::panic::resume_unwind(panic),
+        // The runtime is shutting down and is about to drop this task.
+        Err(Err(_)) => std::future::pending().await,
+    }
+}
