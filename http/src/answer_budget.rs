@@ -22,11 +22,16 @@ const STALL_TIME: Duration = Duration::from_secs(5);
 /// Pause between two looks for such answers while somebody waits.
 const LOOK_TIME: Duration = Duration::from_millis(250);
 
+/// Small reads that may wait for the disk at a time.
+const SMALL_READERS_MAX: usize = 16;
+
 /// What answers may take, and how many are being read.
 #[derive(Clone, Debug)]
 pub struct AnswerBudget {
     pool: Arc<Pool>,
     readers: Arc<Semaphore>,
+    small_readers: Arc<Semaphore>,
+    listers: Arc<Semaphore>,
     patience: Duration,
 }
 
@@ -119,8 +124,10 @@ impl AnswerBudget {
             numbers: AtomicU64::new(0),
             dropped: AtomicU64::new(0),
         };
+        let listers = Arc::new(Semaphore::new(readers.max(1)));
         let readers = Arc::new(Semaphore::new(readers.max(1)));
-        AnswerBudget { pool: Arc::new(pool), readers, patience }
+        let small_readers = Arc::new(Semaphore::new(SMALL_READERS_MAX));
+        AnswerBudget { pool: Arc::new(pool), readers, small_readers, listers, patience }
     }
 
     /// Bytes that are taken now.
@@ -138,11 +145,29 @@ impl AnswerBudget {
     /// # Errors
     /// [`EtcdError::TooManyRequests`](quorate_proto::errors::EtcdError) after too long a wait.
     pub async fn read(&self) -> Result<Reading, Status> {
-        let permit = tokio::time::timeout(self.patience, self.readers.clone().acquire_owned());
+        Ok(Reading { budget: self.clone(), _permit: self.permit(&self.readers).await? })
+    }
+
+    /// Waits for a permit to run a small read on the blocking pool.
+    ///
+    /// # Errors
+    /// As [`AnswerBudget::read`].
+    pub async fn read_small(&self) -> Result<OwnedSemaphorePermit, Status> {
+        self.permit(&self.small_readers).await
+    }
+
+    /// Waits for a permit to go through a long in-memory list on the blocking pool.
+    ///
+    /// # Errors
+    /// As [`AnswerBudget::read`].
+    pub async fn list(&self) -> Result<OwnedSemaphorePermit, Status> {
+        self.permit(&self.listers).await
+    }
+
+    async fn permit(&self, of: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Status> {
+        let permit = tokio::time::timeout(self.patience, of.clone().acquire_owned());
         // The semaphore is never closed.
-        let permit = permit.await.ok().and_then(Result::ok);
-        let _permit = permit.ok_or_else(status::too_many_requests)?;
-        Ok(Reading { budget: self.clone(), _permit })
+        permit.await.ok().and_then(Result::ok).ok_or_else(status::too_many_requests)
     }
 
     /// The room that an answer of so many bytes takes, if it is there at once: none for a small answer, which needs

@@ -201,6 +201,7 @@ async fn admit<T: Peek + 'static, S: ClientService>(
         admitted = acceptor.admit(stream, remote) => admitted,
         () = stopped(&mut stop) => return,
     };
+    let service = service.with_remote(remote);
     let takes_pages = serves != Serves::Grpc;
     match admitted {
         None => {}

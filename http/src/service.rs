@@ -64,6 +64,11 @@ pub trait ClientService: Clone + Send + 'static {
         certificate_name: Option<CertificateName>,
     ) -> Self;
 
+    /// The same for a client at this address; `None` on a Unix socket.
+    fn with_remote(self, _remote: Option<std::net::SocketAddr>) -> Self {
+        self
+    }
+
     /// Answers any request.
     fn call(&self, request: Request<IncomingBody>) -> Answering;
 

@@ -7,7 +7,7 @@ use super::context::SharedContext;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::status;
-use crate::mvcc::watch::{DeliveryBody, WatchCreate, WatchStream};
+use crate::mvcc::watch::{AsyncWatchStream, DeliveryBody, WatchCreate};
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::errors::EtcdError;
@@ -271,7 +271,7 @@ impl Caller {
             };
             let Some(other) = answer.kvs.into_iter().next() else { return Ok(()) };
             let revision = answer.header.map_or(0, |header| header.revision);
-            let watch = self.watch(&other.key, &Bytes::new(), revision, true);
+            let watch = self.watch(&other.key, &Bytes::new(), revision, true).await;
             loop {
                 tokio::select! {
                     delivery = watch.recv() => match delivery.body {
@@ -288,14 +288,14 @@ impl Caller {
     }
 
     /// Watches an interval that the caller has just read.
-    pub(super) fn watch(
+    pub(super) async fn watch(
         &self,
         key: &Bytes,
         range_end: &Bytes,
         start_revision: i64,
         only_deletes: bool,
-    ) -> WatchStream {
-        let stream = self.context.state.store().watch_stream();
+    ) -> AsyncWatchStream {
+        let stream = self.context.state.store().async_watch_stream();
         let filters = if only_deletes { vec![FilterType::Noput as i32] } else { Vec::new() };
         let request = WatchCreateRequest {
             key: key.clone(),
@@ -306,7 +306,7 @@ impl Caller {
         };
         if let Ok(create) = WatchCreate::from_request(&request) {
             // A fresh stream has no ids that could be taken.
-            let _ = stream.create(create);
+            let _ = stream.create(create).await;
         }
         stream
     }
@@ -364,8 +364,12 @@ impl Caller {
     }
 
     /// Watches all keys of a prefix.
-    pub(super) fn watch_prefix(&self, prefix: &Bytes, start_revision: i64) -> WatchStream {
-        self.watch(prefix, &prefix_end(prefix), start_revision, false)
+    pub(super) async fn watch_prefix(
+        &self,
+        prefix: &Bytes,
+        start_revision: i64,
+    ) -> AsyncWatchStream {
+        self.watch(prefix, &prefix_end(prefix), start_revision, false).await
     }
 
     /// Waits until this member stops.

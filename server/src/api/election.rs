@@ -3,7 +3,7 @@
 
 use super::concurrency::{Caller, Generation, Place, prefix, to_its_end};
 use super::context::SharedContext;
-use crate::mvcc::watch::{DeliveryBody, WatchStream};
+use crate::mvcc::watch::{AsyncWatchStream, DeliveryBody};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb::ResponseHeader;
 use quorate_proto::mvccpb::event::EventType;
@@ -131,7 +131,7 @@ impl Observer {
         };
         let (key, seen) = (kv.key.clone(), header.as_ref().map_or(0, |header| header.revision));
         self.tell(header, kv).await?;
-        let watch = self.caller.watch(&key, &Bytes::new(), seen + 1, false);
+        let watch = self.caller.watch(&key, &Bytes::new(), seen + 1, false).await;
         loop {
             for event in self.events(&watch, &mut generation).await? {
                 let Some(kv) = put(event) else { return Ok(()) };
@@ -142,7 +142,7 @@ impl Observer {
 
     /// Waits for the first put under the prefix, which makes a leader.
     async fn first_put(&self, seen: i64, generation: &mut Generation) -> Result<KeyValue, Break> {
-        let watch = self.caller.watch_prefix(&self.prefix, seen);
+        let watch = self.caller.watch_prefix(&self.prefix, seen).await;
         loop {
             let events = self.events(&watch, generation).await?;
             if let Some(kv) = events.into_iter().find_map(put) {
@@ -153,7 +153,7 @@ impl Observer {
 
     async fn events(
         &self,
-        watch: &WatchStream,
+        watch: &AsyncWatchStream,
         generation: &mut Generation,
     ) -> Result<Vec<Event>, Break> {
         let delivery = tokio::select! {

@@ -3,11 +3,12 @@
 use super::auth_caller::Credentials;
 use super::checks;
 use super::context::SharedContext;
+use super::slow_log::{RequestStats, SlowApply};
 use super::status;
 use crate::apply::{Judge, Reply, read_only_txn};
 use crate::auth::{Access, Caller};
 use crate::metrics::RequestKind;
-use crate::mvcc::{EncodedPair, RangeResult};
+use crate::mvcc::{RangeResult, ReadView};
 use crate::raft::Received;
 use prost::Message;
 use quorate_http::{BudgetFull, Reading, Share, attach};
@@ -15,9 +16,10 @@ use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::{
     CompactionRequest, CompactionResponse, DeleteRangeRequest, InternalRaftRequest, PutRequest,
-    RangeRequest, RequestOp, TxnRequest,
+    RangeRequest, RequestOp, ResponseHeader, TxnRequest,
 };
 use quorate_proto::stored::kv_server::Kv;
+use quorate_proto::stored::response_op::Response as Answer;
 use quorate_proto::stored::{
     DeleteRangeResponse, PutResponse, RangeResponse, RangeStreamResponse, TxnResponse,
 };
@@ -28,8 +30,6 @@ use tonic::{Request, Response, Status};
 
 /// What a key costs beyond its bytes, by etcd's estimate (`etcd:server/storage/quota.go`).
 const KEY_OVERHEAD_BYTES: usize = 256;
-/// Ranges up to this limit are read on the serving thread; larger ones would hold up other calls.
-const INLINE_LIMIT_MAX: i64 = 256;
 /// A write whose answer may show the values of more keys waits, as large reads do, until there is a place.
 const SHOWN_KEYS_MAX: usize = 8;
 
@@ -50,8 +50,10 @@ impl KvApi {
         request: Request<Received<PutRequest>>,
     ) -> Result<Response<PutResponse>, Status> {
         let credentials = self.context.credentials(&request);
+        let mut stats = RequestStats::of(&request, request.get_ref().message());
         let received = request.into_inner();
         let request = received.message();
+        stats.set_request(1, request.encoded_len());
         checks::check_put(request)?;
         let cost = put_cost(request);
         let _held = self.context.request_budget.reserve_write(cost)?;
@@ -60,6 +62,7 @@ impl KvApi {
             Reply::Put(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
+                stats.set_response(0, &response);
                 if response.prev_kv.is_empty() {
                     return Ok(Response::new(response));
                 }
@@ -76,20 +79,37 @@ impl KvApi {
         request: Request<Received<TxnRequest>>,
     ) -> Result<Response<TxnResponse>, Status> {
         let credentials = self.context.credentials(&request);
+        let mut stats = RequestStats::of(&request, request.get_ref().message());
         let received = request.into_inner();
         let request = received.message();
         checks::check_txn(request, self.context.limits.txn_ops_max)?;
-        if is_read_only(request) {
+        let measure = |ops: &[RequestOp]| (ops.len(), ops.iter().map(Message::encoded_len).sum());
+        let (success, failure) = (measure(&request.success), measure(&request.failure));
+        let response = if is_read_only(request) {
             let started = Instant::now();
             let response = self.read_txn(&credentials, received.into_message()).await;
-            self.note_read(RequestKind::ReadonlyTxn, started.elapsed(), response.is_ok());
-            return response;
-        }
+            self.note_read(RequestKind::ReadonlyTxn, started, &stats, &response, describe_txn);
+            response?
+        } else {
+            self.write_txn(&credentials, received).await?
+        };
+        let (count, bytes) = if response.get_ref().succeeded { success } else { failure };
+        stats.set_request(count, bytes);
+        stats.set_response(0, response.get_ref());
+        Ok(response)
+    }
+
+    async fn write_txn(
+        &self,
+        credentials: &Credentials,
+        received: Received<TxnRequest>,
+    ) -> Result<Response<TxnResponse>, Status> {
+        let request = received.message();
         let cost = txn_cost(request);
         let _held = self.context.request_budget.reserve_write(cost)?;
         self.context.admit(cost).await?;
         let reading = self.reading(shown_keys(request) > SHOWN_KEYS_MAX).await?;
-        match self.context.propose_as(&credentials, received.into()).await? {
+        match self.context.propose_as(credentials, received.into()).await? {
             Reply::Txn(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
@@ -100,26 +120,17 @@ impl KvApi {
     }
 
     async fn read(&self, request: RangeRequest) -> Result<Response<RangeResponse>, Status> {
-        let store = self.context.state.store();
-        let is_small = request.range_end.is_empty()
-            || (request.limit > 0 && request.limit <= INLINE_LIMIT_MAX && !request.count_only);
-        if is_small {
-            let started = Instant::now();
-            let result = store.range_encoded(&request);
-            self.note_range(started.elapsed(), result.is_ok());
-            let response = self.response(result.map_err(|error| status::from_mvcc(&error))?);
-            // Few keys may be many bytes: those are read again when there is room, and do not wait for it in memory.
-            if let Ok(share) = self.context.answers.share_now(response.encoded_len()) {
-                return Ok(attach(Response::new(response), share));
-            }
-        }
-        let reading = self.context.answers.read().await?;
+        let range = move |view: &ReadView<'_>| {
+            let RangeResult { kvs, more, count, revision } = view.range(&request)?;
+            let header = Some(ResponseHeader { revision, ..ResponseHeader::default() });
+            Ok(RangeResponse { header, kvs, more, count })
+        };
         let started = Instant::now();
-        let read = tokio::task::spawn_blocking(move || store.range_encoded(&request)).await;
-        let result = read.map_err(|error| Status::internal(error.to_string()))?;
-        self.note_range(started.elapsed(), result.is_ok());
-        let response = self.response(result.map_err(|error| status::from_mvcc(&error))?);
-        let share = reading.share(response.encoded_len()).await?;
+        let read = self.context.read_store(range).await;
+        self.note_range(started.elapsed(), read.is_ok());
+        let (mut response, share) = read?;
+        let revision = response.header.as_ref().map_or(0, |header| header.revision);
+        response.header = self.context.header(revision);
         Ok(attach(Response::new(response), share))
     }
 
@@ -129,15 +140,6 @@ impl KvApi {
         match is_success {
             true => server.range_ok.observe(took),
             false => server.range_failed.with_label_values(&["false"]).observe(took),
-        }
-    }
-
-    fn response(&self, result: RangeResult<EncodedPair>) -> RangeResponse {
-        RangeResponse {
-            header: self.context.header(result.revision),
-            kvs: result.kvs,
-            more: result.more,
-            count: result.count,
         }
     }
 
@@ -154,19 +156,27 @@ impl KvApi {
         Ok(response)
     }
 
-    /// Counts a read from its coming to its answer, and warns of a slow one.
-    fn note_read(&self, kind: RequestKind, took: Duration, is_success: bool) {
-        let server = &self.context.metrics.server;
-        server.request_times.observe(kind, is_success, took);
-        let warning = self.context.limits.slow_apply;
-        if took > warning && !warning.is_zero() {
+    /// Records the duration of a read, including the wait for a read index, and logs a slow one.
+    fn note_read<T>(
+        &self,
+        kind: RequestKind,
+        started: Instant,
+        stats: &RequestStats,
+        response: &Result<Response<T>, Status>,
+        describe: fn(&T) -> String,
+    ) {
+        let (server, took) = (&self.context.metrics.server, started.elapsed());
+        server.request_times.observe(kind, response.is_ok(), took);
+        let expected = self.context.limits.slow_apply;
+        if took > expected && !expected.is_zero() {
             server.slow_apply.inc();
-            tracing::warn!(
-                took = ?took,
-                expected_duration = ?warning,
-                request = kind.name(),
-                "apply request took too long"
-            );
+            let prefix = match kind {
+                RequestKind::Range => "read-only range ",
+                _ => "read-only txn ",
+            };
+            let outcome = response.as_ref().map(|response| describe(response.get_ref()));
+            let outcome = outcome.map_err(Status::message);
+            SlowApply { took, expected, prefix, request: &stats.content, outcome }.log();
         }
     }
 
@@ -244,18 +254,27 @@ impl KvApi {
             self.context.linearize().await?;
         }
         let caller = self.context.judge(credentials, |judge| judge.txn(&request)).await?;
-        let reading = self.context.answers.read().await?;
-        let store = self.context.state.store();
-        let read = move || store.read(|view| read_only_txn(view, &request));
-        let read = tokio::task::spawn_blocking(read).await;
-        let read = read.map_err(|error| Status::internal(error.to_string()))?;
-        let mut response = read.map_err(|error| status::from_mvcc(&error))?;
+        let txn = move |view: &ReadView<'_>| read_only_txn(view, &request);
+        let (mut response, share) = self.context.read_store(txn).await?;
         self.context.check_unchanged(&caller)?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         response.header = self.context.header(revision);
-        let share = reading.share(response.encoded_len()).await?;
         Ok(attach(Response::new(response), share))
     }
+}
+
+fn describe_range(response: &RangeResponse) -> String {
+    format!("range_response_count:{} size:{}", response.kvs.len(), response.encoded_len())
+}
+
+fn describe_txn(response: &TxnResponse) -> String {
+    let counts = response.responses.iter().filter_map(|op| match &op.response {
+        Some(Answer::ResponseRange(range)) => {
+            Some(format!("range_response_count:{}", range.kvs.len()))
+        }
+        _ => None,
+    });
+    format!("responses:<{}> size:{}", counts.collect::<Vec<_>>().join(" "), response.encoded_len())
 }
 
 fn ops(request: &TxnRequest) -> impl Iterator<Item = &RequestOp> {
@@ -309,12 +328,15 @@ impl Kv for KvApi {
         request: Request<RangeRequest>,
     ) -> Result<Response<RangeResponse>, Status> {
         let credentials = self.context.credentials(&request);
+        let mut stats = RequestStats::of(&request, request.get_ref());
         let request = request.into_inner();
+        stats.set_request(0, request.encoded_len());
         checks::check_range(&request)?;
         let started = Instant::now();
         let response = self.range_now(&credentials, request).await;
-        self.note_read(RequestKind::Range, started.elapsed(), response.is_ok());
+        self.note_read(RequestKind::Range, started, &stats, &response, describe_range);
         response
+            .inspect(|response| stats.set_response(response.get_ref().count, response.get_ref()))
     }
 
     type RangeStreamStream =
@@ -353,7 +375,9 @@ impl Kv for KvApi {
         request: Request<DeleteRangeRequest>,
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let credentials = self.context.credentials(&request);
+        let mut stats = RequestStats::of(&request, request.get_ref());
         let request = request.into_inner();
+        stats.set_request(0, request.encoded_len());
         checks::check_delete_range(&request)?;
         let reading = self.reading(request.prev_kv && !request.range_end.is_empty()).await?;
         let proposal =
@@ -362,6 +386,7 @@ impl Kv for KvApi {
             Reply::DeleteRange(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
+                stats.set_response(response.deleted, &response);
                 self.shared(response, reading).await
             }
             other => Err(status::unexpected_reply(&other)),

@@ -16,6 +16,7 @@ use quorate_proto::etcdserverpb::{
     LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
@@ -47,7 +48,9 @@ impl LeaseApi {
         request: &LeaseTimeToLiveRequest,
     ) -> Result<LeaseTimeToLiveResponse, Status> {
         if self.context.state.lessor.is_leading() {
-            return Ok(time_to_live_here(&self.context, request));
+            let (context, request) = (self.context.clone(), *request);
+            let n_keys = if request.keys { context.state.lessor.n_keys(request.id) } else { 0 };
+            return self.context.visit(n_keys, move || time_to_live_here(&context, &request)).await;
         }
         let (kind, body) = (ForwardKind::LeaseTimeToLive, request.encode_to_vec());
         let bytes = forward::to_leader(&self.context, kind, body).await?;
@@ -166,11 +169,11 @@ async fn judge_renewal(
             return Err(EtcdError::TimeoutWaitAppliedIndex.into());
         }
     }
-    let judge = |judge: &Judge<'_>| {
+    let judge = move |judge: &Judge<'_>| {
         judge.view.check_known(judge.caller)?;
         judge.lease(id)
     };
-    context.judge(credentials, judge).await.map(|_| ())
+    context.judge_keys(credentials, context.state.lessor.n_keys(id), judge).await.map(|_| ())
 }
 
 async fn keep_alive_stream(
@@ -267,11 +270,14 @@ impl Lease for LeaseApi {
         let request = request.into_inner();
         self.context.require_user(&credentials).await?;
         self.context.linearize().await?;
-        let response = self.time_to_live(&request).await?;
+        let mut response = self.time_to_live(&request).await?;
         if request.keys {
             // Judged by the very keys that are about to be shown.
-            let judge = |judge: &Judge<'_>| judge.keys(&response.keys, Access::Read);
-            let caller = self.context.judge(&credentials, judge).await?;
+            let keys = Arc::new(std::mem::take(&mut response.keys));
+            let shown = keys.clone();
+            let judge = move |judge: &Judge<'_>| judge.keys(&shown, Access::Read);
+            let caller = self.context.judge_keys(&credentials, keys.len(), judge).await?;
+            response.keys = Arc::unwrap_or_clone(keys);
             self.context.check_unchanged(&caller)?;
         }
         self.context.answers.carry(response).await
@@ -282,14 +288,17 @@ impl Lease for LeaseApi {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let credentials = self.context.credentials(&request);
-        let ids = self.context.state.lessor.ids();
-        let judge = |judge: &Judge<'_>| {
+        let state = self.context.state.clone();
+        let ids =
+            Arc::new(self.context.visit(state.lessor.len(), move || state.lessor.ids()).await?);
+        let shown = ids.clone();
+        let judge = move |judge: &Judge<'_>| {
             judge.view.check_known(judge.caller)?;
-            ids.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
+            shown.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
         };
-        let caller = self.context.judge(&credentials, judge).await?;
+        let caller = self.context.judge_keys(&credentials, usize::MAX, judge).await?;
         self.context.check_unchanged(&caller)?;
-        let leases = ids.into_iter().map(|id| LeaseStatus { id }).collect();
+        let leases = ids.iter().map(|&id| LeaseStatus { id }).collect();
         let answer = LeaseLeasesResponse { header: self.context.header_now(), leases };
         self.context.answers.carry(answer).await
     }

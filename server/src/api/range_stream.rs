@@ -81,9 +81,8 @@ async fn next(
     caller: &Caller,
     pulse: &Pulse,
 ) -> Result<(Option<Chunk>, RangeStream), Status> {
-    let reading = context.answers.read().await?;
-    let read = tokio::task::spawn_blocking(move || (stream.next_chunk(), stream)).await;
-    let (chunk, stream) = read.map_err(|error| Status::internal(error.to_string()))?;
+    let read = move || (stream.next_chunk(), stream);
+    let ((chunk, stream), reading) = context.read_large(read).await?;
     let Some(chunk) = chunk.map_err(|error| status::from_mvcc(&error))? else {
         return Ok((None, stream));
     };

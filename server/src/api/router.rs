@@ -5,6 +5,7 @@
 
 use super::access::Access;
 use super::context::SharedContext;
+use super::slow_log::Rpc;
 use super::straight::{CallerParts, Ending, Handlers, StraightCall};
 use super::{pages, v2};
 use bytes::Bytes;
@@ -20,9 +21,10 @@ use quorate_proto::errors::EtcdError;
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::future::{Future, ready};
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Status};
 use tower::Service;
@@ -46,6 +48,7 @@ pub struct Router {
     serves: Serves,
     is_tls: bool,
     certificate_name: Option<CertificateName>,
+    remote: Option<SocketAddr>,
 }
 
 struct Inner {
@@ -90,7 +93,13 @@ impl Router {
         };
         let access = Access::new(&context.http);
         let inner = Arc::new(Inner { context, services, gzip, straight, methods, access, gateway });
-        Ok(Router { inner, serves: Serves::All, is_tls: false, certificate_name: None })
+        Ok(Router {
+            inner,
+            serves: Serves::All,
+            is_tls: false,
+            certificate_name: None,
+            remote: None,
+        })
     }
 }
 
@@ -104,20 +113,24 @@ impl ClientService for Router {
         Router { serves, is_tls, certificate_name, ..self }
     }
 
+    fn with_remote(self, remote: Option<SocketAddr>) -> Router {
+        Router { remote, ..self }
+    }
+
     /// Sorts the call at once and leaves a small future: a large one is copied on its way to the heap.
     fn call(&self, mut request: Request<IncomingBody>) -> Answering {
         let inner = Arc::clone(&self.inner);
-        let (serves, is_tls) = (self.serves, self.is_tls);
+        let (serves, is_tls, remote) = (self.serves, self.is_tls, self.remote);
         if let Some(name) = &self.certificate_name {
             request.extensions_mut().insert(name.clone());
         }
         let is_call = serves.takes_calls() && is_grpc(request.headers());
         let known = inner.methods.get(request.uri().path()).filter(|_| is_call);
         match known.cloned() {
-            Some(entry) => inner.answer_call(entry, request.map(RequestBody::incoming)),
+            Some(entry) => inner.answer_call(entry, request.map(RequestBody::incoming), remote),
             None if is_call => refuse_unknown(request.uri().path()),
             None if request.body().is_end_stream() => Box::pin(async move {
-                inner.answer_other(request.map(RequestBody::incoming), serves, is_tls).await
+                inner.answer_other(request.map(RequestBody::incoming), serves, is_tls, remote).await
             }),
             None => Box::pin(async move {
                 let (parts, body) = request.into_parts();
@@ -125,7 +138,7 @@ impl ClientService for Router {
                 let request = Request::from_parts(parts, body);
                 // Reading now would ask such a client for a body that nobody wants.
                 let asks_first = request.headers().contains_key(http::header::EXPECT);
-                let answer = inner.answer_other(request, serves, is_tls).await;
+                let answer = inner.answer_other(request, serves, is_tls, remote).await;
                 if !asks_first {
                     rest.settled().await;
                 }
@@ -149,13 +162,16 @@ impl ClientService for Router {
         let Some((entry, method)) = known else {
             return Box::pin(ready(Err(Status::unimplemented(unknown_method(head.path())))));
         };
-        let slow = self.inner.context.limits.slow_call;
-        let call = Ending::begin(entry.counters.clone(), slow, message.len() - PREFIX_BYTES);
+        let call = Ending::begin(entry.counters.clone(), message.len() - PREFIX_BYTES);
         if let Err(status) = self.inner.admit(entry, head.headers()) {
             return Box::pin(ready(call.end(Err(status))));
         }
-        let (inner, caller) = (self.inner.clone(), self.caller(head));
-        Box::pin(async move { call.end(method.answer(&inner.straight, caller, message).await) })
+        let (inner, mut caller) = (self.inner.clone(), self.caller(head));
+        let stats = inner.rpc(entry, self.remote).track(&mut caller.extensions);
+        Box::pin(async move {
+            let _stats = stats;
+            call.end(method.answer(&inner.straight, caller, message).await)
+        })
     }
 
     fn request_budget(&self) -> &Arc<RequestBudget> {
@@ -177,10 +193,16 @@ impl Router {
     }
 }
 
-impl Calls for Inner {
+/// Routes the RPCs that the gateway makes for one client.
+struct GatewayCalls {
+    inner: Arc<Inner>,
+    remote: Option<SocketAddr>,
+}
+
+impl Calls for GatewayCalls {
     fn call(self: Arc<Self>, request: Request<RequestBody>) -> Answering {
-        match self.methods.get(request.uri().path()).cloned() {
-            Some(entry) => self.answer_call(entry, request),
+        match self.inner.methods.get(request.uri().path()).cloned() {
+            Some(entry) => self.inner.clone().answer_call(entry, request, self.remote),
             None => refuse_unknown(request.uri().path()),
         }
     }
@@ -191,6 +213,7 @@ impl Inner {
         self: Arc<Self>,
         entry: Arc<Entry>,
         mut request: Request<RequestBody>,
+        remote: Option<SocketAddr>,
     ) -> Answering {
         let encoding = match encoding(request.headers_mut()) {
             Ok(encoding) => encoding,
@@ -203,13 +226,13 @@ impl Inner {
             return Box::pin(ready(refusal(&status)));
         }
         let leaderless = self.leaderless(&entry, request.headers());
+        let rpc = (entry.shape == Shape::Unary).then(|| self.rpc(&entry, remote));
+        let stats = rpc.and_then(|rpc| rpc.track(request.extensions_mut()));
         let request = request.map(|body| body.metered(entry.counters.clone()));
         let answer = self.route(entry.counters.path(), encoding, request);
         Box::pin(async move {
             let response = answer.await.unwrap_or_else(|never| match never {});
-            if entry.shape == Shape::Unary {
-                self.note_slow(&entry, started.elapsed());
-            }
+            drop(stats);
             counted(response, &entry, started, leaderless)
         })
     }
@@ -220,6 +243,7 @@ impl Inner {
         mut request: Request<RequestBody>,
         serves: Serves,
         is_tls: bool,
+        remote: Option<SocketAddr>,
     ) -> Response<ResponseBody> {
         let is_method = self.methods.contains_key(request.uri().path());
         let refused = pages::without_host(&request)
@@ -237,7 +261,9 @@ impl Inner {
         };
         let mut response = match &self.gateway {
             Some(gateway) if request.uri().path().starts_with("/v3/") => {
-                gateway.answer(self.clone(), request).await
+                gateway
+                    .answer(Arc::new(GatewayCalls { inner: self.clone(), remote }), request)
+                    .await
             }
             _ if self.context.http.has_v2 && v2::is_path(request.uri().path()) => {
                 // Boxed: what is rare must not make all others larger.
@@ -254,11 +280,9 @@ impl Inner {
         pages::answer(&self.context, &parts.method, &parts.uri).await.map(ResponseBody::page)
     }
 
-    fn note_slow(&self, entry: &Entry, took: Duration) {
-        if took > self.context.limits.slow_call {
-            let (response_type, took_ms) = (entry.counters.path(), took.as_millis() as u64);
-            tracing::warn!(response_type, took_ms, "request stats");
-        }
+    fn rpc(&self, entry: &Entry, remote: Option<SocketAddr>) -> Rpc {
+        let (path, slow) = (entry.counters.path(), self.context.limits.slow_call);
+        Rpc { path, remote, started: Instant::now(), slow }
     }
 
     /// Streams that ask for a leader end when there is none for long.

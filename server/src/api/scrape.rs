@@ -145,8 +145,16 @@ fn refresh_process(metrics: &Metrics) {
     let limit = |resource| getrlimit(resource).current.unwrap_or(u64::MAX);
     metrics.process.fd_limit.set(limit(Resource::Nofile).cast_signed());
     metrics.process.virtual_memory_max.set(limit(Resource::As) as f64);
-    let n_open = std::fs::read_dir("/proc/self/fd").map_or(0, Iterator::count);
-    metrics.process.fd_used.set(n_open as i64);
+    metrics.process.fd_used.set(open_files() as i64);
+}
+
+/// Since Linux 6.2 the directory's size is the number of its entries, which saves listing one for each connection.
+fn open_files() -> u64 {
+    const DIRECTORY: &str = "/proc/self/fd";
+    match std::fs::metadata(DIRECTORY).map(|directory| directory.len()) {
+        Ok(n_open) if n_open > 0 => n_open,
+        _ => std::fs::read_dir(DIRECTORY).map_or(0, Iterator::count) as u64,
+    }
 }
 
 /// An id as labels show it.

@@ -12,12 +12,15 @@ use quorate_http::{CallCounters, PREFIX_BYTES, Reply, Share};
 use quorate_proto::etcdserverpb::lease_server::Lease;
 use quorate_proto::stored::kv_server::Kv;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
 /// Largest answer, in bytes: what grpc-go calls unlimited.
 pub(super) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
+
+/// Larger responses are encoded on the blocking pool. Their share of the budget limits how many there are.
+const INLINE_ENCODING_BYTES_MAX: usize = 1 << 20;
 
 /// One of these calls.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -96,7 +99,7 @@ impl StraightCall {
         message: Bytes,
     ) -> Result<Reply, Status> {
         let Handlers { kv, lease } = handlers;
-        match self {
+        let encoding = match self {
             StraightCall::Range => encoded(kv.range(caller.request(message)?).await),
             // Boxed like the other handlers, so that no call has room for these two.
             StraightCall::Put => {
@@ -117,38 +120,53 @@ impl StraightCall {
             StraightCall::LeaseLeases => {
                 encoded(lease.lease_leases(caller.request(message)?).await)
             }
+        };
+        match encoding? {
+            Encoding::Done(reply) => Ok(reply),
+            Encoding::Running(task) => {
+                task.await.map_err(|error| Status::internal(error.to_string()))
+            }
         }
     }
 }
 
+/// A response that is encoded, or is being encoded on the blocking pool.
+enum Encoding {
+    Done(Reply),
+    Running(tokio::task::JoinHandle<Reply>),
+}
+
 /// An answer as it goes onto the wire, with its share of the budget.
-fn encoded<T: Message>(answer: Result<Response<T>, Status>) -> Result<Reply, Status> {
+fn encoded<T: Message + 'static>(answer: Result<Response<T>, Status>) -> Result<Encoding, Status> {
     let mut answer = answer?;
     let share = answer.extensions_mut().remove::<Share>();
-    let answer = answer.get_ref();
+    let answer = answer.into_inner();
     let length = answer.encoded_len();
     if length > ANSWER_BYTES_MAX {
         return Err(Status::out_of_range(format!(
             "Error, encoded message length too large: found {length} bytes, the limit is: {ANSWER_BYTES_MAX} bytes"
         )));
     }
-    Ok(Reply::new(answer, share))
+    let encode = move || Reply::new(&answer, share);
+    Ok(match length <= INLINE_ENCODING_BYTES_MAX {
+        true => Encoding::Done(encode()),
+        false => Encoding::Running(tokio::task::spawn_blocking(encode)),
+    })
 }
 
 /// A call that is counted when it ends, or as cancelled when its client does not wait for that.
 pub(super) struct Ending {
     counters: Arc<CallCounters>,
-    slow: Duration,
     started: Instant,
     is_over: bool,
 }
 
 impl Ending {
-    /// A call begins with a message of so many bytes. It is warned of when it takes longer than `slow`.
-    pub(super) fn begin(counters: Arc<CallCounters>, slow: Duration, bytes: usize) -> Ending {
+    /// A call begins with a message of so many bytes.
+    pub(super) fn begin(counters: Arc<CallCounters>, bytes: usize) -> Ending {
         counters.start();
         counters.receive_one(bytes);
-        Ending { counters, slow, started: Instant::now(), is_over: false }
+        Ending { counters, started: Instant::now(), is_over: false }
     }
 
     /// The call ends.
@@ -158,11 +176,6 @@ impl Ending {
             self.counters.send_one(reply.message_bytes());
         }
         self.finish(code);
-        let took = self.started.elapsed();
-        if took > self.slow {
-            let (response_type, took_ms) = (self.counters.path(), took.as_millis() as u64);
-            tracing::warn!(response_type, took_ms, "request stats");
-        }
         answer
     }
 

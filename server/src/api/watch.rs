@@ -9,7 +9,7 @@ use super::services::{Encoding, GRPC_OVERHEAD_BYTES};
 use super::status::grpc_text;
 use super::watch_codec::{WatchCodec, WatchFrame};
 use super::watch_rights::WatchRights;
-use crate::mvcc::watch::{Delivery, DeliveryBody, WatchCreate, WatchRefusal, WatchStream};
+use crate::mvcc::watch::{AsyncWatchStream, Delivery, DeliveryBody, WatchCreate, WatchRefusal};
 use futures::Stream;
 use http::{Request as HttpRequest, Response as HttpResponse};
 use quorate_http::{RequestBody, Shares};
@@ -92,7 +92,7 @@ struct Session {
     requests: Streaming<WatchRequest>,
     /// The client may end its side and go on listening.
     has_requests: bool,
-    stream: WatchStream,
+    stream: AsyncWatchStream,
     rights: WatchRights,
     outbox: VecDeque<WatchFrame>,
     /// Those of large messages, on their way to the client.
@@ -140,7 +140,7 @@ impl Session {
         Session {
             requests,
             has_requests: true,
-            stream: context.state.store().watch_stream(),
+            stream: context.state.store().async_watch_stream(),
             rights,
             outbox: VecDeque::new(),
             shares: Shares::of_resumable(),
@@ -188,7 +188,7 @@ impl Session {
             Happened::Request(Some(request)) => self.take(request).await,
             Happened::RightsChanged => {}
             Happened::Request(None) => self.has_requests = false,
-            Happened::ProgressTick => self.stream.tick_progress(),
+            Happened::ProgressTick => self.stream.tick_progress().await,
             Happened::End => return Err(EtcdError::Stopped.into()),
         }
         Ok(())
@@ -224,9 +224,9 @@ impl Session {
                 }
             }
             Some(RequestUnion::CancelRequest(cancel)) => {
-                self.stream.cancel(cancel.watch_id);
+                self.stream.cancel(cancel.watch_id).await;
             }
-            Some(RequestUnion::ProgressRequest(_)) => self.stream.request_progress(),
+            Some(RequestUnion::ProgressRequest(_)) => self.stream.request_progress().await,
             None => {}
         }
     }
@@ -239,7 +239,7 @@ impl Session {
             self.rights.judge(create).await.map_err(grpc_text)?;
         }
         let create = WatchCreate::from_request(create).map_err(refused)?;
-        self.stream.create(create).map(|_| ()).map_err(refused)
+        self.stream.create(create).await.map(|_| ()).map_err(refused)
     }
 
     async fn refuse(&mut self, cancel_reason: String) {

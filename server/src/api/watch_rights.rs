@@ -5,7 +5,7 @@ use super::auth_caller::Credentials;
 use super::context::SharedContext;
 use super::status::grpc_text;
 use crate::auth::{Access, Caller};
-use crate::mvcc::watch::WatchStream;
+use crate::mvcc::watch::AsyncWatchStream;
 use bytes::Bytes;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::WatchCreateRequest;
@@ -82,7 +82,7 @@ impl WatchRights {
 
     /// Judges all watches of the stream again, if users or roles have changed since they were judged. To be called
     /// before anything that was received from the stream is passed on.
-    pub async fn refresh(&mut self, stream: &WatchStream) {
+    pub async fn refresh(&mut self, stream: &AsyncWatchStream) {
         let auth = self.context.state.auth.clone();
         let generation = auth.generation();
         if generation == self.judged {
@@ -92,7 +92,7 @@ impl WatchRights {
         if !auth.is_enabled() {
             return;
         }
-        let ranges = stream.ranges();
+        let ranges = stream.ranges().await;
         if ranges.is_empty() {
             return;
         }
@@ -103,7 +103,7 @@ impl WatchRights {
                 view.check(caller, Access::Read, range.start(), range.wire_end())
             });
             if let Err(error) = judged
-                && stream.cancel(id)
+                && stream.cancel(id).await
             {
                 self.ended.insert(id, error);
             }

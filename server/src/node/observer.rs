@@ -1,10 +1,12 @@
 //! What raft, apply and peers measure, written into the metrics. Decides nothing.
 
+use crate::api::{SlowApply, Summarize};
 use crate::apply::{ApplyObserver, Outcome, Reply};
 use crate::metrics::{Metrics, RequestKind};
 use crate::raft::Observer;
 use crate::raft::grpc::HearRoundTrip;
 use crate::types::MemberId;
+use prost::Message;
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use std::time::{Duration, Instant};
@@ -132,6 +134,17 @@ impl ApplyTimes {
     }
 }
 
+/// The `response` field of a slow apply. Only KV responses can be large enough for their size to matter.
+fn describe(reply: &Reply) -> String {
+    let size = match reply {
+        Reply::Put(response) => response.encoded_len(),
+        Reply::DeleteRange(response) => response.encoded_len(),
+        Reply::Txn(response) => response.encoded_len(),
+        _ => return String::new(),
+    };
+    format!("size:{size}")
+}
+
 impl ApplyObserver for ApplyTimes {
     fn begins(&mut self) {
         self.started = Instant::now();
@@ -146,13 +159,9 @@ impl ApplyObserver for ApplyTimes {
         self.count_leases(kind, outcome);
         if took > self.warning && !self.warning.is_zero() {
             self.metrics.server.slow_apply.inc();
-            // What the request says stays out of the log: it may be a password.
-            tracing::warn!(
-                took = ?took,
-                expected_duration = ?self.warning,
-                request = kind.name(),
-                "apply request took too long"
-            );
+            let outcome = outcome.as_ref().map(describe).map_err(|error| error.text());
+            let request = &request.summary();
+            SlowApply { took, expected: self.warning, prefix: "", request, outcome }.log();
         }
     }
 

@@ -15,4 +15,6 @@ mod online;
 mod probes;
 mod quota;
 mod rolling;
+mod serving_threads;
+mod slow_log;
 mod stage;

@@ -36,6 +36,14 @@ impl Keys {
         }
     }
 
+    pub(super) fn len(&self) -> usize {
+        match self {
+            Keys::None => 0,
+            Keys::One(_) => 1,
+            Keys::Many(keys) => keys.len(),
+        }
+    }
+
     /// The keys in their order.
     pub(super) fn to_vec(&self) -> Vec<Bytes> {
         match self {

@@ -169,6 +169,11 @@ impl Lessor {
         Some(self.table.lock().leases.get(&id)?.keys.to_vec())
     }
 
+    /// Number of keys that are attached to a lease.
+    pub fn n_keys(&self, id: i64) -> usize {
+        self.table.lock().leases.get(&id).map_or(0, |lease| lease.keys.len())
+    }
+
     /// Number of leases.
     pub fn len(&self) -> usize {
         self.table.lock().leases.len()
@@ -184,6 +189,8 @@ impl Lessor {
         let table = self.table.lock();
         let mut ids: Vec<_> =
             table.leases.iter().map(|(id, lease)| (lease.deadline, *id)).collect();
+        // Renewals must not wait for the sort.
+        drop(table);
         ids.sort_unstable();
         ids.into_iter().map(|(_, id)| id).collect()
     }

@@ -75,16 +75,13 @@ async fn form(context: &Context, parts: &Parts, body: RequestBody) -> Result<For
 async fn show(context: &SharedContext, path: Path, is_recursive: bool) -> Result<Answer, Refusal> {
     let (tree, now) = (context.state.v2.tree(), now(context));
     let is_large = tree.is_directory(&path);
-    let list = move || {
+    let list = move || -> Result<_, Refusal> {
         let listing = tree.list(&path, is_recursive)?;
         Ok((json::listing(&listing, now), listing.index))
     };
     let failed = |status: tonic::Status| from_status(&status);
     let listed = if is_large {
-        let reading = context.answers.read().await.map_err(failed)?;
-        let listed = tokio::task::spawn_blocking(list).await;
-        let listed: Result<_, Refusal> =
-            listed.map_err(|error| Refusal::of_request(Code::RaftInternal, error.to_string()))?;
+        let (listed, reading) = context.read_large(list).await.map_err(failed)?;
         let bytes = listed.as_ref().map_or(0, |(body, _)| body.len());
         let share = reading.share(bytes).await.map_err(failed)?;
         listed.map(|(body, index)| (ResponseBody::kept(body, share), index))

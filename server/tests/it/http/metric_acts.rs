@@ -389,18 +389,18 @@ fn peers_move_their_metrics() {
     );
 }
 
-/// Every apply that takes longer than the warning time is counted and told, without what it says.
+/// Every apply that takes longer than the warning time is counted and logged, without its value.
 #[test]
 fn slow_applies_are_counted_and_told() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1, &["--warning-apply-duration=1ns"]);
     let url = &cluster.members[0].client_url;
-    let put = r#"{"key":"c2VjcmV0","value":"c2VjcmV0"}"#;
+    let put = r#"{"key":"a2V5","value":"c2VjcmV0"}"#;
     moved(url, "put", || ok(url, "/v3/kv/put", put), &[("etcd_server_slow_apply_total", &[], 1.0)]);
     moved(
         url,
         "range",
-        || ok(url, "/v3/kv/range", r#"{"key":"c2VjcmV0"}"#),
+        || ok(url, "/v3/kv/range", r#"{"key":"a2V5"}"#),
         &[("etcd_server_slow_apply_total", &[], 1.0)],
     );
     let log = std::fs::read_to_string(cluster.members[0].process.log.clone()).unwrap();

@@ -1,0 +1,112 @@
+//! Decides on which thread a read runs. A serving thread also handles `/livez`, lease renewals and timers for all of its connections,
+//! so it neither waits for the disk nor does work that grows with the data.
+//!
+//! | read | runs on | at a time |
+//! |---|---|---|
+//! | small and in memory | the serving thread | |
+//! | small, needs the disk | the blocking pool | [`AnswerBudget::read_small`](quorate_http::AnswerBudget::read_small) |
+//! | long lists of leases or their keys | the blocking pool | [`AnswerBudget::list`](quorate_http::AnswerBudget::list) |
+//! | large | the blocking pool | [`AnswerBudget::read`](quorate_http::AnswerBudget::read) |
+
+use super::auth_caller::Credentials;
+use super::context::Context;
+use super::status;
+use crate::apply::Judge;
+use crate::auth::Caller;
+use crate::mvcc::{BoundedRead, MvccError, ReadView};
+use prost::Message;
+use quorate_http::{Reading, Share};
+use quorate_proto::errors::EtcdError;
+use tonic::Status;
+
+/// Leases or keys of a lease that the serving thread may visit for one request.
+const INLINE_ITEMS_MAX: usize = 1024;
+
+impl Context {
+    /// Reads a response from the key-value store, and reserves memory for it. `read` may run several times.
+    pub(super) async fn read_store<T, F>(&self, read: F) -> Result<(T, Option<Share>), Status>
+    where
+        T: Message + 'static,
+        F: Fn(&ReadView<'_>) -> Result<T, MvccError> + Send + 'static,
+    {
+        let store = self.state.store();
+        // The slow paths are boxed, so that they do not enlarge the future of every read.
+        let (attempt, read) = match store.read_nonblocking(&read) {
+            Some(attempt) => (attempt, read),
+            None => {
+                let store = store.clone();
+                Box::pin(self.read_small(move || (store.read_bounded(&read), read))).await?
+            }
+        };
+        if let BoundedRead::Done(outcome) = attempt {
+            let response = outcome.map_err(|error| status::from_mvcc(&error))?;
+            // A response without a share must not wait in memory: it is read again when there is room.
+            if let Ok(share) = self.answers.share_now(response.encoded_len()) {
+                return Ok((response, share));
+            }
+        }
+        let measured = move || store.read(read).map(|response| (response.encoded_len(), response));
+        Box::pin(async {
+            let (outcome, reading) = self.read_large(measured).await?;
+            let (bytes, response) = outcome.map_err(|error| status::from_mvcc(&error))?;
+            Ok((response, reading.share(bytes).await?))
+        })
+        .await
+    }
+
+    /// Runs work that grows with the data on the blocking pool. Keep the [`Reading`] until the response has its share.
+    pub(super) async fn read_large<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<(T, Reading), Status> {
+        run_blocking(self.answers.read().await?, read).await
+    }
+
+    /// Runs bounded work that may wait for the disk on the blocking pool. It does not queue behind large reads.
+    async fn read_small<T: Send + 'static>(
+        &self,
+        read: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        Ok(run_blocking(self.answers.read_small().await?, read).await?.0)
+    }
+
+    /// Runs work on `n_items` items in memory: on the serving thread if they are few, otherwise on the blocking pool.
+    pub(super) async fn visit<T: Send + 'static>(
+        &self,
+        n_items: usize,
+        work: impl FnOnce() -> T + Send + 'static,
+    ) -> Result<T, Status> {
+        if n_items <= INLINE_ITEMS_MAX {
+            return Ok(work());
+        }
+        // Not a read permit: those may all be stuck on the disk, and renewals come through here.
+        Ok(run_blocking(self.answers.list().await?, work).await?.0)
+    }
+
+    /// Like [`Context::judge`], for a permission check that visits `n_keys` keys.
+    pub(super) async fn judge_keys(
+        &self,
+        credentials: &Credentials,
+        n_keys: usize,
+        judge: impl FnOnce(&Judge<'_>) -> Result<(), EtcdError> + Send + 'static,
+    ) -> Result<Caller, Status> {
+        if !self.state.auth.is_enabled() {
+            return Ok(Caller::default());
+        }
+        let (caller, state) = (self.caller(credentials).await?, self.state.clone());
+        let check = move || {
+            let view = state.auth.view();
+            judge(&Judge { view: &view, lessor: &state.lessor, caller: &caller }).map(|()| caller)
+        };
+        Ok(self.visit(n_keys, check).await??)
+    }
+}
+
+/// The permit moves to the thread: a client that cancels must not free it while the thread is still busy or stuck.
+async fn run_blocking<T: Send + 'static, P: Send + 'static>(
+    permit: P,
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<(T, P), Status> {
+    let done = tokio::task::spawn_blocking(move || (work(), permit)).await;
+    done.map_err(|error| Status::internal(error.to_string()))
+}
