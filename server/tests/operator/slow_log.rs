@@ -67,8 +67,12 @@ fn lines(log: &str, message: &str) -> Vec<Value> {
         let words = value.as_str().unwrap_or_default().split_whitespace();
         let words = words.filter(|word| !word.starts_with("header:") && !word.starts_with("size:"));
         let text = words.collect::<Vec<_>>().join(" ").replace(" >", ">");
+        // Unlike etcd, we quote user names.
+        let text = text.replace("name:ann", r#"name:"ann""#);
         *value = match name.as_str() {
             "ts" | "caller" | "took" | "start time" | "time spent" => Value::Null,
+            // We log the error as the client sees it.
+            "error" => text.trim_start_matches("etcdserver: ").into(),
             "remote" => text.split(':').next().into(),
             "response size" => value.as_i64().unwrap().signum().into(),
             "request" | "response" | "request content" => {
