@@ -8,7 +8,7 @@ use super::forward::is_transient;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::status;
-use crate::mvcc::watch::{DeliveryBody, WatchCreate, WatchStream};
+use crate::mvcc::watch::{AsyncWatchStream, DeliveryBody, WatchCreate};
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::errors::EtcdError;
@@ -26,7 +26,7 @@ use quorate_proto::mvccpb::KeyValue;
 use quorate_proto::stored::kv_server::Kv;
 use std::future::Future;
 use std::time::Duration;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
@@ -35,6 +35,8 @@ use tonic::{Extensions, Request, Status};
 const SESSION_TTL: i64 = 60;
 /// Tries to take back the key of a caller that has gone; its lease ends it otherwise.
 const RELEASE_TRIES: u32 = 5;
+/// Cancelled `Lock` and `Campaign` requests that may be removing their keys at a time. Stream limits do not count them.
+const ABANDONED_MAX: usize = 4096;
 /// Pause between two tries while the cluster has no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
@@ -120,17 +122,29 @@ fn without_code(status: Status) -> Status {
 /// Runs work that must come to its end although its caller may go. The token tells when that has happened.
 ///
 /// # Errors
-/// Those of the work.
+/// Those of the work; [`EtcdError::TooManyRequests`] while [`ABANDONED_MAX`] others are still cleaning up.
 pub(super) async fn to_its_end<T, F>(work: impl FnOnce(CancellationToken) -> F) -> Result<T, Status>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, Status>> + Send + 'static,
 {
+    static ABANDONED: Semaphore = Semaphore::const_new(ABANDONED_MAX);
+    if ABANDONED.available_permits() == 0 {
+        return Err(EtcdError::TooManyRequests.into());
+    }
     let gone = CancellationToken::new();
     // The connection drops a call that its client has cancelled.
     let _guard = gone.clone().drop_guard();
-    let outcome = tokio::spawn(work(gone)).await;
-    outcome.map_err(|error| Status::internal(error.to_string()))?
+    let mut work = Box::pin(work(gone.clone()));
+    let finished = tokio::spawn(async move {
+        if let Some(outcome) = gone.run_until_cancelled(&mut work).await {
+            return outcome;
+        }
+        // Work that was admitted before the limit was reached must finish all the same.
+        let _counted = ABANDONED.try_acquire();
+        work.await
+    });
+    finished.await.map_err(|error| Status::internal(error.to_string()))?
 }
 
 /// A comparison of a key's create revision.
@@ -267,7 +281,7 @@ impl Caller {
             };
             let Some(other) = answer.kvs.into_iter().next() else { return Ok(()) };
             let revision = answer.header.map_or(0, |header| header.revision);
-            let watch = self.watch(&other.key, &Bytes::new(), revision, true);
+            let watch = self.watch(&other.key, &Bytes::new(), revision, true).await;
             loop {
                 tokio::select! {
                     delivery = watch.recv() => match delivery.body {
@@ -296,14 +310,14 @@ impl Caller {
     }
 
     /// Watches an interval that the caller has just read.
-    pub(super) fn watch(
+    pub(super) async fn watch(
         &self,
         key: &Bytes,
         range_end: &Bytes,
         start_revision: i64,
         only_deletes: bool,
-    ) -> WatchStream {
-        let stream = self.context.state.store().watch_stream();
+    ) -> AsyncWatchStream {
+        let stream = self.context.state.store().async_watch_stream();
         let filters = if only_deletes { vec![FilterType::Noput as i32] } else { Vec::new() };
         let request = WatchCreateRequest {
             key: key.clone(),
@@ -314,7 +328,7 @@ impl Caller {
         };
         if let Ok(create) = WatchCreate::from_request(&request) {
             // A fresh stream has no ids that could be taken.
-            let _ = stream.create(create);
+            let _ = stream.create(create).await;
         }
         stream
     }
@@ -372,8 +386,12 @@ impl Caller {
     }
 
     /// Watches all keys of a prefix.
-    pub(super) fn watch_prefix(&self, prefix: &Bytes, start_revision: i64) -> WatchStream {
-        self.watch(prefix, &prefix_end(prefix), start_revision, false)
+    pub(super) async fn watch_prefix(
+        &self,
+        prefix: &Bytes,
+        start_revision: i64,
+    ) -> AsyncWatchStream {
+        self.watch(prefix, &prefix_end(prefix), start_revision, false).await
     }
 
     /// Waits until this member stops.

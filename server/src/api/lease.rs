@@ -16,6 +16,7 @@ use quorate_proto::etcdserverpb::{
     LeaseRevokeResponse, LeaseStatus, LeaseTimeToLiveRequest, LeaseTimeToLiveResponse,
 };
 use std::pin::Pin;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::mpsc;
 use tokio_stream::Stream;
@@ -87,7 +88,9 @@ pub(super) async fn time_to_live_here(
     let (lessor, id) = (&context.state.lessor, request.id);
     let term = Some(context.confirm_leadership().await?);
     let kept_deadlines = lessor.term() == term;
-    let info = lessor.info(id, request.keys);
+    let (shared, with_keys) = (lessor.clone(), request.keys);
+    let n_keys = if with_keys { lessor.n_keys(id) } else { 0 };
+    let info = context.visit(n_keys, move || shared.info(id, with_keys)).await?;
     if !kept_deadlines || lessor.term() != term {
         return Err(EtcdError::NotLeader.into());
     }
@@ -120,11 +123,11 @@ async fn judge_renewal(
             return Err(EtcdError::TimeoutWaitAppliedIndex.into());
         }
     }
-    let judge = |judge: &Judge<'_>| {
+    let judge = move |judge: &Judge<'_>| {
         judge.view.check_known(judge.caller)?;
         judge.lease(id)
     };
-    context.judge(credentials, judge).await.map(|_| ())
+    context.judge_keys(credentials, context.state.lessor.n_keys(id), judge).await.map(|_| ())
 }
 
 async fn keep_alive_stream(
@@ -229,8 +232,11 @@ impl Lease for LeaseApi {
         response.header = self.context.header_now();
         if request.keys {
             // Judged by the very keys that are about to be shown.
-            let judge = |judge: &Judge<'_>| judge.keys(&response.keys, Access::Read);
-            let caller = self.context.judge(&credentials, judge).await?;
+            let keys = Arc::new(std::mem::take(&mut response.keys));
+            let shown = keys.clone();
+            let judge = move |judge: &Judge<'_>| judge.keys(&shown, Access::Read);
+            let caller = self.context.judge_keys(&credentials, keys.len(), judge).await?;
+            response.keys = Arc::unwrap_or_clone(keys);
             self.context.check_unchanged(&caller)?;
         }
         self.context.answers.carry(response).await
@@ -241,14 +247,17 @@ impl Lease for LeaseApi {
         request: Request<LeaseLeasesRequest>,
     ) -> Result<Response<LeaseLeasesResponse>, Status> {
         let credentials = self.context.credentials(&request);
-        let ids = self.context.state.lessor.ids();
-        let judge = |judge: &Judge<'_>| {
+        let state = self.context.state.clone();
+        let ids =
+            Arc::new(self.context.visit(state.lessor.len(), move || state.lessor.ids()).await?);
+        let shown = ids.clone();
+        let judge = move |judge: &Judge<'_>| {
             judge.view.check_known(judge.caller)?;
-            ids.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
+            shown.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
         };
-        let caller = self.context.judge(&credentials, judge).await?;
+        let caller = self.context.judge_keys(&credentials, usize::MAX, judge).await?;
         self.context.check_unchanged(&caller)?;
-        let leases = ids.into_iter().map(|id| LeaseStatus { id }).collect();
+        let leases = ids.iter().map(|&id| LeaseStatus { id }).collect();
         let answer = LeaseLeasesResponse { header: self.context.header_now(), leases };
         self.context.answers.carry(answer).await
     }

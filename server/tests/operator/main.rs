@@ -17,6 +17,8 @@ mod online;
 mod probes;
 mod quota;
 mod rolling;
+mod serving_threads;
+mod slow_log;
 mod stage;
 mod tls_files;
 mod values;

@@ -144,7 +144,12 @@ struct SimulatedFile {
 
 impl File for SimulatedFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        require_worker_thread("read the disk");
         self.file.read_exact_at(buffer, offset)
+    }
+
+    fn read_cached_at(&self, buffer: &mut [u8], offset: u64) -> bool {
+        random::chance(50) && self.file.read_exact_at(buffer, offset).is_ok()
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::source::Violation;
 
 /// Crate folder → our crates it may have in `[dependencies]`. Arrows run one way; tests stand outside.
-const ALLOWED: [(&str, &[&str]); 29] = [
+const ALLOWED: [(&str, &[&str]); 30] = [
     ("proto", &[]),
     ("input", &[]),
     ("files", &[]),
@@ -126,6 +126,7 @@ const ALLOWED: [(&str, &[&str]); 29] = [
     ),
     ("testbed", &[]),
     ("packaging/licences", &[]),
+    ("xtask/launcher", &[]),
     (
         "xtask",
         &["testbed", "quorate-proto", "quorate-etcd-files", "quorate-client", "quorate-server"],
