@@ -1,7 +1,9 @@
 //! Program entry: arguments in, a member or a restored data directory out. All decisions live in the library.
 
 use anyhow::Context as _;
-use quorate_server::config::{Config, ConfigError, Invocation, parse};
+use quorate_server::config::{
+    Config, ConfigError, Invocation, LogConfig, LogOutput, Values, parse,
+};
 use quorate_server::node::StopSignal;
 use quorate_server::{logging, node};
 use std::ffi::{OsStr, OsString};
@@ -19,34 +21,41 @@ fn main() -> ExitCode {
     // A member has many small parts of memory: in pages of two megabytes they take twice the room. Not every system has such pages.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let invocation = command_line().and_then(|(args, variables)| parse(args, variables));
-    let outcome = match invocation {
+    match invocation {
         Ok(Invocation::Print(text, code)) => {
             print!("{text}");
-            return exit_code(code);
+            exit_code(code)
         }
-        Ok(Invocation::Restore(args)) => node::restore(&args).context("failed to restore"),
-        Ok(Invocation::Serve(values, warnings)) => match Config::from_values(&values) {
-            Ok(config) => {
-                if let Err(error) = logging::open(&config.log) {
-                    eprintln!("quorate-server: {error}");
-                    return ExitCode::FAILURE;
-                }
-                for warning in warnings {
-                    tracing::warn!("{warning}");
-                }
-                let ended = node::run(config).context("failed to run the member");
-                ended.map(|signal| signal.into_iter().for_each(StopSignal::end_process))
+        Ok(Invocation::Restore(args)) => match node::restore(&args).context("failed to restore") {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(error) => {
+                eprintln!("quorate-server: {}", told(&error));
+                ExitCode::FAILURE
             }
-            Err(error) => return refuse(&error),
         },
-        Err(error) => return refuse(&error),
+        Ok(Invocation::Serve(values, warnings)) => serve(&values, &warnings),
+        Err(error) => reject(&error, None),
+    }
+}
+
+fn serve(values: &Values, warnings: &[String]) -> ExitCode {
+    let config = match Config::from_values(values) {
+        Ok(config) => config,
+        Err(error) => return reject(&error, LogConfig::from_values(values).ok()),
     };
-    match outcome {
-        Ok(()) => ExitCode::SUCCESS,
-        Err(error) => {
-            eprintln!("quorate-server: {}", told(&error));
-            ExitCode::FAILURE
+    let log = config.log.clone();
+    if let Err(error) = logging::open(&log) {
+        return fail("failed to open the log", &error.to_string(), None);
+    }
+    for warning in warnings {
+        tracing::warn!("{warning}");
+    }
+    match node::run(config) {
+        Ok(signal) => {
+            signal.into_iter().for_each(StopSignal::end_process);
+            ExitCode::SUCCESS
         }
+        Err(error) => fail("failed to run the member", &told(&error.into()), Some(&log)),
     }
 }
 
@@ -85,9 +94,27 @@ fn told(error: &anyhow::Error) -> String {
     text
 }
 
-fn refuse(error: &ConfigError) -> ExitCode {
-    eprintln!("quorate-server: {}", error.to_string().trim_end());
-    exit_code(error.exit_code())
+/// Reports an invalid configuration. As in etcd, usage errors are plain text and the others are logged.
+fn reject(error: &ConfigError, log: Option<LogConfig>) -> ExitCode {
+    let text = error.to_string();
+    let is_restore = std::env::args_os().nth(1).is_some_and(|first| first == "restore");
+    if is_restore || matches!(error, ConfigError::Syntax(_)) {
+        eprintln!("quorate-server: {}", text.trim_end());
+        return exit_code(error.exit_code());
+    }
+    let log = log.filter(|log| logging::open(log).is_ok());
+    fail("failed to verify flags", text.trim_end(), log.as_ref())
+}
+
+/// Logs a fatal error. `log` is the configuration of the open log, if any.
+fn fail(message: &str, error: &str, log: Option<&LogConfig>) -> ExitCode {
+    logging::fatal(message, error);
+    // Without this, a terminal or `systemctl status` would show only the exit code.
+    let is_file = |output: &LogOutput| matches!(output, LogOutput::File(_));
+    if log.is_some_and(|log| log.outputs.iter().all(is_file)) {
+        eprintln!("quorate-server: {message}: {error}");
+    }
+    ExitCode::FAILURE
 }
 
 fn exit_code(code: i32) -> ExitCode {

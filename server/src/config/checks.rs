@@ -51,11 +51,7 @@ pub enum ConfigError {
 impl ConfigError {
     /// A value of the wrong shape for a number.
     pub fn malformed(flag: &'static str, value: &str) -> ConfigError {
-        ConfigError::Malformed {
-            flag,
-            value: value.to_owned(),
-            expected: "a whole number is needed",
-        }
+        ConfigError::Malformed { flag, value: value.to_owned(), expected: "expected an integer" }
     }
 
     /// Exit code: 2 for syntax as Go's flag package, 1 for the rest.
@@ -200,7 +196,7 @@ impl Config {
             flush_rows: read.number_or("backend-batch-limit", 10_000)?,
             txn_ops_max: read.number("max-txn-ops")?,
             request_bytes_max: read.number("max-request-bytes")?,
-            concurrent_streams_max: read.number("max-concurrent-streams")?,
+            concurrent_streams_max: streams_max(&read)?,
             grpc_keepalive_min_time: read.time("grpc-keepalive-min-time")?,
             grpc_keepalive_interval: read.time("grpc-keepalive-interval")?,
             grpc_keepalive_timeout: read.time("grpc-keepalive-timeout")?,
@@ -213,7 +209,7 @@ impl Config {
             // etcd takes any other word for basic.
             metrics_extensive: read.text("metrics") == "extensive",
             log: LogConfig::read(&read)?,
-            warning_unary_request_duration: read.time("warning-unary-request-duration")?,
+            warning_unary_request_duration: slow_request(&read)?,
             warning_apply_duration: read.time("warning-apply-duration")?,
             compaction_batch_limit: read.number_or("compaction-batch-limit", 1000)?,
             compaction_sleep_interval: read
@@ -267,6 +263,16 @@ impl Config {
     }
 }
 
+fn slow_request(read: &Reader<'_>) -> Result<Duration, ConfigError> {
+    read.time_or("warning-unary-request-duration", Duration::from_millis(300))
+}
+
+/// grpc-go treats 0 as unlimited.
+fn streams_max(read: &Reader<'_>) -> Result<u32, ConfigError> {
+    let streams = read.number("max-concurrent-streams")?;
+    Ok(if streams == 0 { u32::MAX } else { streams })
+}
+
 fn timers(read: &Reader<'_>) -> Result<(Duration, Duration), ConfigError> {
     let heartbeat: u64 = read.number("heartbeat-interval")?;
     let election: u64 = read.number("election-timeout")?;
@@ -274,7 +280,7 @@ fn timers(read: &Reader<'_>) -> Result<(Duration, Duration), ConfigError> {
         let text = "--heartbeat-interval and --election-timeout must be >0 (set in milliseconds)";
         return Err(ConfigError::Contradiction(text.to_owned()));
     }
-    if 5 * heartbeat > election {
+    if heartbeat.saturating_mul(5) > election {
         let text = format!(
             "--election-timeout[{election}ms] should be at least as 5 times as --heartbeat-interval[{heartbeat}ms]"
         );
@@ -339,7 +345,7 @@ mod tests {
             ),
             (vec!["--initial-cluster-state=old"], "new or existing"),
             (vec!["--listen-peer-urls=http://example.com:1"], "expected IP in URL for binding"),
-            (vec!["--snapshot-count=x"], "whole number"),
+            (vec!["--snapshot-count=x"], "unsigned integer"),
         ] {
             let error = config(&args).unwrap_err().to_string();
             assert!(error.contains(text), "{args:?}: {error}");

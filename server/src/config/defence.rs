@@ -5,8 +5,6 @@ use super::gates::FeatureGates;
 use super::reader::Reader;
 use std::time::Duration;
 
-/// Time between two comparisons of whole hashes where the operator has not chosen one.
-const CORRUPT_CHECK_TIME: Duration = Duration::from_secs(12 * 3600);
 /// Bytes of large answers in flight where the operator has not chosen a number.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
 /// Bytes of requests that are still coming where the operator has not chosen a number.
@@ -46,10 +44,7 @@ impl Defence {
             let text = "--compact-hash-check-time must be >0 (set to 0s)";
             return Err(ConfigError::Contradiction(text.to_owned()));
         }
-        let corrupt = match read.text("corrupt-check-time").as_str() {
-            "" => CORRUPT_CHECK_TIME,
-            _ => read.time("corrupt-check-time")?,
-        };
+        let corrupt = read.time("corrupt-check-time")?;
         let disarm = read.time("nospace-disarm-after")?;
         let downgrade = read.time("downgrade-check-time")?;
         Ok(Defence {

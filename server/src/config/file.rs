@@ -231,7 +231,7 @@ impl Filler<'_> {
         let (fits, expected) = match flag.kind {
             Kind::Switch => (value.is_bool(), "true or false"),
             Kind::Count => (value.is_u64(), "a whole number"),
-            Kind::Size => (is_number, "a whole number"),
+            Kind::Signed => (is_number, "a whole number"),
             Kind::Time => {
                 (is_number || value.is_string(), "nanoseconds, or a duration such as \"10m\"")
             }
@@ -249,11 +249,11 @@ impl Filler<'_> {
 
 /// An empty text leaves these at their defaults; elsewhere it is a value.
 fn is_unset_by_nothing(name: &str) -> bool {
-    name.ends_with("-urls") || name == "log-level"
+    name.ends_with("-urls") || matches!(name, "log-level" | "corrupt-check-time")
 }
 
 /// The value as etcd's reader has it, which reads YAML 1.1: `yes` and `off` are switches, and a whole number may be written
-/// with an exponent, as Helm writes large ones, with a fraction of zero, or with underscores.
+/// with an exponent, as Helm writes large ones, with a fraction of zero, with underscores, or in octal.
 fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
     /// Up to here every whole number has a float of its own.
     const EXACT_MAX: f64 = (1_u64 << 53) as f64;
@@ -265,11 +265,13 @@ fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
             "n" | "no" | "off" => Some(false.into()),
             _ => None,
         },
-        (Kind::Count | Kind::Size | Kind::Time, Value::Number(number)) if number.is_f64() => {
+        (Kind::Count | Kind::Signed | Kind::Time, Value::Number(number)) if number.is_f64() => {
             number.as_f64().and_then(whole).map(Value::from)
         }
-        (Kind::Count | Kind::Size | Kind::Time, Value::String(digits)) if digits.contains('_') => {
-            digits.replace('_', "").parse::<i64>().ok().map(Value::from)
+        (Kind::Count | Kind::Signed | Kind::Time, Value::String(digits))
+            if digits.contains('_') || (digits.len() > 1 && digits.starts_with('0')) =>
+        {
+            quorate_input::parse_int(&digits.replace('_', "")).ok().map(Value::from)
         }
         _ => None,
     };
@@ -356,6 +358,9 @@ mod tests {
         assert_eq!(config.flush_interval, Duration::from_millis(20));
         assert!(config.socket_reuse_port);
         assert_eq!(config.listen_peer_urls.len(), 1);
+        for number in ["010", "0x8", "0o10", "0b1_000"] {
+            assert_eq!(load(&format!("snapshot-count: {number}")).unwrap().0.snapshot_count, 8);
+        }
         for text in ["snapshot-count: 1.5\n", "snapshot-count: 1e300\n", "pre-vote: perhaps\n"] {
             assert!(load(text).is_err(), "{text}");
         }

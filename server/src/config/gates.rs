@@ -61,9 +61,10 @@ impl FeatureGates {
         let mut switched = Vec::new();
         for part in read.list("feature-gates") {
             let (name, value) = part.split_once('=').unwrap_or((&part, ""));
-            let Ok(is_on) = value.to_lowercase().parse::<bool>() else {
+            let (name, value) = (name.trim(), value.trim());
+            let Some(is_on) = quorate_input::parse_bool(value) else {
                 return Err(refused(format!(
-                    "invalid value of {name}: {value}, err: true or false is needed"
+                    "invalid value of {name}: {value}, err: expected true or false"
                 )));
             };
             let is_known = GATES.iter().any(|gate| gate.name == name);

@@ -1,6 +1,7 @@
 //! The logging flags: level, format, where lines go and how files of them rotate. Nothing is opened here.
 
 use super::ConfigError;
+use super::parse::Values;
 use super::reader::{Reader, one_of};
 use serde::Deserialize;
 use std::path::PathBuf;
@@ -58,7 +59,22 @@ struct RotationJson {
     compress: bool,
 }
 
+impl Default for LogConfig {
+    fn default() -> LogConfig {
+        let outputs = vec![LogOutput::Stderr];
+        LogConfig { level: "info".to_owned(), outputs, is_json: true, rotation: None }
+    }
+}
+
 impl LogConfig {
+    /// Reads only the logging flags, so that an error in another flag can be logged.
+    ///
+    /// # Errors
+    /// A logging flag is invalid.
+    pub fn from_values(values: &Values) -> Result<LogConfig, ConfigError> {
+        LogConfig::read(&Reader(values))
+    }
+
     /// Reads and checks the flags.
     ///
     /// # Errors

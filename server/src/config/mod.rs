@@ -27,7 +27,7 @@ pub use duration::parse_duration;
 pub use flags::{FLAGS, Flag, Kind, Support};
 pub use gates::FeatureGates;
 pub use log::{LogConfig, LogOutput, Rotation};
-pub use parse::{Invocation, Source, parse};
+pub use parse::{Invocation, Source, Values, parse};
 pub use restore::RestoreArgs;
 pub use security::{ListenerSecurity, Security, TlsVersion};
 use settle::settle;

@@ -44,12 +44,12 @@ pub const OLD_SPELLINGS: &[OldSpelling] = &[
     gate("experimental-set-member-localaddr", "SetMemberLocalAddr"),
     flag("experimental-corrupt-check-time", Kind::Time, "corrupt-check-time"),
     flag("experimental-compact-hash-check-time", Kind::Time, "compact-hash-check-time"),
-    flag("experimental-compaction-batch-limit", Kind::Count, "compaction-batch-limit"),
+    flag("experimental-compaction-batch-limit", Kind::Signed, "compaction-batch-limit"),
     flag("experimental-compaction-sleep-interval", Kind::Time, "compaction-sleep-interval"),
     flag("experimental-peer-skip-client-san-verification", Kind::Switch, "peer-skip-client-san-verification"),
     flag("experimental-memory-mlock", Kind::Switch, "memory-mlock"),
     flag("experimental-bootstrap-defrag-threshold-megabytes", Kind::Count, "bootstrap-defrag-threshold-megabytes"),
-    flag("experimental-max-learners", Kind::Count, "max-learners"),
+    flag("experimental-max-learners", Kind::Signed, "max-learners"),
     flag("experimental-watch-progress-notify-interval", Kind::Time, "watch-progress-notify-interval"),
     flag("experimental-warning-apply-duration", Kind::Time, "warning-apply-duration"),
     flag("experimental-warning-unary-request-duration", Kind::Time, "warning-unary-request-duration"),
@@ -60,7 +60,7 @@ pub const OLD_SPELLINGS: &[OldSpelling] = &[
     flag("experimental-distributed-tracing-address", Kind::Text, "distributed-tracing-address"),
     flag("experimental-distributed-tracing-service-name", Kind::Text, "distributed-tracing-service-name"),
     flag("experimental-distributed-tracing-instance-id", Kind::Text, "distributed-tracing-instance-id"),
-    flag("experimental-distributed-tracing-sampling-rate", Kind::Count, "distributed-tracing-sampling-rate"),
+    flag("experimental-distributed-tracing-sampling-rate", Kind::Signed, "distributed-tracing-sampling-rate"),
 ];
 
 #[cfg(test)]

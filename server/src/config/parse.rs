@@ -5,8 +5,9 @@
 
 use super::old_spellings::{Meaning, OLD_SPELLINGS, OldSpelling};
 use super::restore::{self, RestoreArgs};
-use super::{FLAGS, Flag, Kind, Support, file, parse_duration, settle};
+use super::{FLAGS, Flag, Kind, Support, file, settle};
 use clap::{Arg, ArgAction, ArgMatches, Command};
+use quorate_input::{parse_bool, parse_duration, parse_int, parse_uint};
 use std::collections::{BTreeMap, HashSet};
 use std::path::{Path, PathBuf};
 
@@ -66,9 +67,6 @@ pub fn parse(
     if args.first().is_some_and(|first| first == "restore") {
         return restore::parse(args);
     }
-    if args.iter().any(|arg| arg == "--version" || arg == "--version=true") {
-        return Ok(Invocation::Print(version_text(), 0));
-    }
     let program = std::iter::once("quorate-server".to_owned());
     let matches = match serve_command().try_get_matches_from(program.chain(args)) {
         Ok(matches) => matches,
@@ -81,6 +79,12 @@ pub fn parse(
     };
     if let Some(stray) = matches.get_many::<String>(STRAY).and_then(|mut strays| strays.next()) {
         return Err(ConfigError::Contradiction(format!("{stray:?} is not a valid flag")));
+    }
+    if let Some(value) = matches.get_one::<String>("version") {
+        check_shape("version", Kind::Switch, value, Source::Flag)?;
+        if is_true(value) {
+            return Ok(Invocation::Print(version_text(), 0));
+        }
     }
     let environment: BTreeMap<String, String> = environment.into_iter().collect();
     let mut warnings = Vec::new();
@@ -120,21 +124,16 @@ const STRAY: &str = "stray arguments";
 
 fn serve_command() -> Command {
     let mut command = Command::new("quorate-server")
-        .about("A replicated key-value store that is a drop-in for etcd v3.7.4")
+        .about("A replicated key-value store that is a drop-in replacement for etcd v3.7.4")
         .after_help(
-            "Every flag may also come from ETCD_ and its name in upper case with _ for -.\n\
-             `quorate-server restore FILE` makes a data directory from a snapshot file.",
+            "Every flag can also be set as an environment variable: --data-dir is ETCD_DATA_DIR.\n\
+             To create a data directory from a snapshot, run `quorate-server restore FILE`.",
         )
         .disable_version_flag(true)
         .args_override_self(true)
-        .arg(
-            Arg::new("version")
-                .long("version")
-                .action(ArgAction::SetTrue)
-                .help("Print the version."),
-        );
+        .arg(valued("version", Kind::Switch).help("Print the version"));
     for flag in FLAGS {
-        let arg = valued(flag.name, flag.kind).help(flag.help).help_heading(flag.group);
+        let arg = valued(flag.name, flag.kind).help(help_text(flag)).help_heading(flag.group);
         command = command.arg(arg.hide(flag.group == "Retired"));
     }
     for old in OLD_SPELLINGS {
@@ -144,11 +143,26 @@ fn serve_command() -> Command {
     command.arg(stray)
 }
 
-fn valued(name: &'static str, kind: Kind) -> Arg {
+/// The default is part of the text: a clap default would be indistinguishable from a flag that shadows its variable.
+fn help_text(flag: &Flag) -> String {
+    let ignored = if flag.support == Support::Ignored { " (ignored)" } else { "" };
+    match flag.default {
+        "" => format!("{}{ignored}", flag.help),
+        default => format!("{}{ignored} [default: {default}]", flag.help),
+    }
+}
+
+pub(super) fn valued(name: &'static str, kind: Kind) -> Arg {
     let arg = Arg::new(name).long(name).allow_hyphen_values(true).action(ArgAction::Set);
     match kind {
-        Kind::Switch => arg.num_args(0..=1).require_equals(true).default_missing_value("true"),
-        Kind::Text | Kind::Count | Kind::Size | Kind::Time => arg.num_args(1),
+        Kind::Switch => {
+            let arg = arg.num_args(0..=1).require_equals(true).default_missing_value("true");
+            arg.value_name("BOOL")
+        }
+        Kind::Text => arg.num_args(1).value_name("STRING"),
+        Kind::Count => arg.num_args(1).value_name("UINT"),
+        Kind::Signed => arg.num_args(1).value_name("INT"),
+        Kind::Time => arg.num_args(1).value_name("DURATION"),
     }
 }
 
@@ -241,7 +255,7 @@ fn collect(
 const HARMLESS_VARIABLES: [&str; 3] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY"];
 
 fn is_true(value: &str) -> bool {
-    matches!(value, "true" | "1" | "t" | "T" | "TRUE" | "True")
+    parse_bool(value) == Some(true)
 }
 
 /// Switches a feature gate, unless `--feature-gates` names it itself.
@@ -286,15 +300,13 @@ fn check_shape(
         ("v2-deprecation", _) if !value.split(',').all(|it| V2_PHASES.contains(&it)) => {
             return Err(shape_error(name, value, source, &format!("invalid value {value:?}")));
         }
-        (_, Kind::Switch) if !is_true(value) && !is_false(value) => "true or false",
-        (_, Kind::Count) if value.parse::<u64>().is_err() => "a whole number",
-        (_, Kind::Size) if value.parse::<i64>().is_err() => "a whole number",
-        (_, Kind::Time) if parse_duration(value.trim_start_matches('-')).is_none() => {
-            "a duration such as 100ms or 5m"
-        }
+        (_, Kind::Switch) if parse_bool(value).is_none() => "true or false",
+        (_, Kind::Count) if parse_uint(value).is_err() => "an unsigned integer",
+        (_, Kind::Signed) if parse_int(value).is_err() => "an integer",
+        (_, Kind::Time) if parse_duration(value).is_err() => "a duration such as 100ms or 5m",
         _ => return Ok(()),
     };
-    Err(shape_error(name, value, source, &format!("{expected} is needed")))
+    Err(shape_error(name, value, source, &format!("expected {expected}")))
 }
 
 /// In the words of Go's flag package, with its one dash.
@@ -308,10 +320,6 @@ fn shape_error(name: &'static str, value: &str, source: Source, reason: &str) ->
         Source::Flag => ConfigError::Syntax(format!("{text}. See quorate-server --help.")),
         _ => ConfigError::Contradiction(text),
     }
-}
-
-fn is_false(value: &str) -> bool {
-    matches!(value, "false" | "0" | "f" | "F" | "FALSE" | "False")
 }
 
 /// One warning for each flag that has no effect.

@@ -1,7 +1,8 @@
 //! Raw values by their kinds. What fits together and what does not is judged in `checks`.
 
 use super::parse::{Source, Values};
-use super::{ConfigError, ListenUrl, UrlError, parse_duration, parse_url_list};
+use super::{ConfigError, ListenUrl, UrlError, parse_url_list};
+use quorate_input::{parse_bool, parse_duration, parse_int, parse_uint};
 use std::path::PathBuf;
 use std::time::Duration;
 
@@ -41,19 +42,18 @@ impl Reader<'_> {
 
     pub(super) fn switch(&self, flag: &'static str) -> Result<bool, ConfigError> {
         let value = self.text(flag);
-        match value.as_str() {
-            "true" | "1" | "t" | "T" | "TRUE" | "True" => Ok(true),
-            "false" | "0" | "f" | "F" | "FALSE" | "False" => Ok(false),
-            _ => Err(ConfigError::Malformed { flag, value, expected: "true or false is needed" }),
-        }
+        let expected = "expected true or false";
+        parse_bool(&value).ok_or(ConfigError::Malformed { flag, value, expected })
     }
 
-    pub(super) fn number<T: std::str::FromStr>(
-        &self,
-        flag: &'static str,
-    ) -> Result<T, ConfigError> {
+    /// If etcd's flag is signed and `T` is not, a negative value counts as 0.
+    pub(super) fn number<T: TryFrom<i128>>(&self, flag: &'static str) -> Result<T, ConfigError> {
         let value = self.text(flag);
-        value.parse().map_err(|_| ConfigError::malformed(flag, &value))
+        let number =
+            parse_uint(&value).map(i128::from).or_else(|_| parse_int(&value).map(i128::from));
+        let number = number.map_err(|_| ConfigError::malformed(flag, &value))?;
+        let converted = T::try_from(number).or_else(|_| T::try_from(number.max(0)));
+        converted.map_err(|_| self.shape_error(flag, "value out of range".to_owned()))
     }
 
     /// A number whose 0 stands for another default.
@@ -68,10 +68,13 @@ impl Reader<'_> {
         })
     }
 
+    /// etcd accepts negative durations; they count as 0.
     pub(super) fn time(&self, flag: &'static str) -> Result<Duration, ConfigError> {
         let value = self.text(flag);
-        let expected = "a duration such as 100ms or 5m is needed";
-        parse_duration(&value).ok_or(ConfigError::Malformed { flag, value, expected })
+        let expected = "expected a duration such as 100ms or 5m";
+        let nanos =
+            parse_duration(&value).ok().ok_or(ConfigError::Malformed { flag, value, expected })?;
+        Ok(Duration::from_nanos(u64::try_from(nanos).unwrap_or(0)))
     }
 
     pub(super) fn time_or(

@@ -1,8 +1,9 @@
 //! The command line of `quorate-server restore FILE`.
 
-use super::ConfigError;
-use super::parse::{Invocation, one_line};
-use clap::{Arg, ArgAction, Command};
+use super::parse::{Invocation, one_line, valued};
+use super::{ConfigError, Kind};
+use clap::{Arg, Command};
+use quorate_input::{parse_bool, parse_uint};
 
 /// Arguments of `quorate-server restore FILE`, those of `etcdutl snapshot restore`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -41,24 +42,24 @@ pub(super) fn parse(args: Vec<String>) -> Result<Invocation, ConfigError> {
         if default.is_empty() { arg } else { arg.default_value(default) }
     };
     let switch = |name: &'static str, help: &'static str| {
-        Arg::new(name).long(name).action(ArgAction::SetTrue).help(help)
+        valued(name, Kind::Switch).default_value("false").help(help)
     };
     let peers = "http://localhost:2380";
     let command = Command::new("quorate-server restore")
-        .about("Makes a data directory from a snapshot file; the flags are those of `etcdutl snapshot restore`")
+        .about("Create a data directory from a snapshot file. The flags are the same as for `etcdutl snapshot restore`")
         .args_override_self(true)
         .arg(Arg::new("file").required(true).help("Snapshot file"))
-        .arg(text("data-dir", "", "Data directory to make; <name>.etcd where absent"))
-        .arg(text("wal-dir", "", "Directory of the log, where it is to be apart"))
+        .arg(text("data-dir", "", "Data directory to create. If empty, <name>.etcd is used"))
+        .arg(text("wal-dir", "", "Dedicated directory for the write-ahead log (WAL)"))
         .arg(text("name", "default", "Name of the member"))
-        .arg(text("initial-cluster", "default=http://localhost:2380", "name=url,... of all members"))
-        .arg(text("initial-cluster-token", "etcd-cluster", "Token; choose a fresh one"))
+        .arg(text("initial-cluster", "default=http://localhost:2380", "All members, as comma-separated name=url pairs"))
+        .arg(text("initial-cluster-token", "etcd-cluster", "Cluster token. Use a new one for each restore"))
         .arg(text("initial-advertise-peer-urls", peers, "Peer URLs of this member"))
-        .arg(text("initial-memory-map-size", "0", "Accepted, no effect"))
-        .arg(switch("skip-hash-check", "Restore a file without its checksum"))
-        .arg(text("bump-revision", "0", "Add this many revisions"))
-        .arg(switch("mark-compacted", "Make all older watches fail; needed with --bump-revision"))
-        .arg(text("for-etcd", "", "Release of etcd that is to start on it: 3.4, 3.5, 3.6 or 3.7"));
+        .arg(text("initial-memory-map-size", "0", "Ignored"))
+        .arg(switch("skip-hash-check", "Skip the snapshot's integrity check"))
+        .arg(text("bump-revision", "0", "Increase the revision by this amount"))
+        .arg(switch("mark-compacted", "Mark the new revision as compacted, which cancels older watches. Required with --bump-revision"))
+        .arg(text("for-etcd", "", "Create the directory for this etcd release: 3.4, 3.5, 3.6 or 3.7"));
     let matches = match command.try_get_matches_from(args) {
         Ok(matches) => matches,
         Err(error) if !error.use_stderr() => return Ok(Invocation::Print(error.to_string(), 0)),
@@ -69,7 +70,12 @@ pub(super) fn parse(args: Vec<String>) -> Result<Invocation, ConfigError> {
     };
     let get = |name: &str| matches.get_one::<String>(name).cloned();
     let bump = get("bump-revision").unwrap_or_default();
-    let bump_revision = bump.parse().map_err(|_| ConfigError::malformed("bump-revision", &bump))?;
+    let bump_revision =
+        parse_uint(&bump).map_err(|_| ConfigError::malformed("bump-revision", &bump))?;
+    let is_set = |flag: &'static str| {
+        let (value, expected) = (get(flag).unwrap_or_default(), "expected true or false");
+        parse_bool(&value).ok_or(ConfigError::Malformed { flag, value, expected })
+    };
     Ok(Invocation::Restore(RestoreArgs {
         file: get("file").unwrap_or_default(),
         data_dir: get("data-dir"),
@@ -78,9 +84,9 @@ pub(super) fn parse(args: Vec<String>) -> Result<Invocation, ConfigError> {
         initial_cluster: get("initial-cluster").unwrap_or_default(),
         token: get("initial-cluster-token").unwrap_or_default(),
         peer_urls: get("initial-advertise-peer-urls").unwrap_or_default(),
-        skip_hash_check: matches.get_flag("skip-hash-check"),
+        skip_hash_check: is_set("skip-hash-check")?,
         bump_revision,
-        mark_compacted: matches.get_flag("mark-compacted"),
+        mark_compacted: is_set("mark-compacted")?,
         for_etcd: get("for-etcd"),
     }))
 }

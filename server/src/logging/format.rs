@@ -6,10 +6,13 @@
 use serde_json::{Map, Value};
 use std::fmt;
 use tracing::field::{Field, Visit};
-use tracing::{Event, Level, Subscriber};
+use tracing::{Event, Level, Metadata, Subscriber};
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::{FmtContext, FormatEvent, FormatFields};
 use tracing_subscriber::registry::LookupSpan;
+
+/// `tracing` has no level above `ERROR`, so events with this target are written with level `fatal`.
+pub(super) const FATAL_TARGET: &str = "quorate::fatal";
 
 /// One line per event.
 pub(super) struct ZapFormat {
@@ -55,8 +58,9 @@ impl Visit for Fields {
     }
 }
 
-fn level_name(level: &Level) -> &'static str {
-    match *level {
+fn level_name(metadata: &Metadata<'_>) -> &'static str {
+    match *metadata.level() {
+        Level::ERROR if metadata.target() == FATAL_TARGET => "fatal",
         Level::ERROR => "error",
         Level::WARN => "warn",
         Level::INFO => "info",
@@ -96,7 +100,7 @@ where
         let mut fields = Fields::default();
         event.record(&mut fields);
         let ts = format!("{:.6}", jiff::Timestamp::now());
-        let level = level_name(event.metadata().level());
+        let level = level_name(event.metadata());
         if !self.is_json {
             write!(writer, "{ts}\t{level}\t{}\t{}", caller(event), fields.message)?;
             if !fields.rest.is_empty() {

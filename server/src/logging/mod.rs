@@ -6,4 +6,4 @@ mod open;
 mod rotating;
 mod sinks;
 
-pub use open::{LogError, open};
+pub use open::{LogError, fatal, open};

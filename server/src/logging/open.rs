@@ -1,6 +1,6 @@
 //! Opens the log as the configuration says. What lines look like and where they go are decided in `format` and `sinks`.
 
-use super::format::ZapFormat;
+use super::format::{FATAL_TARGET, ZapFormat};
 use super::sinks::{SinkWriter, Sinks};
 use crate::config::LogConfig;
 use std::io;
@@ -39,6 +39,13 @@ pub fn open(config: &LogConfig) -> Result<(), LogError> {
     // Tests open it more than once.
     drop(builder.event_format(format).with_writer(writer).try_init());
     Ok(())
+}
+
+/// Logs the error that makes the process exit, at level `fatal`. If the log is not open yet, the line goes to standard error.
+pub fn fatal(message: &str, error: &str) {
+    // The default configuration opens no file, so it cannot fail.
+    drop(open(&LogConfig::default()));
+    tracing::error!(target: FATAL_TARGET, error, "{message}");
 }
 
 /// What our own crates log, whose names all begin alike. What libraries log is of no use to an operator; openraft in

@@ -74,6 +74,7 @@ fn journal_entry(line: &[u8]) -> Vec<u8> {
         String::from_utf8_lossy(head).contains(level)
     };
     let priority = match () {
+        () if has("fatal") => 2,
         () if has("error") => 3,
         () if has("warn") => 4,
         () if has("debug") => 7,

@@ -180,6 +180,10 @@ impl ClientPort {
     pub(super) fn open(self, router: &Router) -> (Listener, Opening<Router>) {
         let ClientPort { address, serves, acceptor, listener } = self;
         let traffic = serves.traffic();
+        if serves == Serves::Metrics {
+            tracing::info!(address, "serving metrics");
+            return (listener, Opening { service: router.clone(), acceptor, serves });
+        }
         if acceptor.takes_plain() {
             tracing::info!(
                 traffic,
@@ -206,7 +210,10 @@ pub(super) fn bind_client_ports(config: &Config, tls: &Tls) -> Result<Vec<Client
     let metrics = config.listen_metrics_urls.iter().map(|url| (url, Serves::Metrics));
     let mut groups: Vec<(&ListenUrl, Serves, bool, bool)> = Vec::new();
     for (url, serves) in calls.chain(pages).chain(metrics) {
-        warn_of_plain(url, &config.security.client, "client");
+        // A plaintext metrics port next to TLS client ports is the usual setup, kubeadm's for example.
+        if serves != Serves::Metrics {
+            warn_of_plain(url, &config.security.client, "client");
+        }
         let known =
             groups.iter_mut().find(|group| group.0.address == url.address && group.1 == serves);
         let group = match known {
@@ -323,7 +330,7 @@ pub(super) fn listen_all(bound: Vec<(Bound, Acceptor)>) -> Result<Vec<(Listener,
 
 /// How client connections are served.
 pub(super) fn serve_options(config: &Config, connections_max: usize) -> ServeOptions {
-    let interval = config.grpc_keepalive_interval;
+    let (interval, timeout) = (config.grpc_keepalive_interval, config.grpc_keepalive_timeout);
     ServeOptions {
         threads: api_threads(),
         concurrent_streams_max: config.concurrent_streams_max,
@@ -331,8 +338,8 @@ pub(super) fn serve_options(config: &Config, connections_max: usize) -> ServeOpt
             Duration::ZERO => PING_MIN_DEFAULT,
             time => time,
         },
-        keepalive_interval: (!interval.is_zero()).then_some(interval),
-        keepalive_timeout: config.grpc_keepalive_timeout,
+        keepalive_interval: (!interval.is_zero() && !timeout.is_zero()).then_some(interval),
+        keepalive_timeout: timeout,
         reuse_port: config.socket_reuse_port,
         connections_max,
         head_time: HEAD_TIME,

@@ -114,9 +114,8 @@ impl Lone {
         assert!(!status.unwrap().success());
         let text = fs::read_to_string(&log).unwrap();
         fs::remove_file(&log).unwrap();
-        let lines: Vec<&str> =
-            text.lines().filter(|line| line.starts_with("quorate-server: ")).collect();
-        let [line] = lines[..] else { panic!("not one line that tells:\n{text}") };
+        let lines: Vec<String> = text.lines().filter_map(fatal_error).collect();
+        let [line] = &lines[..] else { panic!("not one line that tells:\n{text}") };
         println!("{line}");
         for word in words {
             assert!(line.contains(word), "{word:?} is missing in: {line}");
@@ -124,6 +123,15 @@ impl Lone {
         assert_eq!(repeated(line), None, "said twice in: {line}");
         text
     }
+}
+
+/// The text of a usage error or of a fatal log line.
+fn fatal_error(line: &str) -> Option<String> {
+    if let Some(usage) = line.strip_prefix("quorate-server: ") {
+        return Some(usage.to_owned());
+    }
+    let line: serde_json::Value = serde_json::from_str(line).ok()?;
+    line["error"].as_str().filter(|_| line["level"] == "fatal").map(str::to_owned)
 }
 
 /// A run of five words, none of them a number, that comes twice: a cause or a hint that was given before.

@@ -7,12 +7,16 @@
 mod bootstrap;
 mod compaction;
 mod defence;
+mod dns;
 mod elections;
 mod errors;
 mod flags;
 mod identity;
+mod log_lines;
 mod online;
 mod probes;
 mod quota;
 mod rolling;
 mod stage;
+mod tls_files;
+mod values;

@@ -1,0 +1,196 @@
+//! Peer URLs and certificates with host names, against a DNS server on loopback. Members run in a mount namespace, which
+//! requires root.
+
+use super::stage::{Caller, PATIENCE, SERVER, until};
+use quorate_proto::etcdserverpb as pb;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::Duration;
+use testbed::{Dns, Leaf, Pki, Process, Version, free_ports, reference};
+
+/// A DNS server and up to three members that use it.
+struct Network {
+    program: PathBuf,
+    folder: tempfile::TempDir,
+    dns: Dns,
+    ports: Vec<u16>,
+    /// Peer TLS flags, if any.
+    tls: Vec<String>,
+}
+
+impl Network {
+    fn new(program: &Path) -> Network {
+        let folder = tempfile::tempdir().unwrap();
+        let dns = Dns::start(folder.path(), "quorate.test", Vec::new()).unwrap();
+        let ports = free_ports(6).unwrap();
+        Network { program: program.to_owned(), folder, dns, ports, tls: Vec::new() }
+    }
+
+    fn for_both_servers() -> [Network; 2] {
+        [Network::new(Path::new(SERVER)), Network::new(&reference(Version::V3_7_4, "etcd"))]
+    }
+
+    /// Gives all members one peer certificate with these SANs.
+    fn use_tls(&mut self, names: &[&str]) -> Pki {
+        let pki = Pki::new(&self.folder.path().join("pki")).unwrap();
+        let pair = pki.issue(&Leaf { file: "peer", names, ..Leaf::default() }).unwrap();
+        self.tls = pair.server_flags(&pki, "peer-");
+        pki
+    }
+
+    fn client_url(&self, n: usize) -> String {
+        format!("http://127.0.0.1:{}", self.ports[3 + n])
+    }
+
+    fn peer_url(&self, n: usize, host: &str) -> String {
+        let scheme = if self.tls.is_empty() { "http" } else { "https" };
+        format!("{scheme}://{host}:{}", self.ports[n])
+    }
+
+    fn by_address(&self, n: usize) -> String {
+        self.peer_url(n, "127.0.0.1")
+    }
+
+    fn by_name(&self, n: usize) -> String {
+        self.peer_url(n, &format!("m{n}.quorate.test"))
+    }
+
+    fn start(&self, n: usize, advertised: &str, cluster: &str, state: &str) -> Process {
+        let flags = vec![
+            format!("--name=m{n}"),
+            format!("--data-dir={}", self.folder.path().join(format!("m{n}")).display()),
+            format!("--listen-client-urls={}", self.client_url(n)),
+            format!("--advertise-client-urls={}", self.client_url(n)),
+            format!("--listen-peer-urls={}", self.by_address(n)),
+            format!("--initial-advertise-peer-urls={advertised}"),
+            format!("--initial-cluster={cluster}"),
+            format!("--initial-cluster-state={state}"),
+        ];
+        let arguments = [self.dns.arguments(&self.program), flags, self.tls.clone()].concat();
+        let (name, folder) = (format!("m{n}"), self.folder.path());
+        let mut process = Process::new(&name, folder, Path::new("unshare"), &arguments);
+        process.start().unwrap();
+        process
+    }
+
+    /// Starts three members whose peer URLs are `urls(n)`.
+    fn start_cluster(&self, urls: impl Fn(usize) -> Vec<String>) -> Vec<Process> {
+        let entries = |n| urls(n).into_iter().map(move |url| format!("m{n}={url}"));
+        let cluster = (0..3).flat_map(entries).collect::<Vec<_>>().join(",");
+        let start = |n| self.start(n, &urls(n).join(","), &cluster, "new");
+        let mut members: Vec<Process> = (0..3).map(start).collect();
+        for member in &mut members {
+            member.wait_ready(PATIENCE).unwrap();
+        }
+        members
+    }
+
+    async fn wait_for_write(&self, n: usize) {
+        let caller = Caller::to(&self.client_url(n)).await;
+        until("a successful write", || async { caller.put("k", "v").await.ok() }).await;
+    }
+
+    async fn restart_with_slow_dns(&self, members: &mut [Process], delay: Duration) {
+        self.dns.set_delay(delay);
+        members[0].kill().unwrap();
+        self.wait_for_write(1).await;
+        members[0].start().unwrap();
+        let took = members[0].wait_ready(PATIENCE).unwrap();
+        println!("{} was ready after {took:?}", self.program.display());
+        self.wait_for_write(0).await;
+    }
+}
+
+/// A wildcard certificate is accepted if it matches any PTR record of the peer's address.
+#[test]
+fn every_ptr_record_counts() {
+    for mut network in Network::for_both_servers() {
+        let pki = network.use_tls(&["127.0.0.1"]);
+        let url = network.by_address(0);
+        let mut member = network.start(0, &url, &format!("m0={url}"), "new");
+        member.wait_ready(PATIENCE).unwrap();
+        let is_accepted = |zone: &str| {
+            let names = &[&*format!("*.{zone}.quorate.test")];
+            let pair = pki.issue(&Leaf { file: zone, names, ..Leaf::default() }).unwrap();
+            let mut curl = Command::new("curl");
+            curl.args(["-sf", "--http1.1", "--max-time", "60", &format!("{url}/members")]);
+            curl.arg("--cacert").arg(pki.ca()).arg("--cert").arg(&pair.cert);
+            curl.arg("--key").arg(&pair.key).output().unwrap().status.success()
+        };
+        let accepted = ["first", "second", "other", "third"].map(is_accepted);
+        assert_eq!(accepted, [true, true, false, true], "{}", member.log_end());
+    }
+}
+
+/// Lookups that take longer than the election timeout do not keep a restarted member out.
+#[tokio::test]
+async fn a_member_rejoins_with_slow_dns() {
+    for network in Network::for_both_servers() {
+        let mut members = network.start_cluster(|n| vec![network.by_name(n)]);
+        network.restart_with_slow_dns(&mut members, Duration::from_millis(1300)).await;
+    }
+}
+
+/// Switching between a peer's URLs does not cancel slow connection attempts, and skips a URL that does not resolve.
+#[tokio::test]
+async fn slow_dns_works_with_several_peer_urls() {
+    let network = Network::new(Path::new(SERVER));
+    let urls = |n| vec![network.peer_url(n, "gone.other.test"), network.by_name(n)];
+    let mut members = network.start_cluster(urls);
+    network.restart_with_slow_dns(&mut members, Duration::from_millis(1300)).await;
+}
+
+/// The SAN check takes longer than the connecting peer waits for its first response.
+#[tokio::test]
+async fn slow_dns_works_with_peer_tls() {
+    let mut network = Network::new(Path::new(SERVER));
+    network.use_tls(&["*.quorate.test"]);
+    let mut members = network.start_cluster(|n| vec![network.by_name(n)]);
+    network.restart_with_slow_dns(&mut members, Duration::from_secs(4)).await;
+}
+
+/// A name in one flag matches its address in another, at bootstrap and when joining, even if the record appears late.
+#[tokio::test]
+async fn peer_urls_are_compared_by_address() {
+    for network in Network::for_both_servers() {
+        network.dns.set_empty(true);
+        let cluster = format!("m0={}", network.by_name(0));
+        let mut first = network.start(0, &network.by_address(0), &cluster, "new");
+        let is_retrying = || first.log_text().contains("failed to resolve URL Host");
+        until("a failed lookup", || async { is_retrying().then_some(()) }).await;
+        network.dns.set_empty(false);
+        first.wait_ready(PATIENCE).unwrap();
+        let caller = Caller::to(&network.client_url(0)).await;
+        assert_eq!(caller.members(true).await[0].peer_ur_ls, [network.by_name(0)]);
+
+        let add = pb::MemberAddRequest { peer_ur_ls: vec![network.by_name(1)], is_learner: false };
+        caller.cluster().member_add(add).await.unwrap();
+        let cluster = format!("m0={},m1={}", network.by_address(0), network.by_address(1));
+        let mut second = network.start(1, &network.by_name(1), &cluster, "existing");
+        second.wait_ready(PATIENCE).unwrap();
+        network.wait_for_write(1).await;
+
+        let cluster = format!("m2={}", network.by_name(2));
+        let mut other = network.start(2, &network.peer_url(2, "127.0.0.2"), &cluster, "new");
+        let error = other.wait_ready(PATIENCE).unwrap_err().to_string();
+        assert!(error.contains("but missing from --initial-advertise-peer-urls"), "{error}");
+    }
+}
+
+/// `restore` compares the two flags in the same way.
+#[tokio::test]
+async fn restore_compares_peer_urls_by_address() {
+    let network = Network::new(Path::new(SERVER));
+    let (url, cluster) = (network.by_address(0), format!("m0={}", network.by_name(0)));
+    let mut member = network.start(0, &url, &cluster, "new");
+    member.wait_ready(PATIENCE).unwrap();
+    let mut save = Command::new(reference(Version::V3_7_4, "etcdctl"));
+    save.args(["--endpoints", &network.client_url(0), "snapshot", "save", "backup.db"]);
+    assert!(save.env_clear().current_dir(&network.folder).output().unwrap().status.success());
+    let mut restore = Command::new("unshare");
+    restore.args(network.dns.arguments(&network.program)).current_dir(&network.folder);
+    restore.args(["restore", "backup.db", "--name=m0", "--initial-cluster", &cluster]);
+    restore.args(["--bump-revision=1_000", "--mark-compacted=true"]);
+    let output = restore.args(["--initial-advertise-peer-urls", &url]).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("at revision 1000"), "{output:?}");
+}
