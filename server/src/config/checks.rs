@@ -209,8 +209,7 @@ impl Config {
             // etcd takes any other word for basic.
             metrics_extensive: read.text("metrics") == "extensive",
             log: LogConfig::read(&read)?,
-            warning_unary_request_duration: read
-                .time_or("warning-unary-request-duration", Duration::from_millis(300))?,
+            warning_unary_request_duration: slow_request(&read)?,
             warning_apply_duration: read.time("warning-apply-duration")?,
             compaction_batch_limit: read.number_or("compaction-batch-limit", 1000)?,
             compaction_sleep_interval: read
@@ -262,6 +261,10 @@ impl Config {
     pub fn state_path(&self) -> PathBuf {
         self.data_dir.join("member").join("snap")
     }
+}
+
+fn slow_request(read: &Reader<'_>) -> Result<Duration, ConfigError> {
+    read.time_or("warning-unary-request-duration", Duration::from_millis(300))
 }
 
 /// grpc-go treats 0 as unlimited.
