@@ -164,7 +164,10 @@ impl Leading {
         let index = self.read_index(None).await?.index;
         let mut applied = self.progress.applied.subscribe();
         applied.wait_for(|mark| mark.index >= index).await.map_err(|_| Refusal::Stopped)?;
-        Ok(self.progress.membership.borrow().as_ref().clone())
+        let stored = self.progress.membership.borrow().as_ref().clone();
+        // A leader that has removed itself leads on for a moment, but must leave further changes to its successor.
+        let is_member = stored.membership.members.contains_key(&self.member_id);
+        is_member.then_some(stored).ok_or(Refusal::NotNow)
     }
 
     async fn append(

@@ -237,6 +237,24 @@ async fn leader_is_removed() {
     cluster.stop().await;
 }
 
+/// A change that reaches a removed leader before it has stepped down is made by its successor.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_removed_leader_changes_nothing_more() {
+    let cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let follower = cluster.raft(follower_of(leader));
+    follower
+        .propose_conf_change(conf_change(ConfChangeType::ConfChangeRemoveNode, leader))
+        .await
+        .unwrap();
+    follower
+        .propose_conf_change(conf_change(ConfChangeType::ConfChangeAddLearnerNode, 4))
+        .await
+        .unwrap();
+    assert_ne!(follower.membership().mark.leader_member_id, leader);
+    cluster.stop().await;
+}
+
 /// Changes from several members at once are made one after another.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_do_not_overtake_each_other() {
