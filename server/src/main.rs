@@ -52,6 +52,7 @@ fn serve(values: &Values, warnings: &[String]) -> ExitCode {
     }
     match node::run(config) {
         Ok(signal) => {
+            logging::flush();
             signal.into_iter().for_each(StopSignal::end_process);
             ExitCode::SUCCESS
         }

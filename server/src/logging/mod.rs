@@ -3,7 +3,8 @@
 
 mod format;
 mod open;
+mod queue;
 mod rotating;
 mod sinks;
 
-pub use open::{LogError, fatal, open};
+pub use open::{LogError, fatal, flush, open};

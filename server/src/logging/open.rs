@@ -1,12 +1,19 @@
 //! Opens the log as the configuration says. What lines look like and where they go are decided in `format` and `sinks`.
 
 use super::format::{FATAL_TARGET, ZapFormat};
-use super::sinks::{SinkWriter, Sinks};
+use super::queue::LogQueue;
+use super::sinks::Sinks;
 use crate::config::LogConfig;
 use std::io;
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
 use tracing_subscriber::EnvFilter;
+
+/// How long an exiting process waits for a blocked log output.
+const EXIT_WAIT: Duration = Duration::from_secs(2);
+
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
 /// A place for lines that cannot be opened.
 #[derive(Debug, thiserror::Error)]
@@ -25,6 +32,9 @@ pub struct LogError {
 /// # Errors
 /// A log file cannot be opened.
 pub fn open(config: &LogConfig) -> Result<(), LogError> {
+    if QUEUE.get().is_some() {
+        return Ok(());
+    }
     let level = match config.level.as_str() {
         "debug" => "debug",
         "warn" => "warn",
@@ -33,10 +43,11 @@ pub fn open(config: &LogConfig) -> Result<(), LogError> {
     };
     let filter = ours(level);
     let format = ZapFormat { is_json: config.is_json };
-    let sinks = Arc::new(Sinks::open(config)?);
-    let writer = move || SinkWriter::new(Arc::clone(&sinks));
+    let queue = LogQueue::start(Sinks::open(config)?)
+        .map_err(|source| LogError { path: PathBuf::from("log thread"), source })?;
+    let writer = QUEUE.get_or_init(|| queue).clone();
     let builder = tracing_subscriber::fmt().with_env_filter(filter).with_ansi(false);
-    // Tests open it more than once.
+    // A test may have installed its own subscriber.
     drop(builder.event_format(format).with_writer(writer).try_init());
     Ok(())
 }
@@ -46,6 +57,14 @@ pub fn fatal(message: &str, error: &str) {
     // The default configuration opens no file, so it cannot fail.
     drop(open(&LogConfig::default()));
     tracing::error!(target: FATAL_TARGET, error, "{message}");
+    flush();
+}
+
+/// Waits until the queued lines are written. Call it before the process exits.
+pub fn flush() {
+    if let Some(queue) = QUEUE.get() {
+        queue.drain(EXIT_WAIT);
+    }
 }
 
 /// What our own crates log, whose names all begin alike. What libraries log is of no use to an operator; openraft in

@@ -1,5 +1,5 @@
-//! The places that log lines go to: the standard streams, files, systemd's journal. Every line goes to all of them, and
-//! is out when the call returns. How a file is replaced when it has grown is decided in `rotating`.
+//! The places that log lines go to: the standard streams, files, systemd's journal. Every line goes to all of them.
+//! How a file is replaced when it has grown is decided in `rotating`.
 
 use super::open::LogError;
 use super::rotating::RotatingFile;
@@ -10,7 +10,6 @@ use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use std::sync::Arc;
 
 /// Where journald takes lines.
 const JOURNAL_SOCKET: &str = "/run/systemd/journal/socket";
@@ -107,20 +106,10 @@ impl Sink {
     }
 }
 
-/// Writes to all places.
-pub(super) struct SinkWriter(Arc<Sinks>);
-
-impl SinkWriter {
-    /// A writer for one line.
-    pub(super) fn new(sinks: Arc<Sinks>) -> SinkWriter {
-        SinkWriter(sinks)
-    }
-}
-
-impl Write for SinkWriter {
+impl Write for Sinks {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         // One place that is full or gone does not silence the others.
-        let outcomes: Vec<_> = self.0.0.iter().map(|sink| sink.write(line)).collect();
+        let outcomes: Vec<_> = self.0.iter().map(|sink| sink.write(line)).collect();
         outcomes.into_iter().find(Result::is_ok).unwrap_or(Ok(())).map(|()| line.len())
     }
 
@@ -140,7 +129,7 @@ mod tests {
         let paths = ["a.log", "b.log"].map(|name| folder.path().join(name));
         let outputs = paths.iter().cloned().map(LogOutput::File).collect();
         let config = LogConfig { level: "info".to_owned(), outputs, is_json: true, rotation: None };
-        let mut writer = SinkWriter::new(Arc::new(Sinks::open(&config).unwrap()));
+        let mut writer = Sinks::open(&config).unwrap();
         writer.write_all(b"one\n").unwrap();
         writer.write_all(b"two\n").unwrap();
         for path in &paths {
