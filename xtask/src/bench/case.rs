@@ -17,6 +17,8 @@ pub enum Work {
     Txn,
     /// Grant a lease and put a key with it; one operation is both.
     Lease,
+    /// Renew a lease over an open keep-alive stream.
+    Renew,
     /// Clients put, 1,000 watchers each get every event; one operation is one event delivered.
     Watch,
     /// Half linearizable gets, a fifth each of serializable gets and puts, a tenth txns.
@@ -30,13 +32,14 @@ pub enum Work {
 }
 
 impl Work {
-    const USUAL: [Self; 8] = [
+    const USUAL: [Self; 9] = [
         Self::Put,
         Self::Get,
         Self::GetSerializable,
         Self::Range,
         Self::Txn,
         Self::Lease,
+        Self::Renew,
         Self::Watch,
         Self::Mixed,
     ];
@@ -49,6 +52,7 @@ impl Work {
             Self::Range => "range",
             Self::Txn => "txn",
             Self::Lease => "lease",
+            Self::Renew => "renew",
             Self::Watch => "watch",
             Self::Mixed => "mixed",
             Self::PutLarge => "put-large",
@@ -64,7 +68,7 @@ impl Work {
             Self::Range | Self::RangeStream | Self::RangeInTxn | Self::PutLarge => &[8],
             Self::Txn | Self::Mixed => &[1000],
             Self::Lease => &[500],
-            Self::Watch => &[1, 100],
+            Self::Renew | Self::Watch => &[1, 100],
         }
     }
 }

@@ -11,8 +11,12 @@ use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::etcdserverpb::response_op::Response;
 use quorate_proto::etcdserverpb::{
-    Compare, LeaseGrantRequest, PutRequest, RangeRequest, RequestOp, StatusRequest, TxnRequest,
+    Compare, LeaseGrantRequest, LeaseKeepAliveRequest, LeaseKeepAliveResponse, PutRequest,
+    RangeRequest, RequestOp, StatusRequest, TxnRequest,
 };
+use tokio::sync::mpsc;
+use tokio_stream::wrappers::ReceiverStream;
+use tonic::Streaming;
 use tonic::transport::{Channel, Endpoint};
 
 use super::case::Work;
@@ -93,6 +97,15 @@ pub struct Client {
     /// The key that only this client compares and puts, and its last revision.
     own: Bytes,
     own_revision: i64,
+    /// Opened by the first renewal.
+    session: Option<Session>,
+}
+
+/// A lease and its keep-alive stream.
+struct Session {
+    id: i64,
+    requests: mpsc::Sender<LeaseKeepAliveRequest>,
+    responses: Streaming<LeaseKeepAliveResponse>,
 }
 
 impl Client {
@@ -106,6 +119,7 @@ impl Client {
             random: Random(n as u64 + 1),
             own: format!("bench/txn/{now}/{n:08}").into(),
             own_revision: 0,
+            session: None,
         }
     }
 
@@ -121,6 +135,7 @@ impl Client {
             Work::PutLarge => self.put_one(Bytes::from_static(&LARGE_VALUE), 0).await,
             Work::Txn => self.compare_and_put().await,
             Work::Lease => self.grant_and_put().await,
+            Work::Renew => self.renew().await,
             Work::Watch => bail!("watching is driven by `fanout`"),
             Work::Mixed => match self.random.below(10) {
                 0..5 => self.get(false).await,
@@ -184,6 +199,29 @@ impl Client {
             bail!("a key that only one client writes had another revision than its last");
         }
         self.own_revision = answer.header.context("an answer without a header")?.revision;
+        Ok(())
+    }
+
+    async fn renew(&mut self) -> Result<()> {
+        let mut session = match self.session.take() {
+            Some(session) => {
+                session.requests.send(LeaseKeepAliveRequest { id: session.id }).await?;
+                session
+            }
+            None => {
+                let grant = LeaseGrantRequest { ttl: LEASE_TTL_SECONDS, id: 0 };
+                let id = self.lease.lease_grant(grant).await?.into_inner().id;
+                let (requests, receiver) = mpsc::channel(1);
+                // etcd sends the response headers only with the first renewal.
+                requests.send(LeaseKeepAliveRequest { id }).await?;
+                let responses = self.lease.lease_keep_alive(ReceiverStream::new(receiver)).await?;
+                Session { id, requests, responses: responses.into_inner() }
+            }
+        };
+        if session.responses.message().await?.is_none_or(|renewed| renewed.ttl <= 0) {
+            bail!("a lease was not renewed");
+        }
+        self.session = Some(session);
         Ok(())
     }
 

@@ -8,6 +8,9 @@ use anyhow::{Result, ensure};
 use super::planted;
 use crate::repo;
 
+const RELEASE_SELECTION: &str = "--release --bin quorate-simulator -p quorate-simulator \
+    -p quorate-server -p quoratectl -p quorate-tui -p quorate-backup-agent";
+
 #[derive(clap::Args)]
 pub struct Options {
     /// The first seed [default: random]
@@ -50,11 +53,11 @@ pub fn run(options: &Options) -> Result<()> {
 fn build(source: &Path, target: &Path, is_release: bool) -> Result<std::path::PathBuf> {
     let mut cargo = repo::cargo();
     cargo.current_dir(source).env("CARGO_TARGET_DIR", target).args(["build", "--locked"]);
-    // The debug build selects what the tests select, so that it shares their compiled dependencies.
-    let (selection, profile): (&[&str], _) = match is_release {
-        true => (&["--release", "--package", "quorate-simulator"], "release"),
-        false => (&["--workspace", "--test", "simulation"], "debug"),
+    // Each profile selects the packages of its usual build, and so shares most compiled dependencies with it.
+    let (selection, profile) = match is_release {
+        true => (RELEASE_SELECTION, "release"),
+        false => ("--workspace --test simulation", "debug"),
     };
-    repo::run(cargo.args(selection))?;
+    repo::run(cargo.args(selection.split_whitespace()))?;
     Ok(target.join(profile).join("quorate-simulator"))
 }
