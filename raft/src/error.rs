@@ -105,6 +105,9 @@ pub enum TransferError {
     /// The target does not answer, or lacks entries. Nothing was tried, and this member leads on.
     #[error("the member does not answer or is behind; this member leads on")]
     TargetLags,
+    /// The election took place, and the target lost it.
+    #[error("another member won the election")]
+    OtherWon,
     /// The target did not lead in time.
     #[error("leader transfer took too long")]
     Timeout,

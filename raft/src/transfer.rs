@@ -37,10 +37,11 @@ impl<O: Send + 'static> Raft<O> {
         }
         tracing::info!(to = format_args!("{target:x}"), "leadership transfer starting");
         let mut leader = shared.leader.clone();
-        let start = Instant::now();
+        let (start, term) = (Instant::now(), self.term());
         shared.core.trigger().transfer_leader(target).await.map_err(|_| TransferError::Stopped)?;
-        let led = leader.wait_for(|info| info.leader == Some(target));
+        let led = leader.wait_for(|info| info.leader.is_some() && info.term > term);
         match timeout(self.request_timeout(), led).await {
+            Ok(Ok(info)) if info.leader != Some(target) => Err(TransferError::OtherWon),
             Ok(Ok(_)) => {
                 tracing::info!(
                     to = format_args!("{target:x}"), took = ?start.elapsed(), "leadership transfer finished"

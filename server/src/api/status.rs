@@ -43,7 +43,7 @@ pub fn from_transfer(error: TransferError) -> Status {
     match error {
         TransferError::NotLeader => EtcdError::NotLeader.into(),
         TransferError::BadTarget => EtcdError::BadLeaderTransferee.into(),
-        TransferError::TargetLags | TransferError::Timeout => {
+        TransferError::TargetLags | TransferError::OtherWon | TransferError::Timeout => {
             Status::unknown("etcdserver: request timed out, leader transfer took too long")
         }
         TransferError::Stopped => EtcdError::Stopped.into(),
