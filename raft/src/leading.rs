@@ -9,6 +9,7 @@ use openraft::{Instant as _, LinearizerOption, Precondition};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::raftpb::{ConfChange, ConfChangeType};
 use tokio::sync::{Mutex, mpsc, oneshot};
+use tokio::time::{Instant, timeout};
 
 use super::apply::Progress;
 use super::confirm::{Question, is_majority};
@@ -82,18 +83,22 @@ impl Leading {
         let base = self.settled().await?;
         let mut after = base.membership.changed_by(&change).map_err(Refusal::Invalid)?;
         let id = change.node_id();
-        let known = base.membership.members.get(&id);
-        check_change(&base.membership, &change, &after)
-            .map_err(|error| Refusal::Invalid(error.text().to_owned()))?;
-        if change.r#type() == ConfChangeType::ConfChangeAddNode
-            && let Some(peer) = after.members.get_mut(&id)
-        {
-            match known {
-                None => peer.is_joining = !self.keeps_quorum(&base.membership, id, CAUGHT_UP),
-                // A promotion takes effect at once or not at all. The API has checked the learner's lag.
-                Some(_) if self.keeps_quorum(&base.membership, id, u64::MAX) => {}
-                Some(_) => return Err(Refusal::NotNow),
+        let refuse = |error: EtcdError| Refusal::Invalid(error.text().to_owned());
+        check_change(&base.membership, &change, &after).map_err(refuse)?;
+        // A change takes effect when it is appended. If the new quorum then does not respond, nothing commits any more.
+        let voters: Vec<MemberId> = after.counting().collect();
+        match (change.r#type(), base.membership.members.contains_key(&id)) {
+            (ConfChangeType::ConfChangeAddNode, false) => {
+                // The new member has not started, so the others must be a quorum without it.
+                let counts = voters.len() > 2 && self.quorum_responds(&voters).await;
+                after.members.entry(id).and_modify(|peer| peer.is_joining = !counts);
             }
+            (ConfChangeType::ConfChangeAddNode | ConfChangeType::ConfChangeRemoveNode, true)
+                if !self.quorum_responds(&voters).await =>
+            {
+                return Err(refuse(EtcdError::UnhealthyCluster));
+            }
+            _ => {}
         }
         self.append(base, change, after).await
     }
@@ -107,7 +112,7 @@ impl Leading {
         };
         for id in joining {
             let membership = self.progress.membership.borrow().clone();
-            if self.keeps_quorum(&membership.membership, id, CAUGHT_UP) {
+            if self.may_count(&membership.membership, id) {
                 self.welcome_one(id).await?;
             }
         }
@@ -122,8 +127,12 @@ impl Leading {
             return Ok(());
         };
         peer.is_joining = false;
+        let peer_urls = peer.peer_urls.clone();
+        if !self.quorum_responds(&after.counting().collect::<Vec<_>>()).await {
+            return Err(Refusal::NotNow);
+        }
         // To etcd's eyes: an update of the member that changes nothing.
-        let member = Member { id, peer_urls: peer.peer_urls.clone(), ..Member::default() };
+        let member = Member { id, peer_urls, ..Member::default() };
         let context = ConfChangeContext { member, is_promote: false };
         let context =
             serde_json::to_vec(&context).map_err(|error| Refusal::Invalid(error.to_string()))?;
@@ -137,26 +146,42 @@ impl Leading {
         self.append(base, change, after).await
     }
 
-    /// Whether a quorum would still respond if `new` counted as a voter. `new` itself helps only if it lags by at most
-    /// `lag_max` entries.
-    fn keeps_quorum(&self, membership: &Membership, new: MemberId, lag_max: u64) -> bool {
-        let voters = membership.counting().count();
-        // From an even to an odd number of voters the quorum does not grow.
-        if voters.is_multiple_of(2) {
-            return true;
-        }
+    /// Whether the joining voter `new` is worth a call of [`Leading::quorum_responds`]: it has caught up, or the others
+    /// have lately been a quorum without it. That call can hold up other changes for an election timeout.
+    fn may_count(&self, membership: &Membership, new: MemberId) -> bool {
         let metrics = self.core.data_metrics();
         let metrics = metrics.borrow_watched();
-        let responds = |id: MemberId| {
-            let answered = metrics.heartbeat.as_ref().and_then(|peers| peers.get(&id)?.as_ref());
-            id == self.member_id || answered.is_some_and(|at| at.elapsed() <= self.election)
-        };
         let last = metrics.last_log.map_or(0, |log_id| log_id.index);
         let matched = metrics.replication.as_ref().and_then(|peers| *peers.get(&new)?);
-        let helps = responds(new)
-            && matched.is_some_and(|log_id| last.saturating_sub(log_id.index) <= lag_max);
-        let responding = membership.counting().filter(|id| responds(*id)).count();
-        responding + usize::from(helps) > voters.div_ceil(2)
+        let has_caught_up = matched.is_some_and(|log_id| log_id.index + CAUGHT_UP >= last);
+        drop(metrics);
+        let voters: Vec<_> = membership.counting().chain([new]).collect();
+        let helping = if has_caught_up { &voters[..] } else { &voters[..voters.len() - 1] };
+        self.responded_within(helping, self.election) > voters.len() / 2
+    }
+
+    /// Whether a majority of `voters` responds to a heartbeat that is sent now. A member whose WAL hangs does not.
+    async fn quorum_responds(&self, voters: &[MemberId]) -> bool {
+        let (start, mut metrics) = (Instant::now(), self.core.data_metrics());
+        let responds = async {
+            self.core.trigger().heartbeat().await.ok()?;
+            while self.responded_within(voters, start.elapsed()) <= voters.len() / 2 {
+                metrics.changed().await.ok()?;
+            }
+            Some(())
+        };
+        timeout(self.election, responds).await.is_ok_and(|responded| responded.is_some())
+    }
+
+    /// How many of `members` have answered a heartbeat that was sent at most `age` ago. This member always counts.
+    fn responded_within(&self, members: &[MemberId], age: Duration) -> usize {
+        let metrics = self.core.data_metrics();
+        let metrics = metrics.borrow_watched();
+        let has_responded = |id: &&MemberId| {
+            let sent = metrics.heartbeat.as_ref().and_then(|peers| peers.get(id)?.as_ref());
+            **id == self.member_id || sent.is_some_and(|sent| sent.elapsed() <= age)
+        };
+        members.iter().filter(has_responded).count()
     }
 
     /// The membership that is in force, once everything that an earlier leader left in the log is applied here.

@@ -255,6 +255,32 @@ async fn a_removed_leader_changes_nothing_more() {
     cluster.stop().await;
 }
 
+/// A member that responded a moment ago may be dead now. A change that would need it is rejected, and writes continue.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_change_needs_its_new_quorum_to_respond_now() {
+    let is_unhealthy = |error: ProposeError| error.to_string().ends_with("unhealthy cluster");
+    let mut cluster = Cluster::start(3).await;
+    let leader = cluster.leader().await;
+    let (raft, dead) = (cluster.raft(leader), follower_of(leader));
+    cluster.fill(dead, 0..1).await;
+    cluster.kill(dead).await;
+    let remove = |id| conf_change(ConfChangeType::ConfChangeRemoveNode, id);
+    assert!(is_unhealthy(raft.propose_conf_change(remove(follower_of(dead))).await.unwrap_err()));
+    raft.propose_conf_change(remove(dead)).await.unwrap();
+    raft.propose_conf_change(remove(follower_of(dead))).await.unwrap();
+
+    raft.propose_conf_change(conf_change(ConfChangeType::ConfChangeAddLearnerNode, 4))
+        .await
+        .unwrap();
+    cluster.prepare(4, &[]);
+    cluster.run(4).await;
+    cluster.fill(4, 1..2).await;
+    cluster.kill(4).await;
+    assert!(is_unhealthy(raft.propose_conf_change(promotion(4)).await.unwrap_err()));
+    cluster.fill(leader, 2..3).await;
+    cluster.stop().await;
+}
+
 /// Changes from several members at once are made one after another.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_do_not_overtake_each_other() {

@@ -227,8 +227,10 @@ impl Lease for LeaseApi {
         let bytes = forward::to_leader(&self.context, ForwardKind::LeaseTimeToLive, body).await?;
         let mut response =
             LeaseTimeToLiveResponse::decode(bytes).map_err(|error| status::from_decode(&error))?;
-        // The header and the permissions are this member's, and must be at least as new as the response.
-        self.context.linearize().await?;
+        // The permissions are this member's, and must be at least as new as the keys.
+        if request.keys && self.context.state.auth.is_enabled() {
+            self.context.linearize().await?;
+        }
         response.header = self.context.header_now();
         if request.keys {
             // Judged by the very keys that are about to be shown.

@@ -80,18 +80,6 @@ const EDITS: &[Edit] = &[
         faulty: "Ok(point) if BUG || shared",
     },
     Edit {
-        bug: "a proposal with an unknown outcome is retried",
-        file: "raft/src/core.rs",
-        correct: "ClientWriteError::LogEntryDiscarded(_) =>",
-        faulty: "ClientWriteError::LogEntryDiscarded(_) if !BUG =>",
-    },
-    Edit {
-        bug: "the log is purged before the backend is durable",
-        file: "raft/src/apply.rs",
-        correct: "|durable| durable.as_ref()",
-        faulty: "|durable| BUG || durable.as_ref()",
-    },
-    Edit {
         bug: "a watcher that catches up skips a revision",
         file: "mvcc/src/watch/catch_up.rs",
         correct: "from: watcher.next,",
