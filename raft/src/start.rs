@@ -73,13 +73,6 @@ impl<O: Send + 'static> Raft<O> {
         let Founded { core, log, progress, waiters, removed, threads } = founded;
         let Environment { transport, disk, observer, is_removed, clock, .. } = environment;
         let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
-        if !config.initial_election_tick_advance {
-            let (core, election) = (core.clone(), config.election);
-            tokio::spawn(async move {
-                tokio::time::sleep(election).await;
-                core.runtime_config().elect(true);
-            });
-        }
         let heard = Arc::new(Heard::default());
         let forward = Arc::new(OnceLock::new());
         let (questions, asked) = mpsc::channel(confirm::QUESTIONS);
@@ -186,6 +179,13 @@ async fn found<M: Machine>(
     if is_alone {
         // Else it would wait for the next tick, up to a third of the election timeout. If that fails, the tick comes.
         let _ = core.trigger().elect(false).await;
+    }
+    if !config.initial_election_tick_advance {
+        let (core, election) = (core.clone(), config.election);
+        tokio::spawn(async move {
+            tokio::time::sleep(election).await;
+            core.runtime_config().elect(true);
+        });
     }
     let threads = vec![writer_thread, apply_thread];
     Ok(Founded { core, log, progress, waiters, removed, threads })
