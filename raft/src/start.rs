@@ -201,6 +201,7 @@ async fn open_log(
         dir: config.wal_dir.clone(),
         member_id: config.member_id,
         cluster_id: config.cluster_id,
+        is_removed: (environment.is_removed)(config.member_id),
         catchup_entries: config.snapshot_catchup_entries,
         segments_kept: config.max_wals,
         is_sync_off: config.unsafe_no_fsync,

@@ -31,6 +31,8 @@ pub(crate) struct LogIdentity {
     pub(crate) dir: PathBuf,
     pub(crate) member_id: u64,
     pub(crate) cluster_id: u64,
+    /// The state lists this member as removed.
+    pub(crate) is_removed: bool,
     /// Entries below the applied one that are kept at hand for followers.
     pub(crate) catchup_entries: u64,
     /// Segments kept although purged; 0 keeps all.
@@ -80,10 +82,12 @@ pub(crate) fn open(
         );
     }
     let mut applied = applied.unwrap_or_default();
+    // A member can apply its own removal before its log has the entry on disk. That state is its own all the same.
+    let removed = identity.is_removed.then_some(identity.member_id);
     let state = StateSide {
         applied: &applied.mark,
         synced: synced.at_open(),
-        members: applied.membership.membership.members.keys().copied().collect(),
+        members: applied.membership.membership.members.keys().copied().chain(removed).collect(),
     };
     join_log_and_state(&identity.dir, &mut writer, &mut replay, &state)?;
     let boot = Boot { reader: writer.entry_reader(), replay, applied: applied.clone() };

@@ -92,11 +92,15 @@ async fn a_state_of_other_committed_entries_is_refused() {
 }
 
 /// Another cluster's log is not taken for one that a snapshot has overtaken, however late its leaders and short it is. A
-/// member that has only just joined may be unknown to the snapshot that it got.
+/// member that has only just joined may be unknown to the snapshot that it got, and so is one that has applied its own removal.
 #[tokio::test]
 async fn another_clusters_log_is_refused() {
-    for (committed, is_taken) in [(Some(log_id(9, 20)), false), (None, true)] {
-        let bench = Bench::new();
+    let all = Some(log_id(9, 20));
+    for (committed, is_removed, is_taken) in
+        [(all, false, false), (None, false, true), (all, true, true)]
+    {
+        let mut bench = Bench::new();
+        bench.is_removed = is_removed;
         drop(bench.create());
         let mut store = bench.open(None);
         store.blocking_append(entries(9, 1..21)).await.unwrap();

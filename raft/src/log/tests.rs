@@ -32,6 +32,7 @@ const OPTIONS: Options = Options { segment_bytes: 4096, prepare_ahead: false };
 
 /// A log on a disk of its own.
 pub(super) struct Bench {
+    pub(super) is_removed: bool,
     synced: Mutex<Arc<SyncedLog>>,
     disk: LossyDisk,
     dir: PathBuf,
@@ -44,6 +45,7 @@ impl Bench {
             disk: LossyDisk::default(),
             dir: "/d/wal".into(),
             catchup_entries: 1000,
+            is_removed: false,
             synced: Mutex::default(),
         };
         bench.disk.create_dir_all(Path::new("/d")).unwrap();
@@ -65,6 +67,7 @@ impl Bench {
             dir: self.dir.clone(),
             member_id: 1,
             cluster_id: 7,
+            is_removed: self.is_removed,
             catchup_entries: self.catchup_entries,
             segments_kept: 5,
             is_sync_off: false,
