@@ -41,8 +41,8 @@ async fn nobodys_value_is_lost() {
 /// Several keys are saved before they are deleted, and a key that was changed meanwhile stops it all.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_is_deleted() {
-    let folder = tempfile::tempdir().expect("a folder");
     for server in both() {
+        let folder = tempfile::tempdir().expect("a folder");
         let cluster = start(&server, 1, &[]);
         let client = client(&cluster).await;
         let mut revision = 0;
@@ -56,7 +56,7 @@ async fn a_prefix_is_deleted() {
             n_keys: 700,
         };
         let mut recipe = plan(&*look(&client).await, &act(revision));
-        let file = folder.path().join(format!("{revision}-{}", server.display().to_string().len()));
+        let file = folder.path().join("deleted.json");
         if let quorate_cluster::plan::Action::SaveKeys { file: place, .. } =
             &mut recipe.steps[0].action
         {
@@ -64,7 +64,8 @@ async fn a_prefix_is_deleted() {
         }
         put(&client, "app/new", vec![1]).await.expect("a write");
         let refused = recipe.clone().confirm().expect("all is well").run(&client, |_, _| {}).await;
-        assert!(refused.expect_err("a key is newer").to_string().contains("somebody"), "");
+        let error = refused.expect_err("a key is newer").to_string();
+        assert!(error.contains("somebody"), "{error}");
         let saved = std::fs::read_to_string(&file).expect("the file is there");
         assert_eq!(saved.lines().count(), 701);
         use std::os::unix::fs::PermissionsExt as _;
