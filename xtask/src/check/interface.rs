@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, anyhow, bail};
 use serde_json::Value;
 use testbed::{Cluster, Plan};
 
@@ -136,7 +136,16 @@ fn shown_by_a_member(programs: &Path, folder: &Path) -> Result<Vec<String>> {
     };
     let mut tui = Command::new(programs.join("quorate-tui"));
     tui.args(["--endpoints", url, "--output", "json"]);
+    // A disk latency is `unknown` on an idle member and has a `value` on one that writes, so sample both.
     json("quorate-tui --output json", &repo::output(&mut tui)?)?;
+    let while_writing = std::thread::scope(|scope| {
+        let sample = scope.spawn(|| repo::output(&mut tui));
+        while !sample.is_finished() {
+            ctl(&["put", "greeting", "hello"])?;
+        }
+        sample.join().map_err(|_| anyhow!("the thread that runs quorate-tui panicked"))?
+    })?;
+    json("quorate-tui --output json", &while_writing)?;
     let store = format!("file://{}", folder.join("store").display());
     for words in
         [&["backup", "now", "--endpoints", url][..], &["list"], &["check"], &["verify", "latest"]]
