@@ -23,7 +23,7 @@ mod lease_ids;
 mod lock;
 mod maintenance;
 #[cfg(test)]
-#[path = "../../../state/src/clock/manual.rs"]
+#[path = "../../../crates/state/src/clock/manual.rs"]
 mod manual_clock;
 mod pages;
 mod password;
