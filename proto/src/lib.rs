@@ -3,6 +3,8 @@
 //! Generated from `proto/*.proto`, whose package names, field numbers and types are etcd's. No logic lives here
 //! beyond what both server and tools must agree on: [`errors`].
 
+#![warn(missing_docs)]
+
 pub mod errors;
 mod secrets;
 

@@ -15,6 +15,8 @@
 //!
 //! No terminal code, no printing, no files beyond the TLS files named in [`Config`].
 
+#![warn(missing_docs)]
+
 mod auth;
 mod call;
 mod cluster;
