@@ -6,13 +6,13 @@ use quorate_storage::StorageError;
 use std::sync::Arc;
 
 /// An error after which the member must not go on: a failed sync, damaged files, a state machine that cannot apply.
-/// The node watches for it ([`super::Raft::fatal`]) and ends the process with a non-zero code.
+/// The node watches for it ([`crate::Raft::fatal`]) and ends the process with a non-zero code.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Fatal {
     reason: Arc<str>,
     /// Nothing is wrong: the member was told to stop, and has broken its work off.
-    pub(super) is_asked_for: bool,
+    pub(crate) is_asked_for: bool,
 }
 
 impl Fatal {

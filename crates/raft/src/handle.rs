@@ -11,55 +11,55 @@ use quorate_proto::quoratepb as pb;
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::apply::Progress;
-use super::config::{Observer, RaftConfig};
-use super::core::Core;
-use super::disk_health::Stall;
-use super::error::{Fatal, ForwardError};
-use super::handover;
-use super::intake::Submission;
-use super::leader::{LeaderInfo, Role};
-use super::leading::Leading;
-use super::log::LogStore;
-use super::membership::StoredMembership;
-use super::read::ReadWaiter;
-use super::relay::RelayItem;
-use super::transport::{ForwardHandler, PeerHandler, PeerStats, SharedTransport};
-use super::waiters::{RequestIds, Waiters};
+use crate::batching;
+use crate::config::{Observer, RaftConfig};
+use crate::disk_health::Stall;
+use crate::error::{Fatal, ForwardError};
+use crate::leadership::leader_ops::Leading;
+use crate::leadership::tracker::{LeaderInfo, Role};
+use crate::log::LogStore;
+use crate::membership::StoredMembership;
+use crate::peer::relay::RelayItem;
+use crate::peer::transport::{ForwardHandler, PeerHandler, PeerStats, SharedTransport};
+use crate::proposal::dispatch::Submission;
+use crate::proposal::waiters::{RequestIds, Waiters};
+use crate::read::read_index::ReadWaiter;
+use crate::state_machine::apply_thread::Progress;
+use crate::type_config::Core;
 use quorate_state::types::MemberId;
 
 /// Everything that clones of the handle share.
-pub(super) struct Shared<O> {
-    pub(super) config: RaftConfig,
-    pub(super) core: Core,
-    pub(super) log: LogStore,
-    pub(super) waiters: Arc<Waiters<O>>,
-    pub(super) ids: RequestIds,
-    pub(super) progress: Arc<Progress>,
-    pub(super) transport: SharedTransport,
-    pub(super) leader: watch::Receiver<LeaderInfo>,
-    pub(super) leading: Arc<Leading>,
-    pub(super) relay: mpsc::Sender<RelayItem>,
-    pub(super) intake: handover::Sender<Submission>,
-    pub(super) reads: handover::Sender<ReadWaiter>,
-    pub(super) observer: Arc<dyn Observer>,
-    pub(super) handler: Arc<dyn PeerHandler>,
-    pub(super) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
-    pub(super) removed: watch::Sender<bool>,
-    pub(super) stopping: CancellationToken,
-    pub(super) threads: Mutex<Vec<quorate_threads::JoinHandle<()>>>,
+pub(crate) struct Shared<O> {
+    pub(crate) config: RaftConfig,
+    pub(crate) core: Core,
+    pub(crate) log: LogStore,
+    pub(crate) waiters: Arc<Waiters<O>>,
+    pub(crate) ids: RequestIds,
+    pub(crate) progress: Arc<Progress>,
+    pub(crate) transport: SharedTransport,
+    pub(crate) leader: watch::Receiver<LeaderInfo>,
+    pub(crate) leading: Arc<Leading>,
+    pub(crate) relay: mpsc::Sender<RelayItem>,
+    pub(crate) intake: batching::Sender<Submission>,
+    pub(crate) reads: batching::Sender<ReadWaiter>,
+    pub(crate) observer: Arc<dyn Observer>,
+    pub(crate) handler: Arc<dyn PeerHandler>,
+    pub(crate) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
+    pub(crate) removed: watch::Sender<bool>,
+    pub(crate) stopping: CancellationToken,
+    pub(crate) threads: Mutex<Vec<quorate_threads::JoinHandle<()>>>,
 }
 
 impl<O> Shared<O> {
     /// See [`Raft::is_leader`].
-    pub(super) fn is_leader(&self) -> bool {
+    pub(crate) fn is_leader(&self) -> bool {
         self.leader.borrow().leader == Some(self.config.member_id)
     }
 }
 
 /// A running member of the log. Cheap to clone; all clones are the same member.
 pub struct Raft<O> {
-    pub(super) shared: Arc<Shared<O>>,
+    pub(crate) shared: Arc<Shared<O>>,
 }
 
 impl<O> Clone for Raft<O> {
@@ -176,7 +176,7 @@ impl<O: Send + 'static> Raft<O> {
         let metrics = self.shared.core.data_metrics();
         let metrics = metrics.borrow_watched();
         let Some(peers) = &metrics.replication else { return BTreeMap::new() };
-        let index = |(id, log_id): (&MemberId, &Option<super::core::LogId>)| {
+        let index = |(id, log_id): (&MemberId, &Option<crate::type_config::LogId>)| {
             (*id, log_id.map_or(0, |log_id| log_id.index))
         };
         peers.iter().map(index).collect()

@@ -111,7 +111,7 @@ impl StoredMembership {
         quoratepb::Membership::decode(bytes).map(StoredMembership::from_message)
     }
 
-    pub(super) fn to_message(&self) -> quoratepb::Membership {
+    pub(crate) fn to_message(&self) -> quoratepb::Membership {
         let member = |(id, peer): (&MemberId, &Peer)| quoratepb::MembershipMember {
             id: *id,
             peer_urls: peer.peer_urls.clone(),
@@ -126,7 +126,7 @@ impl StoredMembership {
         }
     }
 
-    pub(super) fn from_message(message: quoratepb::Membership) -> StoredMembership {
+    pub(crate) fn from_message(message: quoratepb::Membership) -> StoredMembership {
         let peer = |member: quoratepb::MembershipMember| {
             let quoratepb::MembershipMember { id, peer_urls, is_learner, is_joining } = member;
             (id, Peer { peer_urls, is_learner, is_joining })

@@ -14,30 +14,30 @@ use quorate_threads::{JoinHandle, spawn_blocking};
 use tokio::sync::{mpsc, watch};
 use tokio_util::sync::CancellationToken;
 
-use super::addresses::Addresses;
-use super::apply::{self, Progress};
-use super::config::{Observer, PROPOSE_QUEUE, READ_QUEUE, RaftConfig};
-use super::confirm::{self, Confirmer};
-use super::core::Core;
-use super::core::{Setback, SetbackSink};
-use super::disk_health::{StallMonitor, step_down_on_bad_disk};
-use super::error::Fatal;
-use super::handle::{Raft, Shared};
-use super::handover;
-use super::inbound::{Inbound, IsRemoved};
-use super::incoming::remove_left_overs;
-use super::intake::{self, Submission};
-use super::leader::{Heard, LeaderInfo, LeaderWatch, Role};
-use super::leading::{Leading, Refusal};
-use super::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
-use super::machine::{AppliedState, Machine};
-use super::membership::Membership;
-use super::network::Network;
-use super::reach;
-use super::read;
-use super::relay::{Relay, RelayAnswers, RelayItem};
-use super::transport::{PeerError, SharedTransport};
-use super::waiters::{Notice, RequestIds, Waiters};
+use crate::batching;
+use crate::config::{Observer, PROPOSE_QUEUE, READ_QUEUE, RaftConfig};
+use crate::disk_health::{StallMonitor, step_down_on_bad_disk};
+use crate::error::Fatal;
+use crate::handle::{Raft, Shared};
+use crate::leadership::leader_ops::{Leading, Refusal};
+use crate::leadership::reachability;
+use crate::leadership::tracker::{Heard, LeaderInfo, LeaderWatch, Role};
+use crate::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
+use crate::membership::Membership;
+use crate::peer::addresses::Addresses;
+use crate::peer::inbound::{Inbound, IsRemoved};
+use crate::peer::outbound::Network;
+use crate::peer::relay::{Relay, RelayAnswers, RelayItem};
+use crate::peer::snapshot_file::remove_left_overs;
+use crate::peer::transport::{PeerError, SharedTransport};
+use crate::proposal::dispatch::{self, Submission};
+use crate::proposal::waiters::{Notice, RequestIds, Waiters};
+use crate::read::quorum_check::{self, Confirmer};
+use crate::read::read_index;
+use crate::state_machine::apply_thread::{self, Progress};
+use crate::state_machine::interface::{AppliedState, Machine};
+use crate::type_config::Core;
+use crate::type_config::{Setback, SetbackSink};
 use quorate_storage::SyncedLog;
 
 /// What a member is given: its disk, its peers, and who hears of what.
@@ -75,7 +75,7 @@ impl<O: Send + 'static> Raft<O> {
         let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
         let heard = Arc::new(Heard::default());
         let forward = Arc::new(OnceLock::new());
-        let (questions, asked) = mpsc::channel(confirm::QUESTIONS);
+        let (questions, asked) = mpsc::channel(quorum_check::QUESTIONS);
         let leading = Arc::new(Leading {
             member_id: config.member_id,
             election: config.election,
@@ -84,7 +84,7 @@ impl<O: Send + 'static> Raft<O> {
             progress: progress.clone(),
             change: Default::default(),
         });
-        let (intake, submissions) = handover::queue(PROPOSE_QUEUE);
+        let (intake, submissions) = batching::queue(PROPOSE_QUEUE);
         let handler = Arc::new(Inbound {
             intake: intake.clone(),
             core: core.clone(),
@@ -100,7 +100,7 @@ impl<O: Send + 'static> Raft<O> {
         });
         let leader_info = watch::Sender::new(LeaderInfo::default());
         let (relay, relay_items) = mpsc::channel(PROPOSE_QUEUE);
-        let (reads, read_waiters) = handover::queue(READ_QUEUE);
+        let (reads, read_waiters) = batching::queue(READ_QUEUE);
         let shared = Arc::new(Shared {
             ids: RequestIds::new(config.member_id, clock.unix_time()),
             core,
@@ -155,7 +155,7 @@ async fn found<M: Machine>(
     let progress = Arc::new(Progress::new(&applied));
     let waiters = Arc::new(Waiters::new());
     let started = Arc::new(AtomicBool::new(false));
-    let (state_machine, apply_thread) = apply::start(
+    let (state_machine, apply_thread) = apply_thread::start(
         config.member_id,
         machine,
         waiters.clone(),
@@ -244,7 +244,7 @@ fn first_cause(progress: &Progress, log: &LogStore, error: &dyn std::fmt::Displa
 /// openraft's election timeout begins after a lease of `election_timeout_max`: with 0.7 and 0.35 of etcd's timeout a
 /// follower campaigns 1.05 to 1.4 timeouts after it last heard the leader (etcd: 1 to 2). Its heartbeat interval is
 /// also the time it waits for an answer, so it is long, and [`LeaderWatch`] sends heartbeats at etcd's interval.
-pub(super) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
+pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
     let election = (config.election.as_millis() as u64).max(20);
     let minimum = election * 35 / 100;
     Config {
@@ -258,7 +258,7 @@ pub(super) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_count.max(1)),
         max_in_snapshot_log_to_keep: config.snapshot_catchup_entries,
         purge_batch_size: 1,
-        // A follower that has lost its log ends by itself ([`super::acknowledged`]); the leader must not end with it.
+        // A follower that has lost its log ends by itself ([`crate::peer::lost_log`]); the leader must not end with it.
         allow_log_reversion: Some(true),
         // Switched on after a first election timeout where nothing may shorten that. A lone voter has nobody to wait
         // for, with etcd too.
@@ -278,9 +278,9 @@ struct Tasks {
     heard: Arc<Heard>,
     leader_info: watch::Sender<LeaderInfo>,
     relay_items: mpsc::Receiver<RelayItem>,
-    submissions: handover::Receiver<Submission>,
-    read_waiters: handover::Receiver<read::ReadWaiter>,
-    asked: mpsc::Receiver<confirm::Question>,
+    submissions: batching::Receiver<Submission>,
+    read_waiters: batching::Receiver<read_index::ReadWaiter>,
+    asked: mpsc::Receiver<quorum_check::Question>,
     addresses: Arc<Addresses>,
 }
 
@@ -315,16 +315,16 @@ impl Tasks {
         };
         let stop = || shared.stopping.clone().cancelled_owned();
         spawn_until(stop(), leader_watch.run());
-        spawn_until(stop(), intake::run(shared.clone(), self.submissions));
+        spawn_until(stop(), dispatch::run(shared.clone(), self.submissions));
         spawn_until(stop(), relay.run(self.relay_items));
         spawn_until(stop(), confirmer.run(self.asked));
-        spawn_until(stop(), read::collect(shared.clone(), self.read_waiters));
+        spawn_until(stop(), read_index::collect(shared.clone(), self.read_waiters));
         spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
         spawn_until(stop(), watch_removal(shared.clone()));
         spawn_until(stop(), watch_fatal(shared.clone()));
         spawn_until(stop(), welcome_joining(shared.clone()));
         spawn_until(stop(), step_down_on_bad_disk(Raft { shared: shared.clone() }));
-        spawn_until(stop(), reach::watch(Raft { shared: shared.clone() }));
+        spawn_until(stop(), reachability::watch(Raft { shared: shared.clone() }));
     }
 }
 

@@ -9,22 +9,22 @@
 mod append_log;
 mod backend;
 mod batch;
+mod bulk_load;
 pub mod engine;
 mod error;
 #[cfg(test)]
 mod fault_engine;
-mod fill;
 mod flusher;
 mod generation;
 mod image;
 mod keyspace;
+mod large_values;
 mod layer;
 mod mark;
 mod memory_engine;
 mod nonblocking;
 mod options;
 mod overlay_disk;
-mod pieces;
 mod read_ahead;
 mod redb_engine;
 mod rewrite;
@@ -36,7 +36,7 @@ mod synced_log;
 mod tests;
 mod undo;
 mod view;
-mod written;
+mod written_pages;
 
 pub use backend::{Backend, Sizes};
 pub use batch::{AppliedMark, Batch, Row};

@@ -5,15 +5,15 @@
 //! file's length says little; the size reported is what holds data, as `du` tells it.
 //!
 //! A row has a page to itself where it does not fit into one, and redb gives it a power of two of pages. So a large value is
-//! stored in [`super::pieces`]: the first one in its row, the others in a table of their own.
+//! stored in [`super::large_values`]: the first one in its row, the others in a table of their own.
 //!
 //! Long because what names redb stands in one file.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
+use super::large_values::{may_go_on, next_piece};
 use super::nonblocking::{self, interruptible};
-use super::pieces::{may_go_on, next_piece};
 use super::read_ahead::{ReadAhead, Scanning};
-use super::written::Written;
+use super::written_pages::Written;
 use super::{EngineError, Keyspace};
 use bytes::Bytes;
 use parking_lot::Mutex;

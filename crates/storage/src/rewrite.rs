@@ -4,8 +4,8 @@
 //! last of it is added under the lock. So the pause is one small commit and one rename.
 
 use super::backend::{Backend, Current, Layers, Shared, Sizes};
+use super::bulk_load::Fill;
 use super::engine::Change;
-use super::fill::Fill;
 use super::generation::{self, Generation};
 use super::layer::Layer;
 use super::{AppliedMark, Keyspace, StorageError, mark};

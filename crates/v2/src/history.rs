@@ -1,6 +1,6 @@
 //! The last events of the whole store, for those who ask for what they have missed.
 
-use crate::refusal::{Code, Refusal};
+use crate::error::{Code, Refusal};
 use crate::tree::FIRST_INDEX;
 use crate::{Action, Event, Path};
 use std::collections::VecDeque;

@@ -5,23 +5,23 @@
 //!
 //! Reading order: [`Path`], [`Tree`], `machine`, `rows`, `history`, `store`.
 
+mod error;
 mod event;
 mod history;
 mod machine;
 mod path;
-mod refusal;
 mod rows;
 mod store;
 #[cfg(test)]
 mod tests;
 mod tree;
 
+pub use error::{Code, Refusal};
 pub use event::{Event, action_of, seconds_left};
 pub use machine::{Machine, Outcome};
 pub use path::Path;
 pub use quorate_proto::etcdserverpb::V2Request as Request;
 pub use quorate_proto::quoratepb::{V2Action as Action, V2Node as Node};
-pub use refusal::{Code, Refusal};
 pub use rows::{DamagedRow, Row};
 pub use store::{Store, Watch, Wish};
 pub use tree::{Listing, Tree};

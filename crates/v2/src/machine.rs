@@ -1,9 +1,9 @@
 //! One request of the log after the other: what it changes, what it answers, which rows it leaves. The rules are those of
 //! `etcd:server/etcdserver/api/v2store`.
 
+use crate::error::{Code, Refusal};
 use crate::event::{action_of, seconds_left};
 use crate::history::History;
-use crate::refusal::{Code, Refusal};
 use crate::rows::{self, Content, DamagedRow, Row};
 use crate::{Action, Event, Node, Path, Request, Store, Tree};
 use bytes::Bytes;

@@ -2,9 +2,9 @@
 //!
 //! One lock for moments: a reader takes a copy of the tree, which costs nothing, and reads without it.
 
+use crate::error::Refusal;
 use crate::history::History;
 use crate::machine::News;
-use crate::refusal::Refusal;
 use crate::{Action, Event, Path, Tree};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};

@@ -1,7 +1,7 @@
 //! All keys as of one index. A copy costs nothing and stays as it is, so that readers and the writer never wait for each
 //! other.
 
-use crate::refusal::{Code, Refusal};
+use crate::error::{Code, Refusal};
 use crate::{Node, Path};
 use rpds::RedBlackTreeMapSync;
 

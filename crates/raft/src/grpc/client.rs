@@ -27,7 +27,7 @@ use super::peer::{PeerLink, Route};
 use super::prober::Prober;
 use super::wire::{CALLER, CLUSTER, Identity, KIND_PING, MESSAGE_MAX, REMOVED, TARGET};
 use crate::Membership;
-use crate::transport::{Answers, Call, Lane, PeerError, PeerStats, PeerTransport};
+use crate::peer::transport::{Answers, Call, Lane, PeerError, PeerStats, PeerTransport};
 use quorate_state::types::MemberId;
 
 /// Shortest pause between two pings of a peer.

@@ -6,7 +6,7 @@ use hyper_util::rt::TokioIo;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint, Uri};
 
-use crate::transport::{Lane, PeerError};
+use crate::peer::transport::{Lane, PeerError};
 use quorate_tls::TlsDialer;
 
 /// Window of one stream on the bulk connection, in bytes.

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tonic::transport::Channel;
 
 use super::dialer::{ChannelSettings, Dialer};
-use crate::transport::{Lane, PeerError, PeerStats};
+use crate::peer::transport::{Lane, PeerError, PeerStats};
 use quorate_state::types::MemberId;
 
 #[derive(Default)]

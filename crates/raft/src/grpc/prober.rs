@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::peer::PeerLink;
-use crate::transport::PeerError;
+use crate::peer::transport::PeerError;
 
 /// Time before the first warning about an unreachable peer, and between warnings (etcd's `statusErrorInterval`).
 const WARNING_INTERVAL: Duration = Duration::from_secs(5);

@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 use super::client::{GrpcTransport, append_size, relay_size};
 use super::peer::PeerLink;
 use super::wire::{CALLER, CLUSTER, Identity, KIND_PING, MESSAGE_MAX, REMOVED, TARGET};
-use crate::transport::{Answers, PeerError, PeerHandler};
+use crate::peer::transport::{Answers, PeerError, PeerHandler};
 use quorate_state::types::MemberId;
 
 /// Time between two log lines about strangers.

@@ -7,9 +7,9 @@ use prost::Message;
 use quorate_etcd_files::wal::EntryParts;
 use quorate_proto::raftpb::{self, ConfChange, ConfChangeType, EntryType};
 
-use crate::core::{Change, Entry, EntryData, LeaderId, LogId};
-use crate::machine::Command;
 use crate::membership::{Membership, StoredMembership};
+use crate::state_machine::interface::Command;
+use crate::type_config::{Change, Entry, EntryData, LeaderId, LogId};
 use quorate_storage::LogPlace;
 
 /// The log id in an entry. Entries that etcd wrote name no leader: it is then 0 on all members alike.

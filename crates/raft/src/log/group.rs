@@ -12,12 +12,12 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::codec::{Encoded, place};
-use super::fit::new_beginning;
+use super::reconcile::new_beginning;
 use super::view::View;
 use super::writer::Op;
 use crate::config::Observer;
-use crate::core::TypeConfig;
 use crate::error::Fatal;
+use crate::type_config::TypeConfig;
 use quorate_storage::{LogPlace, SyncedLog};
 
 /// Buffered bytes after which frames are handed to the operating system in the middle of a group.

@@ -1,13 +1,13 @@
 //! The log on disk and in memory: etcd's write-ahead log underneath, openraft's storage traits on top.
 //!
 //! Reading order: [`codec`] (an entry in both worlds), [`view`] (what is in memory), [`writer`] (who writes when),
-//! [`group`] (how a group is written), [`open`] (start), [`fit`] (log and state), [`store`] (openraft's traits). Replication
+//! [`group`] (how a group is written), [`open`] (start), [`reconcile`] (log and state), [`store`] (openraft's traits). Replication
 //! and commitment are decided elsewhere.
 
 pub(super) mod codec;
-mod fit;
 mod group;
 mod open;
+mod reconcile;
 #[cfg(test)]
 mod replaced_tests;
 mod store;
@@ -16,6 +16,6 @@ mod tests;
 mod view;
 mod writer;
 
-pub use fit::{StateSide, join_log_and_state};
 pub(super) use open::{LogEnvironment, LogIdentity, Opened, open};
+pub use reconcile::{StateSide, join_log_and_state};
 pub(super) use store::LogStore;

@@ -11,16 +11,16 @@ use quorate_proto::raftpb::{self, EntryType, HardState};
 use tokio::sync::watch;
 
 use super::codec::{conf_change, entry_log_id, membership_in};
-use super::fit::{StateSide, first_state, join_log_and_state};
 use super::group::GroupWriter;
+use super::reconcile::{StateSide, first_state, join_log_and_state};
 use super::store::{LogStore, MembershipSeen};
 use super::view::View;
 use super::writer;
 use crate::config::{Observer, WalLimits};
-use crate::core::{LeaderId, LogId, ORIGIN, Vote, log_id, mark};
 use crate::error::Fatal;
-use crate::machine::AppliedState;
 use crate::membership::{Membership, StoredMembership};
+use crate::state_machine::interface::AppliedState;
+use crate::type_config::{LeaderId, LogId, ORIGIN, Vote, log_id, mark};
 use quorate_storage::SyncedLog;
 
 /// Entries read in one go while memberships are looked for.

@@ -3,8 +3,8 @@
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
 use super::tests::{Bench, all, applied, close, entries, log_id};
-use crate::core::{Entry, LeaderId, LogId};
-use crate::machine::AppliedState;
+use crate::state_machine::interface::AppliedState;
+use crate::type_config::{Entry, LeaderId, LogId};
 
 /// Entries by a leader of its own choice.
 fn entries_of(leader: u64, term: u64, range: std::ops::Range<u64>) -> Vec<Entry> {
@@ -18,7 +18,7 @@ fn entries_of(leader: u64, term: u64, range: std::ops::Range<u64>) -> Vec<Entry>
 /// The state of this member after a snapshot that ends with an entry.
 fn installed(log_id: LogId) -> Option<AppliedState> {
     let mut state = applied(0).unwrap();
-    state.mark = crate::core::mark(&log_id);
+    state.mark = crate::type_config::mark(&log_id);
     Some(state)
 }
 

@@ -17,11 +17,11 @@ use tokio::sync::oneshot;
 use super::codec::from_wire;
 use super::view::{Found, View};
 use super::writer::{Op, WriterHandle, commit_index};
-use crate::core::{Entry, EntryData, LogId, TypeConfig, Vote};
 use crate::disk_health::{Stall, StallState, SyncTimes};
 use crate::error::Fatal;
-use crate::machine::AppliedState;
 use crate::membership::Membership;
+use crate::state_machine::interface::AppliedState;
+use crate::type_config::{Entry, EntryData, LogId, TypeConfig, Vote};
 
 /// Most bytes of entries that are read for one append or one step of applying.
 const READ_BYTES: usize = 2 << 20;
@@ -260,7 +260,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     /// Only in memory: on disk the entries that follow replace what is there. Where a crash comes between, the old
     /// entries are back, which is as if the truncation had not happened yet.
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
-        let keep = last_log_id.unwrap_or(crate::core::ORIGIN);
+        let keep = last_log_id.unwrap_or(crate::type_config::ORIGIN);
         self.view.lock().truncate_after(keep);
         Ok(())
     }

@@ -20,10 +20,10 @@ use super::open::{LogEnvironment, LogIdentity, Opened, open};
 use super::store::LogStore;
 use super::view::Found;
 use crate::config::NoObserver;
-use crate::core::{Change, Entry, EntryData, LeaderId, LogId, ORIGIN, Vote};
 use crate::error::Fatal;
-use crate::machine::{AppliedState, Command};
 use crate::membership::{Membership, Peer, StoredMembership};
+use crate::state_machine::interface::{AppliedState, Command};
+use crate::type_config::{Change, Entry, EntryData, LeaderId, LogId, ORIGIN, Vote};
 use quorate_state::cluster::{ConfChangeContext, Member};
 use quorate_storage::{AppliedMark, SyncedLog};
 
@@ -481,7 +481,7 @@ async fn run_steps(steps: Vec<Step>) {
                 }
             }
             Step::Reopen => {
-                let mark = crate::core::mark(&purged);
+                let mark = crate::type_config::mark(&purged);
                 let mut state = applied(0).unwrap();
                 state.mark = mark;
                 store = bench.reopen(&store, Some(state));

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, VecDeque};
 use quorate_etcd_files::wal::EntryRef;
 
 use super::codec::size;
-use crate::core::{Entry, LogId, ORIGIN, Vote};
 use crate::membership::Membership;
+use crate::type_config::{Entry, LogId, ORIGIN, Vote};
 
 /// Bytes of entries that are kept in memory although they are on disk: a quarter of a second of the fastest writing. A follower
 /// that is further behind is read to from the files.

@@ -17,9 +17,9 @@ use tokio::time::Instant;
 
 use super::codec::size;
 use super::group::{GroupWriter, Written};
-use crate::core::{Entry, LogId, TypeConfig, Vote};
 use crate::disk_health::SyncTimes;
 use crate::error::Fatal;
+use crate::type_config::{Entry, LogId, TypeConfig, Vote};
 
 /// How long a new commit index waits for entries to be written with. It is never synced on its own, so the delay loses
 /// nothing, and under load it saves waking the thread.

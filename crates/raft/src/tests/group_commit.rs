@@ -8,8 +8,8 @@ use openraft::raft::AppendEntriesRequest;
 
 use super::cluster::Cluster;
 use super::machine::put;
-use crate::core::{Entry, EntryData, LogId};
-use crate::wire;
+use crate::peer::wire;
+use crate::type_config::{Entry, EntryData, LogId};
 
 /// 64 callers at once need far fewer syncs than they make proposals.
 #[tokio::test(flavor = "multi_thread")]

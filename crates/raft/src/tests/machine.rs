@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use tokio::sync::watch;
 
-use crate::machine::*;
+use crate::state_machine::interface::*;
 use crate::{Draft, Fatal, StoredMembership};
 use quorate_storage::AppliedMark;
 

@@ -12,7 +12,7 @@ use quorate_proto::quoratepb as pb;
 use tokio::sync::watch;
 
 use crate::Membership;
-use crate::transport::*;
+use crate::peer::transport::*;
 use quorate_state::types::MemberId;
 
 /// All members, and which of them cannot reach each other.

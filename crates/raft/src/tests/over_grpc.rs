@@ -16,7 +16,7 @@ use tokio_util::sync::CancellationToken;
 use super::cluster::eventually;
 use super::machine::{TestDisk, TestMachine, put};
 use crate::grpc::{GrpcTransport, Identity, PeerService, peer_service};
-use crate::transport::PeerTransport;
+use crate::peer::transport::PeerTransport;
 use crate::*;
 use quorate_state::cluster::{ConfChangeContext, Member};
 use quorate_state::types::MemberId;

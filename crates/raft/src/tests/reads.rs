@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use super::cluster::{Cluster, conf_change, eventually};
 use super::faults::others;
 use super::machine::put;
-use crate::wire;
+use crate::peer::wire;
 
 /// A read after a write that any member acknowledged never shows an older state, whatever happens to leaders.
 #[tokio::test(flavor = "multi_thread")]

@@ -3,7 +3,7 @@
 mod backend;
 mod conformance;
 mod damage;
+mod invalid_state;
 mod model;
 mod power_loss;
 mod power_loss_process;
-mod refusal;

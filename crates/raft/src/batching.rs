@@ -10,7 +10,7 @@ use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, mpsc, oneshot};
 
 /// A queue of up to `limit` items.
-pub(super) fn queue<T>(limit: usize) -> (Sender<T>, Receiver<T>) {
+pub(crate) fn queue<T>(limit: usize) -> (Sender<T>, Receiver<T>) {
     let (sender, receiver) = mpsc::channel(limit);
     let bell = Arc::<Bell>::default();
     (Sender { items: sender, bell: bell.clone() }, Receiver { items: receiver, bell })
@@ -18,10 +18,10 @@ pub(super) fn queue<T>(limit: usize) -> (Sender<T>, Receiver<T>) {
 
 /// The receiver is gone.
 #[derive(Debug)]
-pub(super) struct Closed;
+pub(crate) struct Closed;
 
 /// Where callers hand in.
-pub(super) struct Sender<T> {
+pub(crate) struct Sender<T> {
     items: mpsc::Sender<T>,
     bell: Arc<Bell>,
 }
@@ -33,7 +33,7 @@ impl<T> Clone for Sender<T> {
 }
 
 /// Where raft takes out. It never waits on the channel itself, which would wake it for each item.
-pub(super) struct Receiver<T> {
+pub(crate) struct Receiver<T> {
     items: mpsc::Receiver<T>,
     bell: Arc<Bell>,
 }
@@ -57,7 +57,7 @@ impl Drop for Ringer {
 
 impl<T> Sender<T> {
     /// Queues an item. The receiver is woken once this runtime has run the tasks that are ready now.
-    pub(super) async fn send(&self, item: T) -> Result<(), Closed> {
+    pub(crate) async fn send(&self, item: T) -> Result<(), Closed> {
         self.items.send(item).await.map_err(|_| Closed)?;
         let runtime = Handle::current();
         let mut due = self.bell.due.lock();
@@ -73,14 +73,14 @@ impl<T> Sender<T> {
 
 impl<T> Receiver<T> {
     /// Waits until there is an item.
-    pub(super) async fn filled(&self) {
+    pub(crate) async fn filled(&self) {
         while self.items.is_empty() {
             self.bell.rung.notified().await;
         }
     }
 
     /// All that is there.
-    pub(super) fn take(&mut self) -> Vec<T> {
+    pub(crate) fn take(&mut self) -> Vec<T> {
         let n = self.items.len();
         let mut items = Vec::with_capacity(n);
         items.extend(std::iter::from_fn(|| self.items.try_recv().ok()).take(n));
@@ -89,25 +89,25 @@ impl<T> Receiver<T> {
 }
 
 /// The way back to one who waits for an answer.
-pub(super) struct Caller<T> {
+pub(crate) struct Caller<T> {
     answer: oneshot::Sender<T>,
     runtime: Handle,
 }
 
 impl<T: Send + 'static> Caller<T> {
     /// A caller on this runtime, and where it hears its answer.
-    pub(super) fn new() -> (Caller<T>, oneshot::Receiver<T>) {
+    pub(crate) fn new() -> (Caller<T>, oneshot::Receiver<T>) {
         let (answer, heard) = oneshot::channel();
         (Caller { answer, runtime: Handle::current() }, heard)
     }
 
     /// Answers a caller, unless it has given up.
-    pub(super) fn answer(self, answer: T) {
+    pub(crate) fn answer(self, answer: T) {
         let _ = self.answer.send(answer);
     }
 
     /// Has each runtime answer its own callers, so that a connection finds all its answers when it is woken.
-    pub(super) fn answer_all(mut answers: Vec<(Caller<T>, T)>) {
+    pub(crate) fn answer_all(mut answers: Vec<(Caller<T>, T)>) {
         let each = |answers: Vec<(Caller<T>, T)>| {
             answers.into_iter().for_each(|(caller, answer)| caller.answer(answer));
         };

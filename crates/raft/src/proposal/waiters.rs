@@ -7,9 +7,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-use super::core::{Setback, SetbackSink};
-use super::handover::Caller;
-use super::machine::Applied;
+use crate::batching::Caller;
+use crate::state_machine::interface::Applied;
+use crate::type_config::{Setback, SetbackSink};
 use quorate_state::types::MemberId;
 
 /// Locks, so that callers on many threads rarely meet.
@@ -17,7 +17,7 @@ const SHARDS: usize = 16;
 
 /// What a waiting caller hears.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Notice<O> {
+pub(crate) enum Notice<O> {
     /// Applied, with this outcome.
     Outcome(O),
     /// Not applied so far, and why.
@@ -27,28 +27,28 @@ pub(super) enum Notice<O> {
 }
 
 /// All callers of this member that wait.
-pub(super) struct Waiters<O> {
+pub(crate) struct Waiters<O> {
     shards: [Mutex<HashMap<u64, Caller<Notice<O>>>>; SHARDS],
     count: AtomicUsize,
 }
 
 impl<O> Waiters<O> {
-    pub(super) fn new() -> Waiters<O> {
+    pub(crate) fn new() -> Waiters<O> {
         Waiters { shards: std::array::from_fn(|_| Mutex::default()), count: AtomicUsize::new(0) }
     }
 
     /// Nobody waits for this any more.
-    pub(super) fn forget(&self, request_id: u64) {
+    pub(crate) fn forget(&self, request_id: u64) {
         self.take(request_id);
     }
 
     /// Does a caller wait for this id?
-    pub(super) fn is_awaited(&self, request_id: u64) -> bool {
+    pub(crate) fn is_awaited(&self, request_id: u64) -> bool {
         self.shard(request_id).lock().contains_key(&request_id)
     }
 
     /// How many wait.
-    pub(super) fn count(&self) -> usize {
+    pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
 
@@ -65,7 +65,7 @@ impl<O> Waiters<O> {
 
 impl<O: Send + 'static> Waiters<O> {
     /// Registers a caller; it hears exactly one notice, or none if it is forgotten first.
-    pub(super) fn register(&self, request_id: u64) -> oneshot::Receiver<Notice<O>> {
+    pub(crate) fn register(&self, request_id: u64) -> oneshot::Receiver<Notice<O>> {
         let (caller, notice) = Caller::new();
         if self.shard(request_id).lock().insert(request_id, caller).is_none() {
             self.count.fetch_add(1, Ordering::Relaxed);
@@ -74,14 +74,14 @@ impl<O: Send + 'static> Waiters<O> {
     }
 
     /// Tells the caller, if there is one.
-    pub(super) fn tell(&self, request_id: u64, notice: Notice<O>) {
+    pub(crate) fn tell(&self, request_id: u64, notice: Notice<O>) {
         if let Some(caller) = self.take(request_id) {
             caller.answer(notice);
         }
     }
 
     /// Tells those that wait for one of these outcomes.
-    pub(super) fn tell_all(&self, outcomes: Vec<Applied<O>>) {
+    pub(crate) fn tell_all(&self, outcomes: Vec<Applied<O>>) {
         let mut answers = Vec::with_capacity(outcomes.len());
         for Applied { request_id, outcome } in outcomes {
             answers.extend(self.take(request_id).map(|caller| (caller, Notice::Outcome(outcome))));
@@ -98,15 +98,15 @@ impl<O: Send + 'static> SetbackSink for Waiters<O> {
 
 /// Request ids as etcd makes them (`etcd:pkg/idutil/id.go`): two bytes of the member id, five bytes of start time in
 /// milliseconds, then a counter that may overflow into the time.
-pub(super) struct RequestIds(AtomicU64);
+pub(crate) struct RequestIds(AtomicU64);
 
 impl RequestIds {
-    pub(super) fn new(member: MemberId, unix_time: Duration) -> RequestIds {
+    pub(crate) fn new(member: MemberId, unix_time: Duration) -> RequestIds {
         let time = (unix_time.as_millis() as u64) & 0x00ff_ffff_ffff;
         RequestIds(AtomicU64::new((member & 0xffff) << 48 | time << 8))
     }
 
-    pub(super) fn next(&self) -> u64 {
+    pub(crate) fn next(&self) -> u64 {
         self.0.fetch_add(1, Ordering::Relaxed) + 1
     }
 }

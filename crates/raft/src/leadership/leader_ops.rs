@@ -11,12 +11,12 @@ use quorate_proto::raftpb::{ConfChange, ConfChangeType};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::apply::Progress;
-use super::confirm::{Question, is_majority};
-use super::core::{
+use crate::membership::Membership;
+use crate::read::quorum_check::{Question, is_majority};
+use crate::state_machine::apply_thread::Progress;
+use crate::type_config::{
     Change, Core, EntryData, LeaderId, LogId, core_membership, core_stored_membership,
 };
-use super::membership::Membership;
 use quorate_state::cluster::{ConfChangeContext, Member};
 use quorate_state::types::MemberId;
 
@@ -25,7 +25,7 @@ const CAUGHT_UP: u64 = 64;
 
 /// Why the leader did not do it. Except for [`Refusal::Unknown`], nothing is in the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
+pub(crate) enum Refusal {
     /// This member does not lead (any more), or has no quorum at present: worth asking again.
     NotNow,
     /// The change cannot be made.
@@ -37,14 +37,14 @@ pub(super) enum Refusal {
 }
 
 /// The leader's side.
-pub(super) struct Leading {
-    pub(super) member_id: MemberId,
-    pub(super) election: Duration,
-    pub(super) core: Core,
-    pub(super) questions: mpsc::Sender<Question>,
-    pub(super) progress: Arc<Progress>,
+pub(crate) struct Leading {
+    pub(crate) member_id: MemberId,
+    pub(crate) election: Duration,
+    pub(crate) core: Core,
+    pub(crate) questions: mpsc::Sender<Question>,
+    pub(crate) progress: Arc<Progress>,
     /// Held over a whole change, so that each is based on the one before.
-    pub(super) change: Mutex<()>,
+    pub(crate) change: Mutex<()>,
 }
 
 impl Leading {
@@ -52,7 +52,7 @@ impl Leading {
     ///
     /// A follower that asks says whom it followed after its read had begun. With the leader itself that is a majority of
     /// three, and nobody else needs to be asked.
-    pub(super) async fn read_index(
+    pub(crate) async fn read_index(
         &self,
         asking: Option<(MemberId, LeaderId)>,
     ) -> Result<LogId, Refusal> {
@@ -78,7 +78,7 @@ impl Leading {
     }
 
     /// Appends a configuration change and waits until it is applied here.
-    pub(super) async fn change(&self, change: ConfChange) -> Result<(), Refusal> {
+    pub(crate) async fn change(&self, change: ConfChange) -> Result<(), Refusal> {
         let _one_at_a_time = self.change.lock().await;
         let base = self.settled().await?;
         let mut after = base.membership.changed_by(&change).map_err(Refusal::Invalid)?;
@@ -104,7 +104,7 @@ impl Leading {
     }
 
     /// Lets joining voters count as soon as the cluster keeps its quorum by that. Returns at once where there are none.
-    pub(super) async fn welcome(&self) -> Result<(), Refusal> {
+    pub(crate) async fn welcome(&self) -> Result<(), Refusal> {
         let joining: Vec<MemberId> = {
             let membership = self.progress.membership.borrow();
             let members = membership.membership.members.iter();
@@ -185,7 +185,7 @@ impl Leading {
     }
 
     /// The membership that is in force, once everything that an earlier leader left in the log is applied here.
-    async fn settled(&self) -> Result<super::membership::StoredMembership, Refusal> {
+    async fn settled(&self) -> Result<crate::membership::StoredMembership, Refusal> {
         let index = self.read_index(None).await?.index;
         let mut applied = self.progress.applied.subscribe();
         applied.wait_for(|mark| mark.index >= index).await.map_err(|_| Refusal::Stopped)?;
@@ -197,7 +197,7 @@ impl Leading {
 
     async fn append(
         &self,
-        base: super::membership::StoredMembership,
+        base: crate::membership::StoredMembership,
         change: ConfChange,
         after: Membership,
     ) -> Result<(), Refusal> {

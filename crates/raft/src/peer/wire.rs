@@ -7,10 +7,10 @@ use openraft::raft::{
 use quorate_etcd_files::RequestError;
 use quorate_proto::quoratepb as pb;
 
-use super::core::{EntryData, LeaderId, LogId, TypeConfig, Vote};
-use super::log::codec::{from_wire, to_wire};
+use crate::log::codec::{from_wire, to_wire};
+use crate::type_config::{EntryData, LeaderId, LogId, TypeConfig, Vote};
 
-pub(super) fn log_id_to(log_id: &LogId) -> pb::LogId {
+pub(crate) fn log_id_to(log_id: &LogId) -> pb::LogId {
     pb::LogId {
         term: log_id.leader_id.term,
         leader_member_id: log_id.leader_id.node_id,
@@ -18,23 +18,23 @@ pub(super) fn log_id_to(log_id: &LogId) -> pb::LogId {
     }
 }
 
-pub(super) fn log_id_from(log_id: pb::LogId) -> LogId {
+pub(crate) fn log_id_from(log_id: pb::LogId) -> LogId {
     let leader_id = LeaderId { term: log_id.term, node_id: log_id.leader_member_id };
     LogId { leader_id, index: log_id.index }
 }
 
-pub(super) fn ballot_to(vote: &Vote) -> pb::Ballot {
+pub(crate) fn ballot_to(vote: &Vote) -> pb::Ballot {
     let LeaderId { term, node_id } = vote.leader_id;
     pb::Ballot { term, member_id: node_id, committed: vote.committed }
 }
 
 /// A message without a ballot counts as one of term 0, which loses against all.
-pub(super) fn ballot_from(ballot: Option<pb::Ballot>) -> Vote {
+pub(crate) fn ballot_from(ballot: Option<pb::Ballot>) -> Vote {
     let pb::Ballot { term, member_id, committed } = ballot.unwrap_or_default();
     Vote { leader_id: LeaderId { term, node_id: member_id }, committed }
 }
 
-pub(super) fn append_to(
+pub(crate) fn append_to(
     request: &AppendEntriesRequest<TypeConfig>,
     acknowledged: Option<LogId>,
 ) -> pb::AppendRequest {
@@ -49,7 +49,7 @@ pub(super) fn append_to(
 }
 
 /// Decodes a request, the commands in it included, so that the apply thread finds them decoded.
-pub(super) fn append_from(
+pub(crate) fn append_from(
     request: pb::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, String> {
     let mut entries = Vec::with_capacity(request.entries.len());
@@ -72,7 +72,7 @@ pub(super) fn append_from(
     })
 }
 
-pub(super) fn appended_to(result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
+pub(crate) fn appended_to(result: &StreamAppendResult<TypeConfig>) -> pb::AppendResponse {
     match result {
         Ok(stored) => {
             pb::AppendResponse { stored: stored.as_ref().map(log_id_to), ..Default::default() }
@@ -86,7 +86,7 @@ pub(super) fn appended_to(result: &StreamAppendResult<TypeConfig>) -> pb::Append
     }
 }
 
-pub(super) fn appended_from(response: pb::AppendResponse) -> StreamAppendResult<TypeConfig> {
+pub(crate) fn appended_from(response: pb::AppendResponse) -> StreamAppendResult<TypeConfig> {
     if let Some(ballot) = response.higher {
         return Err(StreamAppendError::HigherVote(ballot_from(Some(ballot))));
     }
@@ -96,7 +96,7 @@ pub(super) fn appended_from(response: pb::AppendResponse) -> StreamAppendResult<
     }
 }
 
-pub(super) fn vote_to(request: &VoteRequest<TypeConfig>, is_pre_vote: bool) -> pb::VoteRequest {
+pub(crate) fn vote_to(request: &VoteRequest<TypeConfig>, is_pre_vote: bool) -> pb::VoteRequest {
     pb::VoteRequest {
         ballot: Some(ballot_to(&request.vote)),
         last: request.last_log_id.as_ref().map(log_id_to),
@@ -105,7 +105,7 @@ pub(super) fn vote_to(request: &VoteRequest<TypeConfig>, is_pre_vote: bool) -> p
     }
 }
 
-pub(super) fn vote_from(request: pb::VoteRequest) -> VoteRequest<TypeConfig> {
+pub(crate) fn vote_from(request: pb::VoteRequest) -> VoteRequest<TypeConfig> {
     VoteRequest {
         vote: ballot_from(request.ballot),
         last_log_id: request.last.map(log_id_from),
@@ -113,7 +113,7 @@ pub(super) fn vote_from(request: pb::VoteRequest) -> VoteRequest<TypeConfig> {
     }
 }
 
-pub(super) fn voted_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {
+pub(crate) fn voted_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse {
     pb::VoteResponse {
         ballot: Some(ballot_to(&response.vote)),
         last: response.last_log_id.as_ref().map(log_id_to),
@@ -121,7 +121,7 @@ pub(super) fn voted_to(response: &VoteResponse<TypeConfig>) -> pb::VoteResponse 
     }
 }
 
-pub(super) fn voted_from(response: pb::VoteResponse) -> VoteResponse<TypeConfig> {
+pub(crate) fn voted_from(response: pb::VoteResponse) -> VoteResponse<TypeConfig> {
     VoteResponse {
         vote: ballot_from(response.ballot),
         vote_granted: response.granted,
@@ -129,7 +129,7 @@ pub(super) fn voted_from(response: pb::VoteResponse) -> VoteResponse<TypeConfig>
     }
 }
 
-pub(super) fn transfer_to(
+pub(crate) fn transfer_to(
     request: &TransferLeaderRequest<TypeConfig>,
 ) -> pb::TransferLeaderRequest {
     pb::TransferLeaderRequest {
@@ -139,7 +139,7 @@ pub(super) fn transfer_to(
     }
 }
 
-pub(super) fn transfer_from(
+pub(crate) fn transfer_from(
     request: pb::TransferLeaderRequest,
 ) -> TransferLeaderRequest<TypeConfig> {
     let last = request.last.map(log_id_from);

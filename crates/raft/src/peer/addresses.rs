@@ -2,22 +2,22 @@
 
 use parking_lot::Mutex;
 
-use super::membership::Membership;
-use super::transport::SharedTransport;
+use crate::membership::Membership;
+use crate::peer::transport::SharedTransport;
 
 /// Which addresses the transport is told: those in force, and those of the newest change in the log, which may not come
 /// into force and so takes nobody away.
-pub(super) struct Addresses {
+pub(crate) struct Addresses {
     transport: SharedTransport,
     known: Mutex<(Membership, Option<Membership>)>,
 }
 
 impl Addresses {
-    pub(super) fn new(transport: SharedTransport) -> Addresses {
+    pub(crate) fn new(transport: SharedTransport) -> Addresses {
         Addresses { transport, known: Mutex::default() }
     }
 
-    pub(super) fn applied(&self, membership: &Membership) {
+    pub(crate) fn applied(&self, membership: &Membership) {
         let mut known = self.known.lock();
         known.0 = membership.clone();
         if known.1.as_ref() == Some(membership) {
@@ -26,7 +26,7 @@ impl Addresses {
         self.tell(&known);
     }
 
-    pub(super) fn seen(&self, membership: &Membership) {
+    pub(crate) fn seen(&self, membership: &Membership) {
         let mut known = self.known.lock();
         known.1 = Some(membership.clone());
         self.tell(&known);

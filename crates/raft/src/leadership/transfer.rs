@@ -4,8 +4,8 @@ use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
 use tokio::time::{Instant, timeout};
 
-use super::error::TransferError;
-use super::handle::{Raft, Shared};
+use crate::error::TransferError;
+use crate::handle::{Raft, Shared};
 use quorate_state::types::MemberId;
 
 impl<O: Send + 'static> Raft<O> {
@@ -59,7 +59,7 @@ impl<O: Send + 'static> Raft<O> {
     }
 
     /// The connected voters that could take over leadership: those with little lag first, then the longest connected.
-    pub(super) fn successors(&self) -> Vec<MemberId> {
+    pub(crate) fn successors(&self) -> Vec<MemberId> {
         /// Entries that a target catches up with in no time.
         const NEAR: u64 = 1000;
         let membership = self.membership();

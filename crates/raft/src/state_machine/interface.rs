@@ -10,8 +10,8 @@ use std::io;
 use std::path::Path;
 use tokio::sync::watch;
 
-use super::error::Fatal;
-use super::membership::StoredMembership;
+use crate::error::Fatal;
+use crate::membership::StoredMembership;
 use quorate_storage::AppliedMark;
 
 /// A replicated command: its bytes as they are in the log, and the request in them until it is applied.
@@ -27,7 +27,7 @@ const _: () = assert!(size_of::<InternalRaftRequest>() <= 600, "rare commands ar
 
 impl Command {
     /// A command of this member, which has both forms at hand.
-    pub(super) fn new(bytes: Bytes, request: Box<InternalRaftRequest>) -> Command {
+    pub(crate) fn new(bytes: Bytes, request: Box<InternalRaftRequest>) -> Command {
         Command { bytes, request: Mutex::new(Some(request)) }
     }
 
@@ -160,7 +160,7 @@ pub trait Machine: Send + 'static {
     /// How far the state is; `None` for an empty state.
     fn applied(&self) -> Option<AppliedState>;
 
-    /// Applies entries in order (at most [`super::config::APPLY_MAX`] at once) and returns the outcomes of those that are
+    /// Applies entries in order (at most [`crate::config::APPLY_MAX`] at once) and returns the outcomes of those that are
     /// awaited; others may be left out.
     ///
     /// # Errors

@@ -4,21 +4,21 @@
 
 use std::sync::Arc;
 
-use super::core::{LeaderId, Setback, SetbackSink, SubmissionResponder};
-use super::handle::Shared;
-use super::handover::Receiver;
-use super::machine::Command;
-use super::relay::RelayItem;
+use crate::batching::Receiver;
+use crate::handle::Shared;
+use crate::peer::relay::RelayItem;
+use crate::state_machine::interface::Command;
+use crate::type_config::{LeaderId, Setback, SetbackSink, SubmissionResponder};
 
 /// A proposal.
-pub(super) struct Submission {
-    pub(super) request_id: u64,
-    pub(super) command: Arc<Command>,
-    pub(super) origin: Origin,
+pub(crate) struct Submission {
+    pub(crate) request_id: u64,
+    pub(crate) command: Arc<Command>,
+    pub(crate) origin: Origin,
 }
 
 /// Who made a proposal, which decides where it may go.
-pub(super) enum Origin {
+pub(crate) enum Origin {
     /// This member. Any leader may append it.
     Local,
     /// This member as the leader of a term. Only that leader may append it.
@@ -28,7 +28,7 @@ pub(super) enum Origin {
 }
 
 /// Runs until the member stops.
-pub(super) async fn run<O: Send + 'static>(
+pub(crate) async fn run<O: Send + 'static>(
     shared: Arc<Shared<O>>,
     mut queue: Receiver<Submission>,
 ) {

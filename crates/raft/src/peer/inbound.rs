@@ -14,26 +14,26 @@ use quorate_threads::{Interrupted, spawn_blocking};
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::acknowledged::Claimed;
-use super::apply::{Image, Progress};
-use super::config::{Observer, PROPOSALS_MAX};
-use super::confirm;
-use super::core::{
+use crate::batching;
+use crate::config::{Observer, PROPOSALS_MAX};
+use crate::disk_health::{DISK_REPORT, DiskReport};
+use crate::error::Fatal;
+use crate::leadership::leader_ops::{Leading, Refusal};
+use crate::leadership::tracker::Heard;
+use crate::log::LogStore;
+use crate::membership::StoredMembership;
+use crate::peer::lost_log::Claimed;
+use crate::peer::snapshot_file::Incoming;
+use crate::peer::transport::{Answers, Call, ForwardHandler, PeerError, PeerHandler};
+use crate::peer::wire;
+use crate::proposal::dispatch::{Origin, Submission};
+use crate::read::quorum_check;
+use crate::state_machine::apply_thread::{Image, Progress};
+use crate::state_machine::interface::Command;
+use crate::type_config::{
     Core, CoreSnapshot, CoreSnapshotMeta, LeaderId, Setback, SetbackSink, TypeConfig,
     core_stored_membership,
 };
-use super::disk_health::{DISK_REPORT, DiskReport};
-use super::error::Fatal;
-use super::handover;
-use super::incoming::Incoming;
-use super::intake::{Origin, Submission};
-use super::leader::Heard;
-use super::leading::{Leading, Refusal};
-use super::log::LogStore;
-use super::machine::Command;
-use super::membership::StoredMembership;
-use super::transport::{Answers, Call, ForwardHandler, PeerError, PeerHandler};
-use super::wire;
 use quorate_state::types::MemberId;
 
 /// Answers to a relaying follower that wait to be sent: as many as it may have proposals under way, so that none is lost.
@@ -47,19 +47,19 @@ const ROOM_POLL: Duration = Duration::from_millis(10);
 pub type IsRemoved = Arc<dyn Fn(MemberId) -> bool + Send + Sync>;
 
 /// The receiving end of a member.
-pub(super) struct Inbound {
-    pub(super) core: Core,
-    pub(super) intake: handover::Sender<Submission>,
-    pub(super) log: LogStore,
-    pub(super) heard: Arc<Heard>,
-    pub(super) leading: Arc<Leading>,
-    pub(super) is_removed: IsRemoved,
-    pub(super) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
-    pub(super) disk: Arc<dyn Disk>,
-    pub(super) snap_dir: PathBuf,
-    pub(super) observer: Arc<dyn Observer>,
+pub(crate) struct Inbound {
+    pub(crate) core: Core,
+    pub(crate) intake: batching::Sender<Submission>,
+    pub(crate) log: LogStore,
+    pub(crate) heard: Arc<Heard>,
+    pub(crate) leading: Arc<Leading>,
+    pub(crate) is_removed: IsRemoved,
+    pub(crate) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
+    pub(crate) disk: Arc<dyn Disk>,
+    pub(crate) snap_dir: PathBuf,
+    pub(crate) observer: Arc<dyn Observer>,
     /// Where is told that this member must end.
-    pub(super) progress: Arc<Progress>,
+    pub(crate) progress: Arc<Progress>,
 }
 
 fn stopped() -> PeerError {
@@ -86,7 +86,7 @@ impl PeerHandler for Inbound {
             let only_asks = first.only_asks;
             let requests = stream::once(ready(first)).chain(rest).boxed();
             if only_asks {
-                return confirm::answers(log, requests);
+                return quorum_check::answers(log, requests);
             }
             append(core, from, heard, progress, admitted(log, requests))
         };

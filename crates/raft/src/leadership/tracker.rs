@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 
-use super::core::{Core, LeaderId};
+use crate::type_config::{Core, LeaderId};
 use quorate_state::types::MemberId;
 
 /// What this member is at present.
@@ -64,10 +64,10 @@ fn log_change(own: MemberId, old: &LeaderInfo, new: &LeaderInfo) {
 
 /// When a leader was heard last.
 #[derive(Debug, Default)]
-pub(super) struct Heard(Mutex<Option<(MemberId, Instant)>>);
+pub(crate) struct Heard(Mutex<Option<(MemberId, Instant)>>);
 
 impl Heard {
-    pub(super) fn note(&self, from: MemberId) {
+    pub(crate) fn note(&self, from: MemberId) {
         *self.0.lock() = Some((from, Instant::now()));
     }
 
@@ -77,18 +77,18 @@ impl Heard {
 }
 
 /// Watches openraft and tells who leads.
-pub(super) struct LeaderWatch {
-    pub(super) core: Core,
-    pub(super) member_id: MemberId,
-    pub(super) heard: Arc<Heard>,
-    pub(super) heartbeat: Duration,
-    pub(super) election: Duration,
-    pub(super) info: watch::Sender<LeaderInfo>,
+pub(crate) struct LeaderWatch {
+    pub(crate) core: Core,
+    pub(crate) member_id: MemberId,
+    pub(crate) heard: Arc<Heard>,
+    pub(crate) heartbeat: Duration,
+    pub(crate) election: Duration,
+    pub(crate) info: watch::Sender<LeaderInfo>,
 }
 
 impl LeaderWatch {
     /// Runs until openraft ends.
-    pub(super) async fn run(self) {
+    pub(crate) async fn run(self) {
         let mut metrics = self.core.server_metrics();
         let mut ticks = tokio::time::interval(self.heartbeat);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

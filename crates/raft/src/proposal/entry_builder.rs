@@ -10,7 +10,7 @@ use quorate_proto::etcdserverpb::compare::TargetUnion;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest, RequestHeader, TxnRequest};
 
-use super::machine::Command;
+use crate::state_machine::interface::Command;
 
 /// `InternalRaftRequest.put`.
 const PUT_FIELD: u32 = 4;
@@ -99,7 +99,7 @@ impl Draft {
         self.request.header.get_or_insert_default()
     }
 
-    pub(super) fn into_command(self) -> Command {
+    pub(crate) fn into_command(self) -> Command {
         let Draft { mut request, origin } = self;
         let bytes = origin.and_then(|origin| origin.into_entry(&mut request));
         Command::new(bytes.unwrap_or_else(|| request.encode_to_vec().into()), request)

@@ -10,20 +10,20 @@ use openraft::storage::{EntryResponder, RaftStateMachine};
 use quorate_threads::{Activity, JoinHandle};
 use tokio::sync::{mpsc, oneshot, watch};
 
-use super::config::{APPLY_BYTES_MAX, APPLY_MAX};
-use super::core::{
+use crate::config::{APPLY_BYTES_MAX, APPLY_MAX};
+use crate::error::Fatal;
+use crate::log::LogStore;
+use crate::log::codec::size;
+use crate::membership::StoredMembership;
+use crate::peer::snapshot_file::Incoming;
+use crate::proposal::waiters::Waiters;
+use crate::state_machine::interface::{
+    AppliedState, CommittedEntry, CommittedPayload, Machine, MembershipChange, SnapshotSource,
+};
+use crate::type_config::{
     CoreSnapshot, CoreSnapshotMeta, CoreStoredMembership, Entry, EntryData, LogId, TypeConfig,
     core_stored_membership, log_id, mark,
 };
-use super::error::Fatal;
-use super::incoming::Incoming;
-use super::log::LogStore;
-use super::log::codec::size;
-use super::machine::{
-    AppliedState, CommittedEntry, CommittedPayload, Machine, MembershipChange, SnapshotSource,
-};
-use super::membership::StoredMembership;
-use super::waiters::Waiters;
 use quorate_state::types::MemberId;
 use quorate_storage::AppliedMark;
 
@@ -31,16 +31,16 @@ use quorate_storage::AppliedMark;
 const TASKS: usize = 4;
 
 /// How far this member has applied, for everyone who wants to know.
-pub(super) struct Progress {
-    pub(super) applied: watch::Sender<AppliedMark>,
-    pub(super) membership: watch::Sender<Arc<StoredMembership>>,
-    pub(super) fatal: watch::Sender<Option<Fatal>>,
+pub(crate) struct Progress {
+    pub(crate) applied: watch::Sender<AppliedMark>,
+    pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
+    pub(crate) fatal: watch::Sender<Option<Fatal>>,
     /// Groups of entries being applied, for stall detection.
-    pub(super) applying: Activity,
+    pub(crate) applying: Activity,
 }
 
 impl Progress {
-    pub(super) fn new(state: &AppliedState) -> Progress {
+    pub(crate) fn new(state: &AppliedState) -> Progress {
         Progress {
             applied: watch::Sender::new(state.mark.clone()),
             membership: watch::Sender::new(Arc::new(state.membership.clone())),
@@ -50,13 +50,13 @@ impl Progress {
     }
 
     /// The applied state.
-    pub(super) fn state(&self) -> AppliedState {
+    pub(crate) fn state(&self) -> AppliedState {
         let membership = self.membership.borrow().as_ref().clone();
         AppliedState { mark: self.applied.borrow().clone(), membership }
     }
 
     /// Notes the first fatal error.
-    pub(super) fn fail(&self, error: &Fatal) {
+    pub(crate) fn fail(&self, error: &Fatal) {
         self.fatal.send_if_modified(|fatal| {
             let is_first = fatal.is_none();
             fatal.get_or_insert_with(|| error.clone());
@@ -171,7 +171,7 @@ impl<M: Machine> Worker<M> {
 }
 
 /// The image of a snapshot on its way through openraft.
-pub(super) enum Image {
+pub(crate) enum Image {
     /// Nothing but a mark: this member's own state is on disk up to there.
     Marker,
     /// Ready to be written out for a peer.
@@ -186,7 +186,7 @@ pub(super) enum Image {
 }
 
 /// openraft's state machine. It hands all work to the apply thread, because applying may wait for the disk.
-pub(super) struct StateMachineAdapter {
+pub(crate) struct StateMachineAdapter {
     tasks: mpsc::Sender<Task>,
     member_id: MemberId,
     progress: Arc<Progress>,
@@ -201,7 +201,7 @@ pub(super) struct StateMachineAdapter {
 ///
 /// # Errors
 /// The system has no thread to give.
-pub(super) fn start<M: Machine>(
+pub(crate) fn start<M: Machine>(
     member_id: MemberId,
     machine: M,
     waiters: Arc<Waiters<M::Outcome>>,
@@ -329,7 +329,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
 }
 
 /// "Builds" the snapshot that lets openraft purge its log: waits until the state is on disk up to a mark.
-pub(super) struct MarkerBuilder {
+pub(crate) struct MarkerBuilder {
     state: AppliedState,
     durable: watch::Receiver<Option<AppliedMark>>,
     log: LogStore,

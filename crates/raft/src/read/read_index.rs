@@ -6,19 +6,19 @@ use std::time::Duration;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use super::config::READ_RETRY;
-use super::core::LogId;
-use super::error::ReadIndexError;
-use super::handle::{Raft, Shared};
-use super::handover::{Caller, Receiver};
-use super::relay::RelayItem;
+use crate::batching::{Caller, Receiver};
+use crate::config::READ_RETRY;
+use crate::error::ReadIndexError;
+use crate::handle::{Raft, Shared};
+use crate::peer::relay::RelayItem;
+use crate::type_config::LogId;
 
 /// Pause after a leader could not give a read index.
 const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 
 /// A read index, and who confirmed it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ReadPoint {
+pub(crate) struct ReadPoint {
     index: u64,
     /// The leader's term, if the leader is this member.
     own_term: Option<u64>,
@@ -31,7 +31,7 @@ impl ReadPoint {
 }
 
 /// A caller that waits for a read index.
-pub(super) type ReadWaiter = Caller<Result<ReadPoint, ReadIndexError>>;
+pub(crate) type ReadWaiter = Caller<Result<ReadPoint, ReadIndexError>>;
 
 impl<O: Send + 'static> Raft<O> {
     /// Waits until this member has applied everything that was acknowledged anywhere before this call, and returns that
@@ -69,7 +69,7 @@ impl<O: Send + 'static> Raft<O> {
 }
 
 /// Runs until the member stops.
-pub(super) async fn collect<O: Send + 'static>(
+pub(crate) async fn collect<O: Send + 'static>(
     shared: Arc<Shared<O>>,
     mut reads: Receiver<ReadWaiter>,
 ) {

@@ -13,12 +13,12 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::core::Setback;
-use super::leader::LeaderInfo;
-use super::log::LogStore;
-use super::machine::Command;
-use super::transport::{Answers, PeerError, SharedTransport};
-use super::wire;
+use crate::leadership::tracker::LeaderInfo;
+use crate::log::LogStore;
+use crate::peer::transport::{Answers, PeerError, SharedTransport};
+use crate::peer::wire;
+use crate::state_machine::interface::Command;
+use crate::type_config::Setback;
 use quorate_state::types::MemberId;
 
 /// Batches that are under way to the transport.
@@ -33,7 +33,7 @@ const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// Something for the leader.
-pub(super) enum RelayItem {
+pub(crate) enum RelayItem {
     /// A proposal with its request id.
     Proposal(u64, Arc<Command>),
     /// A read; the answer is the index, or `None` when the leader could not tell.
@@ -43,7 +43,7 @@ pub(super) enum RelayItem {
 }
 
 /// What the leader said.
-pub(super) trait RelayAnswers: Send + Sync + 'static {
+pub(crate) trait RelayAnswers: Send + Sync + 'static {
     /// A proposal or change met a setback.
     fn setback(&self, request_id: u64, setback: Setback);
     /// A configuration change was refused.
@@ -53,14 +53,14 @@ pub(super) trait RelayAnswers: Send + Sync + 'static {
 }
 
 /// The task that owns the line.
-pub(super) struct Relay {
-    pub(super) member_id: MemberId,
-    pub(super) transport: SharedTransport,
-    pub(super) leader: watch::Receiver<LeaderInfo>,
-    pub(super) log: LogStore,
-    pub(super) answers: Arc<dyn RelayAnswers>,
+pub(crate) struct Relay {
+    pub(crate) member_id: MemberId,
+    pub(crate) transport: SharedTransport,
+    pub(crate) leader: watch::Receiver<LeaderInfo>,
+    pub(crate) log: LogStore,
+    pub(crate) answers: Arc<dyn RelayAnswers>,
     /// How long a caller waits at most, and so how long a line that was left is listened to.
-    pub(super) patience: Duration,
+    pub(crate) patience: Duration,
 }
 
 type Reads = Arc<Mutex<BTreeMap<u64, Vec<oneshot::Sender<Option<u64>>>>>>;
@@ -84,7 +84,7 @@ impl Drop for Line {
 
 impl Relay {
     /// Runs until the handle's end of the queue is dropped.
-    pub(super) async fn run(self, mut items: mpsc::Receiver<RelayItem>) {
+    pub(crate) async fn run(self, mut items: mpsc::Receiver<RelayItem>) {
         let mut line: Option<Line> = None;
         let mut batch = Vec::new();
         while items.recv_many(&mut batch, BATCH_MAX).await > 0 {

@@ -26,26 +26,26 @@ use tokio::sync::mpsc;
 use tokio::time::Instant;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::acknowledged::Acknowledged;
-use super::apply::Image;
-use super::config::{Observer, SNAPSHOT_CHUNK};
-use super::core::{CoreSnapshot, LogId, TypeConfig, Vote};
-use super::exchange::Exchange;
-use super::transport::{Lane, PeerError, SharedTransport};
-use super::wire;
+use crate::config::{Observer, SNAPSHOT_CHUNK};
+use crate::peer::lost_log::Acknowledged;
+use crate::peer::request_stream::Exchange;
+use crate::peer::transport::{Lane, PeerError, SharedTransport};
+use crate::peer::wire;
+use crate::state_machine::apply_thread::Image;
+use crate::type_config::{CoreSnapshot, LogId, TypeConfig, Vote};
 use quorate_state::types::MemberId;
 
 /// Chunks of a snapshot that are in memory at once.
 const CHUNKS: usize = 4;
 
 /// Makes links to peers.
-pub(super) struct Network {
-    pub(super) transport: SharedTransport,
-    pub(super) observer: Arc<dyn Observer>,
+pub(crate) struct Network {
+    pub(crate) transport: SharedTransport,
+    pub(crate) observer: Arc<dyn Observer>,
     /// Told when a peer says that this member has been removed.
-    pub(super) removed: tokio::sync::watch::Sender<bool>,
-    pub(super) heartbeat_interval: Duration,
-    pub(super) acknowledged: BTreeMap<MemberId, Acknowledged>,
+    pub(crate) removed: tokio::sync::watch::Sender<bool>,
+    pub(crate) heartbeat_interval: Duration,
+    pub(crate) acknowledged: BTreeMap<MemberId, Acknowledged>,
 }
 
 impl Network {
@@ -80,7 +80,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 }
 
 /// The way to one peer, for one purpose of openraft.
-pub(super) struct Link {
+pub(crate) struct Link {
     target: MemberId,
     lane: Lane,
     acknowledged: Acknowledged,
@@ -271,7 +271,7 @@ impl NetSnapshot<TypeConfig> for Link {
             return Err(StreamingError::Network(NetworkError::new(&error)));
         };
         let start = Instant::now();
-        let last = super::core::log_id(&source.state.mark);
+        let last = crate::type_config::log_id(&source.state.mark);
         let header = header(&vote, &last, &source.state.membership);
         let (to, index) = (self.target, last.index);
         tracing::info!(to = format_args!("{to:x}"), index, "sending a snapshot");
@@ -305,7 +305,7 @@ impl NetSnapshot<TypeConfig> for Link {
 fn header(
     vote: &Vote,
     last: &LogId,
-    membership: &super::membership::StoredMembership,
+    membership: &crate::membership::StoredMembership,
 ) -> pb::SnapshotHeader {
     pb::SnapshotHeader {
         ballot: Some(wire::ballot_to(vote)),
@@ -317,7 +317,7 @@ fn header(
 /// Writes the image as chunks, on a thread of its own: reading it may block, and so may the network.
 fn produce(
     header: pb::SnapshotHeader,
-    write: super::machine::WriteImage,
+    write: crate::state_machine::interface::WriteImage,
     sender: &mpsc::Sender<pb::SnapshotChunk>,
 ) {
     let header = pb::SnapshotChunk { header: Some(header), ..Default::default() };

@@ -15,29 +15,29 @@ use quorate_proto::quoratepb as pb;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
-use super::core::{Core, LeaderId, Vote};
-use super::exchange::Exchange;
-use super::log::LogStore;
-use super::transport::{Answers, PeerError, SharedTransport};
-use super::wire;
+use crate::log::LogStore;
+use crate::peer::request_stream::Exchange;
+use crate::peer::transport::{Answers, PeerError, SharedTransport};
+use crate::peer::wire;
+use crate::type_config::{Core, LeaderId, Vote};
 use quorate_state::types::MemberId;
 
 /// Questions that wait for the next round.
-pub(super) const QUESTIONS: usize = 1024;
+pub(crate) const QUESTIONS: usize = 1024;
 /// After this time without enough answers the other followers are asked too.
 const PROMPT: Duration = Duration::from_millis(5);
 /// Pause before a follower is asked again that cannot be reached, or has not heard of this leader yet.
 const PAUSE: Duration = Duration::from_millis(20);
 
 /// Does a majority follow this leader?
-pub(super) struct Question {
-    pub(super) leader: LeaderId,
-    pub(super) answer: oneshot::Sender<bool>,
+pub(crate) struct Question {
+    pub(crate) leader: LeaderId,
+    pub(crate) answer: oneshot::Sender<bool>,
 }
 
 /// Whether those that follow `leader` are a majority of the voters, by the newest membership in its log. False once this
 /// member has voted for another leader, because the membership may then be a later leader's.
-pub(super) fn is_majority(
+pub(crate) fn is_majority(
     core: &Core,
     leader: LeaderId,
     follows: impl Fn(MemberId) -> bool,
@@ -68,7 +68,7 @@ impl Answered {
 }
 
 /// The leader's side: asks in rounds, each for all questions that have come meanwhile.
-pub(super) struct Confirmer {
+pub(crate) struct Confirmer {
     core: Core,
     member_id: MemberId,
     transport: SharedTransport,
@@ -83,7 +83,7 @@ pub(super) struct Confirmer {
 }
 
 impl Confirmer {
-    pub(super) fn new(
+    pub(crate) fn new(
         core: Core,
         member_id: MemberId,
         transport: SharedTransport,
@@ -94,7 +94,7 @@ impl Confirmer {
     }
 
     /// Runs until nobody can ask any more.
-    pub(super) async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
+    pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
         let mut batch = Vec::new();
         while questions.recv_many(&mut batch, QUESTIONS).await > 0 {
             let Some(leader) = batch.iter().map(|question| question.leader).max() else { continue };
@@ -193,7 +193,7 @@ impl Confirmer {
 
 /// The follower's side: says which vote counts here where it is not the asking leader's. A vote is in the log before
 /// anybody is given it, so whoever is told of none has not been left for another leader yet.
-pub(super) fn answers(
+pub(crate) fn answers(
     log: LogStore,
     requests: BoxStream<'static, pb::AppendRequest>,
 ) -> Answers<pb::AppendResponse> {

@@ -7,19 +7,19 @@ use quorate_proto::quoratepb as pb;
 use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 
-use super::transport::{Answers, Lane, PeerError, SharedTransport};
+use crate::peer::transport::{Answers, Lane, PeerError, SharedTransport};
 use quorate_state::types::MemberId;
 
 /// An open stream. Asking consumes it and gives it back with the answer: where no answer is waited for any more, it is
 /// gone, and a late one is never taken for that of a later question.
-pub(super) struct Exchange {
+pub(crate) struct Exchange {
     requests: mpsc::Sender<pb::AppendRequest>,
     /// Only ever used through `get_mut`: the lock makes it shareable, as openraft demands.
     answers: Mutex<Answers<pb::AppendResponse>>,
 }
 
 impl Exchange {
-    pub(super) async fn open(
+    pub(crate) async fn open(
         transport: &SharedTransport,
         to: MemberId,
     ) -> Result<Exchange, PeerError> {
@@ -29,7 +29,7 @@ impl Exchange {
         Ok(Exchange { requests, answers: Mutex::new(answers) })
     }
 
-    pub(super) async fn ask(
+    pub(crate) async fn ask(
         mut self,
         request: pb::AppendRequest,
     ) -> Result<(Exchange, pb::AppendResponse), PeerError> {

@@ -6,16 +6,16 @@ use quorate_proto::raftpb::ConfChange;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use super::config::{APPLY_GAP_MAX, PROPOSALS_MAX, REJECTED_PAUSE};
-use super::core::Setback;
-use super::draft::Draft;
-use super::error::{ProposeError, TimeoutCause};
-use super::handle::{Raft, Shared};
-use super::intake::{Origin, Submission};
-use super::leading::Refusal;
-use super::machine::Command;
-use super::relay::RelayItem;
-use super::waiters::{Notice, Waiters};
+use crate::config::{APPLY_GAP_MAX, PROPOSALS_MAX, REJECTED_PAUSE};
+use crate::error::{ProposeError, TimeoutCause};
+use crate::handle::{Raft, Shared};
+use crate::leadership::leader_ops::Refusal;
+use crate::peer::relay::RelayItem;
+use crate::proposal::dispatch::{Origin, Submission};
+use crate::proposal::entry_builder::Draft;
+use crate::proposal::waiters::{Notice, Waiters};
+use crate::state_machine::interface::Command;
+use crate::type_config::Setback;
 use quorate_state::types::MemberId;
 
 /// What is proposed.

@@ -11,7 +11,7 @@ use quorate_proto::quoratepb as pb;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::membership::Membership;
+use crate::membership::Membership;
 use quorate_state::types::MemberId;
 
 /// Why a peer gave no answer.

@@ -9,14 +9,14 @@ use std::time::Duration;
 
 use tokio::time::MissedTickBehavior;
 
-use super::handle::Raft;
-use super::transport::PeerStats;
+use crate::handle::Raft;
+use crate::peer::transport::PeerStats;
 
 /// A leader waits at least this long for a call of the others; they call several times in each election timeout.
 const PATIENCE_MIN: Duration = Duration::from_secs(3);
 
 /// Runs until it is dropped.
-pub(super) async fn watch<O: Send + 'static>(raft: Raft<O>) {
+pub(crate) async fn watch<O: Send + 'static>(raft: Raft<O>) {
     let (heartbeat, election) = (raft.shared.config.heartbeat, raft.shared.config.election);
     let patience = (3 * election).max(PATIENCE_MIN);
     let mut ticks = tokio::time::interval(heartbeat);

@@ -8,27 +8,27 @@ use std::time::{Duration, Instant};
 use quorate_etcd_files::disk::{Disk, File};
 use quorate_proto::quoratepb as pb;
 
-use super::transport::PeerError;
+use crate::peer::transport::PeerError;
 
 /// Removed by whoever has it last: the call that brought it may end before the install does.
-pub(super) struct Incoming {
+pub(crate) struct Incoming {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     file: Arc<dyn File>,
     length: u64,
     crc: u32,
     /// How long the last sync took.
-    pub(super) sync: Duration,
+    pub(crate) sync: Duration,
     is_whole: bool,
 }
 
 impl Incoming {
-    pub(super) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Incoming, PeerError> {
+    pub(crate) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Incoming, PeerError> {
         let file = disk.create(&path).map_err(|error| failed(&path, &error))?;
         Ok(Incoming { disk, path, file, length: 0, crc: 0, sync: Duration::ZERO, is_whole: false })
     }
 
-    pub(super) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<Incoming, PeerError> {
+    pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<Incoming, PeerError> {
         if let Some(crc) = chunk.crc {
             if crc != self.crc {
                 return Err(PeerError::Refused("the snapshot was damaged on its way".to_owned()));
@@ -47,14 +47,14 @@ impl Incoming {
         Ok(self)
     }
 
-    pub(super) fn finish(self) -> Result<Incoming, PeerError> {
+    pub(crate) fn finish(self) -> Result<Incoming, PeerError> {
         if !self.is_whole {
             return Err(PeerError::Unreachable("the snapshot broke off".to_owned()));
         }
         Ok(self)
     }
 
-    pub(super) fn path(&self) -> &Path {
+    pub(crate) fn path(&self) -> &Path {
         &self.path
     }
 }
@@ -76,7 +76,7 @@ fn failed(path: &Path, error: &std::io::Error) -> PeerError {
 }
 
 /// Removes what an interrupted receive left behind.
-pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
+pub(crate) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
     for path in disk.list(dir)? {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if name.starts_with("tmp") {

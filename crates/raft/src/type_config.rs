@@ -14,8 +14,8 @@ use openraft::raft::ClientWriteResult;
 use openraft::raft::responder::Responder;
 use quorate_proto::raftpb::ConfChange;
 
-use super::machine::Command;
-use super::membership::{Membership, StoredMembership};
+use crate::membership::{Membership, StoredMembership};
+use crate::state_machine::interface::Command;
 use quorate_state::types::MemberId;
 use quorate_storage::AppliedMark;
 
@@ -33,7 +33,7 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type Vote = openraft::Vote<Self::LeaderId>;
     type Payload = EntryData;
     type Entry = openraft::Entry<Self::LeaderId, EntryData>;
-    type AsyncRuntime = super::runtime::Runtime;
+    type AsyncRuntime = crate::runtime::Runtime;
     type Responder<T>
         = SubmissionResponder<T>
     where
@@ -45,27 +45,27 @@ impl openraft::RaftTypeConfig for TypeConfig {
     type ErrorSource = openraft::impls::BoxedErrorSource;
 }
 
-pub(super) type LeaderId = leader_id_adv::LeaderId<u64, MemberId>;
-pub(super) type LogId = openraft::LogId<LeaderId>;
-pub(super) type Vote = openraft::Vote<LeaderId>;
-pub(super) type Entry = openraft::Entry<LeaderId, EntryData>;
-pub(super) type CoreMembership = openraft::Membership<MemberId, EmptyNode>;
-pub(super) type CoreStoredMembership = openraft::StoredMembership<LeaderId, MemberId, EmptyNode>;
-pub(super) type CoreSnapshotMeta = openraft::SnapshotMeta<LeaderId, MemberId, EmptyNode>;
-pub(super) type CoreSnapshot<D> = openraft::Snapshot<LeaderId, MemberId, EmptyNode, D>;
+pub(crate) type LeaderId = leader_id_adv::LeaderId<u64, MemberId>;
+pub(crate) type LogId = openraft::LogId<LeaderId>;
+pub(crate) type Vote = openraft::Vote<LeaderId>;
+pub(crate) type Entry = openraft::Entry<LeaderId, EntryData>;
+pub(crate) type CoreMembership = openraft::Membership<MemberId, EmptyNode>;
+pub(crate) type CoreStoredMembership = openraft::StoredMembership<LeaderId, MemberId, EmptyNode>;
+pub(crate) type CoreSnapshotMeta = openraft::SnapshotMeta<LeaderId, MemberId, EmptyNode>;
+pub(crate) type CoreSnapshot<D> = openraft::Snapshot<LeaderId, MemberId, EmptyNode, D>;
 
 /// The place before the first entry. The log begins with entry 1, as etcd's does; openraft counts from 0, so it is
 /// told that entry 0 existed and has been purged.
-pub(super) const ORIGIN: LogId = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: 0 };
+pub(crate) const ORIGIN: LogId = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: 0 };
 
 /// A log id from an applied mark.
-pub(super) fn log_id(mark: &AppliedMark) -> LogId {
+pub(crate) fn log_id(mark: &AppliedMark) -> LogId {
     let leader_id = LeaderId { term: mark.term, node_id: mark.leader_member_id };
     LogId { leader_id, index: mark.index }
 }
 
 /// An applied mark from a log id.
-pub(super) fn mark(log_id: &LogId) -> AppliedMark {
+pub(crate) fn mark(log_id: &LogId) -> AppliedMark {
     let LogId { leader_id, index } = *log_id;
     AppliedMark { term: leader_id.term, index, leader_member_id: leader_id.node_id }
 }
@@ -74,28 +74,28 @@ pub(super) fn mark(log_id: &LogId) -> AppliedMark {
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
     /// etcd's description.
-    pub(super) change: ConfChange,
+    pub(crate) change: ConfChange,
     /// Who takes part from this entry on.
-    pub(super) after: Membership,
+    pub(crate) after: Membership,
     /// The same for openraft; empty until the entry knows it.
-    pub(super) core: CoreMembership,
+    pub(crate) core: CoreMembership,
 }
 
 impl Change {
-    pub(super) fn new(change: ConfChange, after: Membership) -> Change {
+    pub(crate) fn new(change: ConfChange, after: Membership) -> Change {
         let core = core_membership(&after);
         Change { change, after, core }
     }
 }
 
 /// What openraft needs of a membership: voters that count, and all others that get the log.
-pub(super) fn core_membership(membership: &Membership) -> CoreMembership {
+pub(crate) fn core_membership(membership: &Membership) -> CoreMembership {
     let voters: BTreeSet<MemberId> = membership.counting().collect();
     CoreMembership::new_with_defaults(vec![voters], membership.members.keys().copied())
 }
 
 /// The stored membership as openraft wants it.
-pub(super) fn core_stored_membership(stored: &StoredMembership) -> CoreStoredMembership {
+pub(crate) fn core_stored_membership(stored: &StoredMembership) -> CoreStoredMembership {
     if stored.membership.members.is_empty() {
         return CoreStoredMembership::default();
     }
@@ -103,7 +103,8 @@ pub(super) fn core_stored_membership(stored: &StoredMembership) -> CoreStoredMem
 }
 
 /// openraft, with our parameters.
-pub(super) type Core = openraft::Raft<TypeConfig, super::apply::StateMachineAdapter>;
+pub(crate) type Core =
+    openraft::Raft<TypeConfig, crate::state_machine::apply_thread::StateMachineAdapter>;
 
 /// What an entry carries. Cheap to clone: openraft copies entries often.
 #[derive(Clone, Debug, PartialEq)]
@@ -163,7 +164,7 @@ fn from_core(core: &CoreMembership) -> Membership {
     let voters: BTreeSet<MemberId> = core.voter_ids().collect();
     let peer = |(id, _): (&MemberId, &EmptyNode)| {
         let is_learner = !voters.contains(id);
-        (*id, super::membership::Peer { is_learner, ..Default::default() })
+        (*id, crate::membership::Peer { is_learner, ..Default::default() })
     };
     Membership { members: core.nodes().map(peer).collect::<BTreeMap<_, _>>() }
 }
@@ -192,7 +193,7 @@ pub struct SubmissionResponder<T> {
 }
 
 impl<T> SubmissionResponder<T> {
-    pub(super) fn new(request_id: u64, sink: Arc<dyn SetbackSink>) -> Self {
+    pub(crate) fn new(request_id: u64, sink: Arc<dyn SetbackSink>) -> Self {
         SubmissionResponder { request_id, sink, _result: PhantomData }
     }
 }

@@ -8,8 +8,8 @@ use quorate_etcd_files::wal::{Replay, Writer};
 use quorate_proto::walpb;
 
 use super::codec::entry_log_id;
-use crate::core::{LogId, log_id, mark};
 use crate::error::Fatal;
+use crate::type_config::{LogId, log_id, mark};
 use quorate_storage::{AppliedMark, LogPlace};
 
 /// What to do with a log and a state of two places.

@@ -1,0 +1,6 @@
+//! Linearizable reads.
+//!
+//! [`read_index`] batches the callers on any member. [`quorum_check`] confirms that the leader still has a quorum.
+
+pub(crate) mod quorum_check;
+pub(crate) mod read_index;
