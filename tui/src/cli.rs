@@ -8,7 +8,7 @@ use clap_complete::Shell;
 use quorate_client::{Config, Credentials, Tls};
 
 use crate::file_config::Profile;
-use crate::look::ThemeName;
+use crate::style::ThemeName;
 
 /// Questions are given up after this; a local Status takes a millisecond.
 const TIMEOUT_DEFAULT: &str = "2s";

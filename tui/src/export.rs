@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Effect, Request, World};
-use crate::look::is_drawn;
-use crate::parts::{List, Listing, Row};
+use crate::style::is_drawn;
+use crate::widgets::{List, Listing, Row};
 
 /// Copies the names of the marked rows, or of the selected one; or the rows in full.
 pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request> {
@@ -114,7 +114,7 @@ pub fn json(listing: &Listing) -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::parts::{Cell, Row};
+    use crate::widgets::{Cell, Row};
     use ratatui::style::Style;
 
     /// Quotes, commas and line ends stay inside their cell.

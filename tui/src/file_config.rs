@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use crate::keymap::{Keymap, KeymapError};
-use crate::look::ThemeName;
+use crate::style::ThemeName;
 use crate::system;
 
 /// The file.

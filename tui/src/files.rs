@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_files::OwnerOnly;
 use tempfile::NamedTempFile;
 
-use crate::look::printable;
+use crate::style::printable;
 
 /// Writes a new file and says where it is, or why it could not be written. An existing file is never replaced.
 pub fn write_new(path: &Path, content: &[u8]) -> String {

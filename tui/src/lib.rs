@@ -8,19 +8,19 @@
 //! `run` is the only loop. It never awaits the network: workers send messages, so keys answer while members are down.
 //! `keymap` is the one table of keys, `words` the one table of commands; help, hints and menus are made from them.
 
-pub mod acts;
+pub mod actions;
 pub mod app;
-pub mod ask;
-pub mod choose;
+pub mod query;
+pub mod profile_picker;
 pub mod cli;
 pub mod export;
 pub mod file_config;
 pub mod files;
 pub mod keymap;
-pub mod look;
+pub mod style;
 pub mod once;
 pub mod overlays;
-pub mod parts;
+pub mod widgets;
 pub mod replay;
 pub mod report;
 pub mod run;
@@ -28,5 +28,5 @@ pub mod screens;
 pub mod system;
 pub mod terminal;
 pub mod value;
-pub mod words;
-pub mod work;
+pub mod commands;
+pub mod workers;

@@ -12,16 +12,16 @@ use jiff::tz::TimeZone;
 use quorate_client::{Client, Credentials, EtcdError};
 use quorate_cluster::model::CollectorOptions;
 use quorate_tui::app::{App, Mode, Settings, World};
-use quorate_tui::choose::choose;
+use quorate_tui::profile_picker::choose;
 use quorate_tui::cli::{Flags, Output, generate};
 use quorate_tui::file_config::{self, FileConfig};
 use quorate_tui::keymap::Keymap;
-use quorate_tui::look::{Colours, Look, ThemeName};
+use quorate_tui::style::{Colours, Look, ThemeName};
 use quorate_tui::overlays::Login;
 use quorate_tui::replay::{self, Player};
 use quorate_tui::run::{End, Session};
 use quorate_tui::terminal::Screen;
-use quorate_tui::work::BackupSource;
+use quorate_tui::workers::BackupSource;
 use quorate_tui::{export, once, run};
 
 /// Columns of `--once` where there is no terminal.

@@ -10,7 +10,7 @@ use ratatui::layout::Rect;
 use serde::Serialize;
 
 use crate::app::{App, Message, Place, World, update, verdict, votes};
-use crate::parts::Listing;
+use crate::widgets::Listing;
 use crate::screens;
 
 /// Rates and percentiles need two readings.

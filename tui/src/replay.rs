@@ -17,7 +17,7 @@ use quorate_cluster::model::{ClusterSnapshot, Played, Replay, ReplayError};
 use tokio::sync::mpsc;
 
 use crate::app::{App, Effect, Message, Playing, World, update};
-use crate::ask::{Question, Reply};
+use crate::query::{Question, Reply};
 use crate::files;
 use crate::run::{End, message_of};
 use crate::screens;

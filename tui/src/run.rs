@@ -20,14 +20,14 @@ use quorate_cluster::timeline::Chronicle;
 use tokio::sync::{Notify, mpsc};
 use tokio::task::JoinSet;
 
-use crate::acts::{Audit, BrokenOff, Draft};
+use crate::actions::{Audit, BrokenOff, Draft};
 use crate::app::{App, Effect, Message, World, update};
 use crate::files;
 use crate::overlays::Login;
 use crate::screens;
 use crate::system::{Asked, Signals};
 use crate::terminal::{Screen, give_back_without_output, is_lent};
-use crate::work::{Desk, Runner, follow_backups};
+use crate::workers::{Desk, Runner, follow_backups};
 
 /// Answers that may wait; whoever has one more waits with it.
 const ANSWERS_MAX: usize = 64;

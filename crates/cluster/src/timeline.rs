@@ -3,7 +3,7 @@
 //! The servers' metrics also tell a little of the time before the first picture; such events are marked, as only their order
 //! is sure. Memory is bounded: the oldest events go first.
 
-mod said;
+mod labels;
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -15,7 +15,7 @@ use crate::model::{
     Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
 };
 use crate::plan::ActRecord;
-use said::{change, in_words};
+use labels::{change, in_words};
 
 /// Events kept.
 const EVENTS_MAX: usize = 2_000;

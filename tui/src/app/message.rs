@@ -10,8 +10,8 @@ use quorate_cluster::model::ClusterSnapshot;
 use quorate_cluster::plan::{Act, ActRecord, Plan, Progress};
 
 use super::{Overlay, Place};
-use crate::acts::Draft;
-use crate::ask::{Question, Reply};
+use crate::actions::Draft;
+use crate::query::{Question, Reply};
 use crate::overlays::Login;
 
 /// Something happened.

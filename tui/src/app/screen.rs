@@ -7,10 +7,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use super::{Place, Request, World};
-use crate::ask::Reply;
+use crate::query::Reply;
 use crate::keymap::Action;
 use crate::overlays::Menu;
-use crate::parts::{List, Listing};
+use crate::widgets::{List, Listing};
 
 /// A key that works here, with one word for the hint line; without a word it is only in the help.
 pub type Hint = (Action, &'static str);

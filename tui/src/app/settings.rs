@@ -5,7 +5,7 @@ use std::time::Duration;
 use jiff::tz::TimeZone;
 use quorate_cluster::model::Thresholds;
 
-use crate::work::BackupSource;
+use crate::workers::BackupSource;
 
 /// Values below these prefixes are hidden until they are asked for.
 pub const HIDDEN_ALWAYS: &str = "/registry/secrets/";

@@ -8,11 +8,11 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use quorate_cluster::plan::{Act, Plan, Progress};
 
 use super::{App, Effect, Message, Mode, Place, Request, Screen};
-use crate::acts::{WayBack, job_word};
+use crate::actions::{WayBack, job_word};
 use crate::keymap::Action;
 use crate::overlays::{FilterField, Help, Leave, Palette, Running};
-use crate::parts::{Clicked, Filter};
-use crate::{export, screens, words};
+use crate::widgets::{Clicked, Filter};
+use crate::{export, screens, commands};
 
 /// The intervals that the keys step through.
 const INTERVALS: [Duration; 7] = [
@@ -335,7 +335,7 @@ fn carry_out(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
                 }
                 Vec::new()
             }
-            Request::Run(line) => words::run(&line, &mut app.world),
+            Request::Run(line) => commands::run(&line, &mut app.world),
             Request::Press(action) => act(app, action),
             Request::Begin(act, plan) => begin(app, &act, plan),
             Request::Say(text) => {

@@ -10,10 +10,10 @@ use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role};
 use quorate_cluster::timeline::Chronicle;
 
 use super::{Effect, Request, Settings};
-use crate::acts::{BrokenOff, Draft, Jobs, Replaced};
-use crate::ask::Question;
+use crate::actions::{BrokenOff, Draft, Jobs, Replaced};
+use crate::query::Question;
 use crate::keymap::Keymap;
-use crate::look::{Look, ago};
+use crate::style::{Look, ago};
 
 /// Without a key for so long, `WRITE` ends.
 const WRITE_LIMIT: Duration = Duration::from_mins(30);

@@ -5,8 +5,8 @@ use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Overlay, Request, World};
-use crate::look::Area;
-use crate::parts::{Filter, Input};
+use crate::style::Area;
+use crate::widgets::{Filter, Input};
 
 /// The field.
 #[derive(Debug)]

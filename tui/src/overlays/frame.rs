@@ -6,8 +6,8 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Widget};
 
-use crate::look::{Area, Look, wrap};
-use crate::parts::Scroll;
+use crate::style::{Area, Look, wrap};
+use crate::widgets::Scroll;
 
 /// Wider than this, text is hard to read.
 const WIDTH_MAX: u16 = 118;

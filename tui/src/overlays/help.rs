@@ -7,8 +7,8 @@ use ratatui::text::{Line, Span};
 use super::frame::Dialog;
 use crate::app::{Overlay, Request, Screen, World};
 use crate::keymap::Action;
-use crate::look::Look;
-use crate::parts::Scroll;
+use crate::style::Look;
+use crate::widgets::Scroll;
 
 const WIDTH: u16 = 84;
 

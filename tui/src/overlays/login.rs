@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 
 use super::frame::Dialog;
 use crate::app::{Effect, Overlay, Request, World};
-use crate::parts::{Input, Scroll};
+use crate::widgets::{Input, Scroll};
 
 /// A user with a password.
 #[derive(Clone, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use unicode_width::UnicodeWidthStr;
 use super::frame::{Dialog, text_width};
 use crate::app::{Overlay, Request, World};
 use crate::keymap::Action;
-use crate::parts::Scroll;
+use crate::widgets::Scroll;
 
 const WIDTH: u16 = 76;
 

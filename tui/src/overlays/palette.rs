@@ -8,9 +8,9 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Clear, Widget};
 
 use crate::app::{Overlay, Request, World};
-use crate::look::{Align, Area};
-use crate::parts::Input;
-use crate::words::{self, Completion};
+use crate::style::{Align, Area};
+use crate::widgets::Input;
+use crate::commands::{self, Completion};
 
 /// Completions in sight.
 const SHOWN_MAX: usize = 10;
@@ -51,7 +51,7 @@ impl Palette {
             self.input.set(line.cloned().unwrap_or_default());
             return;
         }
-        let last = words::complete(self.input.text(), world).len().saturating_sub(1);
+        let last = commands::complete(self.input.text(), world).len().saturating_sub(1);
         self.at = if is_up { self.at.saturating_sub(1) } else { (self.at + 1).min(last) };
         self.is_chosen = true;
     }
@@ -61,7 +61,7 @@ impl Overlay for Palette {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         match key.code {
             KeyCode::Enter => {
-                let chosen = words::complete(self.input.text(), world).into_iter().nth(self.at);
+                let chosen = commands::complete(self.input.text(), world).into_iter().nth(self.at);
                 if let Some(chosen) = chosen.filter(|_| self.is_chosen) {
                     self.take(&chosen);
                     // More may follow: what is there is shown first.
@@ -80,7 +80,7 @@ impl Overlay for Palette {
             KeyCode::Up => self.choose(world, true),
             KeyCode::Down => self.choose(world, false),
             KeyCode::Tab => {
-                let completions = words::complete(self.input.text(), world);
+                let completions = commands::complete(self.input.text(), world);
                 if let Some(completion) = completions.get(self.at) {
                     self.take(completion);
                 }
@@ -117,7 +117,7 @@ impl Overlay for Palette {
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let (symbols, theme, whole) = (&world.look.symbols, &world.look.theme, buffer.area);
-        let completions = words::complete(self.input.text(), world);
+        let completions = commands::complete(self.input.text(), world);
         let n_shown = completions.len().min(SHOWN_MAX).min(usize::from(whole.height) / 2);
         let first = (self.at + 1).saturating_sub(n_shown.max(1));
         let height = n_shown as u16 + 2;

@@ -17,8 +17,8 @@ use super::Palette;
 use super::frame::{Dialog, text_width};
 use crate::app::{Mode, Overlay, Request, World};
 use crate::keymap::Action;
-use crate::look::{clip, wrap};
-use crate::parts::{Input, Scroll};
+use crate::style::{clip, wrap};
+use crate::widgets::{Input, Scroll};
 
 const WIDTH: u16 = 118;
 const LABEL_WIDTH: usize = 9;

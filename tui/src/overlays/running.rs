@@ -8,11 +8,11 @@ use unicode_width::UnicodeWidthStr;
 
 use super::frame::{Dialog, text_width};
 use super::{KeyChange, Palette, PlanDialog, ReadFirst};
-use crate::acts::{Job, JobStep, StepState};
+use crate::actions::{Job, JobStep, StepState};
 use crate::app::{Effect, Overlay, Request, World, votes};
 use crate::keymap::Action;
-use crate::look::{ago, clip, wrap};
-use crate::parts::Scroll;
+use crate::style::{ago, clip, wrap};
+use crate::widgets::Scroll;
 
 const WIDTH: u16 = 100;
 

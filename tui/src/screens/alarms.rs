@@ -9,10 +9,10 @@ use quorate_cluster::model::{Alarm, AlarmKind, Value};
 
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::look::{Align, Area, ago};
+use crate::style::{Align, Area, ago};
 use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
-use crate::parts::{Cell, Column, List, Listing, Row, draw_table};
-use crate::words::quoted;
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::commands::quoted;
 
 const COLUMNS: [Column; 3] =
     [Column::words("ALARM", 10, 0), Column::growing("MEMBER", 16), Column::words("ID", 16, 1)];

@@ -5,10 +5,10 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::ask::{Auth, Grant, Question, Reply};
+use crate::query::{Auth, Grant, Question, Reply};
 use crate::keymap::Action;
-use crate::look::{Align, Area, printable};
-use crate::parts::{Cell, Column, List, Listing, Row, draw_table};
+use crate::style::{Align, Area, printable};
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
 /// The parts of the screen.
 const PARTS: [&str; 3] = ["who may what", "users", "roles"];
@@ -78,7 +78,7 @@ impl Access {
         let texts: Vec<Vec<String>> = match self.part {
             0 => who(auth),
             1 => {
-                let user = |user: &crate::ask::User| vec![user.name.clone(), user.roles.join(", ")];
+                let user = |user: &crate::query::User| vec![user.name.clone(), user.roles.join(", ")];
                 auth.users.iter().map(user).collect()
             }
             _ => roles(auth),

@@ -13,8 +13,8 @@ use quorate_cluster::timeline::Weight;
 
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::look::{Align, Area, Look, ago, bytes, distinct, measure_text, measure_title};
-use crate::parts::{Cell, Listing, Row, Scroll};
+use crate::style::{Align, Area, Look, ago, bytes, distinct, measure_text, measure_title};
+use crate::widgets::{Cell, Listing, Row, Scroll};
 
 /// The spans of time that the keys step through.
 const SPANS: [(Duration, &str); 8] = [
@@ -438,7 +438,7 @@ impl Screen for Charts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::look::{Colours, ThemeName};
+    use crate::style::{Colours, ThemeName};
 
     /// 0 is drawn, a gap is not; a tall chart fills from below.
     #[test]

@@ -7,8 +7,8 @@ use quorate_cluster::timeline::{Event, Source, Weight};
 
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::look::{Align, Area, ago};
-use crate::parts::{Cell, Column, List, Listing, Row, draw_table};
+use crate::style::{Align, Area, ago};
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
     [Column::words("TIME", 9, 0), Column::words("FROM", 7, 1), Column::growing("EVENT", 30)];

@@ -11,9 +11,9 @@ use quorate_cluster::plan::script;
 use super::members::{severity_sign, severity_style};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::look::{Align, Area, ago, measure_title, printable, wrap};
+use crate::style::{Align, Area, ago, measure_title, printable, wrap};
 use crate::overlays::{PlanDialog, paragraph};
-use crate::parts::{Cell, Column, List, Listing, Row, Scroll, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Row, Scroll, draw_table};
 
 /// From here on list and finding lie side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;

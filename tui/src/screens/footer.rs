@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::app::App;
 use crate::keymap::Action;
-use crate::look::{Align, Area};
+use crate::style::{Align, Area};
 
 /// Draws the line; hints that do not fit are left out whole, the first ones stay.
 pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {

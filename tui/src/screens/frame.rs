@@ -5,7 +5,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use crate::app::{App, World, verdict, votes};
-use crate::look::{Align, Area, Symbols, wrap};
+use crate::style::{Align, Area, Symbols, wrap};
 
 use super::{footer, header, members, note_bar, replay_bar};
 

@@ -9,7 +9,7 @@ use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
 use crate::app::{App, Mode, verdict, votes};
-use crate::look::{Align, Area, ago, clip};
+use crate::style::{Align, Area, ago, clip};
 
 /// The end of the path keeps at least this much, if it is so long.
 const PATH_MIN: usize = 16;

@@ -9,13 +9,13 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Hint, Place, Request, Screen, World};
-use crate::ask::{Deleted, Found, KeyValue, Question, Reply};
+use crate::query::{Deleted, Found, KeyValue, Question, Reply};
 use crate::keymap::Action;
-use crate::look::{Align, Area, ago, bytes, clip, count, printable, wrap};
+use crate::style::{Align, Area, ago, bytes, clip, count, printable, wrap};
 use crate::overlays::{Menu, MenuEntry};
-use crate::parts::{Cell, Listing, Row, Scroll};
+use crate::widgets::{Cell, Listing, Row, Scroll};
 use crate::value::{Change, View, difference, kind_of, views};
-use crate::words::quoted;
+use crate::commands::quoted;
 
 /// From here on the history lies beside the value.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;

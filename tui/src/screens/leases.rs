@@ -5,11 +5,11 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::ask::{Lease, Leases, Question, Reply};
+use crate::query::{Lease, Leases, Question, Reply};
 use crate::keymap::Action;
-use crate::look::{Align, Area, ago, count, printable};
+use crate::style::{Align, Area, ago, count, printable};
 use crate::overlays::{Menu, MenuEntry};
-use crate::parts::{Cell, Column, List, Listing, Row, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
 /// The list is read again after so many rounds; each lease is a question of its own.
 const ROUNDS_BETWEEN: u64 = 10;

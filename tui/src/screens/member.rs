@@ -15,9 +15,9 @@ use quorate_cluster::model::{
 use super::members::{member_menu, severity_sign, severity_style};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::look::{Area, ago, bytes, count, milliseconds, rate, wrap};
+use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap};
 use crate::overlays::{Menu, field, paragraph};
-use crate::parts::{Cell, Listing, Row, Scroll};
+use crate::widgets::{Cell, Listing, Row, Scroll};
 
 /// From here on the figures stand in two columns.
 const TWO_COLUMNS_WIDTH: u16 = 116;

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use crate::app::World;
-use crate::look::{Align, Area, wrap};
+use crate::style::{Align, Area, wrap};
 
 /// Lines it takes.
 pub const LINES: u16 = 2;

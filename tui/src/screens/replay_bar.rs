@@ -8,7 +8,7 @@ use quorate_cluster::timeline::Weight;
 
 use crate::app::{Playing, World};
 use crate::keymap::Action;
-use crate::look::{Align, Area};
+use crate::style::{Align, Area};
 
 /// Lines it takes.
 pub const LINES: u16 = 2;

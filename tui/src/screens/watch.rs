@@ -7,12 +7,12 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Hint, Place, Request, Screen, World};
-use crate::ask::{Change, News, Question, Reply, reason};
+use crate::query::{Change, News, Question, Reply, reason};
 use crate::keymap::Action;
-use crate::look::{Align, Area, bytes, count, printable, several};
+use crate::style::{Align, Area, bytes, count, printable, several};
 use crate::overlays::{Menu, MenuEntry};
-use crate::parts::{Cell, Column, List, Listing, Row, draw_table};
-use crate::words::quoted;
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::commands::quoted;
 
 /// Changes kept.
 const CHANGES_MAX: usize = 2000;

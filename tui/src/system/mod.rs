@@ -1,12 +1,12 @@
 //! What Linux, macOS and Windows do differently for a program that has the terminal.
 
-mod asked;
+mod shutdown;
 #[cfg(unix)]
 mod unix;
 #[cfg(windows)]
 mod windows;
 
-pub use asked::Asked;
+pub use shutdown::Asked;
 #[cfg(unix)]
 pub use unix::{EDITOR, HOME, Signals, editor, machine_name, set_apart, stop_ourselves};
 #[cfg(windows)]

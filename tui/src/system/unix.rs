@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::asked::Asked;
+use super::shutdown::Asked;
 
 /// The variable that names the user's folder.
 pub const HOME: &str = "HOME";

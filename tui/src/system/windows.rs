@@ -7,7 +7,7 @@ use std::process::Command;
 
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 
-use super::asked::Asked;
+use super::shutdown::Asked;
 
 /// The variable that names the user's folder.
 pub const HOME: &str = "USERPROFILE";

@@ -3,7 +3,7 @@
 //! people look at most; other fields keep their numbers.
 
 use super::protobuf::{Content, Field, bytes, fields, text};
-use crate::look::is_drawn;
+use crate::style::is_drawn;
 
 const MAGIC: &[u8] = b"k8s\0";
 /// Deeper messages are shown as their size.

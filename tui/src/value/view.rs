@@ -1,7 +1,7 @@
 //! The views of a value, the one that fits it best first.
 
 use super::{hex, json, kubernetes};
-use crate::look::is_drawn;
+use crate::style::is_drawn;
 
 /// The most of a value that is drawn; more is for a file, not for a screen.
 const SHOWN_MAX: usize = 256 * 1024;

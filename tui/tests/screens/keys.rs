@@ -12,9 +12,9 @@ use ratatui::layout::Rect;
 use testbed::thorough;
 
 use quorate_tui::app::{App, Effect, Message, Mode, Place, Settings, World, update};
-use quorate_tui::ask::{Found, KeyValue, Reply};
+use quorate_tui::query::{Found, KeyValue, Reply};
 use quorate_tui::keymap::Action;
-use quorate_tui::look::{Colours, Look, ThemeName};
+use quorate_tui::style::{Colours, Look, ThemeName};
 use quorate_tui::screens;
 
 fn app_of(cluster: ClusterSnapshot) -> App {

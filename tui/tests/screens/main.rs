@@ -4,22 +4,22 @@
 
 mod keys;
 mod many_keys;
-mod picture;
+mod golden_file;
 mod scenes;
-mod story;
+mod session;
 
 use std::collections::BTreeMap;
 
 use quorate_cluster::model::{ClusterSnapshot, Value, samples};
-use quorate_tui::choose;
+use quorate_tui::profile_picker;
 use quorate_tui::file_config::Profile;
-use quorate_tui::look::{Colours, Look, ThemeName};
-use quorate_tui::parts::List;
+use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::widgets::List;
 use ratatui::style::Color;
 
-use picture::{Pictures, draw, draw_alone, other_looks, rows};
+use golden_file::{Pictures, draw, draw_alone, other_looks, rows};
 use scenes::{BY_KEYS, by_events};
-use story::Story;
+use session::Story;
 
 /// The usual sizes of terminals.
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
@@ -65,7 +65,7 @@ fn the_list_of_profiles() {
     for (width, height) in SIZES {
         let draw = |look: &Look| {
             draw_alone(width, height, |buffer| {
-                choose::draw(&profiles, &List::default(), look, Some(said), buffer);
+                profile_picker::draw(&profiles, &List::default(), look, Some(said), buffer);
             })
         };
         let dark = look(ThemeName::Dark, true);

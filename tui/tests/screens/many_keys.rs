@@ -5,12 +5,12 @@ use std::collections::{BTreeSet, VecDeque};
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use quorate_cluster::model::samples;
 use quorate_tui::app::{Effect, Message, update};
-use quorate_tui::ask::{Entry, KeyRow, Question, Reply};
+use quorate_tui::query::{Entry, KeyRow, Question, Reply};
 
 use testbed::thorough;
 
-use super::picture::draw;
-use super::story::Story;
+use super::golden_file::draw;
+use super::session::Story;
 
 const N_KEYS: usize = 200_000;
 
@@ -84,7 +84,7 @@ fn press(story: &mut Story, code: KeyCode) {
 fn in_sight(story: &Story) -> Vec<usize> {
     let (width, height) = story.app.world.size;
     let buffer = draw(&story.app, width, height);
-    let rows = super::picture::rows(&buffer);
+    let rows = super::golden_file::rows(&buffer);
     let number = |row: String| {
         let word = row.split_whitespace().find(|word| word.len() == 7 && word.starts_with('k'))?;
         word[1..].parse().ok()

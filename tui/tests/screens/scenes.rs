@@ -2,10 +2,10 @@
 
 use quorate_cluster::model::samples;
 use quorate_cluster::plan::Progress;
-use quorate_tui::acts::{BrokenOff, Entry, Head};
+use quorate_tui::actions::{BrokenOff, Entry, Head};
 use quorate_tui::app::{Message, Playing};
 
-use super::story::Story;
+use super::session::Story;
 
 /// Reached by keys alone, from the opening screen of a cluster with a dead member.
 pub const BY_KEYS: [(&str, &str); 37] = [

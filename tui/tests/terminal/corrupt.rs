@@ -4,7 +4,7 @@ use std::path::Path;
 
 use testbed::{Version, reference};
 
-use crate::acts::{open, quit, type_the_name};
+use crate::actions::{open, quit, type_the_name};
 use crate::cluster::{Cluster, Setup};
 
 const SOUND: &str = "a-sound-value-that-is-nowhere-else";

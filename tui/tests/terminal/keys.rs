@@ -5,7 +5,7 @@ use std::net::TcpListener;
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{Version, reference};
 
-use crate::acts::{open, quit};
+use crate::actions::{open, quit};
 use crate::cluster::{Cluster, Setup};
 use crate::tmux::Terminal;
 use crate::{quorate_server, start_in};

@@ -1,22 +1,22 @@
 //! The real program in a real terminal with a real cluster: what is seen, that keys answer while members hang, that acts are
 //! done and only then, and that the terminal is clean after the end, signals and panics.
 
-mod acts;
+mod actions;
 mod agent;
-#[path = "../../../cluster/tests/model/cluster.rs"]
+#[path = "../../../crates/cluster/tests/model/cluster.rs"]
 mod cluster;
 mod corrupt;
 mod keys;
-mod rest;
+mod idle;
 mod tmux;
-mod ways;
+mod interaction;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use acts::servers;
+use actions::servers;
 use cluster::{Cluster, Setup};
 use tmux::Terminal;
 

@@ -3,13 +3,13 @@
 //! A rule that lacks its figures says so instead of passing: "not known" is not "fine".
 
 mod leader;
-mod machine;
+mod host;
 mod members;
 mod quorum;
 mod remedy;
 mod report;
 mod space;
-mod speed;
+mod latency;
 mod thresholds;
 mod versions;
 

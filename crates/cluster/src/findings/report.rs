@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Place, Remedy, Thresholds, leader, machine, members, quorum, space, speed, versions};
+use super::{Place, Remedy, Thresholds, leader, host, members, quorum, space, latency, versions};
 use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
 
 /// How urgent a finding is.
@@ -225,13 +225,13 @@ pub(super) const RULES: [Rule; 23] = [
     Rule { name: "alarm", check: space::alarm },
     Rule { name: "quota", check: space::quota },
     Rule { name: "fragmentation", check: space::fragmentation },
-    Rule { name: "fsync", check: speed::fsync },
-    Rule { name: "commit", check: speed::commit },
-    Rule { name: "read-latency", check: speed::linearizable_read },
+    Rule { name: "fsync", check: latency::fsync },
+    Rule { name: "commit", check: latency::commit },
+    Rule { name: "read-latency", check: latency::linearizable_read },
     Rule { name: "versions", check: versions::versions },
-    Rule { name: "certificate", check: machine::certificate },
-    Rule { name: "clock", check: machine::clock },
-    Rule { name: "files", check: machine::files },
+    Rule { name: "certificate", check: host::certificate },
+    Rule { name: "clock", check: host::clock },
+    Rule { name: "files", check: host::files },
 ];
 
 /// Runs all rules.

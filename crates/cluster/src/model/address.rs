@@ -1,6 +1,6 @@
 //! The addresses under which a member may be reached, and which endpoint belongs to which member. Pure.
 
-use super::memory::{EndpointMemory, Moment};
+use super::endpoint_cache::{EndpointMemory, Moment};
 use super::observation::ListedMember;
 use super::{Address, Contact, Origin};
 

@@ -6,8 +6,8 @@ use std::collections::BTreeMap;
 
 use super::address::{is_same, leads_to};
 use super::join::member_snapshot;
-use super::judge::is_loopback;
-use super::memory::{EndpointMemory, Moment};
+use super::health::is_loopback;
+use super::endpoint_cache::{EndpointMemory, Moment};
 use super::observation::{ListedMember, MemberListAnswer, StatusAnswer};
 use super::value::NO_ANSWER_YET;
 use super::{

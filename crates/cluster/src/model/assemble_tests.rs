@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::assemble::assemble;
-use super::memory::{EndpointMemory, Moment};
+use super::endpoint_cache::{EndpointMemory, Moment};
 use super::observation::{
     Answer, ListedMember, MemberListAnswer, Observation, ProbeError, Question, StatusAnswer,
 };

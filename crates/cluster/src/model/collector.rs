@@ -16,10 +16,10 @@ use quorate_client::{Client, Config, Endpoint};
 use super::address::{is_same, of};
 use super::assemble::assemble;
 use super::history::LeaderHistory;
-use super::memory::{EndpointMemory, Moment};
+use super::endpoint_cache::{EndpointMemory, Moment};
 use super::observation::{Observation, ProbeError, Question};
 use super::probe::Probe;
-use super::tape::Tape;
+use super::recording::Tape;
 use super::{Access, ClusterSnapshot, Contact, MemberSnapshot, MemberState, Origin};
 
 /// Observations that may wait for the collector; full means that the askers wait.

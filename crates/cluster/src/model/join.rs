@@ -3,8 +3,8 @@
 use jiff::Timestamp;
 
 use super::assemble::Frame;
-use super::life::{health, life};
-use super::memory::EndpointMemory;
+use super::liveness::{health, life};
+use super::endpoint_cache::EndpointMemory;
 use super::observation::{ListedMember, StatusAnswer};
 use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Value};
 

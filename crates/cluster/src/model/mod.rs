@@ -16,9 +16,9 @@ mod histogram;
 mod history;
 mod id;
 mod join;
-mod judge;
-mod life;
-mod memory;
+mod health;
+mod liveness;
+mod endpoint_cache;
 mod metrics;
 mod observation;
 mod peer_report;
@@ -29,7 +29,7 @@ pub mod samples;
 mod series;
 mod snapshot;
 mod state;
-mod tape;
+mod recording;
 mod value;
 mod window;
 
@@ -47,7 +47,7 @@ pub use snapshot::{
 pub use state::{
     Address, Contact, Failure, Fault, Hearing, MemberState, Origin, PeerReport, Refusal,
 };
-pub use tape::{RECORD_VERSION, RecordHeader, Tape};
+pub use recording::{RECORD_VERSION, RecordHeader, Tape};
 pub use value::Value;
 
 use histogram::{Histogram, HistogramWindow};

@@ -5,8 +5,8 @@
 
 use std::time::Duration;
 
-use super::judge::Answered;
-use super::memory::{EndpointMemory, Moment};
+use super::health::Answered;
+use super::endpoint_cache::{EndpointMemory, Moment};
 use super::metrics::Peer;
 use super::{Hearing, MemberId};
 

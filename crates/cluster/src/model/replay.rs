@@ -12,9 +12,9 @@ use serde_json::Value as Json;
 use super::ClusterSnapshot;
 use super::assemble::assemble;
 use super::history::LeaderHistory;
-use super::memory::{EndpointMemory, Moment};
+use super::endpoint_cache::{EndpointMemory, Moment};
 use super::observation::{Observation, Question};
-use super::tape::{FORMAT, Line, RECORD_VERSION, RecordHeader, merge};
+use super::recording::{FORMAT, Line, RECORD_VERSION, RecordHeader, merge};
 use crate::plan::ActRecord;
 
 /// Why a file cannot be played.

@@ -1,6 +1,6 @@
 //! Whether a member lives, and how that is known: the state, the addresses tried, what the other members say.
 //!
-//! Only data and words; [`super::judge`] decides. One rule is behind all of it: silence alone never makes a member dead.
+//! Only data and words; [`super::health`] decides. One rule is behind all of it: silence alone never makes a member dead.
 
 use std::time::Duration;
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use serde::{Serialize, Serializer};
 
-use super::{Plan, accounts, defragment, keys, members, recipes, replace, snapshot_file, space};
+use super::{Plan, auth, defragment, keys, members, alarm_recovery, replace, snapshot_file, space};
 use crate::model::{ClusterSnapshot, MemberId};
 
 /// Something to be done, with all that has to be known for it.
@@ -179,7 +179,7 @@ pub enum AccountChange {
 // Without the passwords.
 impl std::fmt::Debug for AccountChange {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(&accounts::title(self))
+        out.write_str(&auth::title(self))
     }
 }
 
@@ -206,10 +206,10 @@ pub fn plan(cluster: &ClusterSnapshot, act: &Act) -> Plan {
     match act {
         Act::Defragment { members } => defragment::of_members(cluster, members),
         Act::Compact { revision } => space::compact(cluster, *revision),
-        Act::MakeRoom => recipes::make_room(cluster),
+        Act::MakeRoom => alarm_recovery::make_room(cluster),
         Act::Disarm { member } => space::disarm(cluster, *member),
         Act::CureCorruption { member, name, peer_urls } => {
-            recipes::cure_corruption(cluster, *member, name.as_deref(), peer_urls)
+            alarm_recovery::cure_corruption(cluster, *member, name.as_deref(), peer_urls)
         }
         Act::MoveLeader { to } => members::move_leader(cluster, *to),
         Act::AddMember { name, peer_urls } => replace::join(cluster, name, peer_urls),
@@ -227,6 +227,6 @@ pub fn plan(cluster: &ClusterSnapshot, act: &Act) -> Plan {
             keys::delete(cluster, key, *reach, *read_at, *n_keys)
         }
         Act::RevokeLease { lease, n_keys } => keys::revoke_lease(cluster, *lease, *n_keys),
-        Act::Account { change } => accounts::change(cluster, change),
+        Act::Account { change } => auth::change(cluster, change),
     }
 }

@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::fs::{File, OpenOptions};
 use tokio::io::AsyncWriteExt;
 
-use super::make::{StepError, first};
+use super::execute::{StepError, first};
 
 /// Keys read at once.
 const PAGE_KEYS: i64 = 500;

@@ -8,20 +8,20 @@
 //! makes the checks again before every step, on a fresh picture, and refuses to change anything when it is read-only. No
 //! terminal here, and nothing is decided for the operator.
 
-mod accounts;
+mod auth;
 mod act;
 mod checks;
 pub(crate) mod command;
-mod conditions;
-mod contents;
+mod preconditions;
+mod consistency;
 mod defragment;
 mod files;
 mod keys;
-mod look_up;
-mod make;
+mod lost_response;
+mod execute;
 mod members;
 mod progress;
-mod recipes;
+mod alarm_recovery;
 mod replace;
 mod run;
 mod snapshot_file;
@@ -33,11 +33,11 @@ pub use act::{AccountChange, Act, Permission, Reach, plan};
 pub(crate) use checks::ROOM_SHARE;
 pub use command::{script, shell_word};
 pub use defragment::defragment;
-pub use make::{Made, StepError};
+pub use execute::{Made, StepError};
 pub use members::{
     add as member_add, move_leader, promote as member_promote, remove as member_remove,
 };
 pub use progress::{ActRecord, Outcome, Progress, StepRecord};
-pub(crate) use recipes::room_to_win;
+pub(crate) use alarm_recovery::room_to_win;
 pub use run::{ConfirmedPlan, PlanError, Runner};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};

@@ -7,10 +7,10 @@ use jiff::Timestamp;
 use quorate_client::{Client, ClientError, Config};
 use tokio::sync::{mpsc, watch};
 
-use super::conditions::{conditions, patience};
-use super::make::{Made, StepError, make};
+use super::preconditions::{conditions, patience};
+use super::execute::{Made, StepError, make};
 use super::progress::{ActRecord, Outcome, Progress, StepRecord};
-use super::{Action, Plan, Step, Verdict, look_up, wait};
+use super::{Action, Plan, Step, Verdict, lost_response, wait};
 use crate::model::{ClusterSnapshot, Collector};
 
 /// How old the picture may be on which the first step is made without another one.
@@ -336,7 +336,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
             return (Outcome::NotDone, text, failed);
         }
         self.listener.say(Progress::Unknown { step: self.at, text: text.clone() }).await;
-        match look_up::effect(self.runner, &self.step.action).await {
+        match lost_response::effect(self.runner, &self.step.action).await {
             Some(true) => (Outcome::Done, format!("{text}; it was done all the same"), failed),
             Some(false) => (Outcome::NotDone, format!("{text}; it was not done"), failed),
             None => (Outcome::Unknown, text, failed),

@@ -6,12 +6,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::checks::below_quota;
-use super::conditions::{added, has_started};
-use super::make::{Made, StepError, promote as give_vote};
+use super::preconditions::{added, has_started};
+use super::execute::{Made, StepError, promote as give_vote};
 use super::members::{READY_SHARE, ready_share};
 use super::progress::Progress;
 use super::run::{PAUSE, Runner};
-use super::{Action, Check, Verdict, contents};
+use super::{Action, Check, Verdict, consistency};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 
 /// The size after a defragmentation shows a moment later.
@@ -46,7 +46,7 @@ pub(super) async fn run(
             return Err(StepError::Refused("stopped by the operator".into()));
         }
         let state = match action {
-            Action::CompareContents { except } => contents::compare(runner, *except).await?,
+            Action::CompareContents { except } => consistency::compare(runner, *except).await?,
             Action::PromoteAdded { peer_urls } => promote(runner, peer_urls, start).await?,
             _ => look(&*runner.look().await, action, start.elapsed())?,
         };

@@ -9,7 +9,7 @@ use std::time::Duration;
 use testbed::thorough;
 
 use crate::cluster::{Cluster, Setup, free_port};
-use crate::sight::servers;
+use crate::liveness::servers;
 use crate::{is_healthy, wait_for, watch};
 
 /// What people do all day, each time with a new client, which begins with any endpoint.

@@ -3,9 +3,9 @@
 
 mod cluster;
 mod endpoints;
-mod record;
-mod sight;
-mod way;
+mod recording;
+mod liveness;
+mod forwarder;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -1,7 +1,7 @@
 //! Every plan on real members, of etcd 3.4.23, 3.5.1 and 3.7.4 and of Quorate: made to its end, refused where it must be, stopped
 //! between two steps. And every line that a plan prints does the same when a shell runs it.
 
-mod accounts;
+mod auth;
 #[path = "../model/cluster.rs"]
 mod cluster;
 mod corrupt;

@@ -3,7 +3,7 @@
 use super::screen::Keys;
 use super::tree::Node;
 use crate::app::{Effect, Request, World};
-use crate::ask::Entry;
+use crate::query::Entry;
 use crate::keymap::Action;
 
 /// Lines around the selected one that are kept in memory; on high terminals two screenfuls.

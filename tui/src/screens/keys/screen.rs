@@ -10,12 +10,12 @@ use ratatui::text::{Line, Span};
 use super::space::{self, Space};
 use super::tree::{self, Folder, Node};
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::ask::{Reply, reason};
+use crate::query::{Reply, reason};
 use crate::keymap::Action;
-use crate::look::{Align, Area, ago, count, printable, several};
+use crate::style::{Align, Area, ago, count, printable, several};
 use crate::overlays::{Menu, MenuEntry};
-use crate::parts::{Cell, Column, List, Listing, Row, draw_table};
-use crate::words::quoted;
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::commands::quoted;
 
 /// From here on tree and space lie side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 130;

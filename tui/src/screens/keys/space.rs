@@ -6,9 +6,9 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::app::{Effect, Request, World};
-use crate::ask::{News, Question, Reply, Share};
-use crate::look::{bytes, count, percent, printable, rate};
-use crate::parts::{Cell, Column, List, Row};
+use crate::query::{News, Question, Reply, Share};
+use crate::style::{bytes, count, percent, printable, rate};
+use crate::widgets::{Cell, Column, List, Row};
 
 /// Writers are counted for so long.
 const WATCH_SPAN: Duration = Duration::from_secs(10);

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use quorate_client::prefix_end;
 
-use crate::ask::{Entry, KeyRow, Question};
+use crate::query::{Entry, KeyRow, Question};
 
 /// One place of the tree.
 #[derive(Debug)]

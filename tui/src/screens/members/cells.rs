@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use quorate_cluster::model::{MemberSnapshot, MemberState, Role, Value};
 
 use super::columns::{Column, STATE_WIDTH};
-use crate::look::{Look, ago, bytes, count, milliseconds, percent};
+use crate::style::{Look, ago, bytes, count, milliseconds, percent};
 
 /// The word for a member's state: its role while it is well, else what is the matter and since when.
 pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
@@ -150,7 +150,7 @@ fn alarms(member: &MemberSnapshot, look: &Look) -> (String, Style) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::look::{Colours, ThemeName};
+    use crate::style::{Colours, ThemeName};
     use quorate_cluster::model::AlarmKind;
 
     /// A silent member's alarm is marked as old, like every figure, and keeps its colour.

@@ -4,7 +4,7 @@
 use quorate_cluster::model::MemberSnapshot;
 use unicode_width::UnicodeWidthStr;
 
-use crate::look::{Align, count};
+use crate::style::{Align, count};
 
 /// A column of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -9,7 +9,7 @@ use unicode_width::UnicodeWidthStr;
 use quorate_cluster::model::{Finding, Report, Severity};
 
 use crate::app::World;
-use crate::look::{Align, Area, Look, wrap};
+use crate::style::{Align, Area, Look, wrap};
 
 const INDENT: usize = 5;
 

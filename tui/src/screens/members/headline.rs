@@ -12,7 +12,7 @@ use quorate_cluster::model::{ClusterSnapshot, MemberId, Value};
 
 use super::cells::figure;
 use crate::app::World;
-use crate::look::{Align, Area, Look, ago, count, rate};
+use crate::style::{Align, Area, Look, ago, count, rate};
 
 /// On lower terminals labels and figures share one line.
 const HEIGHT_FOR_TWO_LINES: u16 = 26;

@@ -11,8 +11,8 @@ use super::page;
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
-use crate::parts::{Cell, List, Listing, Row, Scroll};
-use crate::words::quoted;
+use crate::widgets::{Cell, List, Listing, Row, Scroll};
+use crate::commands::quoted;
 
 /// The screen.
 #[derive(Debug, Default)]

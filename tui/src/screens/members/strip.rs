@@ -10,7 +10,7 @@ use unicode_width::UnicodeWidthStr;
 use super::cells::figure;
 use super::columns::{Column, place};
 use crate::app::World;
-use crate::look::{Area, Look, bytes, milliseconds};
+use crate::style::{Area, Look, bytes, milliseconds};
 
 /// Draws the strip, unless every column fits, and gives what is below it.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {

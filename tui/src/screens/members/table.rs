@@ -9,8 +9,8 @@ use super::cells::{mark, state_word, text};
 use super::columns::{Column, LEFT, Placed, place};
 use super::screen::{Members, rows};
 use crate::app::World;
-use crate::look::{Align, Area, Look, bytes, distinct, percent};
-use crate::parts::Drawn;
+use crate::style::{Align, Area, Look, bytes, distinct, percent};
+use crate::widgets::Drawn;
 
 /// Lines kept below the table when there are many members: an empty one, and a finding under its heading.
 const LINES_BELOW: usize = 3;

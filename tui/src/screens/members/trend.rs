@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use quorate_cluster::model::Measure;
 
 use crate::app::World;
-use crate::look::{Align, Area, Look, measure_text};
+use crate::style::{Align, Area, Look, measure_text};
 
 /// Lines the panel takes.
 pub const LINES: u16 = 5;

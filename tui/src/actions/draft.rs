@@ -1,0 +1,125 @@
+//! A value in the operator's editor. What was typed is kept until the cluster has it.
+
+use quorate_cluster::plan::Act;
+
+use super::Replaced;
+use crate::app::{Effect, Request, World};
+use crate::query::KeyValue;
+use crate::export;
+use crate::overlays::PlanDialog;
+
+/// A value that is edited.
+#[derive(Debug, Clone, PartialEq)]
+pub struct Draft {
+    /// The key as it was read.
+    pub was: KeyValue,
+    /// What the editor shows first, then what it has left.
+    pub text: Vec<u8>,
+}
+
+impl Draft {
+    /// Opens the editor with the value, or with what was typed into it before and never stored.
+    ///
+    /// # Errors
+    /// An editor would spoil the value.
+    pub fn begin(was: KeyValue, world: &mut World) -> Result<Vec<Request>, String> {
+        if std::str::from_utf8(&was.value).is_err() {
+            return Err(
+                "this is no text, an editor would spoil it. On the key's screen, e writes it \
+                        to a file; quoratectl put KEY <FILE stores one"
+                    .into(),
+            );
+        }
+        let mut requests = Vec::new();
+        let mut text = was.value.clone();
+        let is_open = |draft: &Draft| draft.text != was.value;
+        if let Some(old) = world.drafts.remove(&was.key).filter(is_open) {
+            if old.was.mod_revision == was.mod_revision {
+                text.clone_from(&old.text);
+                // The editor may be left without saving.
+                world.drafts.insert(was.key.clone(), old);
+            } else {
+                // Somebody else has written meanwhile: theirs is edited, ours lies beside it.
+                let path = format!("quorate-edit-{}.txt", export::stamp(world.now)).into();
+                requests.push(Request::Do(Effect::Write { path, content: old.text }));
+            }
+        }
+        requests.push(Request::Do(Effect::Edit(Box::new(Self { was, text }))));
+        Ok(requests)
+    }
+
+    /// The plan that stores what the editor has left.
+    pub fn end(mut self, world: &mut World) -> Vec<Request> {
+        // Editors end the last line, also where the value has no line end.
+        if !self.was.value.ends_with(b"\n") && self.text.ends_with(b"\n") {
+            self.text.pop();
+            if self.text.ends_with(b"\r") && !self.was.value.ends_with(b"\r") {
+                self.text.pop();
+            }
+        }
+        if self.text == self.was.value {
+            world.drafts.remove(&self.was.key);
+            return vec![Request::Say("nothing was changed".into())];
+        }
+        let act = Act::Put {
+            key: self.was.key.clone(),
+            value: self.text.clone(),
+            read_at: self.was.mod_revision,
+            lease: 0,
+        };
+        world.replaced = Some(Replaced { key: self.was.key.clone(), was: Some(self.was.clone()) });
+        world.drafts.insert(self.was.key.clone(), self);
+        vec![Request::Lay(Box::new(PlanDialog::new(act, world)))]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::app::Settings;
+    use crate::style::{Colours, Look, ThemeName};
+
+    fn value(text: &str, mod_revision: i64) -> KeyValue {
+        KeyValue { key: b"/a".to_vec(), value: text.into(), mod_revision, ..KeyValue::default() }
+    }
+
+    fn text_of(requests: &[Request]) -> &[u8] {
+        match requests.last() {
+            Some(Request::Do(Effect::Edit(draft))) => &draft.text,
+            other => panic!("no editor: {other:?}"),
+        }
+    }
+
+    /// What was typed comes back until it is stored, and beside a newer value it lies in a file.
+    #[test]
+    fn what_was_typed_is_kept() {
+        let look = Look::new(ThemeName::Plain, Colours::Sixteen, true);
+        let mut world = World::new(Settings::new(Vec::new()), look, jiff::Timestamp::UNIX_EPOCH);
+        let world = &mut world;
+        let edit = |was: &str, text: &str, world: &mut World| {
+            let draft = Draft { was: value(was, 7), text: text.into() };
+            draft.end(world)
+        };
+        for (was, text) in [("one", "one\n"), ("one", "one\r\n"), ("one\n", "one\n"), ("", "\n")] {
+            assert!(matches!(edit(was, text, world)[..], [Request::Say(_)]), "{was:?} {text:?}");
+        }
+        assert!(matches!(edit("one", "two\n", world)[..], [Request::Lay(_)]));
+        // Neither another key's text nor an editor that was left without saving takes it away.
+        let other = KeyValue { key: b"/b".to_vec(), ..value("", 3) };
+        Draft { was: other, text: b"b".to_vec() }.end(world);
+        for _ in 0..2 {
+            assert_eq!(text_of(&Draft::begin(value("one", 7), world).unwrap()), b"two");
+        }
+        edit("one", "two\n", world);
+        let requests = Draft::begin(value("newer", 8), world).unwrap();
+        assert_eq!(text_of(&requests), b"newer");
+        let kept = Effect::Write {
+            path: "quorate-edit-19700101T000000Z.txt".into(),
+            content: b"two".to_vec(),
+        };
+        assert!(matches!(&requests[0], Request::Do(effect) if *effect == kept), "{requests:?}");
+        edit("one", "two\n", world);
+        assert_eq!(text_of(&Draft::begin(value("two", 9), world).unwrap()), b"two", "it is stored");
+        assert!(Draft::begin(KeyValue { value: vec![0xff], ..value("", 9) }, world).is_err());
+    }
+}

@@ -1,0 +1,384 @@
+//! The words of the palette: what each takes, what it does, and how a line is completed. Menus and findings speak the
+//! same words, so that everything can be typed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use quorate_cluster::model::{AlarmKind, Measure, MemberId};
+use quorate_cluster::plan::Act;
+
+use super::shell::{quoted, split};
+use super::table::{Argument, WORDS};
+use crate::actions::BrokenOff;
+use crate::app::{Effect, Mode, Place, Request, World};
+use crate::file_config::from_home;
+use crate::keymap::Action;
+use crate::style::{ThemeName, measure_of, measure_title};
+use crate::overlays::{
+    AllowWrite, HandOver, KeyChange, PasswordField, PlanDialog, ReadFirst, Running, put_back,
+};
+use crate::workers::{agent_for, backup_of};
+use crate::{export, report};
+
+/// One way to go on with a line.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Completion {
+    /// The whole line after it was taken.
+    pub line: String,
+    /// The word it adds.
+    pub shown: String,
+    /// What follows the word.
+    pub arguments: String,
+    /// What it is.
+    pub help: String,
+    /// How it is confirmed.
+    pub asks: &'static str,
+}
+
+/// The ways to go on with a line, in the order of the table.
+pub fn complete(line: &str, world: &World) -> Vec<Completion> {
+    let Some((name, rest)) = line.split_once(' ') else {
+        let fitting = WORDS.iter().filter(|word| word.name.starts_with(line));
+        return fitting
+            .map(|word| Completion {
+                line: format!("{}{}", word.name, if word.arguments.is_empty() { "" } else { " " }),
+                shown: word.name.into(),
+                arguments: word.arguments.into(),
+                help: word.help.into(),
+                asks: word.asks,
+            })
+            .collect();
+    };
+    let Some(word) = WORDS.iter().find(|word| word.name == name) else { return Vec::new() };
+    let (before, begun) =
+        rest.rsplit_once(' ').map_or(("", rest), |(before, begun)| (before, begun));
+    let gap = if before.is_empty() { "" } else { " " };
+    candidates(word.argument, world)
+        .into_iter()
+        .filter(|(candidate, _)| candidate.starts_with(begun))
+        .map(|(candidate, help)| Completion {
+            line: format!("{name} {before}{gap}{candidate}"),
+            shown: candidate,
+            arguments: String::new(),
+            help,
+            asks: "",
+        })
+        .collect()
+}
+
+fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
+    match argument {
+        Argument::Member => {
+            let members = world.cluster.members.iter();
+            members.map(|member| (member.label(), member.id.to_string())).collect()
+        }
+        Argument::Measure => Measure::ALL
+            .iter()
+            .map(|m| (m.word().to_owned(), measure_title(*m).to_lowercase()))
+            .collect(),
+        Argument::Theme => {
+            ThemeName::ALL.iter().map(|name| (name.word().to_owned(), String::new())).collect()
+        }
+        Argument::Word => {
+            WORDS.iter().map(|word| (word.name.to_owned(), word.help.to_owned())).collect()
+        }
+        Argument::Nothing | Argument::Free => Vec::new(),
+    }
+}
+
+/// Runs a line. What cannot be run says why; nothing is guessed.
+pub fn run(line: &str, world: &mut World) -> Vec<Request> {
+    let words = match split(line.trim_start_matches(':')) {
+        Ok(words) => words,
+        Err(error) => return vec![Request::Say(error)],
+    };
+    let Some((name, arguments)) = words.split_first() else { return Vec::new() };
+    match find(name, arguments, world) {
+        Ok(requests) => requests,
+        Err(reason) => vec![Request::Say(reason)],
+    }
+}
+
+fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
+    let first = arguments.first().map(String::as_str);
+    let prefix = || arguments.join(" ").into_bytes();
+    let place = match name {
+        "members" => match first {
+            Some(member) => Place::Member(world.find_member(member)?),
+            None => Place::Members,
+        },
+        "findings" => Place::Findings(match first {
+            Some(number) => {
+                let number =
+                    number.parse().map_err(|_| format!("{number} is no number of a finding"))?;
+                let n_findings = world.report.findings.len();
+                if !(1..=n_findings).contains(&number) {
+                    return Err(format!("there is no finding {number}, there are {n_findings}"));
+                }
+                Some(number)
+            }
+            None => None,
+        }),
+        "charts" => Place::Charts(match first {
+            Some(word) => Some(measure_of(word).ok_or_else(|| {
+                let words: Vec<&str> = Measure::ALL.iter().map(|measure| measure.word()).collect();
+                format!("{word} is no measure. There are: {}", words.join(", "))
+            })?),
+            None => None,
+        }),
+        "keys" => Place::Keys(prefix()),
+        "key" => Place::Key(prefix()),
+        "watch" => Place::Watch(prefix()),
+        "leases" => Place::Leases,
+        "auth" => Place::Auth,
+        "alarms" => Place::Alarms,
+        "events" => Place::Events,
+        "backup" | "recover" => return hand_over(name, arguments, world),
+        "revoke" => {
+            let id = first.and_then(|id| i64::from_str_radix(id, 16).ok());
+            let lease = id.ok_or("revoke needs a lease's id, as the list shows it")?;
+            return Ok(ReadFirst::ask(KeyChange::Revoke { lease }, world));
+        }
+        "put" | "edit" | "del" => return change_key(name, arguments, world),
+        "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
+            return Ok(vec![open_plan(act(name, arguments, world)?, world)]);
+        }
+        name if name.starts_with("member-") && WORDS.iter().any(|word| word.name == name) => {
+            return Ok(vec![open_plan(member_act(name, arguments, world)?, world)]);
+        }
+        "login" => {
+            let user = first.ok_or("login needs a user's name: login root")?.to_owned();
+            return Ok(vec![Request::Lay(Box::new(PasswordField::new(user)))]);
+        }
+        "put-back" if first.is_none() => return last_change_back(world),
+        "put-back" => return version_back(arguments, world),
+        "act" if first == Some("forget") => return forget_acts(world),
+        "act" => return last_act(world),
+        "report" => {
+            let usual = || format!("quorate-report-{}.txt", export::stamp(world.now));
+            let path = file(&first.map_or_else(usual, str::to_owned));
+            let text = report::text(world);
+            return Ok(vec![Request::Do(Effect::Report { path, text })]);
+        }
+        "theme" => return theme(first, world),
+        "write" => return Ok(write(world)),
+        "help" => return help(first),
+        "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
+        _ => return Err(unknown(name)),
+    };
+    Ok(vec![Request::Go(place)])
+}
+
+fn last_act(world: &World) -> Result<Vec<Request>, String> {
+    let Some(id) = world.jobs.last().map(|job| job.id) else {
+        return Err(match world.broken_off.is_empty() {
+            true => "nothing was done in this session".into(),
+            false => {
+                "nothing was done in this session; what was broken off is told by :findings".into()
+            }
+        });
+    };
+    Ok(vec![Request::Lay(Box::new(Running::new(id)))])
+}
+
+fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
+    let id = world.jobs.last_with_way_back();
+    if let Some(later) = world.jobs.last_deletion_of_many()
+        && id.is_none_or(|id| id < later.id)
+    {
+        let title = &later.title;
+        return Err(format!(
+            "the last change was \"{title}\": quoratectl put-back FILE takes it back"
+        ));
+    }
+    let plan = id.and_then(|id| put_back(id, world));
+    plan.ok_or_else(|| "no key was changed that could be put back".into())
+}
+
+/// A key as it was at a revision.
+fn version_back(arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
+    let wrong =
+        || "put-back takes a key and a revision: put-back /a/b 1234. The key's screen shows them";
+    let [key, revision] = arguments else { return Err(wrong().into()) };
+    let revision = revision.replace([',', '_'], "").parse().ok().filter(|revision| *revision > 0);
+    let (key, revision) = (key.as_bytes().to_vec(), revision.ok_or_else(wrong)?);
+    Ok(ReadFirst::ask(
+        KeyChange::PutBack { key, revision, was: None, is_only_if_gone: false },
+        world,
+    ))
+}
+
+fn open_plan(act: Act, world: &World) -> Request {
+    Request::Lay(Box::new(PlanDialog::new(act, world)))
+}
+
+/// The one member that a word takes.
+fn only(name: &str, arguments: &[String], world: &World) -> Result<MemberId, String> {
+    match arguments {
+        [] => Err(format!("{name} needs a member, for example: {name} {}", example(world))),
+        [member] => world.find_member(member),
+        _ => Err(format!("{name} takes one member")),
+    }
+}
+
+fn act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
+    let members =
+        || arguments.iter().map(|member| world.find_member(member)).collect::<Result<_, _>>();
+    Ok(match name {
+        "defrag" => Act::Defragment { members: members()? },
+        "compact" => {
+            let revision = |text: &String| text.replace([',', '_'], "").parse::<i64>();
+            let revision = arguments.first().map(revision).transpose();
+            Act::Compact { revision: revision.map_err(|_| "compact takes a revision, a number")? }
+        }
+        "disarm" => {
+            let member = arguments.first().map(|member| world.find_member(member)).transpose()?;
+            let mut alarms = world.cluster.alarms.last().into_iter().flatten();
+            // An alarm of space comes back at once unless there is room.
+            match alarms.any(|alarm| alarm.kind == AlarmKind::Nospace) {
+                true if member.is_none() => Act::MakeRoom,
+                _ => Act::Disarm { member },
+            }
+        }
+        "move-leader" => Act::MoveLeader { to: only(name, arguments, world)? },
+        _ => {
+            let (file, member) = match arguments {
+                [file] => (file, None),
+                [file, member] => (file, Some(world.find_member(member)?)),
+                _ => return Err("snapshot needs a file: snapshot etcd.db".into()),
+            };
+            Act::SaveSnapshot { file: self::file(file), member }
+        }
+    })
+}
+
+fn file(name: &str) -> PathBuf {
+    from_home(Path::new(name))
+}
+
+fn member_act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
+    let urls = |urls: &[String]| -> Vec<String> {
+        let all = urls.iter().flat_map(|url| url.split(','));
+        all.map(|url| url.trim().trim_start_matches("--peer-urls=").to_owned()).collect()
+    };
+    Ok(match (name, arguments) {
+        ("member-promote", _) => Act::Promote { member: only(name, arguments, world)? },
+        ("member-remove", _) => Act::Remove { member: only(name, arguments, world)? },
+        ("member-add", [name, peer_urls @ ..]) if !peer_urls.is_empty() => {
+            Act::AddMember { name: name.clone(), peer_urls: urls(peer_urls) }
+        }
+        ("member-add", _) => {
+            return Err(
+                "member-add needs a name and a peer URL: member-add n4 https://10.0.0.4:2380"
+                    .into(),
+            );
+        }
+        ("member-update", [member, peer_urls @ ..]) if !peer_urls.is_empty() => {
+            Act::UpdatePeerUrls { member: world.find_member(member)?, peer_urls: urls(peer_urls) }
+        }
+        ("member-replace", [member, rest @ ..]) => Act::Replace {
+            member: world.find_member(member)?,
+            name: rest.first().cloned(),
+            peer_urls: urls(rest.get(1..).unwrap_or_default()),
+        },
+        _ => return Err(format!("{name} needs a member, for example: {name} {}", example(world))),
+    })
+}
+
+fn hand_over(name: &str, arguments: &[String], world: &World) -> Result<Vec<Request>, String> {
+    if name == "recover" {
+        // The profile's agent knows the store; what is typed counts more.
+        let of_profile = agent_for(&world.settings.backup, &["recover"])
+            .filter(|_| !arguments.iter().any(|argument| argument.starts_with("--store")));
+        let usual = || vec!["quorate-backup-agent".to_owned(), "recover".to_owned()];
+        let mut program = of_profile.unwrap_or_else(usual);
+        program.extend(arguments.iter().cloned());
+        return Ok(vec![Request::Lay(Box::new(HandOver::recover(program)))]);
+    }
+    match &world.settings.backup[..] {
+        [] => Err("the profile names no backup command: see backup in docs/dashboard.md".into()),
+        program => {
+            let program = backup_of(program, &world.cluster.access);
+            Ok(vec![Request::Lay(Box::new(HandOver::backup(program)))])
+        }
+    }
+}
+
+/// Forgets the acts on this cluster that were broken off.
+fn forget_acts(world: &mut World) -> Result<Vec<Request>, String> {
+    let cluster = world.cluster.cluster_id.last().map(ToString::to_string);
+    let is_here = |act: &BrokenOff| Some(&act.head.cluster) == cluster.as_ref();
+    let (gone, kept): (Vec<_>, Vec<_>) = world.broken_off.drain(..).partition(is_here);
+    world.broken_off = kept;
+    if gone.is_empty() {
+        return Err("no act on this cluster was broken off".into());
+    }
+    let newest = Arc::clone(&world.cluster);
+    world.judge(&newest);
+    let paths = gone.into_iter().map(|act| act.path).collect();
+    Ok(vec![Request::Do(Effect::ForgetActs(paths)), Request::Say("forgotten".into())])
+}
+
+/// Keys are read before the plan is made: it holds only as long as they are as they were.
+fn change_key(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
+    let is_prefix = arguments.iter().any(|argument| argument == "--prefix");
+    let words: Vec<&String> = arguments.iter().filter(|argument| *argument != "--prefix").collect();
+    let change = match (name, &words[..]) {
+        ("put", [key, value]) => {
+            KeyChange::Put { key: key.as_bytes().to_vec(), value: value.as_bytes().to_vec() }
+        }
+        ("put", [_, _, _, ..]) => {
+            return Err("put takes one value: quote it if there are spaces in it".into());
+        }
+        ("edit", _) if world.mode == Mode::ReadOnly => {
+            return Err("read-only: :write allows acts, then edit it".into());
+        }
+        ("edit", [key]) => KeyChange::Edit { key: key.as_bytes().to_vec() },
+        ("edit", _) => return Err("edit needs a key: edit /a/b".into()),
+        ("put", _) => return Err("put needs a key and a value: put /a/b 'text'".into()),
+        (_, [key]) => KeyChange::Delete { key: key.as_bytes().to_vec(), is_prefix },
+        _ => return Err("del needs a key: del /a/b, or del /a/ --prefix".into()),
+    };
+    Ok(ReadFirst::ask(change, world))
+}
+
+fn example(world: &World) -> String {
+    world.selected().map_or_else(|| "n1".into(), |member| quoted(&member.label()))
+}
+
+fn unknown(name: &str) -> String {
+    let begun = WORDS.iter().find(|word| {
+        name.len() >= 2 && (word.name.starts_with(name) || name.starts_with(word.name))
+    });
+    match begun {
+        Some(word) => format!("there is no word {name}; {} is one", word.name),
+        None => format!("there is no word {name}; Tab shows the words"),
+    }
+}
+
+fn theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> {
+    let name = word.and_then(ThemeName::of).ok_or("the themes are dark, light and plain")?;
+    world.look.change(name);
+    Ok(vec![Request::Do(Effect::Redraw)])
+}
+
+fn write(world: &mut World) -> Vec<Request> {
+    if world.mode == Mode::ReadOnly && world.settings.is_protected {
+        return vec![Request::Lay(Box::new(AllowWrite::default()))];
+    }
+    world.mode = match world.mode {
+        Mode::ReadOnly => Mode::Write,
+        Mode::Write => Mode::ReadOnly,
+    };
+    let text = match world.mode {
+        Mode::Write => "acts are allowed; each is shown as a plan and confirmed. :write ends it",
+        Mode::ReadOnly => "read-only again",
+    };
+    vec![Request::Say(text.into())]
+}
+
+fn help(word: Option<&str>) -> Result<Vec<Request>, String> {
+    let Some(name) = word else { return Ok(vec![Request::Press(Action::Help)]) };
+    let word = WORDS.iter().find(|word| word.name == name).ok_or_else(|| unknown(name))?;
+    Ok(vec![Request::Say(format!("{} {}: {}", word.name, word.arguments, word.help))])
+}

@@ -1,0 +1,136 @@
+//! Another program that gets the terminal for a while: the backup agent, for a backup or for its recovery wizard.
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use ratatui::buffer::Buffer;
+use ratatui::text::{Line, Span};
+
+use super::Palette;
+use super::frame::{Dialog, paragraph, text_width};
+use crate::app::{Effect, Mode, Overlay, Request, World};
+use crate::keymap::Action;
+use crate::style::ago;
+use crate::widgets::{Input, Scroll};
+use crate::commands::quoted;
+
+const WIDTH: u16 = 96;
+
+/// The dialog.
+#[derive(Debug)]
+pub struct HandOver {
+    title: &'static str,
+    text: &'static str,
+    program: Vec<String>,
+    /// Whether the cluster's name has to be typed.
+    is_typed: bool,
+    input: Input,
+    scroll: Scroll,
+}
+
+impl HandOver {
+    /// Takes a backup now.
+    pub fn backup(program: Vec<String>) -> Self {
+        let names_cluster = program.iter().any(|word| word.starts_with("--endpoints"));
+        let text = match names_cluster {
+            true => "The backup agent takes a verified backup now. It only reads the cluster.",
+            false => {
+                "The profile's command takes a backup now, of the cluster that it is set up for."
+            }
+        };
+        Self::new("Plan: take a backup", text, program, false)
+    }
+
+    /// Brings a cluster back that has lost its quorum for good.
+    pub fn recover(program: Vec<String>) -> Self {
+        let text = "The backup agent's wizard takes the terminal. It shows what it found and what would be lost, and asks \
+                    before each step. When it ends, this screen comes back.";
+        Self::new("Plan: recover a cluster that has lost its quorum for good", text, program, true)
+    }
+
+    fn new(title: &'static str, text: &'static str, program: Vec<String>, is_typed: bool) -> Self {
+        let (input, scroll) = (Input::default(), Scroll::default());
+        Self { title, text, program, is_typed, input, scroll }
+    }
+
+    fn line(&self) -> String {
+        self.program.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
+    }
+
+    fn begin(&self) -> Vec<Request> {
+        vec![Request::Close, Request::Do(Effect::HandOver(self.program.clone()))]
+    }
+}
+
+/// When the last one was taken, as far as that is known.
+fn last_backup(world: &World) -> String {
+    match &world.last_backup {
+        None => "When the last one was taken is not known.".into(),
+        Some(Err(reason)) => format!("When the last one was taken is not known: {reason}"),
+        Some(Ok(None)) => "There is none yet.".into(),
+        Some(Ok(Some(at))) => {
+            let age = ago(world.now.duration_since(*at).unsigned_abs());
+            format!("The last one is {age} old.")
+        }
+    }
+}
+
+impl Overlay for HandOver {
+    fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
+        let is_allowed = !self.is_typed || world.mode == Mode::Write;
+        let is_plain = !key.modifiers.contains(KeyModifiers::CONTROL);
+        match key.code {
+            KeyCode::Enter
+                if self.is_typed && is_allowed && self.input.text().trim() == world.name() =>
+            {
+                return Some(self.begin());
+            }
+            KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
+            KeyCode::Char('y') if !self.is_typed && is_plain => return Some(self.begin()),
+            _ if self.is_typed && is_allowed => {
+                self.input.press(key);
+                return Some(Vec::new());
+            }
+            _ => {}
+        }
+        match world.keymap.action(key)? {
+            Action::Copy | Action::CopyRow => Some(crate::export::copy_text(self.line())),
+            // For `:write`, which the last line speaks of; the dialog stays open below.
+            Action::Palette => Some(vec![Request::Lay(Box::new(Palette::new("")))]),
+            _ => Some(Vec::new()),
+        }
+    }
+
+    fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
+        vec![("Esc".into(), "leave, do nothing")]
+    }
+
+    fn draw(&self, world: &World, buffer: &mut Buffer) {
+        let theme = &world.look.theme;
+        let width = text_width(buffer.area, WIDTH);
+        let mut lines = paragraph(self.text, width, theme.text);
+        if !self.is_typed {
+            lines.extend(paragraph(&last_backup(world), width, theme.text));
+        }
+        lines.push(Line::default());
+        lines.extend(paragraph(&self.line(), width, theme.quiet));
+        let mut footer = vec![Span::styled("[ Cancel ]   ", theme.selected)];
+        if !self.is_typed {
+            footer.push(Span::styled("y", theme.key));
+            footer.push(Span::styled(" do it", theme.text));
+        } else if world.mode == Mode::ReadOnly {
+            footer.push(Span::styled("read-only: :write allows acts", theme.warning));
+        } else {
+            footer.push(Span::styled(format!("type {} to do it: ", world.name()), theme.text));
+            footer.push(Span::styled(self.input.text().to_owned(), theme.strong));
+            footer.push(Span::styled(world.look.symbols.caret, theme.key));
+        }
+        let dialog = Dialog {
+            title: self.title,
+            lines: &lines,
+            footer: Some(Line::from(footer)),
+            scroll: &self.scroll,
+            selected: None,
+            width: WIDTH,
+        };
+        dialog.draw(&world.look, buffer);
+    }
+}

@@ -1,0 +1,55 @@
+//! Asks for the cluster's name before acts are allowed on a protected one.
+
+use crossterm::event::{KeyCode, KeyEvent};
+use ratatui::buffer::Buffer;
+use ratatui::text::{Line, Span};
+
+use super::frame::Dialog;
+use crate::app::{Mode, Overlay, Request, World};
+use crate::widgets::{Input, Scroll};
+
+/// The dialog.
+#[derive(Debug, Default)]
+pub struct AllowWrite {
+    input: Input,
+    scroll: Scroll,
+}
+
+impl Overlay for AllowWrite {
+    fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
+        match key.code {
+            KeyCode::Enter if self.input.text().trim() == world.name() => {
+                world.mode = Mode::Write;
+                return Some(vec![Request::Close, Request::Say("acts are allowed".into())]);
+            }
+            KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
+            _ => self.input.press(key),
+        };
+        Some(Vec::new())
+    }
+
+    fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
+        vec![("Esc".into(), "stay read-only")]
+    }
+
+    fn draw(&self, world: &World, buffer: &mut Buffer) {
+        let theme = &world.look.theme;
+        let name = world.name();
+        let lines = [Line::styled("This cluster is protected. Acts change it.", theme.text)];
+        let footer = Line::from(vec![
+            Span::styled("[ Cancel ]   ", theme.selected),
+            Span::styled(format!("type {name} to allow them: "), theme.text),
+            Span::styled(self.input.text().to_owned(), theme.strong),
+            Span::styled(world.look.symbols.caret, theme.key),
+        ]);
+        let dialog = Dialog {
+            title: "Allow acts?",
+            lines: &lines,
+            footer: Some(footer),
+            scroll: &self.scroll,
+            selected: None,
+            width: 76,
+        };
+        dialog.draw(&world.look, buffer);
+    }
+}

@@ -1,0 +1,109 @@
+//! The list of profiles, before any cluster is asked.
+
+use std::collections::BTreeMap;
+use std::io;
+
+use crossterm::event::{Event, EventStream, KeyCode, KeyEventKind, KeyModifiers};
+use futures::StreamExt;
+use ratatui::buffer::Buffer;
+use ratatui::text::{Line, Span};
+
+use crate::file_config::Profile;
+use crate::keymap::{Action, Keymap};
+use crate::style::{Align, Area, Look};
+use crate::widgets::{Cell, Column, List, Row, draw_table};
+use crate::terminal::Screen;
+
+const COLUMNS: [Column; 3] =
+    [Column::words("CLUSTER", 24, 0), Column::growing("ENDPOINTS", 24), Column::words("", 10, 1)];
+
+/// Lets the operator choose; `None` if the program is to end. `said` is why the last choice did not work.
+///
+/// # Errors
+/// The terminal is gone.
+pub async fn choose(
+    screen: &mut Screen,
+    profiles: &BTreeMap<String, Profile>,
+    keymap: &Keymap,
+    look: &Look,
+    said: Option<&str>,
+) -> io::Result<Option<String>> {
+    let rows = rows(profiles, look);
+    let mut list = List::default();
+    let mut input = EventStream::new();
+    let (mut said, mut is_typing) = (said, false);
+    loop {
+        screen.draw(|buffer| draw(profiles, &list, look, said, buffer))?;
+        let Some(event) = input.next().await else { return Ok(None) };
+        let Event::Key(key) = event? else { continue };
+        let is_interrupt =
+            key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c');
+        if key.kind == KeyEventKind::Release {
+            continue;
+        }
+        match keymap.action(key) {
+            _ if is_interrupt => return Ok(None),
+            Some(Action::Back | Action::Open) if is_typing => (said, is_typing) = (None, false),
+            // Letters of a line that is typed for a cluster are no keys here.
+            _ if is_typing => {}
+            Some(Action::Palette) => {
+                said = Some("no cluster is open: Esc, choose one, then type it there");
+                is_typing = true;
+            }
+            Some(Action::Quit) => return Ok(None),
+            Some(Action::Open) => {
+                if let Some(row) = list.row(&rows) {
+                    return Ok(Some(row.id.clone()));
+                }
+            }
+            Some(action) => {
+                list.act(action, &rows);
+            }
+            None => {}
+        }
+    }
+}
+
+fn rows(profiles: &BTreeMap<String, Profile>, look: &Look) -> Vec<Row> {
+    let row = |(name, profile): (&String, &Profile)| Row {
+        id: name.clone(),
+        sign: None,
+        cells: vec![
+            Cell::text(name.clone(), look.theme.strong),
+            Cell::text(profile.endpoints.join(", "), look.theme.quiet),
+            Cell::text(if profile.protected { "protected" } else { "" }, look.theme.quiet),
+        ],
+    };
+    profiles.iter().map(row).collect()
+}
+
+/// Draws the list.
+pub fn draw(
+    profiles: &BTreeMap<String, Profile>,
+    list: &List,
+    look: &Look,
+    said: Option<&str>,
+    buffer: &mut Buffer,
+) {
+    let rows = rows(profiles, look);
+    let whole = buffer.area;
+    let (symbols, theme) = (&look.symbols, &look.theme);
+    let mut area = Area::new(buffer, whole, symbols);
+    area.line(&Line::styled(" clusters", theme.title));
+    area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
+    if let Some(said) = said {
+        let width = area.width().saturating_sub(4);
+        area.cell(1, 1, Align::Left, symbols.critical, theme.critical);
+        area.cell(3, width, Align::Left, said, theme.text);
+        area.skip();
+        area.skip();
+    }
+    draw_table(&COLUMNS, &rows, list, true, look, &mut area, 2);
+    let last = ratatui::layout::Rect { y: whole.bottom().saturating_sub(1), height: 1, ..whole };
+    Area::new(buffer, last, symbols).line(&Line::from(vec![
+        Span::styled(" Enter", theme.key),
+        Span::styled(" open   ", theme.quiet),
+        Span::styled("q", theme.key),
+        Span::styled(" quit", theme.quiet),
+    ]));
+}

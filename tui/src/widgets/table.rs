@@ -1,0 +1,122 @@
+//! Draws rows as a table. Columns depend on the width alone, so that nothing moves when figures change.
+
+use std::ops::Range;
+
+use super::{Column, Drawn, List, Row};
+use crate::style::{Align, Area, Look};
+
+/// Before the first column: a margin, the mark of the selection, the row's sign.
+const LEFT: usize = 5;
+const GAP: usize = 2;
+
+/// The columns that fit: which, its first cell, its width.
+pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usize)> {
+    let room = width.saturating_sub(LEFT + 1);
+    let mut kept: Vec<usize> = (0..columns.len()).collect();
+    let needed = |kept: &[usize]| {
+        kept.iter().map(|at| columns[*at].width + GAP).sum::<usize>().saturating_sub(GAP)
+    };
+    while kept.len() > 1 && needed(&kept) > room {
+        let Some(last) = kept.iter().enumerate().max_by_key(|(_, at)| columns[**at].rank) else {
+            break;
+        };
+        let last = last.0;
+        kept.remove(last);
+    }
+    let n_growing = kept.iter().filter(|at| columns[**at].is_growing).count();
+    let more = room.saturating_sub(needed(&kept)).checked_div(n_growing).unwrap_or(0);
+    let mut x = LEFT;
+    kept.into_iter()
+        .map(|at| {
+            let width = columns[at].width + if columns[at].is_growing { more } else { 0 };
+            let width = width.min(room);
+            let placed = (at, x, width);
+            x += width + GAP;
+            placed
+        })
+        .collect()
+}
+
+/// Draws headings and rows into what is left of the area, and tells which rows are in sight. `has_focus` shows the
+/// selection; `room` keeps lines below free.
+pub fn draw_table(
+    columns: &[Column],
+    rows: &[Row],
+    list: &List,
+    has_focus: bool,
+    look: &Look,
+    area: &mut Area<'_>,
+    lines_below: usize,
+) -> Range<usize> {
+    let placed = place_columns(columns, area.width());
+    let (left, top) = area.position();
+    let mut drawn = Drawn {
+        rows: Vec::new(),
+        headings: (top, placed.iter().map(|&(at, x, width)| (span(left, x, width), at)).collect()),
+        columns: span(left, 0, area.width()),
+    };
+    for &(at, x, width) in &placed {
+        let column = columns[at];
+        let is_ordered = list.order.column == Some(at);
+        let style = if is_ordered { look.theme.strong } else { look.theme.quiet };
+        area.cell(x, width, column.align, column.heading, style);
+    }
+    area.skip();
+    let shown = list.shown(rows);
+    let room = area.lines_left().saturating_sub(lines_below);
+    if room == 0 {
+        return 0..0;
+    }
+    let selected = list.at(&shown);
+    let window = list.scroll.window_at(selected, shown.len(), room);
+    for at in window.clone() {
+        let row = shown[at];
+        drawn.rows.push((area.position().1, row.id.clone()));
+        let is_selected = has_focus && at == selected;
+        if is_selected {
+            area.cell(1, 1, Align::Left, look.symbols.selected, look.theme.title);
+        }
+        if list.marks.contains(&row.id) {
+            area.cell(2, 1, Align::Left, look.symbols.marked, look.theme.key);
+        }
+        if let Some((sign, style)) = row.sign {
+            area.cell(3, 1, Align::Left, sign, style);
+        }
+        for &(column, x, width) in &placed {
+            let Some(cell) = row.cells.get(column) else { continue };
+            let style =
+                if is_selected { cell.style.patch(look.theme.selected) } else { cell.style };
+            area.cell(x, width, columns[column].align, &cell.text, style);
+        }
+        area.skip();
+    }
+    list.drawn.replace(drawn);
+    window
+}
+
+/// Columns of the screen.
+fn span(left: u16, x: usize, width: usize) -> Range<u16> {
+    let start = left.saturating_add(u16::try_from(x).unwrap_or(u16::MAX));
+    start..start.saturating_add(u16::try_from(width).unwrap_or(u16::MAX))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Where it is narrow whole columns give way, the ones of the highest rank first; the rest is used up.
+    #[test]
+    fn columns_give_way_whole() {
+        let columns = [
+            Column::growing("KEY", 10),
+            Column::figures("SIZE", 8, 1),
+            Column::figures("AGE", 8, 2),
+        ];
+        let kept = |width| place_columns(&columns, width).iter().map(|p| p.0).collect::<Vec<_>>();
+        assert_eq!(kept(60), [0, 1, 2]);
+        assert_eq!(kept(30), [0, 1]);
+        assert_eq!(kept(20), [0]);
+        let placed = place_columns(&columns, 60);
+        assert_eq!(placed[0].2, 60 - 6 - 20);
+    }
+}

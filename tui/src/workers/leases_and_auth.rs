@@ -1,0 +1,79 @@
+//! Reads leases, and users with their roles.
+
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream;
+use quorate_client::proto::authpb::permission::Type;
+use quorate_client::{Client, ClientError, Code, EtcdError};
+
+use crate::query::{Auth, Grant, Lease, Leases, Role, User};
+
+/// Leases looked at; a cluster may have many thousands.
+const LEASES_MAX: usize = 2000;
+/// Questions under way at the same time.
+const AT_ONCE: usize = 8;
+/// Keys told of each lease.
+const KEYS_MAX: usize = 100;
+/// How long one question may take.
+const LIMIT: Duration = Duration::from_secs(5);
+
+/// The leases by the time they have left.
+pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
+    let client = client.with_timeout(Some(LIMIT));
+    let list = client.lease().list().await?;
+    let n_total = list.leases.len() as u64;
+    let ids = list.leases.into_iter().take(LEASES_MAX).map(|lease| lease.id);
+    let ask = |id| {
+        let client = client.clone();
+        async move { client.lease().time_to_live(id, true).await }
+    };
+    let answers: Vec<_> = stream::iter(ids.map(ask)).buffer_unordered(AT_ONCE).collect().await;
+    let mut rows = Vec::new();
+    for answer in answers {
+        let answer = answer?;
+        // It has run out since the list was made.
+        if answer.ttl < 0 {
+            continue;
+        }
+        let keys = answer.keys.into_iter().take(KEYS_MAX).map(|key| key.to_vec()).collect();
+        rows.push(Lease { id: answer.id, left: answer.ttl, granted: answer.granted_ttl, keys });
+    }
+    rows.sort_by_key(|lease| (lease.left, lease.id));
+    Ok(Leases { n_total, rows })
+}
+
+/// Users and roles with what they permit.
+pub async fn auth(client: &Client) -> Result<Auth, ClientError> {
+    let client = client.with_timeout(Some(LIMIT));
+    let calls = client.auth();
+    let is_on = match calls.status().await {
+        Ok(answer) => Some(answer.enabled),
+        Err(error) if error.code() == Code::Unimplemented => None,
+        Err(error) => return Err(error),
+    };
+    let mut auth = Auth { is_on, ..Auth::default() };
+    for name in calls.user_list().await?.users {
+        match calls.user_get(&name).await {
+            Ok(user) => auth.users.push(User { name, roles: user.roles }),
+            // Deleted since the list was made.
+            Err(error) if error.etcd() == Some(EtcdError::UserNameNotFound) => {}
+            Err(error) => return Err(error),
+        }
+    }
+    for name in calls.role_list().await?.roles {
+        let grants = match calls.role_get(&name).await {
+            Ok(role) => role.perm,
+            Err(error) if error.etcd() == Some(EtcdError::RoleNameNotFound) => continue,
+            Err(error) => return Err(error),
+        };
+        let grant = |grant: quorate_client::proto::authpb::Permission| Grant {
+            may_read: grant.perm_type() != Type::Write,
+            may_write: grant.perm_type() != Type::Read,
+            key: grant.key.to_vec(),
+            end: grant.range_end.to_vec(),
+        };
+        auth.roles.push(Role { name, grants: grants.into_iter().map(grant).collect() });
+    }
+    Ok(auth)
+}

@@ -1,0 +1,254 @@
+//! Reads what lies directly below a prefix without reading what lies deeper: the first key of each branch and a count.
+//!
+//! etcd counts all keys of a range whatever the limit, so the difference of two counts is the size of the branch
+//! between them. No range is sorted: etcd would load all of it.
+
+use std::time::{Duration, Instant};
+
+use quorate_client::prefix_end;
+use quorate_client::proto::etcdserverpb as pb;
+
+use super::Source;
+use super::source::ReadError;
+use crate::query::{Entry, KeyRow};
+
+/// Entries of one answer: a screenful or a few.
+const ENTRIES_MAX: usize = 200;
+/// Keys read at once where keys lie side by side, and where branches do.
+const KEYS_MANY: i64 = 200;
+const KEYS_FEW: i64 = 4;
+/// What was not read by then becomes a gap; the screen asks again for what is in sight.
+const TIME_MAX: Duration = Duration::from_millis(700);
+/// Keys are at most this much longer than the prefix they are looked for by; etcd's own limit is the request's size.
+const DEPTH_MAX: usize = 512;
+
+/// What lies directly below `prefix` from `from` up to `to`.
+pub async fn folder(
+    source: &mut Source,
+    prefix: &[u8],
+    from: Vec<u8>,
+    to: Vec<u8>,
+    is_from_end: bool,
+) -> Result<Vec<Entry>, ReadError> {
+    let mut reader = Reader { source, to, revision: 0 };
+    let from = if from.is_empty() { vec![0] } else { from };
+    if !is_from_end {
+        return reader.forward(prefix, from).await;
+    }
+    let (n_all, first) = reader.read(from.clone(), 1).await?;
+    let Some(first) = first.into_iter().next() else { return Ok(Vec::new()) };
+    let mut start = reader.last_keys(prefix, first.key, n_all).await?;
+    // A branch is not cut: it is listed from its beginning.
+    let (_, first) = reader.read(start.clone(), 1).await?;
+    if let Some(branch) = first.first().and_then(|first| branch_of(prefix, &first.key)) {
+        start = start.min(branch);
+    }
+    let start = start.max(from.clone());
+    let (n_rest, _) = reader.read(start.clone(), 1).await?;
+    let mut entries = Vec::new();
+    if n_all > n_rest {
+        entries.push(Entry::Gap { from, to: start.clone(), n_keys: n_all - n_rest });
+    }
+    entries.extend(reader.forward(prefix, start).await?);
+    Ok(entries)
+}
+
+/// The branch below `prefix` that a key lies in: up to the next slash, but a slash right after the prefix belongs to
+/// the name. `None` for a key that lies directly below.
+pub fn branch_of(prefix: &[u8], key: &[u8]) -> Option<Vec<u8>> {
+    let rest = key.get(prefix.len() + 1..)?;
+    let slash = rest.iter().position(|byte| *byte == b'/')?;
+    Some(key[..prefix.len() + 1 + slash + 1].to_vec())
+}
+
+struct Reader<'a> {
+    source: &'a mut Source,
+    to: Vec<u8>,
+    /// All answers are of the revision of the first, so that the counts fit together.
+    revision: i64,
+}
+
+impl Reader<'_> {
+    /// The number of keys from `from` on, and the first `limit` of them.
+    async fn read(&mut self, from: Vec<u8>, limit: i64) -> Result<(u64, Vec<KeyRow>), ReadError> {
+        let request = pb::RangeRequest {
+            key: from.into(),
+            range_end: self.to.clone().into(),
+            limit,
+            keys_only: true,
+            serializable: true,
+            revision: self.revision,
+            ..Default::default()
+        };
+        let answer = self.source.range(request).await?;
+        if self.revision == 0 {
+            self.revision = answer.header.map_or(0, |header| header.revision);
+        }
+        let row = |kv: quorate_client::proto::mvccpb::KeyValue| KeyRow {
+            key: kv.key.to_vec(),
+            version: kv.version,
+            mod_revision: kv.mod_revision,
+            lease: kv.lease,
+        };
+        let n_keys = u64::try_from(answer.count).unwrap_or(0);
+        Ok((n_keys, answer.kvs.into_iter().map(row).collect()))
+    }
+
+    async fn forward(&mut self, prefix: &[u8], from: Vec<u8>) -> Result<Vec<Entry>, ReadError> {
+        let begun = Instant::now();
+        let mut entries = Vec::new();
+        let mut limit = KEYS_FEW;
+        let (mut n_left, mut keys) = self.read(from, limit).await?;
+        while let Some(first) = keys.first() {
+            if entries.len() >= ENTRIES_MAX || begun.elapsed() > TIME_MAX {
+                let (from, to) = (first.key.clone(), self.to.clone());
+                entries.push(Entry::Gap { from, to, n_keys: n_left });
+                break;
+            }
+            let next = if let Some(branch) = branch_of(prefix, &first.key) {
+                limit = KEYS_FEW;
+                let end = prefix_end(&branch).to_vec();
+                // The end of all keys is a zero byte, which no key comes after.
+                if end == [0] {
+                    entries.push(Entry::Folder { prefix: branch, n_keys: n_left });
+                    break;
+                }
+                let (n_after, after) = self.read(end, limit).await?;
+                entries
+                    .push(Entry::Folder { prefix: branch, n_keys: n_left.saturating_sub(n_after) });
+                n_left = n_after;
+                after
+            } else {
+                let n_beside =
+                    keys.iter().take_while(|row| branch_of(prefix, &row.key).is_none()).count();
+                let mut rest = keys.split_off(n_beside);
+                n_left = n_left.saturating_sub(n_beside as u64);
+                let last = keys.last().map(|row| row.key.clone()).unwrap_or_default();
+                entries.extend(keys.into_iter().map(Entry::Key));
+                if rest.is_empty() && n_left > 0 {
+                    limit = KEYS_MANY;
+                    (n_left, rest) = self.read(after(last), limit).await?;
+                }
+                rest
+            };
+            keys = next;
+        }
+        Ok(entries)
+    }
+
+    /// A place with at most a screenful of keys behind it. A count costs etcd as much as there are keys behind the place, so
+    /// the search comes from the end: most of its questions are about places with few or none.
+    async fn last_keys(
+        &mut self,
+        prefix: &[u8],
+        first: Vec<u8>,
+        n_all: u64,
+    ) -> Result<Vec<u8>, ReadError> {
+        let wanted = ENTRIES_MAX as u64;
+        // All keys looked at begin with `base`; `first` is the first of them, `n_after` lie behind them all.
+        let (mut base, mut first, mut n_here, mut n_after) = (prefix.to_vec(), first, n_all, 0);
+        while n_here > wanted && base.len() < prefix.len() + DEPTH_MAX && first.starts_with(&base) {
+            let Some(next) = first.get(base.len()).copied() else {
+                // The base is a key itself; the others follow it.
+                let from = joined(&base, 0);
+                let (n_keys, keys) = self.read(from, 1).await?;
+                let Some(key) = keys.into_iter().next() else { break };
+                (n_here, first) = (n_keys, key.key);
+                continue;
+            };
+            let lowest = u16::from(next) + 1;
+            let n_lowest = self.count_from(&base, lowest).await?;
+            if n_lowest == n_after {
+                // They all go on with the same letter.
+                base.push(next);
+                continue;
+            }
+            let last = self.turning_point(&base, (lowest, 256), |n_keys| n_keys > n_after).await?;
+            let n_last = self.count_from(&base, last).await?;
+            let under = if n_last > wanted {
+                last
+            } else {
+                let is_more = |n_keys| n_keys > wanted;
+                let few = match is_more(n_lowest) {
+                    true => self.turning_point(&base, (lowest, last), is_more).await? + 1,
+                    false => lowest,
+                };
+                let n_few = self.count_from(&base, few).await?;
+                if n_few * 4 >= wanted {
+                    return Ok(joined(&base, few));
+                }
+                // Too few behind it: the others lie under the letter before.
+                n_after = n_few;
+                few - 1
+            };
+            let (n_keys, keys) = self.read(joined(&base, under), 1).await?;
+            let Some(key) = keys.into_iter().next() else { break };
+            base = joined(&base, under);
+            (n_here, first) = (n_keys, key.key);
+        }
+        Ok(base)
+    }
+
+    /// The last byte in a range behind which `holds` is true of the number of keys. It is true at the first and false at the end.
+    async fn turning_point(
+        &mut self,
+        base: &[u8],
+        (mut low, mut high): (u16, u16),
+        holds: impl Fn(u64) -> bool,
+    ) -> Result<u16, ReadError> {
+        while low + 1 < high {
+            let middle = low.midpoint(high);
+            if holds(self.count_from(base, middle).await?) {
+                low = middle;
+            } else {
+                high = middle;
+            }
+        }
+        Ok(low)
+    }
+
+    async fn count_from(&mut self, base: &[u8], byte: u16) -> Result<u64, ReadError> {
+        if byte > 255 {
+            // Behind all keys that begin with the base.
+            let end = prefix_end(base).to_vec();
+            let is_end = end == [0] || (self.to != [0] && end >= self.to);
+            return if is_end { Ok(0) } else { Ok(self.read(end, 1).await?.0) };
+        }
+        let from = joined(base, byte);
+        if self.to != [0] && from >= self.to {
+            return Ok(0);
+        }
+        Ok(self.read(from, 1).await?.0)
+    }
+}
+
+fn joined(base: &[u8], byte: u16) -> Vec<u8> {
+    match u8::try_from(byte) {
+        Ok(byte) => [base, &[byte]].concat(),
+        Err(_) => prefix_end(base).to_vec(),
+    }
+}
+
+/// The smallest key after this one.
+fn after(mut key: Vec<u8>) -> Vec<u8> {
+    key.push(0);
+    key
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A branch ends with its slash; a slash right after the prefix belongs to the name.
+    #[test]
+    fn branches() {
+        let branch = |prefix: &str, key: &str| {
+            branch_of(prefix.as_bytes(), key.as_bytes()).map(|b| String::from_utf8(b).unwrap())
+        };
+        assert_eq!(branch("", "/registry/pods/a").as_deref(), Some("/registry/"));
+        assert_eq!(branch("/registry/", "/registry/pods/a").as_deref(), Some("/registry/pods/"));
+        assert_eq!(branch("/registry/pods/", "/registry/pods/a"), None);
+        assert_eq!(branch("", "plain"), None);
+        assert_eq!(branch("a", "a"), None, "the prefix itself may be a key");
+    }
+}

@@ -1,0 +1,209 @@
+//! A drawn screen as text with its styles, and its comparison with the picture kept in `golden/`, with the other themes, and
+//! with ASCII.
+
+use std::path::Path;
+
+use quorate_tui::app::App;
+use quorate_tui::style::{Colours, Look, Theme, ThemeName};
+use quorate_tui::screens;
+use ratatui::Terminal;
+use ratatui::backend::TestBackend;
+use ratatui::buffer::{Buffer, Cell};
+use ratatui::layout::Rect;
+use ratatui::style::{Color, Modifier, Style};
+use sha2::{Digest, Sha256};
+
+/// The first line of every file.
+const LEGEND: &str = "Right of ┃ the styles, each from a column on: . text, q quiet, T title, S strong or selected, g good, w warning, \
+    C critical, i info, k key, B badge, + added, - removed, b behind a dialog";
+
+/// Draws the whole screen into a terminal made of memory.
+pub fn draw(app: &App, width: u16, height: u16) -> Buffer {
+    let mut terminal =
+        Terminal::new(TestBackend::new(width, height)).expect("memory is a terminal");
+    terminal.draw(|frame| screens::draw(app, frame.buffer_mut())).expect("memory is a terminal");
+    terminal.backend().buffer().clone()
+}
+
+/// Draws something that is no screen of a cluster.
+pub fn draw_alone(width: u16, height: u16, draw: impl FnOnce(&mut Buffer)) -> Buffer {
+    let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
+    draw(&mut buffer);
+    buffer
+}
+
+/// The text, line by line, without trailing spaces.
+pub fn rows(buffer: &Buffer) -> impl Iterator<Item = String> {
+    lines(buffer).map(|row| {
+        let row: String = row.iter().map(|cell| cell.symbol()).collect();
+        row.trim_end().to_owned()
+    })
+}
+
+fn lines(buffer: &Buffer) -> impl Iterator<Item = Vec<&Cell>> {
+    let area = buffer.area;
+    (area.top()..area.bottom())
+        .map(move |y| (area.left()..area.right()).map(|x| &buffer[(x, y)]).collect())
+}
+
+/// Every meaning with its letter in the pictures.
+fn meanings(theme: &Theme) -> [(char, Style); 13] {
+    [
+        ('.', theme.text),
+        ('q', theme.quiet),
+        ('T', theme.title),
+        ('S', theme.strong),
+        ('g', theme.good),
+        ('w', theme.warning),
+        ('C', theme.critical),
+        ('i', theme.info),
+        ('k', theme.key),
+        ('B', theme.badge),
+        ('S', theme.selected),
+        ('+', theme.added),
+        ('-', theme.removed),
+    ]
+}
+
+/// A cell's colours and modifiers.
+type Drawn = (Color, Color, Modifier);
+
+fn drawn(cell: &Cell) -> Drawn {
+    (cell.fg, cell.bg, cell.modifier)
+}
+
+/// How each meaning is drawn: alone, in a selected row, and behind a dialog; with the letter, or `b` behind.
+fn ways(theme: &Theme) -> Vec<(char, Drawn)> {
+    let over = [(None, Style::new()), (None, theme.selected), (Some('b'), theme.behind)];
+    let ways = over.into_iter().flat_map(|(letter, above)| {
+        meanings(theme).map(|(own, style)| {
+            let mut cell = Cell::default();
+            cell.set_style(style).set_style(above);
+            (letter.unwrap_or(own), drawn(&cell))
+        })
+    });
+    ways.collect()
+}
+
+/// Where each meaning begins in a line: `3T 15q` is a title from column 3 on and something quiet from column 15.
+fn styles(row: &[&Cell], theme: &Theme) -> String {
+    let ways = ways(theme);
+    let mut last = None;
+    let mut line = Vec::new();
+    for (x, cell) in row.iter().enumerate().filter(|(_, cell)| cell.symbol() != " ") {
+        let found =
+            ways.iter().find(|(_, way)| *way == drawn(cell)).map_or('?', |(letter, _)| *letter);
+        if last != Some(found) {
+            line.push(format!("{x}{found}"));
+            last = Some(found);
+        }
+    }
+    line.join(" ")
+}
+
+/// Pictures up to this width are kept line by line; of wider ones the file has a digest.
+const WIDTH_KEPT: u16 = 80;
+
+/// One thing at several sizes: a file in `golden/`.
+#[derive(Default)]
+pub struct Pictures {
+    /// What the file holds.
+    kept: String,
+    /// Every picture line by line.
+    whole: String,
+}
+
+impl Pictures {
+    /// Adds a screen.
+    pub fn add(&mut self, app: &App) {
+        let (width, height) = app.world.size;
+        self.add_drawn(&draw(app, width, height), &app.world.look.theme);
+    }
+
+    /// Adds something drawn: each line with the places where its styles begin.
+    pub fn add_drawn(&mut self, buffer: &Buffer, theme: &Theme) {
+        let size = format!("=== {}x{}", buffer.area.width, buffer.area.height);
+        let line = |row: Vec<&Cell>| match styles(&row, theme) {
+            styles if styles.is_empty() => "\n".to_owned(),
+            styles => {
+                row.iter().map(|cell| cell.symbol()).collect::<String>() + "┃" + &styles + "\n"
+            }
+        };
+        let picture: String = lines(buffer).map(line).collect();
+        let picture = picture.trim_end();
+        self.whole += &format!("{size}\n{picture}\n");
+        self.kept += &if buffer.area.width <= WIDTH_KEPT {
+            format!("{size}\n{picture}\n")
+        } else {
+            format!("{size} sha256 {}\n", hex(&Sha256::digest(picture)))
+        };
+    }
+
+    /// Compares them with the file. What was last found right is kept whole beside the built tests, for the next difference.
+    pub fn compare(self, name: &str) {
+        let file = format!("{name}.txt");
+        let golden = Path::new("tests/screens/golden").join(&file);
+        let last = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screens").join(&file);
+        let kept = format!("{LEGEND}\n{}", self.kept);
+        let is_update = std::env::var_os("QUORATE_UPDATE_SCREENS").is_some();
+        if is_update {
+            std::fs::write(&golden, &kept).expect("the golden folder is writable");
+        }
+        if is_update || std::fs::read_to_string(&golden).is_ok_and(|expected| expected == kept) {
+            std::fs::create_dir_all(last.parent().expect("a folder")).expect("a folder");
+            std::fs::write(&last, &self.whole).expect("the target folder is writable");
+            return;
+        }
+        let before = std::fs::read_to_string(&last).unwrap_or_default();
+        let mut lines = before.lines().zip(self.whole.lines());
+        let (before, now) = lines.find(|(before, now)| before != now).unwrap_or_default();
+        panic!(
+            "{name} looks different. The first other line since it was right here:\n{before}\n{now}\n\
+             If this is wanted, run with QUORATE_UPDATE_SCREENS=1 and look at the difference.\n\n{}",
+            self.whole
+        );
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
+}
+
+/// What differs in the other looks, at most a line for each. The light and the plain theme have to show the same text, and each
+/// cell in the style that its meaning has there; in ASCII there is nothing but ASCII, and only what users wrote is a question
+/// mark instead.
+pub fn other_looks(name: &str, draw: &mut dyn FnMut(&Look) -> Buffer) -> Vec<String> {
+    let mut faults = Vec::new();
+    let look = |theme, is_utf8| Look::new(theme, Colours::Many, is_utf8);
+    let (dark_look, ascii_look) = (look(ThemeName::Dark, true), look(ThemeName::Dark, false));
+    let dark = draw(&dark_look);
+    for theme in [ThemeName::Light, ThemeName::Plain] {
+        let look = look(theme, true);
+        let other = draw(&look);
+        let pairs: Vec<(Drawn, Drawn)> = ways(&dark_look.theme)
+            .into_iter()
+            .zip(ways(&look.theme))
+            .map(|(a, b)| (a.1, b.1))
+            .collect();
+        let mut cells = dark.content().iter().zip(other.content()).enumerate();
+        let fault = cells.find(|(_, (dark, cell))| {
+            let fits = pairs.iter().any(|(a, b)| *a == drawn(dark) && *b == drawn(cell));
+            cell.symbol() != dark.symbol() || (cell.symbol() != " " && !fits)
+        });
+        faults.extend(fault.map(|(at, (dark, cell))| {
+            let (x, y) = other.pos_of(at);
+            format!("{name} in {}, column {x}, line {y}: {cell:?} for {dark:?}", theme.word())
+        }));
+    }
+    let ascii = draw(&ascii_look);
+    let letters = |buffer: &Buffer| -> String { rows(buffer).collect() };
+    let (dark, ascii) = (letters(&dark), letters(&ascii));
+    let asks = |text: &str| text.chars().filter(|letter| *letter == '?').count();
+    let of_users =
+        dark.chars().filter(|letter| letter.is_alphabetic() && !letter.is_ascii()).count();
+    let is_ascii = ascii.chars().all(|letter| (' '..='~').contains(&letter));
+    if !is_ascii || asks(&ascii) > asks(&dark) + of_users {
+        faults.push(format!("{name}: a sign without ASCII:\n{ascii}"));
+    }
+    faults
+}

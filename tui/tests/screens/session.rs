@@ -1,0 +1,290 @@
+//! A session on recorded data: keys lead through the screens, and every question is answered from here.
+
+use std::collections::VecDeque;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
+use quorate_cluster::model::{ClusterSnapshot, samples};
+use quorate_cluster::plan::Progress;
+use quorate_tui::app::{App, Effect, Message, Settings, World, update};
+use quorate_tui::query::{
+    Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, News, Question,
+    Reply, Role, Share, User,
+};
+use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::workers::BackupSource;
+
+/// The session.
+pub struct Story {
+    pub app: App,
+    /// What was copied.
+    pub copied: Vec<String>,
+}
+
+/// Rounds before the picture that is shown, so that charts have a past.
+const ROUNDS: u64 = 90;
+
+impl Story {
+    /// A session that has watched a healthy cluster for a while, then this one.
+    pub fn of(cluster: ClusterSnapshot, width: u16, height: u16) -> Self {
+        Self::after(ROUNDS, cluster, width, height)
+    }
+
+    /// A session that has just begun.
+    pub fn new(cluster: ClusterSnapshot, width: u16, height: u16) -> Self {
+        Self::after(0, cluster, width, height)
+    }
+
+    fn after(rounds: u64, cluster: ClusterSnapshot, width: u16, height: u16) -> Self {
+        let end = samples::moment();
+        let begin = end - Duration::from_secs(rounds + 1);
+        let look = Look::new(ThemeName::Dark, Colours::Many, true);
+        let backup = ["quorate-backup-agent", "backup", "now", "--store", "s3://backups/prod-eu"];
+        let settings = Settings {
+            name: Some("prod-eu".into()),
+            backup: backup.map(str::to_owned).into(),
+            backup_source: Some(BackupSource::File("status.json".into())),
+            ..Settings::new(vec!["127.0.0.1:2379".into(), "127.0.0.1:22379".into()])
+        };
+        let mut app = App::new(World::new(settings, look, begin));
+        update(&mut app, Message::Resized(width, height));
+        if cluster.round > 0 && cluster.cluster_id.last().is_some() {
+            for round in 1..=rounds {
+                app.world.now += Duration::from_secs(1);
+                let at = app.world.now;
+                let picture = ClusterSnapshot { at, ..past(round) };
+                update(&mut app, Message::Picture(Arc::new(picture)));
+            }
+        }
+        app.world.now = end;
+        let taken = end - Duration::from_mins(42);
+        update(&mut app, Message::Backup(Ok(Some(taken))));
+        let round = if cluster.round > 0 { rounds + 1 } else { 0 };
+        update(&mut app, Message::Picture(Arc::new(ClusterSnapshot { round, at: end, ..cluster })));
+        Self { app, copied: Vec::new() }
+    }
+
+    /// Presses keys; a line end is Enter. Questions are answered at once.
+    pub fn press(mut self, keys: &str) -> Self {
+        for key in keys.chars() {
+            let code = match key {
+                '\n' => KeyCode::Enter,
+                '\t' => KeyCode::Tab,
+                letter => KeyCode::Char(letter),
+            };
+            self.send(Message::Key(KeyEvent::new(code, KeyModifiers::NONE)));
+        }
+        self
+    }
+
+    /// Something happens outside.
+    pub fn hear(mut self, message: Message) -> Self {
+        self.send(message);
+        self
+    }
+
+    /// The act that was begun last goes on.
+    pub fn act(mut self, progress: &[Progress]) -> Self {
+        let id = self.app.world.jobs.last().expect("an act was begun").id;
+        for progress in progress {
+            self.send(Message::Act { id, progress: progress.clone() });
+        }
+        // What is said about it is gone with the next key.
+        self.app.notice = None;
+        self
+    }
+
+    /// Draws it, as happens between two keys, and presses more.
+    pub fn see_and_press(self, keys: &str) -> Self {
+        let (width, height) = self.app.world.size;
+        super::golden_file::draw(&self.app, width, height);
+        self.press(keys)
+    }
+
+    fn send(&mut self, message: Message) {
+        let mut waiting = VecDeque::from([message]);
+        while let Some(message) = waiting.pop_front() {
+            for effect in update(&mut self.app, message) {
+                match effect {
+                    Effect::Ask { ticket, question, .. } => {
+                        let replies = answer(&question).into_iter().map(Ok);
+                        waiting.extend(replies.map(|reply| Message::Answer { ticket, reply }));
+                    }
+                    Effect::Copy(text) => self.copied.push(text),
+                    _ => {}
+                }
+            }
+        }
+    }
+}
+
+/// A healthy round with figures that move a little.
+fn past(round: u64) -> ClusterSnapshot {
+    let mut cluster = ClusterSnapshot { round, ..samples::healthy() };
+    let wave = (round * 37 % 23) as f64 / 23.0;
+    cluster.puts_per_second = quorate_cluster::model::Value::Known(900.0 + 600.0 * wave);
+    for (at, member) in cluster.members.iter_mut().enumerate() {
+        let ms = 2.0 + 3.0 * wave + at as f64 + if round == 60 { 25.0 } else { 0.0 };
+        let took = Duration::from_secs_f64(ms / 1e3);
+        member.fsync_p99 = quorate_cluster::model::Value::Known(took);
+        member.puts_per_second = quorate_cluster::model::Value::Known(900.0 + 600.0 * wave);
+        let size = (400 << 20) + round * (150 << 10);
+        member.db_size = quorate_cluster::model::Value::Known(size);
+    }
+    cluster
+}
+
+fn folder(prefix: &str, n_keys: u64) -> Entry {
+    Entry::Folder { prefix: prefix.into(), n_keys }
+}
+
+fn key(name: &[u8], mod_revision: i64) -> Entry {
+    Entry::Key(KeyRow { key: name.into(), version: 3, mod_revision, lease: 0 })
+}
+
+fn answer(question: &Question) -> Vec<Reply> {
+    match question {
+        Question::Folder { prefix, .. } if prefix.is_empty() => vec![Reply::Folder(vec![
+            key(b"\x00binary\xff", 7),
+            folder("/registry/", 167_310),
+            key("/größe".as_bytes(), 1_204_001),
+            key(b"compact_rev_key", 1_204_331),
+        ])],
+        Question::Folder { prefix, .. } => vec![Reply::Folder(branch(prefix))],
+        Question::Value { key, revision: 0 } if key == b"/gone" => {
+            vec![Reply::Value(Found::Nothing)]
+        }
+        Question::Value { key, .. } if key == b"/gone" => {
+            vec![Reply::Value(value(key, 1_204_000))]
+        }
+        Question::Value { key, .. } if key == b"/nowhere" => vec![Reply::Value(Found::Nothing)],
+        Question::Deleted { key } => vec![Reply::Deleted(match value(key, 1_204_000) {
+            Found::Value(value) if key == b"/gone" => {
+                Some(Deleted { value, at: 1_203_007, is_last: true })
+            }
+            _ => None,
+        })],
+        Question::Value { key, revision } => vec![Reply::Value(value(key, *revision))],
+        Question::Space { .. } => vec![Reply::Space(vec![
+            share("/registry/pods/", 31_112, 310 << 20),
+            share("/registry/secrets/", 9_130, 240 << 20),
+            share("/registry/events/", 74_870, 150 << 20),
+            share("/registry/leases/", 812, 1_230_000),
+        ])],
+        Question::Watch { .. } => vec![Reply::Watch(News::Begun), Reply::Watch(changes())],
+        Question::Count { .. } => vec![Reply::Count { n_keys: 3, revision: 1_204_331 }],
+        Question::Lease { .. } => vec![Reply::Lease { n_keys: 2 }],
+        Question::Leases => vec![Reply::Leases(leases())],
+        Question::Auth => vec![Reply::Auth(auth())],
+    }
+}
+
+/// What Kubernetes keeps, down to a few keys.
+fn branch(prefix: &[u8]) -> Vec<Entry> {
+    match prefix {
+        b"/registry/" => vec![
+            folder("/registry/configmaps/", 412),
+            folder("/registry/events/", 74_870),
+            folder("/registry/pods/", 31_112),
+            folder("/registry/secrets/", 9_130),
+            folder("/registry/services/", 51_786),
+        ],
+        b"/registry/configmaps/" => vec![
+            folder("/registry/configmaps/default/", 398),
+            folder("/registry/configmaps/kube-system/", 14),
+        ],
+        b"/registry/configmaps/kube-system/" => vec![
+            key(b"/registry/configmaps/kube-system/coredns", 1_204_001),
+            key(b"/registry/configmaps/kube-system/kube-proxy", 811_023),
+            key(b"/registry/configmaps/kube-system/kubeadm-config", 203),
+        ],
+        _ => Vec::new(),
+    }
+}
+
+fn share(prefix: &str, n_keys: u64, bytes: u64) -> Share {
+    Share { prefix: prefix.into(), n_keys, bytes, n_sampled: 20 }
+}
+
+/// Two versions of a text; before them history is compacted.
+fn value(key: &[u8], revision: i64) -> Found {
+    let (mod_revision, version, text) = match revision {
+        0 => (
+            1_204_001,
+            7,
+            "Corefile: |\n  .:53 {\n    forward . 10.20.0.2 10.20.0.3\n    cache 30\n  }\n",
+        ),
+        1_204_000 => (1_190_771, 6, "Corefile: |\n  .:53 {\n    forward . 10.20.0.2\n  }\n"),
+        _ => return Found::Compacted,
+    };
+    Found::Value(KeyValue {
+        key: key.into(),
+        value: text.into(),
+        size: text.len() as u64,
+        create_revision: 812,
+        mod_revision,
+        version,
+        lease: 0,
+        is_local: false,
+    })
+}
+
+fn changes() -> News {
+    let change = |revision, key: &str, is_delete, version| Change {
+        revision,
+        key: key.into(),
+        is_delete,
+        size: 512,
+        version,
+    };
+    News::Changes(vec![
+        change(1_204_332, "/registry/pods/default/web-7c9d-x2k4p", true, 0),
+        change(1_204_333, "/registry/events/default/web-7c9d.18a3f0c2b1", false, 1),
+        change(1_204_334, "/registry/leases/kube-system/kube-scheduler", false, 1_204),
+    ])
+}
+
+fn leases() -> Leases {
+    let lease = |id, left, keys: &[&str]| Lease {
+        id,
+        left,
+        granted: 3600,
+        keys: keys.iter().map(|key| key.as_bytes().to_vec()).collect(),
+    };
+    Leases {
+        n_total: 3,
+        rows: vec![
+            lease(0x694d_9a1f_0c22_e007, 9, &["/registry/masterleases/10.20.0.11"]),
+            lease(0x694d_9a1f_0c22_e011, 14, &["/registry/masterleases/10.20.0.12"]),
+            lease(0x694d_9a1f_0c1f_0003, 3480, &["/registry/events/a", "/registry/events/b"]),
+        ],
+    }
+}
+
+fn auth() -> Auth {
+    let grant = |key: &str, end: &[u8], may_write| Grant {
+        key: key.into(),
+        end: end.into(),
+        may_read: true,
+        may_write,
+    };
+    let user = |name: &str, roles: &[&str]| User {
+        name: name.into(),
+        roles: roles.iter().map(|role| (*role).to_owned()).collect(),
+    };
+    Auth {
+        is_on: Some(true),
+        users: vec![
+            user("root", &["root"]),
+            user("apiserver", &["kube"]),
+            user("backup", &["reader"]),
+            user("old-ci", &[]),
+        ],
+        roles: vec![
+            Role { name: "kube".into(), grants: vec![grant("/registry/", b"/registry0", true)] },
+            Role { name: "reader".into(), grants: vec![grant("\0", b"\0", false)] },
+            Role { name: "root".into(), grants: vec![] },
+        ],
+    }
+}
