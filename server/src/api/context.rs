@@ -1,7 +1,7 @@
 //! What every handler needs, and the steps they share: propose, linearize, fill headers, admit by quota.
 
 use super::auth_caller::LoginOptions;
-use super::auth_passwords::Passwords;
+use super::password_pool::Passwords;
 use super::lease_ids::LeaseIds;
 use super::status;
 use crate::apply::{Outcome, Reply, State};

@@ -1,7 +1,7 @@
 //! The KV service: what only reads is answered here, everything else goes through the log.
 
 use super::auth_caller::Credentials;
-use super::checks;
+use super::validation;
 use super::context::SharedContext;
 use super::slow_log::{RequestStats, SlowApply};
 use super::status;
@@ -54,7 +54,7 @@ impl KvApi {
         let received = request.into_inner();
         let request = received.message();
         stats.set_request(1, request.encoded_len());
-        checks::check_put(request)?;
+        validation::check_put(request)?;
         let cost = put_cost(request);
         let _held = self.context.request_budget.reserve_write(cost)?;
         self.context.admit(cost).await?;
@@ -82,7 +82,7 @@ impl KvApi {
         let mut stats = RequestStats::of(&request, request.get_ref().message());
         let received = request.into_inner();
         let request = received.message();
-        checks::check_txn(request, self.context.limits.txn_ops_max)?;
+        validation::check_txn(request, self.context.limits.txn_ops_max)?;
         let measure = |ops: &[RequestOp]| (ops.len(), ops.iter().map(Message::encoded_len).sum());
         let (success, failure) = (measure(&request.success), measure(&request.failure));
         let response = if is_read_only(request) {
@@ -181,7 +181,7 @@ impl KvApi {
     }
 
     async fn check_read(&self, request: &RangeRequest) -> Result<(), Status> {
-        checks::check_range(request)?;
+        validation::check_range(request)?;
         self.reach(request).await
     }
 
@@ -331,7 +331,7 @@ impl Kv for KvApi {
         let mut stats = RequestStats::of(&request, request.get_ref());
         let request = request.into_inner();
         stats.set_request(0, request.encoded_len());
-        checks::check_range(&request)?;
+        validation::check_range(&request)?;
         let started = Instant::now();
         let response = self.range_now(&credentials, request).await;
         self.note_read(RequestKind::Range, started, &stats, &response, describe_range);
@@ -378,7 +378,7 @@ impl Kv for KvApi {
         let mut stats = RequestStats::of(&request, request.get_ref());
         let request = request.into_inner();
         stats.set_request(0, request.encoded_len());
-        checks::check_delete_range(&request)?;
+        validation::check_delete_range(&request)?;
         let reading = self.reading(request.prev_kv && !request.range_end.is_empty()).await?;
         let proposal =
             InternalRaftRequest { delete_range: Some(request), ..Default::default() }.into();

@@ -3,11 +3,11 @@
 //! Each handler is four steps: check, call, map the error, fill the header. Nothing here changes state except by
 //! proposing.
 
-mod access;
+mod http_access;
 mod auth;
 mod auth_caller;
-mod auth_passwords;
-mod checks;
+mod password_pool;
+mod validation;
 mod cluster;
 mod concurrency;
 mod context;
@@ -25,26 +25,26 @@ mod maintenance;
 #[cfg(test)]
 #[path = "../../../crates/state/src/clock/manual.rs"]
 mod manual_clock;
-mod pages;
+mod http_endpoints;
 mod password;
 mod range_stream;
 mod reads;
 mod request_summary;
 mod router;
-mod scrape;
+mod metrics_endpoint;
 mod services;
 mod slow_log;
 mod snapshot;
 mod status;
-mod straight;
+mod unary_fast_path;
 mod v2;
-mod vars;
+mod debug_vars;
 mod watch;
 mod watch_codec;
-mod watch_rights;
+mod watch_auth;
 
 pub use auth_caller::{LoginOptions, TokenKind};
-pub use auth_passwords::Passwords;
+pub use password_pool::Passwords;
 pub use cluster::{is_in_sync, promote_learner};
 pub use context::{Context, HttpOptions, Limits, SharedContext};
 pub use forward::Forwarded;

@@ -3,11 +3,11 @@
 //! What is the same for all calls is done here once: counting, learner and leader requirements, the text of an
 //! oversized message, slow-call warnings. Handlers see only requests that may be served.
 
-use super::access::Access;
+use super::http_access::Access;
 use super::context::SharedContext;
 use super::slow_log::Rpc;
-use super::straight::{CallerParts, Ending, Handlers, StraightCall};
-use super::{pages, v2};
+use super::unary_fast_path::{CallerParts, Ending, Handlers, StraightCall};
+use super::{http_endpoints, v2};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, Version};
 use hyper::body::Body;
@@ -263,8 +263,8 @@ impl Inner {
         remote: Option<SocketAddr>,
     ) -> Response<ResponseBody> {
         let is_method = self.methods.contains_key(request.uri().path());
-        let refused = pages::without_host(&request)
-            .or_else(|| pages::refused_here(&request, serves, is_method));
+        let refused = http_endpoints::without_host(&request)
+            .or_else(|| http_endpoints::refused_here(&request, serves, is_method));
         if let Some(page) = refused {
             return page.map(ResponseBody::page);
         }
@@ -294,7 +294,7 @@ impl Inner {
 
     async fn page(&self, request: Request<RequestBody>) -> Response<ResponseBody> {
         let (parts, _) = request.into_parts();
-        pages::answer(&self.context, &parts).await.map(ResponseBody::page)
+        http_endpoints::answer(&self.context, &parts).await.map(ResponseBody::page)
     }
 
     fn rpc(&self, entry: &Entry, remote: Option<SocketAddr>) -> Rpc {

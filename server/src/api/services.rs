@@ -9,7 +9,7 @@ use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::lock::LockApi;
 use super::maintenance::MaintenanceApi;
-use super::straight::ANSWER_BYTES_MAX;
+use super::unary_fast_path::ANSWER_BYTES_MAX;
 use super::watch::WatchApi;
 use quorate_proto::etcdserverpb::auth_server::AuthServer;
 use quorate_proto::etcdserverpb::cluster_server::ClusterServer;

@@ -8,7 +8,7 @@ use super::context::SharedContext;
 use super::services::{Encoding, GRPC_OVERHEAD_BYTES};
 use super::status::grpc_text;
 use super::watch_codec::{WatchCodec, WatchFrame};
-use super::watch_rights::WatchRights;
+use super::watch_auth::WatchRights;
 use crate::mvcc::watch::{AsyncWatchStream, Delivery, DeliveryBody, WatchCreate, WatchRefusal};
 use futures::Stream;
 use http::{Request as HttpRequest, Response as HttpResponse};

@@ -4,7 +4,7 @@
 //! starting; unlike etcd, they are warned of. Durations are integer nanoseconds; texts as on the command line are taken
 //! too. A value of the wrong kind is refused: what is passed over could be what keeps strangers out.
 
-use super::old_spellings::{Meaning, OLD_SPELLINGS};
+use super::deprecated::{Meaning, OLD_SPELLINGS};
 use super::parse::{Source, Values, switch_gate};
 use super::{ConfigError, FLAGS, Kind, settle, yaml};
 use serde_yaml_ng::Value;

@@ -219,8 +219,8 @@ mod tests {
     #[test]
     fn honoured_flags_are_read() {
         let readers = [
-            include_str!("checks.rs"),
-            include_str!("defence.rs"),
+            include_str!("validation.rs"),
+            include_str!("safeguards.rs"),
             include_str!("discovery.rs"),
             include_str!("gates.rs"),
             include_str!("log.rs"),

@@ -2,26 +2,26 @@
 //! the result.
 
 mod auth_token;
-mod checks;
-mod defence;
+mod validation;
+mod safeguards;
 mod discovery;
 mod duration;
 mod file;
 mod flags;
 mod gates;
 mod log;
-mod old_spellings;
+mod deprecated;
 mod parse;
 mod reader;
 mod restore;
 mod security;
-mod settle;
+mod normalize;
 mod urls;
 mod yaml;
 
 pub use auth_token::{AuthToken, parse_auth_token};
-pub use checks::{Config, ConfigError};
-pub use defence::Defence;
+pub use validation::{Config, ConfigError};
+pub use safeguards::Defence;
 pub use discovery::{Discovery, DiscoveryService};
 pub use duration::parse_duration;
 pub use flags::{FLAGS, Flag, Kind, Support};
@@ -30,5 +30,5 @@ pub use log::{LogConfig, LogOutput, Rotation};
 pub use parse::{Invocation, Source, Values, parse};
 pub use restore::RestoreArgs;
 pub use security::{ListenerSecurity, Security, TlsVersion};
-use settle::settle;
+use normalize::settle;
 pub use urls::{ListenUrl, UrlError, parse_url_list};

@@ -3,7 +3,7 @@
 //! One or two dashes, `--flag value` or `--flag=value`, bare booleans, the last one of a repeated flag wins. What is
 //! wrong with a flag's shape ends with code 2, as Go's flag package does it, the same in a variable with 1.
 
-use super::old_spellings::{Meaning, OLD_SPELLINGS, OldSpelling};
+use super::deprecated::{Meaning, OLD_SPELLINGS, OldSpelling};
 use super::restore::{self, RestoreArgs};
 use super::{FLAGS, Flag, Kind, Support, file, settle};
 use clap::{Arg, ArgAction, ArgMatches, Command};

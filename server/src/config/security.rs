@@ -1,6 +1,6 @@
 //! The TLS flags: the files and rules of client and peer listeners, and etcd's checks of what fits together. No file is read here.
 
-use super::checks::ConfigError;
+use super::validation::ConfigError;
 use super::reader::Reader;
 use super::urls::ListenUrl;
 use std::path::PathBuf;

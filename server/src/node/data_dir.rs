@@ -5,7 +5,7 @@
 
 use super::error::{Context as _, NodeError, Result, refuse};
 use super::state::backend_options;
-use super::{discovery, join, srv, takeover};
+use super::{discovery, join, migration, srv};
 use crate::config::{Config, Discovery};
 use crate::storage::engine_of;
 use crate::tls::TlsDialer;
@@ -35,14 +35,14 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
     let root = &config.data_dir;
     let (wal_dir, snap_dir) = (config.wal_path(), config.state_path());
     look_around(config)?;
-    let (places, options) = (takeover::Places::of(config), backend_options(config)?);
+    let (places, options) = (migration::Places::of(config), backend_options(config)?);
     let lone = places.clone();
-    tokio::task::spawn_blocking(move || takeover::settle(&places, &options))
+    tokio::task::spawn_blocking(move || migration::settle(&places, &options))
         .await
         .context("the take-over broke off")??;
     let has_log = has_log(&wal_dir)?;
     if has_log {
-        takeover::refuse_lone_log(&lone)?;
+        migration::refuse_lone_log(&lone)?;
     }
     if !has_log && engine_of(&snap_dir.join("state")).context("the state cannot be used")?.is_some()
     {
@@ -100,9 +100,9 @@ pub(super) fn look_around(config: &Config) -> Result<()> {
     for entry in entries {
         let entry = entry.with_context(|| format!("failed to read {}", root.display()))?;
         let (name, path) = (entry.file_name(), entry.path());
-        let known = ["member", "fixtures", "lost+found", takeover::STAGING];
+        let known = ["member", "fixtures", "lost+found", migration::STAGING];
         let is_known = known.iter().any(|known| name == *known)
-            || takeover::is_kept_original(&name)
+            || migration::is_kept_original(&name)
             || wal_dir.starts_with(&path);
         if !is_known {
             tracing::warn!(filename = ?name, data_dir = %root.display(), "found invalid file under data directory");

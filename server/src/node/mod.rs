@@ -19,7 +19,7 @@ mod srv;
 mod state;
 mod stop;
 mod systemd;
-mod takeover;
+mod migration;
 mod watch_threads;
 
 pub use error::NodeError;

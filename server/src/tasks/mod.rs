@@ -6,7 +6,7 @@ mod corruption;
 mod leases;
 mod promotion;
 mod publish;
-mod space;
+mod nospace;
 mod v2;
 mod version;
 
@@ -16,6 +16,6 @@ pub use corruption::{CorruptionCheck, HASH_QUESTION, Inconsistent, answer_hash_q
 pub use leases::LeaseKeeper;
 pub use promotion::promote_learners;
 pub use publish::publish_attributes;
-pub use space::SpaceKeeper;
+pub use nospace::SpaceKeeper;
 pub use v2::V2Keeper;
 pub use version::keep_cluster_version;

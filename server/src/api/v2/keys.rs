@@ -1,10 +1,10 @@
 //! `/v2/keys`: reads from this member's state, writes through the log.
 
-use super::answer::{Answer, from_status, refusal, success};
-use super::begin::begin;
+use super::response::{Answer, from_status, refusal, success};
+use super::first_use::begin;
 use super::form::{Form, is_form, read_form};
 use super::key_request::{Asked, read};
-use super::{guard, json, wait};
+use super::{auth, json, watch};
 use crate::api::auth_caller::Credentials;
 use crate::api::context::{Context, SharedContext};
 use crate::apply::Reply;
@@ -45,8 +45,8 @@ async fn try_answer(
     let form = form(context, parts, body).await?;
     let asked = read(&parts.method, path, &form, now(context))?;
     drop(form);
-    guard::identify(context, parts).await.map_err(|status| from_status(&status))?;
-    let credentials = context.credentials(&guard::call(parts, ()));
+    auth::identify(context, parts).await.map_err(|status| from_status(&status))?;
+    let credentials = context.credentials(&auth::call(parts, ()));
     context.require_root(&credentials).await.map_err(|status| from_status(&status))?;
     match asked {
         Asked::Read { path, is_recursive, is_quorum } => {
@@ -55,7 +55,7 @@ async fn try_answer(
             }
             show(context, path, is_recursive).await
         }
-        Asked::Wait(wish) => wait::answer(context, wish, credentials),
+        Asked::Wait(wish) => watch::answer(context, wish, credentials),
         Asked::Write { request, is_brief } => write(context, &credentials, request, is_brief).await,
     }
 }

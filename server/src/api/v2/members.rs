@@ -1,10 +1,10 @@
 //! `/v2/members` and `/v2/machines`: the cluster as old clients ask for it before they use it. Changes go the way of
 //! version 3, with all its checks.
 
-use super::answer::{Answer, JSON, of_cluster, page};
+use super::response::{Answer, JSON, of_cluster, page};
 use super::form::read_body;
 use super::json::{write_text, write_texts};
-use super::{guard, route};
+use super::{auth, route};
 use crate::api::cluster::ClusterApi;
 use crate::api::context::SharedContext;
 use crate::cluster::Member;
@@ -91,7 +91,7 @@ type Answered = Result<(StatusCode, String), Refused>;
 
 async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> Answered {
     identify(context, parts).await?;
-    let credentials = context.credentials(&guard::call(parts, ()));
+    let credentials = context.credentials(&auth::call(parts, ()));
     context.require_user(&credentials).await.map_err(|status| refused(&status))?;
     let cluster = &context.state.cluster;
     let mut out = String::new();
@@ -118,7 +118,7 @@ async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> Answere
 }
 
 async fn identify(context: &SharedContext, parts: &mut Parts) -> Result<(), Refused> {
-    guard::identify(context, parts).await.map_err(|status| refused(&status))
+    auth::identify(context, parts).await.map_err(|status| refused(&status))
 }
 
 /// The URLs in a change, checked and in order.
@@ -150,7 +150,7 @@ async fn wanted(
 async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> Answered {
     identify(context, parts).await?;
     let peer_ur_ls = wanted(context, parts, body).await?;
-    let request = guard::call(parts, MemberAddRequest { peer_ur_ls, is_learner: false });
+    let request = auth::call(parts, MemberAddRequest { peer_ur_ls, is_learner: false });
     let added = ClusterApi::new(context.clone()).member_add(request).await;
     let member = added.map_err(|status| refused(&status))?.into_inner().member.unwrap_or_default();
     let mut out = String::new();
@@ -173,7 +173,7 @@ async fn update(
     identify(context, parts).await?;
     let id = id_of(name)?;
     let peer_ur_ls = wanted(context, parts, body).await?;
-    let request = guard::call(parts, MemberUpdateRequest { id, peer_ur_ls });
+    let request = auth::call(parts, MemberUpdateRequest { id, peer_ur_ls });
     let updated = ClusterApi::new(context.clone()).member_update(request).await;
     updated.map_err(|status| about(context, id, &status))?;
     Ok((StatusCode::NO_CONTENT, String::new()))
@@ -182,7 +182,7 @@ async fn update(
 async fn remove(context: &SharedContext, parts: &mut Parts, name: &str) -> Answered {
     identify(context, parts).await?;
     let id = id_of(name)?;
-    let request = guard::call(parts, MemberRemoveRequest { id });
+    let request = auth::call(parts, MemberRemoveRequest { id });
     let removed = ClusterApi::new(context.clone()).member_remove(request).await;
     removed.map_err(|status| about(context, id, &status))?;
     Ok((StatusCode::NO_CONTENT, String::new()))
@@ -207,7 +207,7 @@ fn refused(status: &Status) -> Refused {
     if text == EtcdError::MemberExists.text() {
         return Refused(StatusCode::CONFLICT, "membership: ID exists".to_owned());
     }
-    match super::answer::from_status(status).code {
+    match super::response::from_status(status).code {
         quorate_v2::Code::Unauthorized => {
             Refused(StatusCode::UNAUTHORIZED, "Insufficient credentials".to_owned())
         }

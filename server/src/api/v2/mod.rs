@@ -3,16 +3,16 @@
 //!
 //! What the requests do to the keys is `quorate_v2`'s. Reading order: `route`, `keys`, `key_request`, `form`, `json`.
 
-mod answer;
-mod begin;
+mod response;
+mod first_use;
 mod form;
-mod guard;
+mod auth;
 mod json;
 mod key_request;
 mod keys;
 mod members;
 mod route;
 mod stats;
-mod wait;
+mod watch;
 
 pub(super) use route::{answer, is_path};

@@ -1,10 +1,10 @@
 //! Paths and methods of the v2 API.
 
-use super::answer::{Answer, page};
+use super::response::{Answer, page};
 use super::form::unescape;
 use super::{keys, members, stats};
 use crate::api::context::SharedContext;
-use crate::api::pages;
+use crate::api::http_endpoints;
 use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
@@ -47,7 +47,7 @@ pub async fn answer(context: &SharedContext, request: Request<RequestBody>) -> A
         b"/v2/stats/store" if is_get => stats::of_store(context),
         b"/v2/stats/self" | b"/v2/stats/leader" | b"/v2/stats/store" => not_allowed("GET"),
         _ if inside("/v2/auth").is_some() => no_users(context),
-        _ => pages::not_found().map(ResponseBody::page),
+        _ => http_endpoints::not_found().map(ResponseBody::page),
     }
 }
 
@@ -55,12 +55,12 @@ pub async fn answer(context: &SharedContext, request: Request<RequestBody>) -> A
 /// do not show.
 fn no_users(context: &SharedContext) -> Answer {
     let text = r#"{"message":"The v2 API has no users of its own here. Turn on authentication with the v3 API (etcdctl auth enable): the v2 keys are then root's alone."}"#;
-    page(context, StatusCode::NOT_FOUND, super::answer::JSON, Bytes::from_static(text.as_bytes()))
+    page(context, StatusCode::NOT_FOUND, super::response::JSON, Bytes::from_static(text.as_bytes()))
 }
 
 /// What is said to a method that a path does not know.
 pub fn not_allowed(methods: &'static str) -> Answer {
-    let mut response = pages::text_page(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+    let mut response = http_endpoints::text_page(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     if !methods.is_empty() {
         response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     }
@@ -70,7 +70,7 @@ pub fn not_allowed(methods: &'static str) -> Answer {
 /// What Go's server says to a path that it cannot read.
 fn bad_path() -> Answer {
     let mut response =
-        pages::page(StatusCode::BAD_REQUEST, "text/plain; charset=utf-8", "400 Bad Request");
+        http_endpoints::page(StatusCode::BAD_REQUEST, "text/plain; charset=utf-8", "400 Bad Request");
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response.map(ResponseBody::page)
 }

@@ -1,6 +1,6 @@
 //! `/v2/stats`: who leads since when, how far the others are, how often what was asked.
 
-use super::answer::{Answer, JSON, page};
+use super::response::{Answer, JSON, page};
 use super::json::{write_text, write_time};
 use super::keys::now;
 use crate::api::context::SharedContext;

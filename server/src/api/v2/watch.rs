@@ -1,6 +1,6 @@
 //! Waits for changes (`?wait=true`): the head at once, then a line for the event, or one for each of a stream.
 
-use super::answer::{Answer, success};
+use super::response::{Answer, success};
 use super::json;
 use crate::api::auth_caller::Credentials;
 use crate::api::context::SharedContext;

@@ -2,7 +2,7 @@
 
 use super::build::build;
 use super::journal::{Origin, failed};
-use super::places::Places;
+use super::layout::Places;
 use crate::node::error::{Context as _, NodeError, Result, refuse};
 use crate::storage::BackendOptions;
 use quorate_etcd_files::disk::Disk;

@@ -3,7 +3,7 @@
 //! etcd's `memstats` describes the Go runtime and is left out.
 
 use super::context::Context;
-use super::pages::page;
+use super::http_endpoints::page;
 use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde_json::{Map, Value, json};

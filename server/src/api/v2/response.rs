@@ -2,7 +2,7 @@
 
 use super::json;
 use crate::api::context::Context;
-use crate::api::pages;
+use crate::api::http_endpoints;
 use bytes::Bytes;
 use http::header::CONTENT_TYPE;
 use http::{HeaderName, HeaderValue, Response, StatusCode};
@@ -34,7 +34,7 @@ fn status(code: Code) -> StatusCode {
 
 /// A page of this cluster.
 pub fn page(context: &Context, status: StatusCode, kind: &'static str, body: Bytes) -> Answer {
-    of_cluster(context, pages::page(status, kind, body).map(ResponseBody::page))
+    of_cluster(context, http_endpoints::page(status, kind, body).map(ResponseBody::page))
 }
 
 /// Says which cluster answers.

@@ -1,7 +1,7 @@
 //! Builds our directory beside etcd's: the log copied byte by byte, the state from the rows of the database.
 
 use super::journal::{Origin, failed, look};
-use super::places::Places;
+use super::layout::Places;
 use crate::apply::{ImportError, Imported, import};
 use crate::node::error::{Context as _, Result, refuse};
 use crate::raft::{Membership, Peer, StoredMembership};

@@ -1,7 +1,7 @@
 //! The pages over plain HTTP on the client port: health, version, metrics.
 
 use super::context::{Context, SharedContext};
-use super::{scrape, vars};
+use super::{debug_vars, metrics_endpoint};
 use crate::types::ETCD_VERSION;
 use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST};
@@ -21,8 +21,8 @@ pub async fn answer(context: &SharedContext, request: &Parts) -> Response<Bytes>
     match uri.path() {
         "/health" if is_get => health(context, &query).await,
         "/version" if is_get => version(context),
-        "/metrics" => scrape::answer(context, headers),
-        "/debug/vars" if is_get => vars::answer(context),
+        "/metrics" => metrics_endpoint::answer(context, headers),
+        "/debug/vars" if is_get => debug_vars::answer(context),
         "/health" | "/version" | "/debug/vars" => not_allowed(),
         path => match Probe::from_path(path) {
             Some(probe) if is_get => probe.answer(context, &query).await,

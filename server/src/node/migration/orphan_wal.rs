@@ -1,7 +1,7 @@
 //! A log without the state that its first entries build on: whoever went on with it would begin with an empty keyspace, or
 //! fail for ever, since a state made beside it keeps etcd's database from being seen when it is put back.
 
-use super::places::Places;
+use super::layout::Places;
 use crate::node::error::{Context as _, Result, refuse};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::{Reader, Replay};

@@ -1,6 +1,6 @@
 //! `ORIGIN`: the file by whose appearance a take-over is decided, and the moves that follow it.
 
-use super::places::Places;
+use super::layout::Places;
 use crate::node::error::{Context as _, NodeError, Result, refuse};
 use quorate_etcd_files::disk::Disk;
 use quorate_etcd_files::wal;

@@ -1,7 +1,7 @@
 //! `/metrics`: brings what lives elsewhere into the metrics, then writes them down.
 
 use super::context::Context;
-use super::pages::{page, text_page};
+use super::http_endpoints::{page, text_page};
 use crate::metrics::{Metrics, catch_up};
 use crate::types::ETCD_VERSION;
 use bytes::Bytes;

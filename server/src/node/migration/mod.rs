@@ -15,12 +15,12 @@ mod build;
 #[cfg(test)]
 mod damage_tests;
 mod journal;
-mod lone_log;
-mod places;
-mod settle;
+mod orphan_wal;
+mod layout;
+mod migrate;
 #[cfg(test)]
 mod tests;
 
-pub(super) use lone_log::refuse_lone_log;
-pub(super) use places::{Places, STAGING, is_kept_original};
-pub(super) use settle::settle;
+pub(super) use orphan_wal::refuse_lone_log;
+pub(super) use layout::{Places, STAGING, is_kept_original};
+pub(super) use migrate::settle;
