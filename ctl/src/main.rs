@@ -21,7 +21,7 @@ mod go;
 mod password;
 mod print;
 mod progress;
-mod stopped;
+mod offline;
 mod terminal;
 mod v2;
 

@@ -2,7 +2,7 @@
 
 use super::snapshot_file::Files;
 use crate::failure::{Failure, Outcome, exit};
-use crate::stopped::stopped_failure;
+use crate::offline::stopped_failure;
 use crate::terminal::log;
 use quorate_etcd_files::datadir::{Migrated, Schema, migrate};
 use quorate_storage::{Owner, StoppedMember};
@@ -71,7 +71,7 @@ pub fn run_migrate(args: &MigrateArgs, files: &Files) -> Outcome {
         return Err(Failure::new(exit::ERROR, text));
     }
     let migrated = migrate(stopped.data_dir(), target, args.force, files.patience)
-        .map_err(crate::stopped::files_failure)?;
+        .map_err(crate::offline::files_failure)?;
     let shown = target.to_string();
     match migrated {
         Migrated::UpToDate => {

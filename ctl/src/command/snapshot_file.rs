@@ -5,7 +5,7 @@ use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Answer, Printer};
 use crate::progress::Watched;
-use crate::stopped::{export, files_failure};
+use crate::offline::{export, files_failure};
 use crate::terminal::log;
 use quorate_etcd_files::datadir::{
     Access, Claim, DataDir, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,

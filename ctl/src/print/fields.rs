@@ -1,6 +1,6 @@
 //! The fields format: one `"Name" : value` per line, strings quoted as Go quotes them.
 
-use super::answer::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
+use super::output::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
 use crate::go::{format_duration, quote};
 use crate::terminal::print_text;
 use quorate_client::proto::authpb::{Permission, permission};

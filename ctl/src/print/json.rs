@@ -1,7 +1,7 @@
 //! The json format: one line, the messages as Go's struct encoding writes them, not as the gateway does
 //! (`etcd:etcdctl/ctlv3/command/printer.go`).
 
-use super::answer::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
+use super::output::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
 use super::json_object::{Object, bytes, list, string};
 use crate::terminal::print_line;
 use quorate_client::proto::authpb::Permission;

@@ -3,7 +3,7 @@
 //! A printer prints what it is given and decides nothing else. Formats that have no form for an answer say
 //! `… not supported as output format`, as etcdctl does, after the request was done.
 
-mod answer;
+mod output;
 mod fields;
 mod json;
 pub mod json_object;
@@ -12,6 +12,6 @@ mod protobuf;
 mod simple;
 mod table;
 
-pub use answer::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
+pub use output::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
 pub use printer::{Format, Printer};
 pub use simple::interval;

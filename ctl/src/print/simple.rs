@@ -1,6 +1,6 @@
 //! The simple format: lines for people and for `cut`.
 
-use super::answer::{
+use super::output::{
     Answer, EndpointHealth, file_hash_row, hash_rows, member_rows, snapshot_row, status_rows,
 };
 use crate::go::format_duration;

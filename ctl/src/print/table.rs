@@ -1,7 +1,7 @@
 //! The table format: light lines, headers upper-case and centred, cells to the right. Only lists of members and of
 //! endpoints have it.
 
-use super::answer::{
+use super::output::{
     Answer, file_hash_row, hash_rows, health_rows, member_rows, snapshot_row, status_rows,
 };
 use crate::terminal::print_text;

@@ -1,7 +1,7 @@
 //! Reads flags and arguments by the rules of the v2 etcdctl, which are those of Go's `flag` package: one dash or two, and
 //! `-ttl` is one flag, not three. clap knows no such form.
 
-use super::commands::HELP;
+use super::command_table::HELP;
 use super::definition::{Flag, Takes};
 use crate::go::{parse_bool, parse_duration, quote};
 use quorate_input::NotInteger;
@@ -178,7 +178,7 @@ fn one_name_each(used: &[(&'static Flag, String)]) -> Result<(), String> {
 
 #[cfg(test)]
 mod tests {
-    use super::super::commands::{COMMANDS, GLOBAL};
+    use super::super::command_table::{COMMANDS, GLOBAL};
     use super::*;
 
     fn line(name: &str, text: &str) -> Result<Given, String> {

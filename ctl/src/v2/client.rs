@@ -6,7 +6,7 @@
 
 use super::endpoint::Endpoint;
 use super::error::CallError;
-use super::wire::{Wire, read};
+use super::transport::{Wire, read};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;

@@ -1,4 +1,4 @@
-//! What a command line may hold, as plain data: the forms that [`super::commands`] fills, [`super::arguments`] reads by and
+//! What a command line may hold, as plain data: the forms that [`super::command_table`] fills, [`super::arguments`] reads by and
 //! [`super::help`] shows.
 
 /// A command, or a group of commands.

@@ -1,6 +1,6 @@
 //! Help texts of the v2 commands, made from their definitions, in the layout of the v2 etcdctl.
 
-use super::commands::{COMMANDS, GLOBAL, HELP};
+use super::command_table::{COMMANDS, GLOBAL, HELP};
 use super::definition::{Command, Does, Flag, Takes};
 
 /// What `--version` shows, and what this is a twin of.

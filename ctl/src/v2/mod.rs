@@ -12,7 +12,7 @@
 mod arguments;
 mod client;
 mod command;
-mod commands;
+mod command_table;
 mod definition;
 mod endpoint;
 mod error;
@@ -22,9 +22,9 @@ mod keys;
 mod print;
 mod run;
 mod session;
-mod successor;
+mod v3_hint;
 mod tls;
-mod wire;
+mod transport;
 
 pub use run::{is_asked_for, run};
-pub use successor::in_v3;
+pub use v3_hint::in_v3;

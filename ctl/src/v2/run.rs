@@ -2,7 +2,7 @@
 
 use super::arguments::{Order, read};
 use super::command as c;
-use super::commands::{COMMANDS, GLOBAL};
+use super::command_table::{COMMANDS, GLOBAL};
 use super::definition::{Command, Does};
 use super::error::{Ending, Outcome, exit};
 use super::help;

@@ -5,7 +5,7 @@ use super::client::{Client, Limits};
 use super::endpoint::Endpoint;
 use super::error::{CallError, Ending, Outcome, exit};
 use super::tls::{Files, Tls};
-use super::wire::Wire;
+use super::transport::Wire;
 use crate::terminal::print_error;
 use std::time::Duration;
 

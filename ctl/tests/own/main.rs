@@ -3,12 +3,12 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod ends;
+mod termination;
 mod guarded;
 mod output;
 mod pages;
 mod stopped;
-mod typed;
+mod input;
 mod v2;
 
 use std::path::{Path, PathBuf};

@@ -4,7 +4,7 @@
 //! Who was a member is left out: the copy has ids of its own, so that it never takes part in the old cluster. The copy
 //! appears whole or not at all, and never in the place of something else.
 
-use crate::stopped::{files_failure, stopped_failure};
+use crate::offline::{files_failure, stopped_failure};
 use crate::terminal::{log, print_error};
 use crate::v2::error::{Ending, Outcome, exit};
 use crate::v2::session::Session;

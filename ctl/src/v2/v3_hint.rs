@@ -2,7 +2,7 @@
 //! same, made of the words that were typed, to be pasted.
 
 use super::arguments::{Given, Order, read};
-use super::commands::COMMANDS;
+use super::command_table::COMMANDS;
 use crate::go::quote;
 use std::ffi::OsString;
 
