@@ -1,25 +1,22 @@
-//! Quorate's server: a replicated key-value store that speaks etcd v3.7.4.
+//! Quorate's server: a replicated key-value store that is compatible with etcd v3.7.4.
 //!
-//! The modules and the direction of their imports are drawn in `docs/ARCHITECTURE.md`; a test in `xtask` holds them.
+//! `docs/ARCHITECTURE.md` shows the modules and which may import which. A check in `xtask` enforces that.
 
 pub mod api;
-/// What an entry changes.
+/// The state machine that applies log entries.
 pub use quorate_apply as apply;
 pub mod config;
 pub mod logging;
-/// What a member counts.
 pub use quorate_metrics as metrics;
-/// The key-value state.
+/// The multi-version key-value store.
 pub use quorate_mvcc as mvcc;
 pub mod node;
-/// The replicated log.
 pub use quorate_raft as raft;
-/// What members agree on beside the keys.
+/// Replicated state other than keys.
 pub use quorate_state::{alarm, auth, clock, cluster, lease, types};
-/// The state on disk: a crate of its own, so that `quoratectl` can read a stopped member.
+/// On-disk storage. It is a separate crate so that `quoratectl` can read a stopped member.
 pub use quorate_storage as storage;
 pub mod tasks;
-/// TLS of listeners and of calls to peers.
 pub use quorate_tls as tls;
-/// The keys of the v2 API.
+/// The store behind the v2 API.
 pub use quorate_v2 as v2;

@@ -1,4 +1,4 @@
-//! Program entry: arguments in, a member or a restored data directory out. All decisions live in the library.
+//! Entry point: parses the command line, then runs a member or restores a snapshot. The logic is in the library.
 
 use anyhow::Context as _;
 use quorate_server::config::{
@@ -18,7 +18,7 @@ static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    // A member has many small parts of memory: in pages of two megabytes they take twice the room. Not every system has such pages.
+    // The server makes many small allocations, and 2 MB pages would double its memory use. Not every kernel supports this call.
     let _ = rustix::thread::disable_transparent_huge_pages(true);
     let invocation = command_line().and_then(|(args, variables)| parse(args, variables));
     match invocation {
@@ -29,7 +29,7 @@ fn main() -> ExitCode {
         Ok(Invocation::Restore(args)) => match node::restore(&args).context("failed to restore") {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
-                eprintln!("quorate-server: {}", told(&error));
+                eprintln!("quorate-server: {}", format_chain(&error));
                 ExitCode::FAILURE
             }
         },
@@ -56,18 +56,18 @@ fn serve(values: &Values, warnings: &[String]) -> ExitCode {
             signal.into_iter().for_each(StopSignal::end_process);
             ExitCode::SUCCESS
         }
-        Err(error) => fail("failed to run the member", &told(&error.into()), Some(&log)),
+        Err(error) => fail("failed to run the member", &format_chain(&error.into()), Some(&log)),
     }
 }
 
-/// Names with their values.
+/// Environment variables as name and value.
 type Variables = Vec<(String, String)>;
 
-/// The arguments and etcd's variables; other programs' variables may hold any bytes.
+/// Returns the arguments and the `ETCD_*` variables. Other variables are skipped because they need not be UTF-8.
 fn command_line() -> Result<(Vec<String>, Variables), ConfigError> {
     let refused = |what: &str, value: &OsStr| {
         let text = format!("{what} is not UTF-8 text: {}", value.to_string_lossy());
-        ConfigError::Contradiction(text)
+        ConfigError::Invalid(text)
     };
     let text = |arg: OsString| arg.into_string().map_err(|arg| refused("an argument", &arg));
     let args = std::env::args_os().skip(1).map(text).collect::<Result<_, _>>()?;
@@ -80,8 +80,8 @@ fn command_line() -> Result<(Vec<String>, Variables), ConfigError> {
     Ok((args, variables.collect::<Result<_, _>>()?))
 }
 
-/// The steps that failed, outermost first. Several errors name their cause in their own text: it is told once.
-fn told(error: &anyhow::Error) -> String {
+/// Formats an error chain, outermost first. Skips a cause that an outer message already includes.
+fn format_chain(error: &anyhow::Error) -> String {
     let mut text = String::new();
     for cause in error.chain().map(ToString::to_string) {
         if text.contains(&cause) {
@@ -124,15 +124,14 @@ fn exit_code(code: i32) -> ExitCode {
 
 #[cfg(test)]
 mod tests {
-    use super::told;
+    use super::format_chain;
 
-    /// A cause that the text before it already names is not said again.
     #[test]
-    fn a_cause_is_told_once() {
+    fn a_cause_is_printed_once() {
         let cause = std::io::Error::other("disk full");
         let named = anyhow::Error::new(cause).context("failed to write a: disk full. Make room.");
-        assert_eq!(told(&named), "failed to write a: disk full. Make room.");
+        assert_eq!(format_chain(&named), "failed to write a: disk full. Make room.");
         let unnamed = anyhow::anyhow!("disk full").context("failed to start");
-        assert_eq!(told(&unnamed), "failed to start: disk full");
+        assert_eq!(format_chain(&unnamed), "failed to start: disk full");
     }
 }

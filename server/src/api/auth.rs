@@ -1,5 +1,5 @@
-//! The Auth service. Changes go through the log, questions are read here after a quorum has confirmed the leader; who may
-//! ask is judged as etcd judges it (`etcd:server/etcdserver/apply/auth.go`).
+//! The Auth service. Changes go through raft, and queries are linearizable local reads. Permissions are checked as in
+//! `etcd:server/etcdserver/apply/auth.go`.
 
 use super::auth_caller::{Credentials, TokenKind};
 use super::context::{Context, SharedContext};
@@ -27,7 +27,7 @@ use rand::Rng;
 use std::time::Instant;
 use tonic::{Request, Response, Status};
 
-/// Letters of a simple token.
+/// Length of the random part of a simple token.
 const TOKEN_LETTERS: usize = 16;
 
 /// Handlers of the Auth service.
@@ -38,12 +38,11 @@ pub struct AuthApi {
 type Header = Option<ResponseHeader>;
 
 impl AuthApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> AuthApi {
         AuthApi { context }
     }
 
-    /// Proposes a change and returns the header of its answer.
+    /// Proposes a change and returns the response header.
     async fn change(
         &self,
         credentials: &Credentials,
@@ -56,15 +55,15 @@ impl AuthApi {
         }
     }
 
-    /// The base64 of a password's hash. Only for root: hashing is dear, and nobody else may change passwords anyway.
+    /// Returns the password's hash in base64. Requires root, because hashing is expensive and only root may set passwords.
     async fn hashed(&self, credentials: &Credentials, password: String) -> Result<String, Status> {
         self.context.require_root(credentials).await?;
         let hash = self.context.passwords.hash(password).await?;
         Ok(base64::engine::general_purpose::STANDARD.encode(hash))
     }
 
-    /// Waits until this member knows what it is asked, and measures that: etcd has the question go through the log.
-    async fn reach(&self, kind: RequestKind) -> Result<(), Status> {
+    /// Waits for a read index and records the time as a request duration, because etcd sends these queries through raft.
+    async fn wait_for_read_index(&self, kind: RequestKind) -> Result<(), Status> {
         let started = Instant::now();
         let reached = self.context.linearize().await;
         let times = &self.context.metrics.server.request_times;
@@ -72,14 +71,14 @@ impl AuthApi {
         reached
     }
 
-    /// What only root may ask, and what everybody may ask about itself.
-    async fn judge_question(
+    /// Authorizes a query: root may read anything, and other users only what `is_own` allows.
+    async fn authorize_query(
         &self,
         kind: RequestKind,
         credentials: &Credentials,
         is_own: impl FnOnce(&crate::auth::AuthView, &str) -> bool,
     ) -> Result<(), Status> {
-        self.reach(kind).await?;
+        self.wait_for_read_index(kind).await?;
         let caller = self.context.caller(credentials).await?;
         let view = self.context.state.auth.view();
         match view.check_root(&caller) {
@@ -90,17 +89,17 @@ impl AuthApi {
 }
 
 impl Context {
-    /// Checks a password, and returns the auth revision under which it was right.
+    /// Verifies a password and returns the auth revision at which it was valid.
     ///
     /// # Errors
-    /// It is wrong, there is no such user, or too many passwords are being checked.
+    /// The password is wrong, the user does not exist, or too many checks are queued.
     pub(super) async fn check_password(&self, name: &str, password: &str) -> Result<u64, Status> {
         let view = self.state.auth.view();
         if !view.is_enabled() {
             return Err(EtcdError::AuthenticationIsNotEnabled.into());
         }
         let Some(user) = view.user(name) else {
-            self.passwords.verify_nobody(password.to_owned()).await?;
+            self.passwords.verify_dummy(password.to_owned()).await?;
             return Err(EtcdError::AuthFailed.into());
         };
         if user.has_no_password() {
@@ -151,9 +150,9 @@ impl Auth for AuthApi {
         request: Request<AuthStatusRequest>,
     ) -> Result<Response<AuthStatusResponse>, Status> {
         let credentials = self.context.credentials(&request);
-        // Nobody is refused, but a token that is sent must be one.
+        // No permission is required, but a token that is sent must be valid.
         self.context.caller(&credentials).await?;
-        self.reach(RequestKind::AuthStatus).await?;
+        self.wait_for_read_index(RequestKind::AuthStatus).await?;
         let view = self.context.state.auth.view();
         Ok(Response::new(AuthStatusResponse {
             header: self.context.header_now(),
@@ -227,7 +226,7 @@ impl Auth for AuthApi {
     ) -> Result<Response<AuthUserGetResponse>, Status> {
         let credentials = self.context.credentials(&request);
         let name = request.into_inner().name;
-        self.judge_question(RequestKind::AuthUserGet, &credentials, |_, caller| caller == name)
+        self.authorize_query(RequestKind::AuthUserGet, &credentials, |_, caller| caller == name)
             .await?;
         let view = self.context.state.auth.view();
         let user = view.user(&name).ok_or(EtcdError::UserNameNotFound)?;
@@ -240,7 +239,7 @@ impl Auth for AuthApi {
         request: Request<AuthUserListRequest>,
     ) -> Result<Response<AuthUserListResponse>, Status> {
         let credentials = self.context.credentials(&request);
-        self.judge_question(RequestKind::AuthUserList, &credentials, |_, _| false).await?;
+        self.authorize_query(RequestKind::AuthUserList, &credentials, |_, _| false).await?;
         let users = self.context.state.auth.view().user_names();
         Ok(Response::new(AuthUserListResponse { header: self.context.header_now(), users }))
     }
@@ -312,7 +311,7 @@ impl Auth for AuthApi {
         let credentials = self.context.credentials(&request);
         let role = request.into_inner().role;
         let is_own = |view: &crate::auth::AuthView, caller: &str| view.has_role(caller, &role);
-        self.judge_question(RequestKind::AuthRoleGet, &credentials, is_own).await?;
+        self.authorize_query(RequestKind::AuthRoleGet, &credentials, is_own).await?;
         let view = self.context.state.auth.view();
         let perm = view.role_permissions(&role).ok_or(EtcdError::RoleNameNotFound)?;
         Ok(Response::new(AuthRoleGetResponse { header: self.context.header_now(), perm }))
@@ -323,7 +322,7 @@ impl Auth for AuthApi {
         request: Request<AuthRoleListRequest>,
     ) -> Result<Response<AuthRoleListResponse>, Status> {
         let credentials = self.context.credentials(&request);
-        self.judge_question(RequestKind::AuthRoleList, &credentials, |_, _| false).await?;
+        self.authorize_query(RequestKind::AuthRoleList, &credentials, |_, _| false).await?;
         let roles = self.context.state.auth.view().role_names();
         Ok(Response::new(AuthRoleListResponse { header: self.context.header_now(), roles }))
     }

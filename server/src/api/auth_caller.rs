@@ -1,4 +1,4 @@
-//! Who calls: from a token or a certificate to a name. What the name may do is judged elsewhere.
+//! Authenticates a request: maps its token or client certificate to a user, and passes that user to the permission checks.
 //!
 //! Source: `etcd:server/auth/store.go` (AuthInfoFromCtx, AuthInfoFromTLS).
 
@@ -15,37 +15,36 @@ use std::sync::Arc;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
 
-/// How tokens are made and judged: `--auth-token`.
+/// The type of auth token (`--auth-token`).
 #[derive(Clone, Debug)]
 pub enum TokenKind {
-    /// Random letters that every member knows.
+    /// A random string that is replicated to all members.
     Simple,
-    /// Signed claims.
     Jwt(Arc<Jwt>),
 }
 
-/// How callers prove who they are.
+/// How clients authenticate.
 #[derive(Clone, Debug)]
 pub struct LoginOptions {
     /// `--auth-token`.
     pub tokens: TokenKind,
-    /// `--client-cert-auth`: a certificate's name counts where no token was sent.
+    /// `--client-cert-auth`: without a token, the certificate's common name is the user.
     pub by_certificate: bool,
 }
 
-/// What a request brought to prove who calls.
+/// The credentials sent with a request.
 #[derive(Clone, Default)]
 pub struct Credentials {
-    proven: Option<Caller>,
+    verified: Option<Caller>,
     token: Option<String>,
     certificate: Option<Arc<str>>,
 }
 
-/// Who calls, where name and password have come with the request and are right.
+/// A request extension: the user whose name and password came with the request and were verified.
 #[derive(Clone, Debug)]
-pub(super) struct Proven(pub(super) Caller);
+pub(super) struct VerifiedCaller(pub(super) Caller);
 
-// Tokens are as good as passwords.
+// Tokens are as sensitive as passwords.
 impl fmt::Debug for Credentials {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (token, certificate) = (self.token.is_some(), &self.certificate);
@@ -54,43 +53,41 @@ impl fmt::Debug for Credentials {
 }
 
 impl Credentials {
-    /// True when a token was sent.
     pub fn has_token(&self) -> bool {
         self.token.is_some()
     }
 
-    /// Reads a request's metadata: `token`, else `authorization`, else the connection's certificate. What the gateway
-    /// forwards came over the gateway's connection, not the client's, so no certificate speaks for it.
+    /// Reads `token` or else `authorization` from the metadata, and the connection's certificate. The certificate is ignored
+    /// for requests forwarded by a gateway, because it would be the gateway's and not the client's.
     pub fn of(metadata: &MetadataMap, extensions: &Extensions) -> Credentials {
         let token = metadata.get("token").or_else(|| metadata.get("authorization")).map(|value| {
-            // What is no text is no token either; it is refused when it is looked up.
+            // A non-text value becomes an empty token, which fails the lookup.
             let text = value.to_str().unwrap_or_default();
             text.strip_prefix("Bearer ").unwrap_or(text).to_owned()
         });
         let is_gateway = metadata.contains_key("grpcgateway-accept");
         let certificate = extensions.get::<CertificateName>().filter(|_| !is_gateway);
-        let proven = extensions.get::<Proven>().map(|proven| proven.0.clone());
-        Credentials { proven, token, certificate: certificate.map(|name| name.0.clone()) }
+        let verified = extensions.get::<VerifiedCaller>().map(|verified| verified.0.clone());
+        Credentials { verified, token, certificate: certificate.map(|name| name.0.clone()) }
     }
 }
 
 impl Context {
-    /// Whether it matters who calls. While authentication is off no token can be good, but a certificate will be as soon as
-    /// this member has applied that it is on: before the request is judged, or while its stream lives.
-    pub fn asks_who_calls(&self) -> bool {
+    /// Whether credentials must be collected. While authentication is disabled, no token can be valid. A certificate can become
+    /// relevant though, if this member enables authentication before the request is checked or while its stream is open.
+    pub fn needs_credentials(&self) -> bool {
         self.state.auth.is_enabled() || self.login.by_certificate
     }
 
-    /// The credentials of a request.
     pub fn credentials<T>(&self, request: &Request<T>) -> Credentials {
-        if self.asks_who_calls() {
+        if self.needs_credentials() {
             Credentials::of(request.metadata(), request.extensions())
         } else {
             Credentials::default()
         }
     }
 
-    /// Who calls; nobody while authentication is off or where nothing was brought.
+    /// Resolves the user. The result is anonymous if authentication is disabled or there are no credentials.
     ///
     /// # Errors
     /// [`EtcdError::InvalidAuthToken`].
@@ -98,7 +95,7 @@ impl Context {
         if !self.state.auth.is_enabled() {
             return Ok(Caller::default());
         }
-        if let Some(caller) = &credentials.proven {
+        if let Some(caller) = &credentials.verified {
             return Ok(caller.clone());
         }
         if let Some(token) = &credentials.token {
@@ -123,21 +120,18 @@ impl Context {
         }
     }
 
-    /// A token names the entry that made it; a member that is behind catches up before it judges.
+    /// A simple token contains the index of the entry that created it. A lagging member waits for that entry first.
     async fn holder(&self, token: &str) -> Option<Caller> {
         let index = token_index(token)?;
         if index > self.raft.applied_index() {
-            // The token of an entry that never was must not keep a caller for longer than any other request.
+            // A token with an index that never arrives must not wait longer than any other request.
             let wait = Box::pin(self.raft.wait_applied(index));
             tokio::time::timeout(self.limits.request_timeout, wait).await.ok()?;
         }
         self.state.auth.holder(token)
     }
 
-    /// Lets root pass.
-    ///
-    /// # Errors
-    /// An invalid token, nobody, or another user.
+    /// Fails unless the caller has the root role or authentication is disabled.
     pub async fn require_root(&self, credentials: &Credentials) -> Result<(), Status> {
         if !self.state.auth.is_enabled() {
             return Ok(());
@@ -146,10 +140,7 @@ impl Context {
         Ok(self.state.auth.view().check_root(&caller)?)
     }
 
-    /// Lets every user pass.
-    ///
-    /// # Errors
-    /// An invalid token, or nobody.
+    /// Fails unless the caller is authenticated or authentication is disabled.
     pub async fn require_user(&self, credentials: &Credentials) -> Result<(), Status> {
         if !self.state.auth.is_enabled() {
             return Ok(());
@@ -158,11 +149,11 @@ impl Context {
         Ok(self.state.auth.view().check_known(&caller)?)
     }
 
-    /// Judges a read, and tells by whose rights it may be done; see [`Context::check_unchanged`].
+    /// Authorizes a read and returns the user, for [`Context::check_unchanged`].
     ///
     /// # Errors
-    /// An invalid token, or a missing right.
-    pub async fn judge(
+    /// The token is invalid or a permission is missing.
+    pub async fn authorize(
         &self,
         credentials: &Credentials,
         judge: impl FnOnce(&Judge<'_>) -> Result<(), EtcdError>,
@@ -176,7 +167,7 @@ impl Context {
         Ok(caller)
     }
 
-    /// After a read: its rights must still be those of now, or what it saw may be what a change has hidden.
+    /// Call this after a read. If permissions changed during the read, it may have seen keys that the user can no longer access.
     ///
     /// # Errors
     /// [`EtcdError::RevisionOfAuthStoreIsOld`].
@@ -187,7 +178,7 @@ impl Context {
         Ok(())
     }
 
-    /// Proposes a request in the caller's name; it is judged when it is applied.
+    /// Proposes a request on behalf of the caller. Permissions are checked when it is applied.
     ///
     /// # Errors
     /// An invalid token, or as [`Context::propose`].
@@ -196,10 +187,10 @@ impl Context {
         credentials: &'a Credentials,
         draft: Draft,
     ) -> impl Future<Output = Result<Reply, Status>> + Send + use<'a> {
-        // A certificate's name is written down even while this member believes that nobody asks for it: it may be behind.
+        // Record the certificate's name even if authentication looks disabled, because this member may be lagging.
         let is_named = credentials.certificate.is_some() && self.login.by_certificate;
         if is_named || self.state.auth.is_enabled() {
-            // Boxed: to find out who calls takes room that a write without a name must not pay for.
+            // Boxed, so that anonymous writes do not pay for this large future.
             Either::Right(Box::pin(self.propose_stamped(credentials, draft)))
         } else {
             Either::Left(self.propose(draft))
@@ -223,7 +214,7 @@ impl Context {
         self.propose(draft).await
     }
 
-    /// The same for a request whose answer says no more than the revision.
+    /// Like [`Context::propose_as`], for a request that returns only a revision.
     ///
     /// # Errors
     /// As [`Context::propose_as`].
@@ -252,7 +243,7 @@ mod tests {
         Credentials::of(&MetadataMap::from_headers(map), &extensions)
     }
 
-    /// `token` before `authorization`, one `Bearer ` cut, and bytes that are no text stay a token that nobody holds.
+    /// `token` takes precedence over `authorization`, one `Bearer ` prefix is stripped, and non-text bytes become an invalid token.
     #[test]
     fn tokens_are_found() {
         let token = |headers: &[(&'static str, &[u8])]| credentials(headers, None).token;
@@ -267,7 +258,7 @@ mod tests {
         assert!(!format!("{:?}", credentials(&[("token", b"secret.1")], None)).contains("secret"));
     }
 
-    /// A certificate speaks for the client, but not for what the gateway forwards.
+    /// A certificate identifies the client, except on requests forwarded by a gateway.
     #[test]
     fn certificates_are_found() {
         let name = |headers: &[(&'static str, &[u8])]| {

@@ -1,4 +1,4 @@
-//! The Cluster service: etcd's checks first, then one configuration entry.
+//! The Cluster service. Each change runs etcd's checks and then proposes one configuration entry.
 
 use super::context::{Context, SharedContext};
 use super::forward::{self, ForwardKind};
@@ -28,7 +28,6 @@ pub struct ClusterApi {
 }
 
 impl ClusterApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> ClusterApi {
         ClusterApi { context }
     }
@@ -86,20 +85,20 @@ async fn propose(
     }
 }
 
-/// A learner may vote once it has nine tenths of the leader's log.
+/// A learner can be promoted once it has 90% of the leader's log.
 pub fn is_in_sync(context: &Context, id: u64) -> bool {
     let matched = context.raft.match_indexes().get(&id).copied().unwrap_or_default();
     matched.saturating_mul(10) >= context.raft.status().last_index.saturating_mul(9)
 }
 
-/// Promotes a learner for the member itself, which needs nobody's permission.
+/// Promotes a learner on the member's own initiative, without a permission check.
 pub fn promote_learner(context: SharedContext, id: u64) -> BoxFuture<'static, Result<(), String>> {
     Box::pin(async move {
         promote_here(&context, id).await.map_err(|status| status.message().to_owned())
     })
 }
 
-/// Promotes a learner; only the leader knows how far it is.
+/// Promotes a learner. Must run on the leader, which alone knows the learner's progress.
 pub(super) async fn promote_here(context: &Context, id: u64) -> Result<(), Status> {
     let result = try_promote(context, id).await;
     let server = &context.metrics.server;
@@ -137,7 +136,7 @@ impl Cluster for ClusterApi {
         let learners_max = self.context.limits.learners_max;
         let add = ChangeCheck::Add { peer_urls: &peer_urls, is_learner, learners_max };
         let checked = self.check(&add);
-        // etcd reads the URLs before it asks who calls; all else is for root only.
+        // etcd validates the URLs before it checks permissions. All other errors are shown only to root.
         if checked == Err(EtcdError::MemberBadUrls) {
             return Err(EtcdError::MemberBadUrls.into());
         }

@@ -1,7 +1,7 @@
-//! Queues of keys under a common prefix: what locks and elections share. The oldest key is the first.
+//! What locks and elections share: a queue of keys under a common prefix, ordered by create revision.
 //!
-//! Follows `etcd:client/v3/concurrency` step by step, because clients of both kinds queue up beside one another. All
-//! reads and writes go through the KV and Lease handlers in the caller's name, so that its permissions hold.
+//! Follows `etcd:client/v3/concurrency` step by step, because users of that library share queues with users of these
+//! services. All reads and writes go through the KV and Lease handlers as the caller, so its permissions apply.
 
 use super::context::SharedContext;
 use super::forward::is_transient;
@@ -31,40 +31,39 @@ use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
 
-/// TTL in seconds of the lease that a caller without one is given (`concurrency.defaultSessionTTL`).
+/// TTL in seconds of the lease granted to a caller without one (`concurrency.defaultSessionTTL`).
 const SESSION_TTL: i64 = 60;
-/// Tries to take back the key of a caller that has gone; its lease ends it otherwise.
+/// Attempts to delete the key of a cancelled request. After that, the key expires with its lease.
 const RELEASE_TRIES: u32 = 5;
 /// Cancelled `Lock` and `Campaign` requests that may be removing their keys at a time. Stream limits do not count them.
 const ABANDONED_MAX: usize = 4096;
-/// Pause between two tries while the cluster has no leader.
+/// Pause between retries while the cluster has no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Changes when a snapshot replaces the state, and when users or roles change: then keys must be read anew, in the
-/// caller's name, before anything more is told of them.
+/// Changes when a snapshot replaces the state, and when users or roles change. The keys must then be read again as the
+/// caller before anything more is returned.
 pub(super) struct Generation {
     state: watch::Receiver<u64>,
-    rights: watch::Receiver<u64>,
+    auth: watch::Receiver<u64>,
 }
 
 impl Generation {
-    /// Waits for a change.
     pub(super) async fn changed(&mut self) {
-        // A sender that is gone means that the member is: whoever waits looks again and finds out.
+        // A dropped sender means that the member is stopping, which the waiter's next read reports.
         tokio::select! {
             _ = self.state.changed() => {}
-            _ = self.rights.changed() => {}
+            _ = self.auth.changed() => {}
         }
     }
 
-    /// True when a change has happened that was not waited for.
+    /// Whether a change is pending.
     pub(super) fn has_changed(&self) -> bool {
         let changed = |receiver: &watch::Receiver<u64>| receiver.has_changed().unwrap_or(true);
-        changed(&self.state) || changed(&self.rights)
+        changed(&self.state) || changed(&self.auth)
     }
 }
 
-/// One caller, in whose name keys are read and written.
+/// The client on whose behalf keys are read and written.
 #[derive(Clone)]
 pub(super) struct Caller {
     context: SharedContext,
@@ -72,29 +71,28 @@ pub(super) struct Caller {
     extensions: Extensions,
 }
 
-/// A key of the caller among those of the prefix.
+/// The caller's entry in the queue.
 #[derive(Clone, Debug)]
-pub(super) struct Place {
-    /// The key: prefix and lease id in hex.
+pub(super) struct QueueEntry {
+    /// The prefix followed by the lease ID in hex.
     pub(super) key: Bytes,
-    /// Its create revision: the caller's place in the queue.
+    /// The key's create revision, which is its position in the queue.
     pub(super) revision: i64,
-    /// Value that the key had already; `None` where this call made it.
+    /// The key's existing value; `None` if this request created it.
     pub(super) found_value: Option<Bytes>,
     /// Header of the transaction.
     pub(super) header: Option<ResponseHeader>,
-    /// Create revision of the oldest key at that moment; 0 for none.
+    /// Create revision of the oldest key when this one was enqueued; 0 if there was none.
     pub(super) oldest: i64,
 }
 
-impl Place {
-    /// True where nobody was before the caller.
+impl QueueEntry {
     pub(super) fn is_first(&self) -> bool {
         self.oldest == 0 || self.oldest == self.revision
     }
 }
 
-/// `name/`, under which the keys of a lock or an election lie.
+/// `name/`, the prefix of a lock's or an election's keys.
 pub(super) fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
@@ -111,7 +109,7 @@ fn lease_hex(lease: i64) -> String {
     format!("{sign}{:x}", lease.unsigned_abs())
 }
 
-/// etcd's handlers pass on what its own client library made of an answer, and that has a text and no code.
+/// etcd's handlers return errors from its internal client, which have a message but no gRPC code.
 fn without_code(status: Status) -> Status {
     match EtcdError::from_text(status.message()) {
         Some(_) => Status::unknown(status.message()),
@@ -119,11 +117,13 @@ fn without_code(status: Status) -> Status {
     }
 }
 
-/// Runs work that must come to its end although its caller may go. The token tells when that has happened.
+/// Runs work to completion even if the client cancels. The token signals the cancellation.
 ///
 /// # Errors
-/// Those of the work; [`EtcdError::TooManyRequests`] while [`ABANDONED_MAX`] others are still cleaning up.
-pub(super) async fn to_its_end<T, F>(work: impl FnOnce(CancellationToken) -> F) -> Result<T, Status>
+/// The work's own errors, or [`EtcdError::TooManyRequests`] while [`ABANDONED_MAX`] others are still cleaning up.
+pub(super) async fn run_to_completion<T, F>(
+    work: impl FnOnce(CancellationToken) -> F,
+) -> Result<T, Status>
 where
     T: Send + 'static,
     F: Future<Output = Result<T, Status>> + Send + 'static,
@@ -133,14 +133,14 @@ where
         return Err(EtcdError::TooManyRequests.into());
     }
     let gone = CancellationToken::new();
-    // The connection drops a call that its client has cancelled.
+    // The connection drops this future when the client cancels.
     let _guard = gone.clone().drop_guard();
     let mut work = Box::pin(work(gone.clone()));
     let finished = tokio::spawn(async move {
         if let Some(outcome) = gone.run_until_cancelled(&mut work).await {
             return outcome;
         }
-        // Work that was admitted before the limit was reached must finish all the same.
+        // Work that was admitted before the limit was reached must still finish.
         let _counted = ABANDONED.try_acquire();
         work.await
     });
@@ -162,12 +162,12 @@ fn ops(requests: Vec<Op>) -> Vec<RequestOp> {
     requests.into_iter().map(|request| RequestOp { request: Some(request) }).collect()
 }
 
-/// An answer as a client reads it: with its pairs decoded.
+/// Converts a response with pre-encoded key-value pairs into one with decoded pairs.
 fn as_received<T: Message + Default>(answer: &impl Message) -> Result<T, Status> {
     T::decode(Bytes::from(answer.encode_to_vec())).map_err(|error| status::from_decode(&error))
 }
 
-/// The pairs of the n-th answer of a transaction.
+/// The key-value pairs of a transaction's n-th response.
 fn pairs(response: &TxnResponse, n: usize) -> &[KeyValue] {
     match response.responses.get(n).and_then(|answer| answer.response.as_ref()) {
         Some(Answer::ResponseRange(range)) => &range.kvs,
@@ -187,7 +187,6 @@ fn first_created(prefix: &Bytes) -> RangeRequest {
 }
 
 impl Caller {
-    /// The caller of a request.
     pub(super) fn of<T>(context: &SharedContext, request: &Request<T>) -> Caller {
         let (metadata, extensions) = (request.metadata().clone(), request.extensions().clone());
         Caller { context: context.clone(), metadata, extensions }
@@ -201,7 +200,6 @@ impl Caller {
         KvApi::new(self.context.clone())
     }
 
-    /// Reads.
     pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
         let answer = self.kv().range(self.request(request)).await;
         as_received(answer.map_err(without_code)?.get_ref())
@@ -212,14 +210,14 @@ impl Caller {
         as_received(answer.map_err(without_code)?.get_ref())
     }
 
-    /// Deletes one key; that it is not there is no error.
+    /// Deletes one key. A missing key is not an error.
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
         let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
         let answer = self.kv().delete_range(self.request(request)).await;
         answer.map(|answer| answer.into_inner().header).map_err(without_code)
     }
 
-    /// The caller's lease, or a new one where it has none.
+    /// Returns `lease`, or grants a new one if it is 0.
     pub(super) async fn lease(&self, lease: i64) -> Result<i64, Status> {
         if lease != 0 {
             return Ok(lease);
@@ -230,13 +228,13 @@ impl Caller {
         answer.map(|answer| answer.into_inner().id).map_err(without_code)
     }
 
-    /// Queues up, unless the lease has a key under the prefix already.
-    pub(super) async fn queue_up(
+    /// Adds the caller to the queue, unless its lease already has a key under the prefix.
+    pub(super) async fn enqueue(
         &self,
         prefix: &Bytes,
         lease: i64,
         value: Bytes,
-    ) -> Result<Place, Status> {
+    ) -> Result<QueueEntry, Status> {
         let key: Bytes = [prefix, lease_hex(lease).as_bytes()].concat().into();
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
@@ -253,7 +251,7 @@ impl Caller {
         let made = header.as_ref().map_or(0, |header| header.revision);
         let revision = found.map_or(made, |pair| pair.create_revision);
         let found_value = found.map(|pair| pair.value.clone());
-        Ok(Place { key, revision, found_value, header, oldest })
+        Ok(QueueEntry { key, revision, found_value, header, oldest })
     }
 
     /// Waits until no key of the prefix is older than `revision`.
@@ -262,7 +260,7 @@ impl Caller {
         prefix: &Bytes,
         revision: i64,
     ) -> Result<(), Status> {
-        // The youngest of those before: each waits for one other, so a key that goes wakes one waiter.
+        // Each waiter watches only its immediate predecessor, so a deletion wakes just one waiter.
         let before = RangeRequest {
             sort_order: SortOrder::Descend as i32,
             max_create_revision: revision - 1,
@@ -270,7 +268,7 @@ impl Caller {
             ..first_created(prefix)
         };
         loop {
-            // Taken first: a store that is replaced in between is noticed.
+            // Subscribe before the read, so that a store replaced in between is noticed.
             let mut generation = self.generation();
             let answer = match self.range(before.clone()).await {
                 Err(status) if status.message() == EtcdError::LeaderChanged.text() => {
@@ -286,7 +284,7 @@ impl Caller {
                 tokio::select! {
                     delivery = watch.recv() => match delivery.body {
                         DeliveryBody::Created | DeliveryBody::Progress => {}
-                        // Compacted: only a look at the keys can tell what has happened.
+                        // After a compaction, only reading the keys again shows what happened.
                         DeliveryBody::Events { .. } | DeliveryBody::Canceled
                         | DeliveryBody::Compacted { .. } => break,
                     },
@@ -297,11 +295,11 @@ impl Caller {
         }
     }
 
-    /// Reads the caller's key again, because its lease may have ended while it waited. Returns the header of that read if
-    /// the key still has its place.
+    /// Reads the caller's key again, because its lease may have expired during the wait. Returns the header of that read if
+    /// the key is still in the queue.
     pub(super) async fn still_holds(
         &self,
-        place: &Place,
+        place: &QueueEntry,
     ) -> Result<Option<Option<ResponseHeader>>, Status> {
         let own = RangeRequest { key: place.key.clone(), ..RangeRequest::default() };
         let answer = self.range(own).await?;
@@ -327,13 +325,13 @@ impl Caller {
             ..WatchCreateRequest::default()
         };
         if let Ok(create) = WatchCreate::from_request(&request) {
-            // A fresh stream has no ids that could be taken.
+            // A new stream has no watch IDs that could conflict.
             let _ = stream.create(create).await;
         }
         stream
     }
 
-    /// Replaces the value of a place; `None` where the place is lost.
+    /// Replaces the value of a queue entry. Returns `None` if the entry no longer exists.
     pub(super) async fn replace(
         &self,
         key: &Bytes,
@@ -351,7 +349,7 @@ impl Caller {
         Ok(response.succeeded.then_some(response.header))
     }
 
-    /// Gives a place up; that it was lost before is no error.
+    /// Deletes a queue entry. A missing entry is not an error.
     pub(super) async fn leave(
         &self,
         key: &Bytes,
@@ -366,13 +364,16 @@ impl Caller {
         Ok(self.txn(request).await?.header)
     }
 
-    /// Gives a place up for a caller that has gone. Saying it twice does no harm.
-    pub(super) async fn leave_for_sure(&self, place: &Place) {
+    /// Deletes the entry of a cancelled request, with retries. The deletion is idempotent.
+    pub(super) async fn leave_with_retries(&self, place: &QueueEntry) {
         for _ in 0..RELEASE_TRIES {
             match self.leave(&place.key, place.revision).await {
                 Err(status) if is_transient(&status) => tokio::time::sleep(RETRY_PAUSE).await,
                 Err(status) => {
-                    tracing::debug!(reason = status.message(), "a key stays until its lease ends");
+                    tracing::debug!(
+                        reason = status.message(),
+                        "failed to delete a lock or election key; it will expire with its lease"
+                    );
                     return;
                 }
                 Ok(_) => return,
@@ -380,7 +381,7 @@ impl Caller {
         }
     }
 
-    /// The oldest pair of a prefix.
+    /// The oldest key under a prefix.
     pub(super) async fn oldest(&self, prefix: &Bytes) -> Result<RangeResponse, Status> {
         self.range(first_created(prefix)).await
     }
@@ -399,13 +400,12 @@ impl Caller {
         self.context.stopped().await;
     }
 
-    /// Tells when keys must be read anew.
+    /// Subscribes to the changes after which keys must be read again.
     pub(super) fn generation(&self) -> Generation {
         let state = &self.context.state;
-        Generation { state: state.generation(), rights: state.auth.changed() }
+        Generation { state: state.generation(), auth: state.auth.changed() }
     }
 
-    /// A header with the revision of an event.
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {
         self.context.header(revision)
     }
@@ -415,9 +415,9 @@ impl Caller {
 mod tests {
     use super::*;
 
-    /// Keys look as Go's client makes them, negative leases included.
+    /// Includes negative lease IDs.
     #[test]
-    fn keys_are_gos() {
+    fn keys_match_the_go_client() {
         assert_eq!(lease_hex(0x7587), "7587");
         assert_eq!(lease_hex(-1), "-1");
         assert_eq!(lease_hex(i64::MIN), "-8000000000000000");

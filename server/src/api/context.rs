@@ -1,8 +1,8 @@
-//! What every handler needs, and the steps they share: propose, linearize, fill headers, admit by quota.
+//! The state that all handlers share, and their common steps: propose, linearize, build headers and check the quota.
 
 use super::auth_caller::LoginOptions;
-use super::password_pool::Passwords;
 use super::lease_ids::LeaseIds;
+use super::password_pool::Passwords;
 use super::status;
 use crate::apply::{Outcome, Reply, State};
 use crate::clock::SharedClock;
@@ -17,7 +17,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 use tonic::Status;
 
-/// Limits and times that handlers heed; the names are those of the flags.
+/// Limits and timeouts that the handlers apply.
 #[derive(Clone, Debug)]
 pub struct Limits {
     /// `--max-txn-ops`.
@@ -42,59 +42,50 @@ pub struct Limits {
     pub progress_interval: Duration,
     /// `--election-timeout`.
     pub election: Duration,
-    /// Time a write waits for its answer.
+    /// How long a write waits for its result.
     pub request_timeout: Duration,
-    /// Feature gate `StopGRPCServiceOnDefrag`: health says no during a defragmentation.
+    /// Feature gate `StopGRPCServiceOnDefrag`: gRPC health reports NOT_SERVING during defragmentation.
     pub stops_service_on_defrag: bool,
 }
 
-/// What is served beside gRPC, and to whom; the names are those of the flags.
+/// Settings of the HTTP endpoints.
 #[derive(Clone, Debug)]
 pub struct HttpOptions {
     /// `--enable-grpc-gateway`.
     pub has_gateway: bool,
     /// `--enable-v2`.
     pub has_v2: bool,
-    /// `--cors`: origins that may read answers in a browser; `*` for all.
+    /// `--cors`: allowed browser origins; `*` allows all.
     pub cors: Vec<String>,
-    /// `--host-whitelist`: names under which plain HTTP may be asked; `*` for all.
+    /// `--host-whitelist`: allowed `Host` names in plaintext HTTP requests; `*` allows all.
     pub host_whitelist: Vec<String>,
 }
 
 /// Shared by all handlers of a member.
 pub struct Context {
-    /// Order and read indexes.
     pub raft: Raft<Outcome>,
     /// Applied state.
     pub state: Arc<State>,
-    /// Limits and times.
     pub limits: Limits,
-    /// Memory of large answers.
+    /// Memory budget for large responses.
     pub answers: AnswerBudget,
-    /// Memory of requests that are still coming.
+    /// Memory budget for partly received requests.
     pub request_budget: Arc<RequestBudget>,
-    /// Ids of new leases.
     pub lease_ids: LeaseIds,
-    /// How callers prove who they are.
     pub login: LoginOptions,
-    /// What hashes and checks passwords.
     pub passwords: Passwords,
-    /// What is served beside gRPC.
     pub http: HttpOptions,
-    /// Counters.
     pub metrics: Metrics,
-    /// Time.
     pub clock: SharedClock,
-    /// Turns true when the member stops; streams end then.
+    /// Becomes true when the member stops, which ends all streams.
     pub stop: watch::Receiver<bool>,
-    /// Revision up to which the physical part of compaction is done.
+    /// The revision up to which compacted data has been physically deleted.
     pub compacted: watch::Receiver<i64>,
 }
 
-/// How handlers hold the context.
 pub type SharedContext = Arc<Context>;
 
-/// The revision of an answer that says no more than that.
+/// Extracts the revision from a reply that contains nothing else.
 ///
 /// # Errors
 /// The reply is of another kind.
@@ -106,7 +97,6 @@ pub(super) fn done(reply: Reply) -> Result<i64, Status> {
 }
 
 impl Context {
-    /// A header with the revision of an answer.
     pub fn header(&self, revision: i64) -> Option<ResponseHeader> {
         let cluster = &self.state.cluster;
         let raft_term = self.raft.term();
@@ -114,7 +104,7 @@ impl Context {
         Some(ResponseHeader { cluster_id, member_id, revision, raft_term })
     }
 
-    /// A header with the store revision of now.
+    /// A header with the current store revision.
     pub fn header_now(&self) -> Option<ResponseHeader> {
         self.header(self.state.revision())
     }
@@ -122,11 +112,11 @@ impl Context {
     /// Proposes a request and waits for its outcome on this member.
     ///
     /// # Errors
-    /// The deterministic error of the outcome, or why there is no outcome.
+    /// The request failed when it was applied, or it has no known outcome.
     pub async fn propose(&self, draft: Draft) -> Result<Reply, Status> {
         let (kind, started) = (RequestKind::of(draft.request()), Instant::now());
         let outcome = self.raft.propose(draft).await;
-        // As in etcd, a request that was applied is a success whatever it answers.
+        // As in etcd, an applied request counts as a success even if it returns an error.
         let times = &self.metrics.server.request_times;
         times.observe(kind, outcome.is_ok(), started.elapsed());
         match outcome {
@@ -136,7 +126,7 @@ impl Context {
         }
     }
 
-    /// Proposes a request whose answer says no more than the revision.
+    /// Proposes a request that returns only a revision.
     ///
     /// # Errors
     /// As [`Context::propose`].
@@ -161,8 +151,8 @@ impl Context {
         term.ok_or_else(|| EtcdError::NotLeader.into())
     }
 
-    /// Refuses a write of this cost, in bytes, that would pass the quota, and raises NOSPACE for this member. What costs nothing is
-    /// let through: a full store is emptied by deletes, also by those in transactions.
+    /// Rejects a write of `cost` bytes that would exceed the quota, and raises NOSPACE for this member. Writes with no cost always
+    /// pass, so that deletes, including those in transactions, can free space.
     ///
     /// # Errors
     /// [`EtcdError::NoSpace`].
@@ -175,7 +165,7 @@ impl Context {
         if size.saturating_add(cost as u64) < quota.unsigned_abs() {
             return Ok(());
         }
-        // Boxed: this hardly ever happens, and its future is larger than that of the write itself.
+        // Boxed because it is rare and its future is larger than the write's.
         Box::pin(self.raise_no_space()).await;
         Err(EtcdError::NoSpace.into())
     }
@@ -202,7 +192,7 @@ impl Context {
     /// Waits until the member stops.
     pub async fn stopped(&self) {
         let mut stop = self.stop.clone();
-        // A dropped sender means that the member is gone already.
+        // A dropped sender means that the member has already stopped.
         let _ = stop.wait_for(|stop| *stop).await;
     }
 }

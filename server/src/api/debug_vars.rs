@@ -1,4 +1,4 @@
-//! `/debug/vars`: the process and its raft state as JSON, as far as etcd's page says anything that is true here.
+//! `/debug/vars`: process and raft status as JSON, limited to the fields of etcd's endpoint that apply to Quorate.
 //!
 //! etcd's `memstats` describes the Go runtime and is left out.
 
@@ -8,7 +8,6 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde_json::{Map, Value, json};
 
-/// Answers with the variables as they are now.
 pub fn answer(context: &Context) -> Response<Bytes> {
     let arguments: Vec<String> = std::env::args().collect();
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
@@ -21,7 +20,7 @@ pub fn answer(context: &Context) -> Response<Bytes> {
     page(StatusCode::OK, "application/json; charset=utf-8", body)
 }
 
-/// In the form of etcd's raft library.
+/// Uses the format of etcd's raft library.
 fn raft_status(context: &Context) -> Value {
     let hex = |id: u64| format!("{id:x}");
     let raft = &context.raft;

@@ -1,7 +1,7 @@
-//! The Election service: the first in the queue under a name leads, and its value is what the others see
+//! The Election service. The first key in a name's queue is the leader, and observers see its value
 //! (`etcd:server/etcdserver/api/v3election`).
 
-use super::concurrency::{Caller, Generation, Place, prefix, to_its_end};
+use super::concurrency::{Caller, Generation, QueueEntry, prefix, run_to_completion};
 use super::context::SharedContext;
 use crate::mvcc::watch::{AsyncWatchStream, DeliveryBody};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tokio_util::sync::CancellationToken;
 use tonic::{Request, Response, Status};
 
-/// Answers of one observer that wait for the client.
+/// Responses buffered per observer.
 const OBSERVE_QUEUE: usize = 16;
 
 /// Handlers of the Election service.
@@ -29,7 +29,6 @@ pub struct ElectionApi {
 }
 
 impl ElectionApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> ElectionApi {
         ElectionApi { context }
     }
@@ -50,7 +49,7 @@ async fn campaign(
 ) -> Result<CampaignResponse, Status> {
     let prefix = prefix(&request.name);
     let lease = caller.lease(request.lease).await?;
-    let place = caller.queue_up(&prefix, lease, request.value.clone()).await?;
+    let place = caller.enqueue(&prefix, lease, request.value.clone()).await?;
     let outcome = tokio::select! {
         outcome = wait(&caller, &prefix, &place, lease, &request.value) => outcome,
         () = gone.cancelled() => Err(Status::cancelled("context canceled")),
@@ -63,21 +62,21 @@ async fn campaign(
             Ok(CampaignResponse { header: place.header, leader })
         }
         Ok(()) => {
-            caller.leave_for_sure(&place).await;
+            caller.leave_with_retries(&place).await;
             Err(Status::cancelled("context canceled"))
         }
         Err(status) => {
-            caller.leave_for_sure(&place).await;
+            caller.leave_with_retries(&place).await;
             Err(status)
         }
     }
 }
 
-/// Brings the value up to date, then waits until it is the first.
+/// Updates the candidate's value if necessary, then waits until it is first in the queue.
 async fn wait(
     caller: &Caller,
     prefix: &Bytes,
-    place: &Place,
+    place: &QueueEntry,
     lease: i64,
     value: &Bytes,
 ) -> Result<(), Status> {
@@ -96,28 +95,28 @@ struct Observer {
     answers: mpsc::Sender<Result<LeaderResponse, Status>>,
 }
 
-/// Why an observer does not go on where it was.
+/// Why an observer stops following the current leader.
 enum Break {
-    /// The keys must be looked at again.
-    LookAgain,
-    /// The call is over.
+    /// The keys must be read again.
+    Reread,
+    /// The stream has ended.
     Over,
 }
 
 impl Observer {
-    /// Tells of leaders and their values until the client goes or the member stops.
+    /// Streams leaders and their values until the client disconnects or the member stops.
     async fn run(self) {
         loop {
             match self.follow_leader().await {
-                Ok(()) | Err(Break::LookAgain) => {}
+                Ok(()) | Err(Break::Reread) => {}
                 Err(Break::Over) => return,
             }
         }
     }
 
-    /// Tells who leads and follows it until its key goes.
+    /// Sends the current leader and its updates until its key is deleted.
     async fn follow_leader(&self) -> Result<(), Break> {
-        // Taken first: a state that is replaced in between is noticed.
+        // Subscribe before the read, so that a state replaced in between is noticed.
         let mut generation = self.caller.generation();
         let Ok(answer) = self.caller.oldest(&self.prefix).await else {
             return Err(self.close().await);
@@ -131,12 +130,12 @@ impl Observer {
             }
         };
         let (key, seen) = (kv.key.clone(), header.as_ref().map_or(0, |header| header.revision));
-        self.tell(header, kv).await?;
+        self.send(header, kv).await?;
         let watch = self.caller.watch(&key, &Bytes::new(), seen + 1, false).await;
         loop {
             for event in self.events(&watch, &mut generation).await? {
                 let Some(kv) = put(event) else { return Ok(()) };
-                self.tell(self.caller.header(kv.mod_revision), kv).await?;
+                self.send(self.caller.header(kv.mod_revision), kv).await?;
             }
         }
     }
@@ -159,28 +158,28 @@ impl Observer {
     ) -> Result<Vec<Event>, Break> {
         let delivery = tokio::select! {
             delivery = watch.recv() => delivery,
-            () = generation.changed() => return Err(Break::LookAgain),
+            () = generation.changed() => return Err(Break::Reread),
             () = self.caller.member_stopped() => return Err(self.close().await),
         };
-        // What was written after a right was lost must not be told by the right of before.
+        // Events written after a permission was revoked must not be sent under the old permission.
         if generation.has_changed() {
-            return Err(Break::LookAgain);
+            return Err(Break::Reread);
         }
         match delivery.body {
             DeliveryBody::Events { events, .. } => Ok(events.decode().unwrap_or_default()),
             DeliveryBody::Created | DeliveryBody::Progress => Ok(Vec::new()),
-            DeliveryBody::Canceled | DeliveryBody::Compacted { .. } => Err(Break::LookAgain),
+            DeliveryBody::Canceled | DeliveryBody::Compacted { .. } => Err(Break::Reread),
         }
     }
 
-    async fn tell(&self, header: Option<ResponseHeader>, kv: KeyValue) -> Result<(), Break> {
+    async fn send(&self, header: Option<ResponseHeader>, kv: KeyValue) -> Result<(), Break> {
         let response = LeaderResponse { header, kv: Some(kv) };
         self.answers.send(Ok(response)).await.map_err(|_| Break::Over)
     }
 
-    /// Ends the call with the words of etcd.
+    /// Ends the stream with etcd's error.
     async fn close(&self) -> Break {
-        // A client that has gone needs no words.
+        // The client may have disconnected already.
         let _ = self.answers.send(Err(Status::unknown("election: observe closed early"))).await;
         Break::Over
     }
@@ -198,7 +197,8 @@ impl Election for ElectionApi {
         request: Request<CampaignRequest>,
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = Caller::of(&self.context, &request);
-        let response = to_its_end(|gone| campaign(caller, request.into_inner(), gone)).await?;
+        let response =
+            run_to_completion(|gone| campaign(caller, request.into_inner(), gone)).await?;
         Ok(Response::new(response))
     }
 

@@ -1,4 +1,4 @@
-//! Requests that only the leader can answer, carried to it by raft's peer connections.
+//! Forwards requests that only the leader can serve, over raft's peer connections.
 
 use super::context::{Context, SharedContext};
 use super::{cluster, lease, status};
@@ -15,21 +15,19 @@ use std::time::Duration;
 use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
-/// How long a member has to say what it knows.
+/// Timeout for asking a member whether it supports the v2 API.
 const ANSWER_TIME: Duration = Duration::from_secs(1);
-/// Pause before the same leader is asked again.
+/// Pause before retrying the same leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
-/// What is asked. The numbers are on the wire between members.
+/// The type of a forwarded request. The numbers are part of the peer protocol.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ForwardKind {
-    /// Renew a lease.
     LeaseKeepAlive = 1,
-    /// Tell a lease's remaining time.
     LeaseTimeToLive = 2,
-    /// Promote a learner, which only the leader can judge.
+    /// Only the leader knows whether a learner has caught up.
     MemberPromote = 3,
-    /// Nothing, but to be told that the v2 API is known.
+    /// A no-op that succeeds if the member supports the v2 API.
     KnowsV2 = 4,
 }
 
@@ -45,8 +43,8 @@ impl ForwardKind {
     }
 }
 
-/// Has the leader, which may be this member, serve a request that is safe to repeat. Waits for a leader and follows
-/// leader changes until the request timeout.
+/// Runs an idempotent request on the leader, which may be this member. Waits for a leader and follows leader changes until
+/// the request timeout.
 ///
 /// # Errors
 /// The leader rejected the request, or none served it in time.
@@ -99,7 +97,7 @@ async fn ask(
     match context.raft.forward(leader, kind as u32, body, context.limits.request_timeout).await {
         Ok(answer) => Ok(answer),
         Err(ForwardError::Refused(refusal)) => match decode_status(&refusal) {
-            // That the leader is stopping is no reason for this member's client to give up.
+            // The leader is stopping, not this member, so the request should be retried.
             status if status.message() == EtcdError::Stopped.text() => {
                 Err(EtcdError::NotLeader.into())
             }
@@ -130,10 +128,10 @@ pub(super) fn is_transient(status: &Status) -> bool {
     .any(|error| error.text() == status.message())
 }
 
-/// Asks a member whether it can apply what the v2 API puts into the log.
+/// Asks a member whether it can apply v2 log entries.
 ///
 /// # Errors
-/// It cannot, or does not answer; the text says what to do.
+/// It cannot, or it does not respond. The message says what to do.
 pub async fn knows_v2(context: &Context, member: MemberId) -> Result<(), String> {
     let kind = ForwardKind::KnowsV2 as u32;
     let answer = context.raft.forward(member, kind, Bytes::new(), ANSWER_TIME).await;
@@ -144,13 +142,13 @@ pub async fn knows_v2(context: &Context, member: MemberId) -> Result<(), String>
             "member {member:x} runs a release without the v2 API: upgrade it, then try again"
         )),
         Err(_) => Err(format!(
-            "before the first use of the v2 API every member must say that it knows it, and member {member:x} does not \
-             answer: start or remove it, then try again"
+            "every member must confirm that it supports the v2 API before its first use, and member {member:x} is not \
+             responding: start or remove it, then try again"
         )),
     }
 }
 
-/// A status between members: its code, a zero byte, its text.
+/// Encodes a status for the peer protocol: the code, a zero byte, then the message.
 fn encode_status(status: &Status) -> Bytes {
     let mut bytes = vec![i32::from(status.code()) as u8, 0];
     bytes.extend_from_slice(status.message().as_bytes());
@@ -162,7 +160,7 @@ fn decode_status(bytes: &[u8]) -> Status {
         [code, 0, text @ ..] => {
             Status::new(Code::from(i32::from(*code)), String::from_utf8_lossy(text).into_owned())
         }
-        _ => Status::internal("etcdserver: damaged answer from the leader"),
+        _ => Status::internal("etcdserver: malformed response from the leader"),
     }
 }
 
@@ -181,7 +179,7 @@ async fn answer(context: &Context, kind: ForwardKind, body: Bytes) -> Result<Byt
         }
         ForwardKind::MemberPromote => {
             let request = MemberPromoteRequest::decode(body).map_err(damaged)?;
-            // Boxed: its large future must not weigh on every renewal.
+            // Boxed, so that this large future does not enlarge every renewal's.
             Box::pin(cluster::promote_here(context, request.id)).await?;
             Ok(Bytes::new())
         }
@@ -195,7 +193,6 @@ pub struct Forwarded {
 }
 
 impl Forwarded {
-    /// The handler of a member.
     pub fn new(context: SharedContext) -> Forwarded {
         Forwarded { context }
     }
@@ -223,9 +220,8 @@ impl ForwardHandler for Forwarded {
 mod tests {
     use super::*;
 
-    /// A status survives the way between members.
     #[test]
-    fn statuses_travel() {
+    fn statuses_round_trip() {
         let status = Status::from(EtcdError::LeaseNotFound);
         let back = decode_status(&encode_status(&status));
         assert_eq!((back.code(), back.message()), (status.code(), status.message()));

@@ -1,4 +1,4 @@
-//! `grpc.health.v1.Health`: only the empty service name is known, and a member that answers at all is serving.
+//! The `grpc.health.v1.Health` service. Only the empty service name is known, and a running member reports SERVING.
 
 use super::context::SharedContext;
 use std::pin::Pin;
@@ -11,7 +11,7 @@ use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_server::Health;
 use tonic_health::pb::{HealthCheckRequest, HealthCheckResponse};
 
-/// Time between two looks at the state for a watching client.
+/// Polling interval for `Watch`.
 const WATCH_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Handlers of the health service.
@@ -20,7 +20,6 @@ pub struct HealthApi {
 }
 
 impl HealthApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> HealthApi {
         HealthApi { context }
     }

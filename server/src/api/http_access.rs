@@ -1,6 +1,6 @@
-//! Who may ask over plain HTTP, and what browsers are told of it: host whitelist, CORS, paths of older clients.
+//! Access rules for HTTP requests: the host whitelist, CORS, and path rewrites for older clients.
 //!
-//! gRPC calls never come here.
+//! gRPC requests do not pass through here.
 
 use super::context::HttpOptions;
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use quorate_http::{CertificateName, RequestBody};
 const METHODS: HeaderValue = HeaderValue::from_static("POST, GET, OPTIONS, PUT, DELETE");
 const HEADERS: HeaderValue = HeaderValue::from_static("accept, content-type, authorization");
 
-/// etcd's words to a client whose certificate names a user.
+/// etcd's response to a gateway client whose certificate has a common name.
 const NAME_IGNORED: &str = "CommonName of client sending a request against gateway will be ignored and not used as \
                             expected";
 
@@ -23,7 +23,7 @@ fn is_of_gateway(path: &str) -> bool {
     path.starts_with("/v3/") || path.starts_with("/v3beta/")
 }
 
-/// Values of a flag, of which `*` means all.
+/// An allowlist from a flag. `*` allows everything.
 #[derive(Debug)]
 enum Allowed {
     All,
@@ -44,7 +44,6 @@ impl Allowed {
     }
 }
 
-/// The rules of a member.
 #[derive(Debug)]
 pub struct Access {
     origins: Allowed,
@@ -53,12 +52,11 @@ pub struct Access {
     has_v2: bool,
 }
 
-/// What a browser is told of who may read the answer.
+/// The allowed origin to report in the CORS headers.
 #[derive(Debug)]
 pub struct Cors(Option<HeaderValue>);
 
 impl Cors {
-    /// Adds the headers to an answer.
     pub fn write(self, headers: &mut HeaderMap) {
         if let Some(origin) = self.0 {
             headers.insert(ACCESS_CONTROL_ALLOW_METHODS, METHODS);
@@ -69,7 +67,6 @@ impl Cors {
 }
 
 impl Access {
-    /// Rules by the flags.
     pub fn new(options: &HttpOptions) -> Access {
         Access {
             origins: Allowed::new(&options.cors),
@@ -79,11 +76,12 @@ impl Access {
         }
     }
 
-    /// Lets a request in, on the path it has today, or answers it at once. A TLS client knows whom it asks, so its host
-    /// does not matter; with authentication on, a certificate that names a user would not be heeded by the gateway.
+    /// Admits a request, rewriting a legacy path, or returns an immediate response. The host whitelist does not apply to TLS,
+    /// where the client has verified the server. With authentication enabled, a gateway request whose certificate names a user
+    /// is rejected, because the gateway would ignore that name.
     ///
     /// # Errors
-    /// The answer: the host is not one of ours, the client should ask elsewhere, or it asked only whether it may.
+    /// The response for an unknown host, a rejected certificate, a redirect or a CORS preflight.
     pub fn admit(
         &self,
         request: &mut Request<RequestBody>,
@@ -106,13 +104,13 @@ impl Access {
             return Err(Box::new(response));
         }
         let path = request.uri().path();
-        // Old clients are sent to tidy paths in another way.
+        // The v2 API has its own redirects for unclean paths.
         if self.has_v2 && super::v2::is_path(path) {
             return Ok(cors);
         }
         if let Some(rest) = path.strip_prefix("/v3beta/") {
-            let today = format!("/v3/{rest}");
-            set_path(request.uri_mut(), &today);
+            let current = format!("/v3/{rest}");
+            set_path(request.uri_mut(), &current);
         } else if let Some(clean) = cleaned(path) {
             let mut response = redirect(request.method(), &clean);
             cors.write(response.headers_mut());
@@ -131,7 +129,7 @@ impl Access {
     }
 }
 
-/// The host that the client believes to speak to, without the port.
+/// The host that the client addressed, without the port.
 fn host_name(request: &Request<RequestBody>) -> String {
     let of_uri = request.uri().authority().map(|authority| authority.as_str());
     let header = request.headers().get(HOST).and_then(|host| host.to_str().ok());
@@ -151,7 +149,7 @@ fn set_path(uri: &mut Uri, path: &str) {
     }
 }
 
-/// The path without doubled slashes and dots, if that is another; `/v3` is the gateway's folder.
+/// Removes repeated slashes and dot segments; `None` if the path is already clean. `/v3` becomes `/v3/`.
 fn cleaned(path: &str) -> Option<String> {
     if path == "/v3" {
         return Some("/v3/".to_owned());
@@ -188,7 +186,7 @@ fn redirect(method: &Method, to: &str) -> Response<Bytes> {
     response
 }
 
-/// etcd's words, with the name of the flag.
+/// etcd's response for a host that is not on the whitelist.
 fn misdirected(host: &str) -> Response<Bytes> {
     let text = format!(
         "
@@ -233,9 +231,9 @@ mod tests {
         })
     }
 
-    /// A name that is not on the list is refused, whatever its port; a name on it is not.
+    /// The port does not matter, and TLS requests are exempt.
     #[test]
-    fn foreign_hosts_are_refused() {
+    fn unlisted_hosts_are_rejected() {
         let access = access(&["*"], &["a.example", "::1"]);
         for (host, status) in
             [("a.example", 200), ("a.example:2379", 200), ("[::1]:2379", 200), ("evil", 421)]
@@ -247,9 +245,9 @@ mod tests {
         assert!(access.admit(&mut request("/version", "evil"), true, false).is_ok());
     }
 
-    /// A certificate that names a user is refused on the gateway once there are users, and nowhere else.
+    /// This applies only to the gateway, and only with authentication enabled.
     #[test]
-    fn names_are_not_ignored_in_silence() {
+    fn certificate_names_are_rejected_on_the_gateway() {
         let access = access(&[], &[]);
         let named = |path: &str| {
             let mut request = request(path, "x");
@@ -262,22 +260,20 @@ mod tests {
         assert!(access.admit(&mut named("/version"), true, true).is_ok());
     }
 
-    /// Only a listed origin is told that it may read.
     #[test]
-    fn origins_are_told() {
+    fn only_listed_origins_get_cors_headers() {
         let access = access(&["http://a.example"], &["*"]);
-        let told = |origin: &'static str| {
+        let allowed_origin = |origin: &'static str| {
             let mut request = request("/version", "x");
             request.headers_mut().insert(ORIGIN, HeaderValue::from_static(origin));
             access.admit(&mut request, false, false).unwrap().0
         };
-        assert_eq!(told("http://a.example").unwrap(), "http://a.example");
-        assert!(told("http://b.example").is_none());
+        assert_eq!(allowed_origin("http://a.example").unwrap(), "http://a.example");
+        assert!(allowed_origin("http://b.example").is_none());
     }
 
-    /// Old prefixes are served in place, untidy paths are sent to the tidy one.
     #[test]
-    fn paths_are_tidied() {
+    fn legacy_paths_are_rewritten_and_unclean_paths_redirected() {
         let access = access(&[], &[]);
         let mut old = request("/v3beta/kv/put?x=1", "x");
         access.admit(&mut old, false, false).unwrap();

@@ -1,4 +1,4 @@
-//! The pages over plain HTTP on the client port: health, version, metrics.
+//! The HTTP endpoints on the client port: health probes, version and metrics.
 
 use super::context::{Context, SharedContext};
 use super::{debug_vars, metrics_endpoint};
@@ -10,10 +10,10 @@ use http::{HeaderValue, Method, Request, Response, StatusCode};
 use quorate_http::Serves;
 use quorate_proto::etcdserverpb::{AlarmType, RangeRequest};
 
-/// Content type of what Go takes for text.
+/// Go's default content type for text.
 const PLAIN: &str = "text/plain; charset=utf-8";
 
-/// Answers a request that is no gRPC call.
+/// Serves a request that is not gRPC.
 pub async fn answer(context: &SharedContext, request: &Parts) -> Response<Bytes> {
     let Parts { method, uri, headers, .. } = request;
     let query = Query::parse(uri.query().unwrap_or_default());
@@ -32,7 +32,7 @@ pub async fn answer(context: &SharedContext, request: &Parts) -> Response<Bytes>
     }
 }
 
-/// What Go's server says to a request that does not name one host, as HTTP/1.1 demands; the connection ends with it.
+/// Go's response to an HTTP/1.1 request without exactly one `Host` header. It closes the connection.
 pub fn without_host<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     let hosts = request.headers().get_all(HOST).iter().count();
     let text = match hosts {
@@ -46,9 +46,9 @@ pub fn without_host<B>(request: &Request<B>) -> Option<Response<Bytes>> {
     Some(response)
 }
 
-/// What is said to a request that belongs nowhere: one that calls a method over HTTP/2 and is no gRPC, or comes to a
-/// listener that takes only gRPC, in grpc-go's words; a metrics listener knows no other pages.
-pub fn refused_here<B>(
+/// Rejects a request that this listener does not serve. A non-gRPC request gets grpc-go's error if it reaches a gRPC-only
+/// listener or names a gRPC method over HTTP/2. A metrics listener serves only metrics and health probes.
+pub fn reject_unserved<B>(
     request: &Request<B>,
     serves: Serves,
     is_method: bool,
@@ -67,7 +67,7 @@ pub fn refused_here<B>(
     }
 }
 
-/// The parts of a query string that pages know.
+/// The query parameters of the health probes.
 #[derive(Debug, Default, PartialEq)]
 struct Query {
     excluded: Vec<String>,
@@ -124,7 +124,7 @@ fn not_allowed() -> Response<Bytes> {
     response
 }
 
-/// A read of nothing in particular, as etcd's checks do it: it may take as long as any other.
+/// Reads a dummy key, like etcd's health checks. It has the same timeout as any other read.
 async fn check_read(context: &Context, is_serializable: bool) -> Result<(), String> {
     if !is_serializable {
         context.linearize().await.map_err(|status| status.message().to_owned())?;
@@ -147,7 +147,7 @@ async fn health(context: &Context, query: &Query) -> Response<Bytes> {
     let status = StatusCode::SERVICE_UNAVAILABLE;
     let body = serde_json::json!({ "health": "false", "reason": reason }).to_string();
     tracing::warn!(output = body, status_code = status.as_u16(), "/health error");
-    // What goes through Go's http.Error ends in a new line.
+    // Go's `http.Error` appends a newline.
     text_page(status, format!("{body}\n"))
 }
 
@@ -178,7 +178,7 @@ fn version(context: &Context) -> Response<Bytes> {
     page(StatusCode::OK, "application/json", body)
 }
 
-/// `/livez` and `/readyz`, whole or one check of them.
+/// `/livez` or `/readyz`, with all checks or a single one.
 struct Probe {
     name: &'static str,
     checks: &'static [&'static str],
@@ -243,7 +243,7 @@ impl Probe {
 }
 
 impl Probe {
-    /// A check of another release cannot be left out of this one; that is no failure.
+    /// Excluding an unknown check only logs a warning, because the check may exist in another release.
     fn note_unknown(&self, query: &Query) {
         let is_known = |name: &&String| self.checks.iter().any(|check| check == name);
         let unknown: Vec<&String> = query.excluded.iter().filter(|name| !is_known(name)).collect();
@@ -287,7 +287,7 @@ mod tests {
         assert_eq!(Query::parse(""), Query::default());
     }
 
-    /// Probes are known by path, whole or one check of them.
+    /// A path selects a probe and optionally one of its checks.
     #[test]
     fn probe_paths() {
         assert!(Probe::from_path("/livez").is_some());

@@ -1,8 +1,7 @@
-//! Signed tokens: `--auth-token=jwt,…`. A member that has only a public key can judge them and not make them.
+//! JWT auth tokens (`--auth-token=jwt,…`). A member with only a public key can verify tokens but not sign them.
 //!
-//! The envelope is RFC 7515's compact form, and what is claimed is etcd's: `username`, `revision`, `exp`
-//! (`etcd:server/auth/jwt.go`). The cryptography is that of the TLS library. Times beyond `exp` and `nbf` are not looked at,
-//! nor is who made the token, as in etcd.
+//! Tokens use the compact form of RFC 7515 with etcd's claims: `username`, `revision` and `exp` (`etcd:server/auth/jwt.go`).
+//! The cryptography comes from the TLS library. As in etcd, the issuer and all times except `exp` and `nbf` are ignored.
 
 use crate::auth::Caller;
 use crate::clock::SharedClock;
@@ -24,11 +23,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// What `--auth-token=jwt,…` says, files read.
+/// The options of `--auth-token=jwt,…`, with the key files loaded.
 pub struct JwtOptions {
     /// `sign-method`: RS256 … HS512.
     pub method: String,
-    /// Content of `pub-key`: PEM, a key or a certificate of it.
+    /// Contents of `pub-key`: a public key or certificate in PEM.
     pub public_key: Option<Vec<u8>>,
     /// Content of `priv-key`: PEM, or the secret itself for HS*.
     pub private_key: Option<Vec<u8>>,
@@ -36,34 +35,29 @@ pub struct JwtOptions {
     pub ttl: Duration,
 }
 
-/// Why keys cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum JwtError {
-    /// `sign-method` is none of those that there are.
     #[error(
-        "auth: invalid auth signature method {0:?}. Name one of RS, PS, ES or HS with 256, 384 or 512, or EdDSA."
+        "auth: invalid auth signature method {0:?}. Use RS, PS, ES or HS with 256, 384 or 512, or EdDSA."
     )]
     Method(String),
-    /// There is no key of the kind that the method needs.
     #[error(
-        "auth: missing key data. Give --auth-token a priv-key, or a pub-key for a member that only judges tokens."
+        "auth: missing key data. Add priv-key to --auth-token, or pub-key if this member only verifies tokens."
     )]
     MissingKey,
-    /// A file is no key of the method's kind.
-    #[error("auth: the {0} key fits no {1} signature ({2}). Give a PEM file of that kind.")]
+    /// A file does not contain a key of the type that the method requires.
+    #[error(
+        "auth: the {0} key cannot be used for {1} signatures ({2}). Provide a PEM file with a key of the matching type."
+    )]
     BadKey(&'static str, String, &'static str),
-    /// The two keys are not of one pair.
-    #[error("auth: public and private keys don't match. Give the two halves of one pair.")]
+    #[error("auth: public and private keys don't match. Use both keys of the same key pair.")]
     Mismatch,
-    /// Only a public key is there.
     #[error("auth: token signing attempted with verify-only key")]
     VerifyOnly,
-    /// The library could not sign.
     #[error("auth: a token could not be signed")]
     Sign,
 }
 
-/// What makes signatures.
 enum Signer {
     Rsa(&'static dyn RsaEncoding, Box<RsaKeyPair>),
     Ecdsa(EcdsaKeyPair),
@@ -71,13 +65,12 @@ enum Signer {
     Hmac(Arc<hmac::Key>),
 }
 
-/// What judges signatures.
 enum Verifier {
     Public(ParsedPublicKey),
     Hmac(Arc<hmac::Key>),
 }
 
-/// Makes and judges signed tokens.
+/// Signs and verifies tokens.
 pub struct Jwt {
     method: String,
     signer: Option<Signer>,
@@ -86,7 +79,7 @@ pub struct Jwt {
     clock: SharedClock,
 }
 
-// It holds a private key.
+// Not derived, because it holds a private key.
 impl fmt::Debug for Jwt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "tokens signed with {}", self.method)
@@ -99,7 +92,7 @@ struct Header<'a> {
     typ: &'a str,
 }
 
-/// Of the header that came with a token only the method counts, and it must be the one this member was given.
+/// Only the algorithm of a received header is read. It must be the configured one.
 #[derive(Deserialize)]
 struct GivenHeader {
     alg: String,
@@ -112,7 +105,7 @@ struct Claims<'a> {
     username: &'a str,
 }
 
-/// Numbers are what JSON has: Go reads them as floating point.
+/// Numbers are floats because Go decodes JSON numbers that way.
 #[derive(Deserialize)]
 struct GivenClaims {
     username: String,
@@ -124,10 +117,10 @@ struct GivenClaims {
 }
 
 impl Jwt {
-    /// Reads the keys.
+    /// Parses the keys.
     ///
     /// # Errors
-    /// A method that is none, or keys that are missing, of another kind, or not of one pair.
+    /// The method is unknown, or the keys are missing, of the wrong type, or not a pair.
     pub fn new(options: JwtOptions, clock: SharedClock) -> Result<Jwt, JwtError> {
         let JwtOptions { method, public_key, private_key, ttl } = options;
         if let Some(algorithm) = hmac_algorithm(&method) {
@@ -139,7 +132,7 @@ impl Jwt {
         let verification = verification(&method).ok_or_else(|| JwtError::Method(method.clone()))?;
         let signer = private_key.map(|pem| signer(&method, &pem)).transpose()?;
         let given = public_key.map(|pem| public(&method, verification, &pem)).transpose()?;
-        let bad = |_| JwtError::BadKey("private", method.clone(), "it is of another kind");
+        let bad = |_| JwtError::BadKey("private", method.clone(), "wrong key type");
         let key = match (&signer, given) {
             (_, Some(given)) => given,
             (Some(signer), None) => {
@@ -152,17 +145,17 @@ impl Jwt {
         Ok(jwt)
     }
 
-    /// What is signed with one key must be good for the other.
+    /// Checks that the public key verifies a signature made with the private key.
     fn check_pair(&self) -> Result<(), JwtError> {
         const PROBE: &[u8] = b"quorate";
         let Some(signer) = &self.signer else { return Ok(()) };
-        let signature = signer.sign(PROBE).ok_or_else(|| {
-            JwtError::BadKey("private", self.method.clone(), "it is of another kind")
-        })?;
+        let signature = signer
+            .sign(PROBE)
+            .ok_or_else(|| JwtError::BadKey("private", self.method.clone(), "wrong key type"))?;
         if self.verifier.is_good(PROBE, &signature) { Ok(()) } else { Err(JwtError::Mismatch) }
     }
 
-    /// Makes a token for a user whose password was right under an auth revision.
+    /// Creates a token for a user whose password was verified at auth revision `revision`.
     ///
     /// # Errors
     /// There is no private key.
@@ -183,8 +176,8 @@ impl Jwt {
         Ok(format!("{message}.{}", URL_SAFE_NO_PAD.encode(signature)))
     }
 
-    /// Who a token speaks for; `None` where it is none, of another method, changed, not in force, or without a claim
-    /// that etcd demands.
+    /// Returns the token's user. Returns `None` if the token is malformed, uses a different method, has a bad signature, is
+    /// expired or not yet valid, or lacks a claim that etcd requires.
     pub fn verify(&self, token: &str) -> Option<Caller> {
         let (message, signature) = token.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
@@ -195,12 +188,12 @@ impl Jwt {
         {
             return None;
         }
-        // An object, whatever else serde would take for one.
+        // Require a JSON object, because serde would also accept an array.
         let claims: serde_json::Map<String, serde_json::Value> =
             serde_json::from_slice(&decode(claims)?).ok()?;
         let claims: GivenClaims = serde_json::from_value(claims.into()).ok()?;
         let now = self.clock.unix_time().as_secs_f64();
-        // A zero is no time at all to Go's library.
+        // Go's library treats zero as unset.
         let is_over = claims.exp.is_some_and(|exp| exp != 0.0 && now >= exp);
         let is_early = claims.nbf.is_some_and(|nbf| nbf != 0.0 && now < nbf);
         if is_over || is_early || claims.revision < 0.0 {
@@ -290,7 +283,7 @@ fn ecdsa_signing(method: &str) -> Option<&'static EcdsaSigningAlgorithm> {
     })
 }
 
-/// The first block of a PEM text with one of these labels; `openssl ecparam` writes another one before it.
+/// The first PEM block with one of these labels. `openssl ecparam` writes a parameters block before the key.
 fn block(pem: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
     let text = std::str::from_utf8(pem).ok()?;
     let mut rest = text;
@@ -311,7 +304,7 @@ fn signer(method: &str, pem: &[u8]) -> Result<Signer, JwtError> {
     let bad = |reason: &'static str| JwtError::BadKey("private", method.to_owned(), reason);
     let (label, der) = block(pem, &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"])
         .ok_or_else(|| bad("it has no PRIVATE KEY block"))?;
-    let other_kind = |_| bad("it is of another kind");
+    let other_kind = |_| bad("wrong key type");
     if let Some(padding) = rsa_padding(method) {
         let key = match label.as_str() {
             "RSA PRIVATE KEY" => RsaKeyPair::from_der(&der),
@@ -342,5 +335,5 @@ fn public(
     } else {
         ParsedPublicKey::new(verification, der)
     };
-    key.map_err(|_| bad("it is of another kind"))
+    key.map_err(|_| bad("wrong key type"))
 }

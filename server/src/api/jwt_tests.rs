@@ -1,4 +1,4 @@
-//! Signed tokens of every method: made, judged, changed, over, of another key. Beside etcd they stand in `tests/it`.
+//! Tests signing and verification for every JWT method, with tampered, expired and foreign tokens. `tests/it` compares with etcd.
 
 use super::jwt::{Jwt, JwtError, JwtOptions};
 use super::manual_clock::ManualClock;
@@ -22,7 +22,7 @@ fn pem(label: &str, der: &[u8]) -> Vec<u8> {
     format!("-----BEGIN {label}-----\n{body}\n-----END {label}-----\n").into_bytes()
 }
 
-/// Private and public half as PEM.
+/// Returns a private and a public key in PEM.
 fn keys(method: &str) -> (Vec<u8>, Vec<u8>) {
     let curve = |algorithm: &'static EcdsaSigningAlgorithm| {
         let key = EcdsaKeyPair::generate(algorithm).unwrap();
@@ -69,7 +69,7 @@ fn jwt_at(
     Jwt::new(options, clock)
 }
 
-/// A certificate is a public key too: many give the server's own pair. One of another pair is refused.
+/// Many operators pass the server's own certificate as `pub-key`. A certificate for a different key is rejected.
 #[test]
 fn certificates_are_public_keys() {
     let certificate = |pair: &rcgen::KeyPair| {
@@ -83,15 +83,14 @@ fn certificates_are_public_keys() {
         let other = rcgen::KeyPair::generate_for(algorithm).unwrap();
         let private = pair.serialize_pem().into_bytes();
         let signer = jwt(method, Some(&private), Some(&certificate(&pair))).unwrap();
-        let judge = jwt(method, None, Some(&certificate(&pair))).unwrap();
-        assert!(judge.verify(&signer.sign("a", 1).unwrap()).is_some(), "{method}");
+        let verifier = jwt(method, None, Some(&certificate(&pair))).unwrap();
+        assert!(verifier.verify(&signer.sign("a", 1).unwrap()).is_some(), "{method}");
         let mismatch = jwt(method, Some(&private), Some(&certificate(&other)));
         assert!(matches!(mismatch, Err(JwtError::Mismatch)), "{method}");
     }
 }
 
-/// Every method signs and judges with both halves, judges with the public one alone, and makes its own public half of
-/// the private one.
+/// Every method works with both keys, verifies with the public key alone, and derives the public key from the private one.
 #[test]
 fn every_method() {
     let rsa = keys("RS256");
@@ -103,12 +102,12 @@ fn every_method() {
         let both = jwt(method, Some(&private), Some(&public)).unwrap();
         let token = both.sign("alice", 7).unwrap();
         let alone = jwt(method, Some(&private), None).unwrap();
-        let judge = jwt(method, None, Some(&public)).unwrap();
-        for who in [&both, &alone, &judge] {
+        let verifier = jwt(method, None, Some(&public)).unwrap();
+        for who in [&both, &alone, &verifier] {
             let caller = who.verify(&token).unwrap();
             assert_eq!((caller.name.as_ref(), caller.revision), ("alice", 7), "{method}");
         }
-        assert!(matches!(judge.sign("alice", 7), Err(JwtError::VerifyOnly)));
+        assert!(matches!(verifier.sign("alice", 7), Err(JwtError::VerifyOnly)));
         assert!(!format!("{both:?}").contains(token.as_str()));
     }
     for method in ["HS256", "HS384", "HS512"] {
@@ -120,7 +119,7 @@ fn every_method() {
     }
 }
 
-/// Keys of another kind, of another pair, or none: told at the start, each by its name.
+/// Missing, mismatched and wrong-type keys each cause a specific error at startup.
 #[test]
 fn bad_keys() {
     let (private, public) = keys("ES256");
@@ -139,40 +138,41 @@ fn bad_keys() {
 }
 
 fn forge(header: &str, claims: &str, signer: &Jwt) -> String {
-    // As a client would: a token of the signer with its parts replaced, signed again by hand.
+    // Builds a token from arbitrary parts and signs it.
     let part = |text: &str| URL_SAFE_NO_PAD.encode(text);
     signer.sign_parts(&format!("{}.{}", part(header), part(claims))).unwrap()
 }
 
-/// Only the member's own method counts: not `none`, not a public key used as a secret.
+/// Only the configured method is accepted. `none` is not, nor is HMAC with the public key as the secret.
 #[test]
 fn methods_are_not_chosen_by_tokens() {
     let (private, public) = keys("RS256");
-    let judge = jwt("RS256", Some(&private), Some(&public)).unwrap();
+    let verifier = jwt("RS256", Some(&private), Some(&public)).unwrap();
     let claims = r#"{"username":"root","revision":9,"exp":99999999999}"#;
     let with_secret = jwt("HS256", Some(&public), None).unwrap();
-    assert!(judge.verify(&forge(r#"{"alg":"HS256"}"#, claims, &with_secret)).is_none());
-    assert!(judge.verify(&forge(r#"{"alg":"RS256"}"#, claims, &with_secret)).is_none());
+    assert!(verifier.verify(&forge(r#"{"alg":"HS256"}"#, claims, &with_secret)).is_none());
+    assert!(verifier.verify(&forge(r#"{"alg":"RS256"}"#, claims, &with_secret)).is_none());
     let part = |text: &str| URL_SAFE_NO_PAD.encode(text);
     let unsigned = format!("{}.{}.", part(r#"{"alg":"none"}"#), part(claims));
-    assert!(judge.verify(&unsigned).is_none());
-    assert!(judge.verify(&forge(r#"{"alg":"RS256","typ":"JWT"}"#, claims, &judge)).is_some());
+    assert!(verifier.verify(&unsigned).is_none());
+    assert!(verifier.verify(&forge(r#"{"alg":"RS256","typ":"JWT"}"#, claims, &verifier)).is_some());
 }
 
-/// Claims that are missing, of another type, or out of time make no caller.
+/// Tokens with missing or mistyped claims, or outside their validity period, are rejected.
 #[test]
 fn claims() {
     let clock = Arc::new(ManualClock::default());
     clock.advance(Duration::from_secs(1000));
     let jwt = jwt_at("HS256", Some(b"secret"), None, clock.clone()).unwrap();
-    let judged = |claims: &str| jwt.verify(&forge(r#"{"alg":"HS256"}"#, claims, &jwt)).is_some();
+    let is_accepted =
+        |claims: &str| jwt.verify(&forge(r#"{"alg":"HS256"}"#, claims, &jwt)).is_some();
     for good in [
         r#"{"username":"u","revision":3}"#,
         r#"{"username":"u","revision":3.0,"exp":1001}"#,
         r#"{"username":"u","revision":3,"exp":1000.5,"nbf":1000}"#,
         r#"{"username":"u","revision":3,"aud":"x","iss":"y","iat":9999}"#,
     ] {
-        assert!(judged(good), "{good}");
+        assert!(is_accepted(good), "{good}");
     }
     for bad in [
         "{}",
@@ -187,7 +187,7 @@ fn claims() {
         r#"["u",3]"#,
         "null",
     ] {
-        assert!(!judged(bad), "{bad}");
+        assert!(!is_accepted(bad), "{bad}");
     }
     let token = jwt.sign("u", 3).unwrap();
     clock.advance(TTL - Duration::from_secs(1));
@@ -199,7 +199,7 @@ fn claims() {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(3000))]
 
-    /// Whatever is sent as a token, and however a good one is changed, nobody is let in by it and nothing breaks.
+    /// Random and tampered tokens are rejected without a panic.
     #[test]
     fn changed_tokens_are_refused(
         noise in any::<String>(),

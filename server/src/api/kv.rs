@@ -1,10 +1,10 @@
-//! The KV service: what only reads is answered here, everything else goes through the log.
+//! The KV service. Reads are served locally, and writes go through raft.
 
 use super::auth_caller::Credentials;
-use super::validation;
 use super::context::SharedContext;
 use super::slow_log::{RequestStats, SlowApply};
 use super::status;
+use super::validation;
 use crate::apply::{Judge, Reply, read_only_txn};
 use crate::auth::{Access, Caller};
 use crate::metrics::RequestKind;
@@ -28,9 +28,9 @@ use std::time::{Duration, Instant};
 use tokio_stream::Stream;
 use tonic::{Request, Response, Status};
 
-/// What a key costs beyond its bytes, by etcd's estimate (`etcd:server/storage/quota.go`).
+/// etcd's estimate of a key's storage overhead (`etcd:server/storage/quota.go`).
 const KEY_OVERHEAD_BYTES: usize = 256;
-/// A write whose answer may show the values of more keys waits, as large reads do, until there is a place.
+/// A write that may return more values than this waits for a read permit, like a large read.
 const SHOWN_KEYS_MAX: usize = 8;
 
 /// Handlers of the KV service.
@@ -39,12 +39,11 @@ pub struct KvApi {
 }
 
 impl KvApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> KvApi {
         KvApi { context }
     }
 
-    /// Answers a put, whose bytes become its entry where they are at hand.
+    /// Serves a put. If the request's wire bytes are available, they are reused for the log entry.
     pub(super) async fn put_received(
         &self,
         request: Request<Received<PutRequest>>,
@@ -66,14 +65,14 @@ impl KvApi {
                 if response.prev_kv.is_empty() {
                     return Ok(Response::new(response));
                 }
-                // Boxed: no put may pay for those few that ask for this.
-                Box::pin(self.shared(response, None)).await
+                // Boxed, so that the few puts with `prev_kv` do not enlarge the future of all others.
+                Box::pin(self.with_reservation(response, None)).await
             }
             other => Err(status::unexpected_reply(&other)),
         }
     }
 
-    /// Answers a txn, whose bytes become its entry where they are at hand.
+    /// Serves a txn. If the request's wire bytes are available, they are reused for the log entry.
     pub(super) async fn txn_received(
         &self,
         request: Request<Received<TxnRequest>>,
@@ -113,7 +112,7 @@ impl KvApi {
             Reply::Txn(mut response) => {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
-                self.shared(response, reading).await
+                self.with_reservation(response, reading).await
             }
             other => Err(status::unexpected_reply(&other)),
         }
@@ -134,7 +133,7 @@ impl KvApi {
         Ok(attach(Response::new(response), share))
     }
 
-    /// Counts the reading itself, without what came before it.
+    /// Records the duration of the store read alone, without the wait for a read index.
     fn note_range(&self, took: Duration, is_success: bool) {
         let (server, took) = (&self.context.metrics.server, took.as_secs_f64());
         match is_success {
@@ -143,14 +142,14 @@ impl KvApi {
         }
     }
 
-    /// A range whose request is known to be sound.
+    /// Serves a range request that has been validated.
     async fn range_now(
         &self,
         credentials: &Credentials,
         request: RangeRequest,
     ) -> Result<Response<RangeResponse>, Status> {
-        self.reach(&request).await?;
-        let caller = self.judge_read(credentials, &request).await?;
+        self.wait_for_read_index(&request).await?;
+        let caller = self.authorize_read(credentials, &request).await?;
         let response = self.read(request).await?;
         self.context.check_unchanged(&caller)?;
         Ok(response)
@@ -182,11 +181,11 @@ impl KvApi {
 
     async fn check_read(&self, request: &RangeRequest) -> Result<(), Status> {
         validation::check_range(request)?;
-        self.reach(request).await
+        self.wait_for_read_index(request).await
     }
 
-    /// Waits until this member knows what a read must know.
-    async fn reach(&self, request: &RangeRequest) -> Result<(), Status> {
+    /// Waits for a read index, unless the read is serializable.
+    async fn wait_for_read_index(&self, request: &RangeRequest) -> Result<(), Status> {
         if request.serializable {
             return Ok(());
         }
@@ -196,7 +195,7 @@ impl KvApi {
         self.context.linearize().await
     }
 
-    async fn judge_read(
+    async fn authorize_read(
         &self,
         credentials: &Credentials,
         request: &RangeRequest,
@@ -204,10 +203,10 @@ impl KvApi {
         let (key, range_end) = (&request.key, &request.range_end);
         let judge =
             |judge: &Judge<'_>| judge.view.check(judge.caller, Access::Read, key, range_end);
-        self.context.judge(credentials, judge).await
+        self.context.authorize(credentials, judge).await
     }
 
-    /// The right to make a write whose answer may be large.
+    /// Acquires a read permit for a write whose response may be large.
     async fn reading(&self, may_be_large: bool) -> Result<Option<Reading>, Status> {
         match may_be_large {
             true => self.context.answers.read().await.map(Some),
@@ -215,8 +214,8 @@ impl KvApi {
         }
     }
 
-    /// The answer of a write that was made, with its share of the budget.
-    async fn shared<T: Message>(
+    /// Reserves memory for the response of a completed write.
+    async fn with_reservation<T: Message>(
         &self,
         response: T,
         reading: Option<Reading>,
@@ -239,7 +238,7 @@ impl KvApi {
             Some(reading) => Ok(reading),
             None => self.context.answers.read().await,
         };
-        let no_room = |_| status::answer_without_room();
+        let no_room = |_| status::response_budget_exhausted();
         reading.map_err(no_room)?.share(bytes).await.map_err(no_room)
     }
 
@@ -253,7 +252,7 @@ impl KvApi {
         if !is_serializable {
             self.context.linearize().await?;
         }
-        let caller = self.context.judge(credentials, |judge| judge.txn(&request)).await?;
+        let caller = self.context.authorize(credentials, |judge| judge.txn(&request)).await?;
         let txn = move |view: &ReadView<'_>| read_only_txn(view, &request);
         let (mut response, share) = self.context.read_store(txn).await?;
         self.context.check_unchanged(&caller)?;
@@ -281,13 +280,13 @@ fn ops(request: &TxnRequest) -> impl Iterator<Item = &RequestOp> {
     request.success.iter().chain(&request.failure)
 }
 
-/// A transaction of ranges only never goes through the log; a nested transaction makes it a write.
+/// A transaction with only ranges bypasses raft. A nested transaction makes it a write.
 fn is_read_only(request: &TxnRequest) -> bool {
     ops(request).all(|op| matches!(op.request, Some(Op::RequestRange(_))))
 }
 
-/// Keys whose values the answer of a write may show: those of each single get, put or delete that asks for them, and any
-/// number for an interval.
+/// Estimates how many values a write's response may contain. Each single-key operation that returns a value counts as one,
+/// and a key range as more than the limit.
 fn shown_keys(request: &TxnRequest) -> usize {
     let shown = |shows: bool, range_end: &bytes::Bytes| match (shows, range_end.is_empty()) {
         (false, _) => 0,
@@ -308,7 +307,7 @@ fn put_cost(request: &PutRequest) -> usize {
     KEY_OVERHEAD_BYTES + request.key.len() + request.value.len()
 }
 
-/// The dearer branch counts.
+/// The cost of the more expensive branch.
 fn txn_cost(request: &TxnRequest) -> usize {
     let branch = |ops: &[RequestOp]| -> usize {
         let cost = |op: &RequestOp| match &op.request {
@@ -349,12 +348,12 @@ impl Kv for KvApi {
         let credentials = self.context.credentials(&request);
         let request = request.into_inner();
         self.check_read(&request).await?;
-        let caller = self.judge_read(&credentials, &request).await?;
+        let caller = self.authorize_read(&credentials, &request).await?;
         super::range_stream::check(&request)?;
         if super::range_stream::is_sorted_whole(&request) {
             let range = self.read(request).await?;
             self.context.check_unchanged(&caller)?;
-            // Mapped, because its share of the budget goes with it.
+            // `map` keeps the extensions, which hold the memory reservation.
             return Ok(range.map(|range| -> Self::RangeStreamStream {
                 let answer = RangeStreamResponse { range_response: Some(range) };
                 Box::pin(tokio_stream::once(Ok(answer)))
@@ -387,7 +386,7 @@ impl Kv for KvApi {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
                 stats.set_response(response.deleted, &response);
-                self.shared(response, reading).await
+                self.with_reservation(response, reading).await
             }
             other => Err(status::unexpected_reply(&other)),
         }
@@ -426,9 +425,9 @@ impl Kv for KvApi {
 mod tests {
     use super::*;
 
-    /// The quota counts the dearer branch, nested ones included.
+    /// Nested branches count too.
     #[test]
-    fn txn_cost_takes_the_dearer_branch() {
+    fn txn_cost_takes_the_more_expensive_branch() {
         let put = |value: &'static str| RequestOp {
             request: Some(Op::RequestPut(PutRequest {
                 key: "k".into(),

@@ -1,4 +1,4 @@
-//! The Lease service. Deadlines live with the leader, so followers forward.
+//! The Lease service. Only the leader tracks deadlines, so followers forward renewals and TTL requests.
 
 use super::auth_caller::Credentials;
 use super::context::{Context, SharedContext};
@@ -23,11 +23,11 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Answers of one keep-alive stream that wait for the client.
+/// Responses buffered per keep-alive stream.
 const KEEP_ALIVE_QUEUE: usize = 16;
 /// What a lease costs against the quota, in bytes (`etcd:server/storage/quota.go`).
 const LEASE_OVERHEAD_BYTES: usize = 64;
-/// How long a member waits for its own state before it decides that it does not know a lease.
+/// How long a member waits to apply committed entries before it concludes that a lease does not exist.
 const APPLIED_WAIT: Duration = Duration::from_secs(1);
 /// How often a renewal checks whether a revocation or checkpoint has been applied.
 const PENDING_POLL: Duration = Duration::from_millis(10);
@@ -38,7 +38,6 @@ pub struct LeaseApi {
 }
 
 impl LeaseApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> LeaseApi {
         LeaseApi { context }
     }
@@ -106,9 +105,9 @@ pub(super) async fn time_to_live_here(
     })
 }
 
-/// Keeping a lease needs the right to write all keys that hang on it (`etcd:server/etcdserver/v3_server.go`,
+/// Renewing a lease requires write permission on all of its keys (`etcd:server/etcdserver/v3_server.go`,
 /// checkLeaseRenew).
-async fn judge_renewal(
+async fn authorize_renewal(
     context: &Context,
     credentials: &Credentials,
     id: i64,
@@ -116,7 +115,7 @@ async fn judge_renewal(
     if !context.state.auth.is_enabled() {
         return Ok(());
     }
-    // A lease that is committed and not applied here yet has keys that cannot be seen yet.
+    // The keys of a lease that is committed but not yet applied here are not visible.
     if !context.state.lessor.exists(id) {
         let wait = context.raft.wait_applied(context.raft.commit_index());
         if tokio::time::timeout(APPLIED_WAIT, wait).await.is_err() {
@@ -127,7 +126,10 @@ async fn judge_renewal(
         judge.view.check_known(judge.caller)?;
         judge.lease(id)
     };
-    context.judge_keys(credentials, context.state.lessor.n_keys(id), judge).await.map(|_| ())
+    context
+        .authorize_keys(credentials, Some(context.state.lessor.n_keys(id)), judge)
+        .await
+        .map(|_| ())
 }
 
 async fn keep_alive_stream(
@@ -147,7 +149,7 @@ async fn keep_alive_stream(
             Ok(Some(request)) => {
                 // etcd takes the header before the renewal.
                 let header = context.header_now();
-                let ttl = match judge_renewal(&context, &credentials, request.id).await {
+                let ttl = match authorize_renewal(&context, &credentials, request.id).await {
                     Ok(()) => renew(&context, request.id).await,
                     Err(status) => Err(status),
                 };
@@ -175,7 +177,7 @@ impl Lease for LeaseApi {
         if request.id == 0 {
             request.id = self.context.lease_ids.next(|id| self.context.state.lessor.exists(id));
         }
-        // The proposer knows the election timeout; apply does not.
+        // The minimum depends on the election timeout, which apply does not know.
         request.ttl = request.ttl.max(self.context.limits.lease_ttl_min);
         let proposal =
             InternalRaftRequest { lease_grant: Some(request), ..Default::default() }.into();
@@ -209,7 +211,7 @@ impl Lease for LeaseApi {
         request: Request<Streaming<LeaseKeepAliveRequest>>,
     ) -> Result<Response<Self::LeaseKeepAliveStream>, Status> {
         let (sender, receiver) = mpsc::channel(KEEP_ALIVE_QUEUE);
-        // A stream may outlive the moment at which authentication is switched on.
+        // Always read the credentials, because authentication may be enabled while the stream is open.
         let credentials = Credentials::of(request.metadata(), request.extensions());
         let requests = request.into_inner();
         tokio::spawn(keep_alive_stream(self.context.clone(), credentials, requests, sender));
@@ -233,11 +235,11 @@ impl Lease for LeaseApi {
         }
         response.header = self.context.header_now();
         if request.keys {
-            // Judged by the very keys that are about to be shown.
+            // Check exactly the keys that will be returned.
             let keys = Arc::new(std::mem::take(&mut response.keys));
             let shown = keys.clone();
             let judge = move |judge: &Judge<'_>| judge.keys(&shown, Access::Read);
-            let caller = self.context.judge_keys(&credentials, keys.len(), judge).await?;
+            let caller = self.context.authorize_keys(&credentials, Some(keys.len()), judge).await?;
             response.keys = Arc::unwrap_or_clone(keys);
             self.context.check_unchanged(&caller)?;
         }
@@ -257,7 +259,8 @@ impl Lease for LeaseApi {
             judge.view.check_known(judge.caller)?;
             shown.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
         };
-        let caller = self.context.judge_keys(&credentials, usize::MAX, judge).await?;
+        // The number of keys is unknown, because counting them would itself visit every lease.
+        let caller = self.context.authorize_keys(&credentials, None, judge).await?;
         self.context.check_unchanged(&caller)?;
         let leases = ids.iter().map(|&id| LeaseStatus { id }).collect();
         let answer = LeaseLeasesResponse { header: self.context.header_now(), leases };

@@ -1,20 +1,19 @@
-//! Ids for leases whose clients name none. They count up, as etcd's do: the rows of new leases then share their pages, where
-//! random ones would make each flush write a page for every lease. They are no secret.
+//! Generates lease IDs for clients that do not choose one. As in etcd, IDs are sequential and not secret. New leases then
+//! share database pages, whereas random IDs would make each flush write one page per lease.
 
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// See the module.
 #[derive(Debug)]
 pub struct LeaseIds(AtomicI64);
 
 impl LeaseIds {
-    /// Ids that begin anywhere, so that no other member and no other start has them, whatever the clocks say. They are positive
-    /// and have sixteen digits.
-    pub fn anywhere() -> LeaseIds {
+    /// Starts at a random ID, so that members and restarts do not collide regardless of their clocks. IDs are positive and have
+    /// 16 hex digits.
+    pub fn random_start() -> LeaseIds {
         LeaseIds(AtomicI64::new((1 << 60) + (quorate_threads::random() % (6 << 60)).cast_signed()))
     }
 
-    /// An id that was not given yet, and that no client has chosen by itself.
+    /// Returns the next ID, skipping those that clients have chosen themselves.
     pub(super) fn next(&self, is_taken: impl Fn(i64) -> bool) -> i64 {
         loop {
             let id = self.0.fetch_add(1, Ordering::Relaxed);
@@ -29,10 +28,9 @@ impl LeaseIds {
 mod tests {
     use super::*;
 
-    /// One member's ids are neighbours, those of two are not.
     #[test]
-    fn ids_count_up_from_anywhere() {
-        let (ids, others) = (LeaseIds::anywhere(), LeaseIds::anywhere());
+    fn ids_are_sequential_from_a_random_start() {
+        let (ids, others) = (LeaseIds::random_start(), LeaseIds::random_start());
         let first = ids.next(|_| false);
         assert!(first > 0);
         assert_eq!(ids.next(|id| id == first + 1), first + 2);

@@ -1,6 +1,6 @@
-//! The Lock service: the first in the queue under a name owns it (`etcd:server/etcdserver/api/v3lock`).
+//! The Lock service. The first key in a name's queue holds the lock (`etcd:server/etcdserver/api/v3lock`).
 
-use super::concurrency::{Caller, Place, prefix, to_its_end};
+use super::concurrency::{Caller, QueueEntry, prefix, run_to_completion};
 use super::context::SharedContext;
 use bytes::Bytes;
 use quorate_proto::v3lockpb::lock_server::Lock;
@@ -14,7 +14,6 @@ pub struct LockApi {
 }
 
 impl LockApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> LockApi {
         LockApi { context }
     }
@@ -27,10 +26,10 @@ async fn lock(
 ) -> Result<LockResponse, Status> {
     let prefix = prefix(&request.name);
     let lease = caller.lease(request.lease).await?;
-    let place = caller.queue_up(&prefix, lease, Bytes::new()).await?;
+    let place = caller.enqueue(&prefix, lease, Bytes::new()).await?;
     if place.is_first() {
         if gone.is_cancelled() && place.found_value.is_none() {
-            caller.leave_for_sure(&place).await;
+            caller.leave_with_retries(&place).await;
         }
         return Ok(LockResponse { header: place.header, key: place.key });
     }
@@ -44,17 +43,17 @@ async fn lock(
         Ok(Some(response)) => Ok(response),
         Ok(None) => Err(Status::unknown("mutex: session is expired")),
         Err(status) => {
-            caller.leave_for_sure(&place).await;
+            caller.leave_with_retries(&place).await;
             Err(status)
         }
     }
 }
 
-/// Waits until the key is the first; `None` where the key went meanwhile.
+/// Waits until the key is first in the queue. Returns `None` if the key was deleted meanwhile.
 async fn wait(
     caller: &Caller,
     prefix: &Bytes,
-    place: &Place,
+    place: &QueueEntry,
 ) -> Result<Option<LockResponse>, Status> {
     caller.wait_until_first(prefix, place.revision).await?;
     let header = caller.still_holds(place).await?;
@@ -65,7 +64,7 @@ async fn wait(
 impl Lock for LockApi {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = Caller::of(&self.context, &request);
-        let response = to_its_end(|gone| lock(caller, request.into_inner(), gone)).await?;
+        let response = run_to_completion(|gone| lock(caller, request.into_inner(), gone)).await?;
         Ok(Response::new(response))
     }
 

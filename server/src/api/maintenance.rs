@@ -25,7 +25,6 @@ pub struct MaintenanceApi {
 }
 
 impl MaintenanceApi {
-    /// Handlers of a member.
     pub fn new(context: SharedContext) -> MaintenanceApi {
         MaintenanceApi { context }
     }
@@ -42,7 +41,7 @@ where
     quorate_threads::spawn_blocking(work).await.map_err(|error| Status::internal(error.to_string()))
 }
 
-/// How Go prints an alarm; `Status.errors` and `etcdctl alarm list` show it.
+/// Formats an alarm as Go does, for `Status.errors` and `etcdctl alarm list`.
 pub(super) fn alarm_text(alarm: AlarmMember) -> String {
     let kind = match alarm.alarm() {
         AlarmType::None => "NONE",
@@ -65,7 +64,7 @@ impl Maintenance for MaintenanceApi {
         } else {
             self.context.require_root(&credentials).await?;
         }
-        // An unknown action ends real etcd; here it is refused.
+        // An unknown action crashes etcd. Quorate rejects it.
         if AlarmAction::try_from(request.action).is_err()
             || AlarmType::try_from(request.alarm).is_err()
         {
@@ -197,7 +196,7 @@ impl Maintenance for MaintenanceApi {
             (format_args!("{local:x}").to_string(), format_args!("{target:x}").to_string());
         tracing::info!(current_leader = from, transferee = to, "leadership transfer starting");
         context.raft.transfer_leader(target).await.map_err(|error| {
-            tracing::warn!(%error, transferee = to, "leadership was not transferred");
+            tracing::warn!(%error, transferee = to, "failed to transfer leadership");
             status::from_transfer(error)
         })?;
         tracing::info!(old_leader = from, new_leader = to, "leadership transfer finished");
@@ -255,7 +254,8 @@ fn major_minor(version: &str) -> Option<(u64, u64)> {
 }
 
 impl MaintenanceApi {
-    /// Checks a target and returns it as the log wants it: the line below the cluster's, and one at a time.
+    /// Validates a downgrade and returns the target as `X.Y.0`. The target must be the previous minor release, and no other
+    /// downgrade may be in progress.
     async fn check_downgrade(&self, version: &str) -> Result<String, Status> {
         let Some(target) = major_minor(version) else {
             return Err(EtcdError::WrongDowngradeTargetVersionFormat.into());

@@ -1,4 +1,4 @@
-//! `/metrics`: brings what lives elsewhere into the metrics, then writes them down.
+//! `/metrics`: refreshes the metrics that mirror other components' state, then renders all of them.
 
 use super::context::Context;
 use super::http_endpoints::{page, text_page};
@@ -15,10 +15,10 @@ use quorate_proto::etcdserverpb::AlarmType;
 use rustix::process::{Resource, getrlimit};
 use std::io::{self, Write};
 
-/// Scrapes may come from several clients at once; counters are caught up by one at a time.
+/// Serializes refreshes, because concurrent scrapes would advance a counter twice.
 static REFRESH: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
-/// Answers with the text of all metrics, compressed if the request headers ask for it.
+/// Returns all metrics as text, compressed if the client asks for it.
 pub fn answer(context: &Context, headers: &HeaderMap) -> Response<Bytes> {
     let http = &context.metrics.http;
     http.scrapes_in_flight.inc();
@@ -67,7 +67,7 @@ fn gzip(bytes: &[u8]) -> io::Result<Vec<u8>> {
     encoder.finish()
 }
 
-/// Writes what lives elsewhere into the metrics.
+/// Copies the current values from other components into the metrics.
 fn refresh(context: &Context) {
     let _one_at_a_time = REFRESH.lock();
     let local = context.state.cluster.local_id();
@@ -148,7 +148,7 @@ fn refresh_peers(context: &Context, local: u64) {
 
 fn refresh_alarms(context: &Context) {
     let alarms = &context.metrics.server.alarms;
-    // As with etcd, an alarm that was disarmed is 0 and not gone: a rule that waits for its end needs it.
+    // As in etcd, a disarmed alarm stays in the output with value 0. Alerting rules need that to see it end.
     for known in alarms.collect().iter().flat_map(MetricFamily::get_metric) {
         let label = |name: &str| known.get_label().iter().find(|label| label.name() == name);
         if let (Some(id), Some(kind)) = (label("server_id"), label("alarm_type")) {
@@ -187,7 +187,7 @@ fn open_files() -> u64 {
     }
 }
 
-/// An id as labels show it.
+/// An ID as a label value.
 fn hex(id: u64) -> String {
     format!("{id:x}")
 }

@@ -1,4 +1,4 @@
-//! bcrypt, in the text that Go writes. Slow by design: never on a thread that serves or applies.
+//! bcrypt hashing in Go's format. It is slow by design, so never call it on a serving or apply thread.
 
 use bcrypt::Version;
 
@@ -8,24 +8,20 @@ pub const COST_MIN: u32 = 4;
 pub const COST_DEFAULT: u32 = 10;
 /// See [`COST_MIN`].
 pub const COST_MAX: u32 = 31;
-/// Bytes of a password that bcrypt can tell apart.
+/// bcrypt ignores anything beyond this length.
 const PASSWORD_BYTES_MAX: usize = 72;
 
-/// Why a password cannot be hashed.
 #[derive(Debug, thiserror::Error)]
 pub enum PasswordError {
-    /// Go's text.
+    /// The message is Go's.
     #[error("bcrypt: password length exceeds 72 bytes")]
     TooLong,
-    /// No randomness for the salt, or a cost that was not checked.
+    /// The salt could not be generated, or the cost is out of range.
     #[error("bcrypt: {0}")]
     Hash(#[source] bcrypt::BcryptError),
 }
 
-/// Hashes a password into bcrypt text.
-///
-/// # Errors
-/// The password is longer than bcrypt can tell apart.
+/// Hashes a password. Fails if it is longer than 72 bytes.
 pub fn hash(password: &[u8], cost: u32) -> Result<String, PasswordError> {
     if password.len() > PASSWORD_BYTES_MAX {
         return Err(PasswordError::TooLong);
@@ -34,7 +30,7 @@ pub fn hash(password: &[u8], cost: u32) -> Result<String, PasswordError> {
     Ok(parts.format_for_version(Version::TwoA))
 }
 
-/// True when the password is the hashed one. A hash that is none fits nothing.
+/// Returns whether the password matches. A malformed hash matches nothing.
 pub fn verify(password: &[u8], hash: &[u8]) -> bool {
     std::str::from_utf8(hash)
         .is_ok_and(|hash| bcrypt::verify(password, hash).is_ok_and(|fits| fits))
@@ -44,9 +40,9 @@ pub fn verify(password: &[u8], hash: &[u8]) -> bool {
 mod tests {
     use super::*;
 
-    /// Hashes made by Go fit, ours read like Go's, and length is judged as Go judges it.
+    /// Go's hashes verify, ours have Go's format, and the length limit is the same.
     #[test]
-    fn passwords_are_gos() {
+    fn hashes_are_compatible_with_go() {
         // From golang.org/x/crypto/bcrypt's own tests.
         let go = b"$2a$10$XajjQvNhvvRt5GSeFk1xFeyqRrsxkhBkUiQeg0dt.wU1qD4aFDcga";
         assert!(verify(b"allmine", go));

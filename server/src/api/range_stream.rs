@@ -1,4 +1,4 @@
-//! `KV.RangeStream`: one range in chunks of one revision, without sorting and filters, as etcd has it.
+//! `KV.RangeStream`: streams a range in chunks, all at one revision. As in etcd, custom sorting and filters are unsupported.
 
 use super::context::{Context, SharedContext};
 use super::status;
@@ -15,16 +15,16 @@ use tokio::sync::mpsc;
 use tokio_stream::Stream;
 use tonic::Status;
 
-/// Chunks that wait for the client, beside the one it is taking.
+/// Chunks buffered in addition to the one being sent.
 const CHUNK_QUEUE: usize = 1;
 
-/// A chunk, in its share of the budget where it has one.
+/// A large chunk is stored in its memory reservation.
 enum Chunk {
     Small(RangeStreamResponse),
     Kept(Share),
 }
 
-/// Chunks on their way. Their shares go ahead to where they are sent.
+/// The stream of chunks. It passes each reservation on to the connection, which holds it until the chunk is sent.
 struct Chunks {
     waiting: mpsc::Receiver<Result<Chunk, Status>>,
     shares: Shares,
@@ -47,7 +47,7 @@ impl Stream for Chunks {
     }
 }
 
-/// Begins to stream a range that has been checked, by the rights of `caller`. Returns the way of the chunks' shares too.
+/// Starts streaming a validated range as `caller`. Also returns the queue of the chunks' memory reservations.
 pub fn start(
     context: &SharedContext,
     request: RangeRequest,
@@ -59,15 +59,15 @@ pub fn start(
         let chunk_bytes = context.limits.request_bytes_max;
         let mut stream = RangeStream::new(context.state.store(), request, chunk_bytes);
         let pulse = Pulse::now();
-        // The place first: a client that does not read must not hold one of the threads that read for everybody.
-        while let Ok(place) = sender.reserve().await {
+        // Reserve channel capacity first, so that a client that stops reading does not occupy a shared reader thread.
+        while let Ok(permit) = sender.reserve().await {
             match next(&context, stream, &caller, &pulse).await {
                 Ok((Some(chunk), rest)) => {
-                    place.send(Ok(chunk));
+                    permit.send(Ok(chunk));
                     stream = rest;
                 }
                 Ok((None, _)) => return,
-                Err(status) => return place.send(Err(status)),
+                Err(status) => return permit.send(Err(status)),
             }
         }
     });
@@ -86,7 +86,7 @@ async fn next(
     let Some(chunk) = chunk.map_err(|error| status::from_mvcc(&error))? else {
         return Ok((None, stream));
     };
-    // A right that went away while the stream ran ends it.
+    // End the stream if permissions have changed.
     context.check_unchanged(caller)?;
     let answer = response(context, chunk);
     let share = reading.share_of(answer.encoded_len(), pulse.clone()).await?;
@@ -100,13 +100,12 @@ async fn next(
     Ok((Some(chunk), stream))
 }
 
-/// A target other than the key without an order sorts ascending by it, so the whole has to be read before the first pair
-/// can be sent.
+/// A sort target other than the key implies ascending order, so the whole range must be read before anything is sent.
 pub fn is_sorted_whole(request: &RangeRequest) -> bool {
     request.sort_target() != SortTarget::Key && request.sort_order() == SortOrder::None
 }
 
-/// Refuses what a stream cannot honour.
+/// Rejects options that a stream does not support.
 pub fn check(request: &RangeRequest) -> Result<(), Status> {
     let is_by_key =
         request.sort_target() == SortTarget::Key && request.sort_order() != SortOrder::Descend;

@@ -40,7 +40,7 @@ impl Context {
         };
         if let BoundedRead::Done(outcome) = attempt {
             let response = outcome.map_err(|error| status::from_mvcc(&error))?;
-            // A response without a share must not wait in memory: it is read again when there is room.
+            // A response without a memory reservation must not wait in memory. Drop it and read again when there is room.
             if let Ok(share) = self.answers.share_now(response.encoded_len()) {
                 return Ok((response, share));
             }
@@ -54,7 +54,7 @@ impl Context {
         .await
     }
 
-    /// Runs work that grows with the data on the blocking pool. Keep the [`Reading`] until the response has its share.
+    /// Runs work that grows with the data on the blocking pool. Keep the [`Reading`] until the response has its memory reservation.
     pub(super) async fn read_large<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,
@@ -83,11 +83,12 @@ impl Context {
         Ok(run_blocking(self.answers.list().await?, work).await?.0)
     }
 
-    /// Like [`Context::judge`], for a permission check that visits `n_keys` keys.
-    pub(super) async fn judge_keys(
+    /// Like [`Context::authorize`], for a permission check that visits `n_keys` keys. If the count is unknown (`None`), the check
+    /// always runs on the blocking pool.
+    pub(super) async fn authorize_keys(
         &self,
         credentials: &Credentials,
-        n_keys: usize,
+        n_keys: Option<usize>,
         judge: impl FnOnce(&Judge<'_>) -> Result<(), EtcdError> + Send + 'static,
     ) -> Result<Caller, Status> {
         if !self.state.auth.is_enabled() {
@@ -98,7 +99,11 @@ impl Context {
             let view = state.auth.view();
             judge(&Judge { view: &view, lessor: &state.lessor, caller: &caller }).map(|()| caller)
         };
-        Ok(self.visit(n_keys, check).await??)
+        let checked = match n_keys {
+            Some(n_keys) => self.visit(n_keys, check).await?,
+            None => run_blocking(self.answers.list().await?, check).await?.0,
+        };
+        Ok(checked?)
     }
 }
 

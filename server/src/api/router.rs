@@ -1,12 +1,12 @@
-//! The router of the client port: sends gRPC calls to their handlers and the rest to the gateway and the pages.
+//! The client port's router: sends gRPC requests to their handlers, and all others to the gateway or the HTTP endpoints.
 //!
-//! What is the same for all calls is done here once: counting, learner and leader requirements, the text of an
-//! oversized message, slow-call warnings. Handlers see only requests that may be served.
+//! The steps common to all RPCs happen here: metrics, learner and leader requirements, the error for oversized messages, and
+//! slow-request warnings. Handlers see only requests that passed these checks.
 
-use super::http_access::Access;
 use super::context::SharedContext;
+use super::http_access::Access;
 use super::slow_log::Rpc;
-use super::unary_fast_path::{CallerParts, Ending, Handlers, StraightCall};
+use super::unary_fast_path::{CallTracker, CallerParts, FastCall, Handlers};
 use super::{http_endpoints, v2};
 use bytes::Bytes;
 use http::{HeaderMap, HeaderValue, Request, Response, Version};
@@ -31,14 +31,14 @@ use tower::Service;
 
 use super::services::{Encoding, GRPC_OVERHEAD_BYTES, Services};
 
-/// What is known of a method at run time.
+/// Routing information for one gRPC method.
 #[derive(Debug)]
 struct Entry {
     shape: Shape,
     on_learner: bool,
     counters: Arc<CallCounters>,
-    /// Set where calls need not go through all layers.
-    straight: Option<StraightCall>,
+    /// Set if the method has a fast path.
+    fast_path: Option<FastCall>,
 }
 
 /// The service that every client connection gets a clone of.
@@ -54,9 +54,9 @@ pub struct Router {
 struct Inner {
     context: SharedContext,
     services: Services,
-    /// The same for calls whose messages are compressed.
+    /// The services for gzip-compressed requests.
     gzip: Services,
-    straight: Handlers,
+    fast_path: Handlers,
     methods: HashMap<&'static str, Arc<Entry>>,
     access: Access,
     /// None with `--enable-grpc-gateway=false`.
@@ -64,23 +64,22 @@ struct Inner {
 }
 
 impl Router {
-    /// Builds the router of a member.
     ///
     /// # Errors
-    /// The message descriptors do not fit the gateway: a defect of the build.
+    /// The protobuf descriptors do not match the gateway's routes, which is a build defect.
     pub fn new(context: SharedContext) -> Result<Router, SchemaError> {
         let entry = |method: &'static Method| {
             let counters =
                 Arc::new(CallCounters::new(&context.metrics, &context.request_budget, method));
-            let straight = StraightCall::of(method.path);
+            let fast_path = FastCall::of(method.path);
             let (shape, on_learner) = (method.shape, method.on_learner);
-            let entry = Entry { shape, on_learner, counters, straight };
+            let entry = Entry { shape, on_learner, counters, fast_path };
             (method.path, Arc::new(entry))
         };
         let methods = METHODS.iter().map(entry).collect();
         let services = Services::new(&context, Encoding::Identity);
         let gzip = Services::new(&context, Encoding::Gzip);
-        let straight = Handlers::new(&context);
+        let fast_path = Handlers::new(&context);
         let limits = &context.limits;
         let receive = limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
         let gateway = match context.http.has_gateway {
@@ -92,7 +91,8 @@ impl Router {
             false => None,
         };
         let access = Access::new(&context.http);
-        let inner = Arc::new(Inner { context, services, gzip, straight, methods, access, gateway });
+        let inner =
+            Arc::new(Inner { context, services, gzip, fast_path, methods, access, gateway });
         Ok(Router {
             inner,
             serves: Serves::All,
@@ -117,7 +117,7 @@ impl ClientService for Router {
         Router { remote, ..self }
     }
 
-    /// Sorts the call at once and leaves a small future: a large one is copied on its way to the heap.
+    /// Routes synchronously and returns a small future, because a large one would be copied when it is boxed.
     fn call(&self, mut request: Request<IncomingBody>) -> Answering {
         let inner = Arc::clone(&self.inner);
         let (serves, is_tls, remote) = (self.serves, self.is_tls, self.remote);
@@ -143,7 +143,7 @@ impl ClientService for Router {
                 let (parts, body) = request.into_parts();
                 let (body, rest) = RequestBody::tracked(body);
                 let request = Request::from_parts(parts, body);
-                // Reading now would ask such a client for a body that nobody wants.
+                // With `Expect: 100-continue`, reading would make the client send a body that is not needed.
                 let asks_first = request.headers().contains_key(http::header::EXPECT);
                 let answer = inner.answer_other(request, serves, is_tls, remote).await;
                 if !asks_first {
@@ -160,16 +160,16 @@ impl ClientService for Router {
         let entry = self.inner.methods.get(head.path()).filter(|_| is_ours)?;
         let is_plain = headers.get("grpc-encoding").is_none_or(|name| name == "identity");
         let limit = self.inner.context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
-        (entry.straight.is_some() && is_plain).then_some(limit)
+        (entry.fast_path.is_some() && is_plain).then_some(limit)
     }
 
     fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> Replying {
         let known = self.inner.methods.get(head.path());
-        let known = known.and_then(|entry| Some((entry, entry.straight?)));
+        let known = known.and_then(|entry| Some((entry, entry.fast_path?)));
         let Some((entry, method)) = known else {
             return Box::pin(ready(Err(Status::unimplemented(unknown_method(head.path())))));
         };
-        let call = Ending::begin(entry.counters.start(deadline), message.len() - PREFIX_BYTES);
+        let call = CallTracker::begin(entry.counters.start(deadline), message.len() - PREFIX_BYTES);
         if let Err(status) = self.inner.admit(entry, head.headers()) {
             return Box::pin(ready(call.end(Err(status))));
         }
@@ -177,7 +177,7 @@ impl ClientService for Router {
         let stats = inner.rpc(entry, self.remote).track(&mut caller.extensions);
         Box::pin(async move {
             let _stats = stats;
-            call.end(method.answer(&inner.straight, caller, message).await)
+            call.end(method.answer(&inner.fast_path, caller, message).await)
         })
     }
 
@@ -187,9 +187,9 @@ impl ClientService for Router {
 }
 
 impl Router {
-    /// Who calls, as far as anybody asks.
+    /// Collects the caller's credentials, if authentication needs them.
     fn caller(&self, head: &RequestHead) -> CallerParts {
-        if !self.inner.context.asks_who_calls() {
+        if !self.inner.context.needs_credentials() {
             return CallerParts::default();
         }
         let mut extensions = Extensions::new();
@@ -201,7 +201,7 @@ impl Router {
 }
 
 impl Router {
-    /// Serves a gRPC call or a page that did not arrive on a socket.
+    /// Serves a gRPC or HTTP request that did not arrive on a socket.
     pub fn call_in_process(&self, request: Request<RequestBody>) -> Answering {
         let inner = self.inner.clone();
         match is_grpc(request.headers()) {
@@ -254,7 +254,7 @@ impl Inner {
         })
     }
 
-    /// What is no known call: the gateway and the pages, behind the rules for browsers.
+    /// Serves a non-gRPC request from the gateway or the HTTP endpoints, after the host and CORS checks.
     async fn answer_other(
         self: Arc<Self>,
         mut request: Request<RequestBody>,
@@ -264,7 +264,7 @@ impl Inner {
     ) -> Response<ResponseBody> {
         let is_method = self.methods.contains_key(request.uri().path());
         let refused = http_endpoints::without_host(&request)
-            .or_else(|| http_endpoints::refused_here(&request, serves, is_method));
+            .or_else(|| http_endpoints::reject_unserved(&request, serves, is_method));
         if let Some(page) = refused {
             return page.map(ResponseBody::page);
         }
@@ -283,7 +283,7 @@ impl Inner {
                     .await
             }
             _ if self.context.http.has_v2 && v2::is_path(request.uri().path()) => {
-                // Boxed: what is rare must not make all others larger.
+                // Boxed, so that this rare path does not enlarge every request's future.
                 Box::pin(v2::answer(&self.context, request)).await
             }
             _ => self.page(request).await,
@@ -302,7 +302,7 @@ impl Inner {
         Rpc { path, remote, started: Instant::now(), slow }
     }
 
-    /// Streams that ask for a leader end when there is none for long.
+    /// A stream that requires a leader ends if there is none for too long.
     fn leaderless(&self, entry: &Entry, headers: &HeaderMap) -> Option<Leaderless> {
         let is_stream = entry.shape != Shape::Unary;
         (is_stream && needs_leader(headers)).then(|| {
@@ -349,11 +349,11 @@ impl Inner {
     }
 }
 
-/// The answer of a handler that is being made.
+/// A handler's pending response.
 type Handled =
     Pin<Box<dyn Future<Output = Result<Response<tonic::body::Body>, Infallible>> + Send>>;
 
-/// How a call's messages are written; what is not known is refused in grpc-go's words, before anything else is looked at.
+/// Reads the request's compression. An unknown one is rejected with grpc-go's message before any other check.
 fn encoding(headers: &mut HeaderMap) -> Result<Encoding, Status> {
     let Some(name) = headers.get("grpc-encoding") else { return Ok(Encoding::Identity) };
     match name.as_bytes() {
@@ -374,7 +374,7 @@ fn needs_leader(headers: &HeaderMap) -> bool {
     headers.get("hasleader").is_some_and(|value| value == "true")
 }
 
-/// grpc-go's texts for what it does not know.
+/// grpc-go's messages for an unknown method or service.
 fn unknown_method(path: &str) -> String {
     let (service, method) = path.trim_start_matches('/').rsplit_once('/').unwrap_or((path, ""));
     if METHODS.iter().any(|known| known.names().0 == service) {
@@ -388,13 +388,13 @@ fn refuse_unknown(path: &str) -> Answering {
     Box::pin(ready(refusal(&Status::unimplemented(unknown_method(path)))))
 }
 
-/// An answer that is nothing but its headers, which end the stream. It does not wait for the rest of the request: a body that
-/// might still come would make it a stream that ends without the status that clients look for there.
+/// A trailers-only response. It does not wait for the rest of the request: if the body stayed open, the stream would end
+/// without the trailing status that clients expect.
 fn refusal(status: &Status) -> Response<ResponseBody> {
     status.clone().into_http::<tonic::body::Body>().map(|_| ResponseBody::page(bytes::Bytes::new()))
 }
 
-/// Wraps the answer so that its end is counted, and gives an unreadable message the code and text of grpc-go.
+/// Wraps the response so that its completion is counted, and translates decoding errors to grpc-go's code and message.
 fn counted(
     mut response: Response<tonic::body::Body>,
     mut call: CountedCall,
@@ -402,7 +402,7 @@ fn counted(
 ) -> Response<ResponseBody> {
     let status = Status::from_header_map(response.headers());
     if let Some(status) = &status
-        && let Some(translated) = in_words_of_grpc_go(status)
+        && let Some(translated) = to_grpc_go_error(status)
     {
         let headers = response.headers_mut();
         headers.insert("grpc-status", HeaderValue::from(i32::from(translated.code())));
@@ -425,8 +425,8 @@ fn counted(
     }
 }
 
-/// What tonic says of a message that it cannot read, in the words of grpc-go, which clients know.
-fn in_words_of_grpc_go(status: &Status) -> Option<Status> {
+/// Translates tonic's decoding errors to grpc-go's, which clients recognize.
+fn to_grpc_go_error(status: &Status) -> Option<Status> {
     let said = status.message();
     if let Some(rest) = said.strip_prefix("Error, decoded message length too large: found ") {
         let (found, rest) = rest.split_once(" bytes, the limit is: ")?;
@@ -456,17 +456,16 @@ fn in_words_of_grpc_go(status: &Status) -> Option<Status> {
 mod tests {
     use super::*;
 
-    /// The sentence that tonic makes is the one that is translated.
     #[test]
     fn oversized_messages_read_like_grpc_go() {
         let text = "Error, decoded message length too large: found 3 bytes, the limit is: 2 bytes";
-        let status = in_words_of_grpc_go(&Status::out_of_range(text)).unwrap();
+        let status = to_grpc_go_error(&Status::out_of_range(text)).unwrap();
         assert_eq!(status.code(), tonic::Code::ResourceExhausted);
         assert_eq!(status.message(), "grpc: received message larger than max (3 vs. 2)");
-        assert!(in_words_of_grpc_go(&Status::out_of_range("x")).is_none());
+        assert!(to_grpc_go_error(&Status::out_of_range("x")).is_none());
     }
 
-    /// What is not known is refused in grpc-go's words.
+    /// The messages are grpc-go's.
     #[test]
     fn unknown_methods() {
         assert_eq!(unknown_method("/a.B/C"), "unknown service a.B");

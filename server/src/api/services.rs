@@ -1,4 +1,4 @@
-//! The generated services with our handlers and limits in them, one of each, cloned per call.
+//! Builds the generated tonic services with their handlers and message size limits. They are cloned for each request.
 
 use super::auth::AuthApi;
 use super::cluster::ClusterApi;
@@ -21,7 +21,7 @@ use quorate_proto::v3lockpb::lock_server::LockServer;
 use tonic::codec::CompressionEncoding;
 use tonic_health::pb::health_server::HealthServer;
 
-/// What grpc-go allows above `--max-request-bytes`, in bytes.
+/// Bytes that a message may have beyond `--max-request-bytes`, as in etcd.
 pub const GRPC_OVERHEAD_BYTES: usize = 512 * 1024;
 
 /// All services of the client port.
@@ -37,16 +37,15 @@ pub struct Services {
     pub(super) health: HealthServer<HealthApi>,
 }
 
-/// How the messages of a call are written.
+/// The compression of an RPC's messages.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Encoding {
-    /// As they are.
     Identity,
-    /// Compressed both ways: grpc-go answers as it is asked, whatever the client says it takes.
+    /// Both directions. grpc-go responds in the request's encoding, whatever the client says it accepts.
     Gzip,
 }
 
-/// A server for messages of this encoding.
+/// Configures a service for an encoding.
 macro_rules! encoded {
     ($encoding:expr, $server:expr) => {
         match $encoding {
@@ -59,7 +58,6 @@ macro_rules! encoded {
 }
 
 impl Services {
-    /// Builds the services of a member.
     pub fn new(context: &SharedContext, encoding: Encoding) -> Services {
         let receive = context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
         let maintenance = MaintenanceServer::new(MaintenanceApi::new(context.clone()))

@@ -1,6 +1,6 @@
-//! `Maintenance.Snapshot`: the bbolt image in blobs of 32 KiB, then its SHA-256.
+//! `Maintenance.Snapshot`: streams a bbolt image in 32 KiB messages, followed by its SHA-256.
 //!
-//! Nothing is written to disk and memory stays constant however large the state is.
+//! Nothing is written to disk, and memory use does not depend on the database size.
 
 use super::context::{Context, SharedContext};
 use crate::storage::Image;
@@ -16,24 +16,23 @@ use tokio_stream::Stream;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
-/// Bytes in one message.
 const BLOB_BYTES: usize = 32 * 1024;
-/// Blobs that wait for the client.
+/// Messages buffered for the client.
 const BLOB_QUEUE: usize = 16;
-/// Snapshots under way at a time. Each holds a thread and an old view of the state; clients that ask for many and read
-/// none must not take them from everybody else.
-static PLACES: Semaphore = Semaphore::const_new(16);
-/// A client that takes nothing for so long gets no more.
+/// Limits concurrent snapshots. Each one holds a thread and an old view of the database, so clients that request many and
+/// read none must not be able to exhaust those.
+static PERMITS: Semaphore = Semaphore::const_new(16);
+/// A snapshot is aborted if the client reads nothing for this long.
 const STALL_MAX: Duration = Duration::from_secs(300);
 
-/// Begins to stream a snapshot of the state as it is now.
+/// Starts streaming a snapshot of the current state.
 ///
 /// # Errors
-/// Too many others are under way.
+/// Too many snapshots are in progress.
 pub fn start(
     context: &SharedContext,
 ) -> Result<impl Stream<Item = Result<SnapshotResponse, Status>> + use<>, Status> {
-    let place = PLACES.try_acquire().map_err(|_| EtcdError::TooManyRequests)?;
+    let permit = PERMITS.try_acquire().map_err(|_| EtcdError::TooManyRequests)?;
     let (sender, receiver) = mpsc::channel(BLOB_QUEUE);
     let context = context.clone();
     let send = move || {
@@ -45,12 +44,12 @@ pub fn start(
             }
             Err(error) => {
                 timer.stop_and_discard();
-                tracing::warn!(%error, "snapshot was not sent whole");
-                // The client may be the reason and be gone.
+                tracing::warn!(%error, "failed to send the complete snapshot to the client");
+                // The client may have disconnected already.
                 let _ = sender.try_send(Err(Status::unknown(format!("etcdserver: {error}"))));
             }
         }
-        drop(place);
+        drop(permit);
     };
     drop(quorate_threads::spawn_blocking(send));
     Ok(ReceiverStream::new(receiver))
@@ -75,7 +74,7 @@ fn send_image(
     Ok(size)
 }
 
-/// Cuts what is written into messages.
+/// A writer that splits its input into messages.
 struct Blobs<'a> {
     sender: &'a mpsc::Sender<Result<SnapshotResponse, Status>>,
     remaining: u64,
@@ -98,10 +97,10 @@ impl Blobs<'_> {
             match self.sender.send_timeout(Ok(message), STALL_MAX).await {
                 Ok(()) => Ok(()),
                 Err(SendTimeoutError::Closed(_)) => {
-                    Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client is gone"))
+                    Err(io::Error::new(io::ErrorKind::BrokenPipe, "the client disconnected"))
                 }
                 Err(SendTimeoutError::Timeout(_)) => {
-                    Err(io::Error::new(io::ErrorKind::TimedOut, "the client reads nothing"))
+                    Err(io::Error::new(io::ErrorKind::TimedOut, "the client stopped reading"))
                 }
             }
         };

@@ -1,4 +1,4 @@
-//! The one place where a client-visible status is made from an error of the crates below.
+//! Converts errors from the lower crates into the gRPC statuses that clients see.
 
 use crate::apply::Reply;
 use crate::mvcc::MvccError;
@@ -38,7 +38,7 @@ pub fn from_read_index(error: ReadIndexError) -> Status {
     .into()
 }
 
-/// The status of a transfer that did not happen. One text is not in etcd's table and goes out as Unknown.
+/// The status of a failed leadership transfer. The timeout message is not in etcd's table, so its code is Unknown.
 pub fn from_transfer(error: TransferError) -> Status {
     match error {
         TransferError::NotLeader => EtcdError::NotLeader.into(),
@@ -50,7 +50,7 @@ pub fn from_transfer(error: TransferError) -> Status {
     }
 }
 
-/// The status of a read that was refused or could not be done.
+/// The status of a rejected or failed read.
 pub fn from_mvcc(error: &MvccError) -> Status {
     match error.refusal() {
         Some(refusal) => refusal.into(),
@@ -58,7 +58,7 @@ pub fn from_mvcc(error: &MvccError) -> Status {
     }
 }
 
-/// The status of work on the state's files that has failed.
+/// The status of a failed storage operation.
 pub(super) fn from_storage(error: &StorageError) -> Status {
     match error {
         StorageError::BrokenOff => Status::unavailable(error.to_string()),
@@ -66,28 +66,28 @@ pub(super) fn from_storage(error: &StorageError) -> Status {
     }
 }
 
-/// The status of bytes that are not the message which they should be, as `tonic` has it.
+/// The status of an undecodable message, the same as in `tonic`.
 pub(super) fn from_decode(error: &prost::DecodeError) -> Status {
     Status::internal(error.to_string())
 }
 
-/// A login by password of a user that has none. The text is not in etcd's table and goes out as Unknown.
+/// A password login by a user without a password. The message is not in etcd's table, so its code is Unknown.
 pub fn no_password_user() -> Status {
     Status::unknown("auth: authentication failed, password was given for no password user")
 }
 
-/// An error as grpc-go prints it: the reason of a cancelled watch.
+/// Formats an error as grpc-go does, for the cancel reason of a watch.
 pub fn grpc_text(error: EtcdError) -> String {
     format!("rpc error: code = {} desc = {error}", code_name(error.wire_code()))
 }
 
-/// A write that was made, and whose answer found no room: as after a timeout, the client must look what is true.
-pub fn answer_without_room() -> Status {
+/// The write was applied, but there is no memory for its response. As after a timeout, the client must check the outcome.
+pub fn response_budget_exhausted() -> Status {
     EtcdError::Timeout.into()
 }
 
-/// A reply of another kind than the request: a defect of this server, never of the client.
+/// The reply's type does not match the request. This is always a server bug.
 pub fn unexpected_reply(reply: &Reply) -> Status {
-    tracing::error!(?reply, "reply does not fit its request");
-    Status::internal("etcdserver: reply does not fit its request")
+    tracing::error!(?reply, "reply does not match its request");
+    Status::internal("etcdserver: reply does not match its request")
 }

@@ -1,5 +1,5 @@
-//! Calls that programs make all the time: from the bytes of the request to those of the answer, without the layers that
-//! streams, compression and JSON need. The handlers are the same.
+//! The fast path for frequent unary RPCs: from request bytes to response bytes, bypassing the layers that streams,
+//! compression and JSON need. It calls the same handlers as the regular path.
 
 use super::context::SharedContext;
 use super::kv::KvApi;
@@ -16,15 +16,15 @@ use quorate_threads::Interrupted;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
-/// Largest answer, in bytes: what grpc-go calls unlimited.
+/// Maximum response size in bytes, which is grpc-go's "unlimited".
 pub(super) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
 
-/// Larger responses are encoded on the blocking pool. Their share of the budget limits how many there are.
+/// Larger responses are encoded on the blocking pool. The response memory budget limits how many there are.
 const INLINE_ENCODING_BYTES_MAX: usize = 1 << 20;
 
-/// One of these calls.
+/// An RPC that has a fast path.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum StraightCall {
+pub(super) enum FastCall {
     Range,
     Put,
     DeleteRange,
@@ -36,7 +36,6 @@ pub(super) enum StraightCall {
     LeaseLeases,
 }
 
-/// Who answers them.
 pub(super) struct Handlers {
     kv: KvApi,
     lease: LeaseApi,
@@ -48,7 +47,7 @@ impl Handlers {
     }
 }
 
-/// What is known of a caller.
+/// The parts of a request that identify the caller.
 #[derive(Debug, Default)]
 pub(super) struct CallerParts {
     pub metadata: MetadataMap,
@@ -74,24 +73,23 @@ impl CallerParts {
     }
 }
 
-impl StraightCall {
-    /// The call of a path.
-    pub(super) fn of(path: &str) -> Option<StraightCall> {
+impl FastCall {
+    pub(super) fn of(path: &str) -> Option<FastCall> {
         Some(match path {
-            "/etcdserverpb.KV/Range" => StraightCall::Range,
-            "/etcdserverpb.KV/Put" => StraightCall::Put,
-            "/etcdserverpb.KV/DeleteRange" => StraightCall::DeleteRange,
-            "/etcdserverpb.KV/Txn" => StraightCall::Txn,
-            "/etcdserverpb.KV/Compact" => StraightCall::Compact,
-            "/etcdserverpb.Lease/LeaseGrant" => StraightCall::LeaseGrant,
-            "/etcdserverpb.Lease/LeaseRevoke" => StraightCall::LeaseRevoke,
-            "/etcdserverpb.Lease/LeaseTimeToLive" => StraightCall::LeaseTimeToLive,
-            "/etcdserverpb.Lease/LeaseLeases" => StraightCall::LeaseLeases,
+            "/etcdserverpb.KV/Range" => FastCall::Range,
+            "/etcdserverpb.KV/Put" => FastCall::Put,
+            "/etcdserverpb.KV/DeleteRange" => FastCall::DeleteRange,
+            "/etcdserverpb.KV/Txn" => FastCall::Txn,
+            "/etcdserverpb.KV/Compact" => FastCall::Compact,
+            "/etcdserverpb.Lease/LeaseGrant" => FastCall::LeaseGrant,
+            "/etcdserverpb.Lease/LeaseRevoke" => FastCall::LeaseRevoke,
+            "/etcdserverpb.Lease/LeaseTimeToLive" => FastCall::LeaseTimeToLive,
+            "/etcdserverpb.Lease/LeaseLeases" => FastCall::LeaseLeases,
             _ => return None,
         })
     }
 
-    /// Answers a message, which comes with its prefix.
+    /// Serves a request. `message` includes the gRPC length prefix.
     pub(super) async fn answer(
         self,
         handlers: &Handlers,
@@ -100,26 +98,18 @@ impl StraightCall {
     ) -> Result<Reply, Status> {
         let Handlers { kv, lease } = handlers;
         let encoding = match self {
-            StraightCall::Range => encoded(kv.range(caller.request(message)?).await),
-            // Boxed like the other handlers, so that no call has room for these two.
-            StraightCall::Put => {
-                encoded(Box::pin(kv.put_received(caller.received(message)?)).await)
-            }
-            StraightCall::Txn => {
-                encoded(Box::pin(kv.txn_received(caller.received(message)?)).await)
-            }
-            StraightCall::DeleteRange => encoded(kv.delete_range(caller.request(message)?).await),
-            StraightCall::Compact => encoded(kv.compact(caller.request(message)?).await),
-            StraightCall::LeaseGrant => encoded(lease.lease_grant(caller.request(message)?).await),
-            StraightCall::LeaseRevoke => {
-                encoded(lease.lease_revoke(caller.request(message)?).await)
-            }
-            StraightCall::LeaseTimeToLive => {
+            FastCall::Range => encoded(kv.range(caller.request(message)?).await),
+            // Boxed like the other handlers, so that these two do not enlarge every RPC's future.
+            FastCall::Put => encoded(Box::pin(kv.put_received(caller.received(message)?)).await),
+            FastCall::Txn => encoded(Box::pin(kv.txn_received(caller.received(message)?)).await),
+            FastCall::DeleteRange => encoded(kv.delete_range(caller.request(message)?).await),
+            FastCall::Compact => encoded(kv.compact(caller.request(message)?).await),
+            FastCall::LeaseGrant => encoded(lease.lease_grant(caller.request(message)?).await),
+            FastCall::LeaseRevoke => encoded(lease.lease_revoke(caller.request(message)?).await),
+            FastCall::LeaseTimeToLive => {
                 encoded(lease.lease_time_to_live(caller.request(message)?).await)
             }
-            StraightCall::LeaseLeases => {
-                encoded(lease.lease_leases(caller.request(message)?).await)
-            }
+            FastCall::LeaseLeases => encoded(lease.lease_leases(caller.request(message)?).await),
         };
         match encoding? {
             Encoding::Done(reply) => Ok(reply),
@@ -136,7 +126,7 @@ enum Encoding {
     Running(BoxFuture<'static, Result<Reply, Interrupted>>),
 }
 
-/// An answer as it goes onto the wire, with its share of the budget.
+/// Encodes a response for the wire, together with its memory reservation.
 fn encoded<T: Message + 'static>(answer: Result<Response<T>, Status>) -> Result<Encoding, Status> {
     let mut answer = answer?;
     let share = answer.extensions_mut().remove::<Share>();
@@ -154,19 +144,18 @@ fn encoded<T: Message + 'static>(answer: Result<Response<T>, Status>) -> Result<
     })
 }
 
-/// A call that is counted when it ends, or as cancelled when its client does not wait for that.
-pub(super) struct Ending {
+/// Counts an RPC when it finishes, or as cancelled if it is dropped first.
+pub(super) struct CallTracker {
     call: CountedCall,
 }
 
-impl Ending {
-    /// A call begins with a message of so many bytes.
-    pub(super) fn begin(call: CountedCall, bytes: usize) -> Ending {
+impl CallTracker {
+    /// `bytes` is the size of the request message.
+    pub(super) fn begin(call: CountedCall, bytes: usize) -> CallTracker {
         call.counters().receive_one(bytes);
-        Ending { call }
+        CallTracker { call }
     }
 
-    /// The call ends.
     pub(super) fn end(mut self, answer: Result<Reply, Status>) -> Result<Reply, Status> {
         let code = answer.as_ref().map_or_else(Status::code, |_| Code::Ok);
         if let Ok(reply) = &answer {

@@ -1,4 +1,4 @@
-//! What can be judged about a request without the state: etcd's static checks, in etcd's order.
+//! Validates requests without reading the state. These are etcd's static checks, in etcd's order.
 //!
 //! Source: `etcd:server/etcdserver/api/v3rpc/key.go`.
 
@@ -12,9 +12,8 @@ use quorate_proto::etcdserverpb::{
 use std::collections::{BTreeMap, HashSet};
 use std::ops::Bound;
 
-/// Transactions inside each other. Decoders take a hundred messages inside each other, of which a nested transaction
-/// takes two; an entry of the log has one more around it, and one that no member could read again would end them all.
-/// etcd has no such limit but `--max-txn-ops`.
+/// Maximum nesting of transactions. The protobuf decoder allows 100 nested messages. Each nested transaction uses two, and
+/// the log entry adds one. An entry that cannot be decoded would stop every member. etcd is limited only by `--max-txn-ops`.
 const TXN_DEPTH_MAX: usize = 48;
 
 /// Checks a range request.
@@ -61,7 +60,7 @@ pub fn check_delete_range(request: &DeleteRangeRequest) -> Result<(), EtcdError>
 /// Checks a transaction and everything in it. `ops_max` is `--max-txn-ops`.
 ///
 /// # Errors
-/// Too many operations or too deep, a faulty operation, or keys that two operations of one branch write.
+/// There are too many operations or levels, an operation is invalid, or one branch writes a key twice.
 pub fn check_txn(request: &TxnRequest, ops_max: usize) -> Result<(), EtcdError> {
     check_txn_ops(request, ops_max, TXN_DEPTH_MAX)?;
     written_keys(&request.success)?;
@@ -90,12 +89,11 @@ fn check_txn_ops(request: &TxnRequest, ops_max: usize, depth_max: usize) -> Resu
     Ok(())
 }
 
-/// Keys that a branch deletes. One request may nest a hundred thousand operations, so nothing here looks at all of them
-/// for each of them.
+/// The keys that a branch deletes. A request can nest 100,000 operations, so lookups must not be linear.
 #[derive(Default)]
 struct Deleted<'a> {
     keys: HashSet<&'a [u8]>,
-    /// Start and end of intervals, none of which touch.
+    /// Maps the start of each interval to its end. Intervals neither overlap nor touch.
     intervals: BTreeMap<&'a [u8], &'a [u8]>,
 }
 
@@ -110,7 +108,7 @@ impl<'a> Deleted<'a> {
         if request.range_end.is_empty() {
             self.keys.insert(&request.key);
         } else {
-            // etcd compares "\0" like any other end here, so nothing lies in such an interval. Allowed is what it allows.
+            // etcd treats "\0" as an ordinary end here, which makes the interval empty. Accept what etcd accepts.
             self.insert_interval(&request.key, &request.range_end);
         }
     }
@@ -150,7 +148,7 @@ struct Written<'a> {
 }
 
 impl<'a> Written<'a> {
-    /// Adds a put, unless something of this branch wrote the key before.
+    /// Adds a put. Fails if this branch already writes the key.
     fn put(&mut self, key: &'a Bytes) -> Result<(), EtcdError> {
         if self.deletes.contains(key) || !self.puts.insert(key) {
             return Err(EtcdError::DuplicateKey);
@@ -162,7 +160,7 @@ impl<'a> Written<'a> {
 /// Collects what a branch writes, nested branches included.
 fn written_keys(ops: &[RequestOp]) -> Result<Written<'_>, EtcdError> {
     let mut written = Written::default();
-    // One operation that is no transaction cannot collide with anything.
+    // A single operation that is not a transaction cannot conflict with anything.
     if let [RequestOp { request: Some(Op::RequestPut(_) | Op::RequestRange(_)) }] = ops {
         if let Some(Op::RequestPut(put)) = &ops[0].request {
             written.puts.insert(&put.key);
@@ -221,7 +219,7 @@ mod tests {
         RequestOp { request: Some(Op::RequestTxn(txn(success, failure))) }
     }
 
-    /// A key may be written once per path through the transaction, wherever the second write hides.
+    /// A key may be written once per path through the transaction, including nested ones.
     #[test]
     fn duplicate_keys() {
         let duplicate = Err(EtcdError::DuplicateKey);
@@ -255,7 +253,7 @@ mod tests {
         assert_eq!(check_txn(&txn(ops, vec![]), 3), Err(EtcdError::TooManyOps));
     }
 
-    /// Deletes that overlap, touch or hold one another are one interval, whatever their order.
+    /// Overlapping, adjacent and nested deletes merge into one interval, in any order.
     #[test]
     fn deleted_intervals_are_merged() {
         let spans =
@@ -273,9 +271,9 @@ mod tests {
         }
     }
 
-    /// What is let pass can be read again as an entry of the log, at its deepest too; one deeper is refused.
+    /// The deepest accepted transaction can be decoded as a log entry, and one more level is rejected.
     #[test]
-    fn the_deepest_can_be_read_again() {
+    fn the_deepest_txn_can_be_decoded() {
         use prost::Message;
         use quorate_proto::etcdserverpb::InternalRaftRequest;
         let of_depth = |depth: usize| {

@@ -1,14 +1,14 @@
 //! The Watch service: one stream, many watchers (`etcd:server/etcdserver/api/v3rpc/watch.go`).
 //!
-//! A stream is no task of its own: the connection asks it for the next message, and it looks at the client's requests
-//! and at the hub's deliveries. So a client that does not read costs nothing but its bounded queue.
+//! A stream has no task. The connection polls it for the next message, and it then handles the client's requests and the
+//! hub's deliveries. A client that stops reading therefore costs only its bounded queue.
 
 use super::auth_caller::Credentials;
 use super::context::SharedContext;
 use super::services::{Encoding, GRPC_OVERHEAD_BYTES};
 use super::status::grpc_text;
+use super::watch_auth::WatchAuth;
 use super::watch_codec::{WatchCodec, WatchFrame};
-use super::watch_auth::WatchRights;
 use crate::mvcc::watch::{AsyncWatchStream, Delivery, DeliveryBody, WatchCreate, WatchRefusal};
 use futures::Stream;
 use http::{Request as HttpRequest, Response as HttpResponse};
@@ -25,11 +25,11 @@ use tonic::codec::CompressionEncoding;
 use tonic::server::Grpc;
 use tonic::{Request, Response, Status, Streaming};
 
-/// Watch id of an answer to a watcher that was not created.
+/// The watch ID in the response to a failed create request.
 const NO_WATCHER: i64 = -1;
-/// No more requests are taken while this many messages wait for the client.
+/// Requests are not read while this many messages wait for the client.
 const WAITING_MAX: usize = 1024;
-/// Deliveries that are passed on before the stream listens to anything else again.
+/// Maximum consecutive deliveries before the stream polls its other inputs.
 const DELIVERIES_IN_A_ROW: u32 = 16;
 
 type Frames = Pin<Box<dyn Stream<Item = Result<WatchFrame, Status>> + Send>>;
@@ -43,12 +43,10 @@ pub struct WatchApi {
 }
 
 impl WatchApi {
-    /// Handler of a member; requests may have up to `request_bytes_max` bytes.
     pub fn new(context: SharedContext, request_bytes_max: usize, encoding: Encoding) -> WatchApi {
         WatchApi { context, request_bytes_max, encoding }
     }
 
-    /// Answers a call.
     pub async fn call(&self, request: HttpRequest<RequestBody>) -> HttpResponse<tonic::body::Body> {
         let mut grpc = Grpc::new(WatchCodec)
             .apply_max_message_size_config(Some(self.request_bytes_max), Some(i32::MAX as usize));
@@ -73,8 +71,8 @@ impl tower::Service<Request<Streaming<WatchRequest>>> for Handler {
 
     fn call(&mut self, request: Request<Streaming<WatchRequest>>) -> Self::Future {
         let credentials = Credentials::of(request.metadata(), request.extensions());
-        let rights = WatchRights::new(self.0.clone(), credentials);
-        let session = Session::new(self.0.clone(), request.into_inner(), rights);
+        let auth = WatchAuth::new(self.0.clone(), credentials);
+        let session = Session::new(self.0.clone(), request.into_inner(), auth);
         let shares = session.shares.clone();
         let frames = futures::stream::unfold(session, |mut session| async move {
             let frame = session.next().await?;
@@ -90,12 +88,12 @@ impl tower::Service<Request<Streaming<WatchRequest>>> for Handler {
 struct Session {
     context: SharedContext,
     requests: Streaming<WatchRequest>,
-    /// The client may end its side and go on listening.
+    /// A client may close its sending side and keep receiving.
     has_requests: bool,
     stream: AsyncWatchStream,
-    rights: WatchRights,
+    auth: WatchAuth,
     outbox: VecDeque<WatchFrame>,
-    /// Those of large messages, on their way to the client.
+    /// Memory reservations of the large messages that are being sent.
     shares: Shares,
     progress: tokio::time::Interval,
     stop: watch::Receiver<bool>,
@@ -105,11 +103,11 @@ struct Session {
 }
 
 /// What a stream waits for.
-enum Happened {
+enum Input {
     Delivery(Delivery),
     Request(Option<WatchRequest>),
     ProgressTick,
-    RightsChanged,
+    AuthChanged,
     End,
 }
 
@@ -124,24 +122,20 @@ fn interval(period: Duration) -> tokio::time::Interval {
     interval
 }
 
-/// etcd adds up to a tenth, so that the notices of many streams do not come all at once.
+/// Like etcd, adds up to 10% so that the progress notifications of many streams are spread out.
 fn jittered(period: Duration) -> Duration {
     period + period.mul_f64((quorate_threads::random() % 1000) as f64 / 10_000.0)
 }
 
 impl Session {
-    fn new(
-        context: SharedContext,
-        requests: Streaming<WatchRequest>,
-        rights: WatchRights,
-    ) -> Session {
-        // The generation first: a store that is replaced in between ends the stream at once.
+    fn new(context: SharedContext, requests: Streaming<WatchRequest>, auth: WatchAuth) -> Session {
+        // Subscribe before taking the store, so that a store replaced in between ends the stream.
         let generation = context.state.generation();
         Session {
             requests,
             has_requests: true,
             stream: context.state.store().async_watch_stream(),
-            rights,
+            auth,
             outbox: VecDeque::new(),
             shares: Shares::of_resumable(),
             progress: interval(jittered(context.limits.progress_interval)),
@@ -156,7 +150,7 @@ impl Session {
     async fn next(&mut self) -> Option<Result<WatchFrame, Status>> {
         loop {
             if let Some(frame) = self.outbox.front() {
-                // The message stays in the outbox while its room is waited for, so that it is not lost with this future.
+                // Keep the message in the outbox while waiting for memory, so that cancelling this future does not lose it.
                 let share = self.context.answers.share_of_stream(frame.events_len()).await;
                 share.into_iter().for_each(|share| self.shares.push(share));
                 let frame = self.outbox.pop_front();
@@ -175,27 +169,26 @@ impl Session {
         }
     }
 
-    /// Waits for one thing to happen and puts what it says into the outbox.
+    /// Handles one input and queues the resulting messages in the outbox.
     async fn step(&mut self) -> Result<(), Status> {
-        let happened = match self.take_ready() {
-            Some(delivery) => Happened::Delivery(delivery),
+        let input = match self.take_ready() {
+            Some(delivery) => Input::Delivery(delivery),
             None => self.wait().await?,
         };
-        // Before anything goes out: what was published after a change of rights is shown by the new ones.
-        self.rights.refresh(&self.stream).await;
-        match happened {
-            Happened::Delivery(delivery) => self.deliver_timed(delivery),
-            Happened::Request(Some(request)) => self.take(request).await,
-            Happened::RightsChanged => {}
-            Happened::Request(None) => self.has_requests = false,
-            Happened::ProgressTick => self.stream.tick_progress().await,
-            Happened::End => return Err(EtcdError::Stopped.into()),
+        // Refresh first: events published after a permission change must be checked against the new permissions.
+        self.auth.refresh(&self.stream).await;
+        match input {
+            Input::Delivery(delivery) => self.deliver_timed(delivery),
+            Input::Request(Some(request)) => self.take(request).await,
+            Input::AuthChanged => {}
+            Input::Request(None) => self.has_requests = false,
+            Input::ProgressTick => self.stream.tick_progress().await,
+            Input::End => return Err(EtcdError::Stopped.into()),
         }
         Ok(())
     }
 
-    /// A delivery that is there already, so that a busy stream need not listen to everything else each time; now and
-    /// then it must.
+    /// Takes a delivery that is already queued, so that a busy stream polls its other inputs only occasionally.
     fn take_ready(&mut self) -> Option<Delivery> {
         let delivery =
             (self.in_a_row < DELIVERIES_IN_A_ROW).then(|| self.stream.try_recv()).flatten();
@@ -203,16 +196,16 @@ impl Session {
         delivery
     }
 
-    async fn wait(&mut self) -> Result<Happened, Status> {
+    async fn wait(&mut self) -> Result<Input, Status> {
         let takes_requests = self.has_requests && self.stream.n_waiting() < WAITING_MAX;
         Ok(tokio::select! {
-            delivery = self.stream.recv() => Happened::Delivery(delivery),
-            request = self.requests.message(), if takes_requests => Happened::Request(request?),
-            _ = self.progress.tick() => Happened::ProgressTick,
-            () = self.rights.changed() => Happened::RightsChanged,
-            () = stopped(&mut self.stop) => Happened::End,
-            // The state was replaced by a snapshot: the client resumes where it was, as after any lost connection.
-            _ = self.generation.changed() => Happened::End,
+            delivery = self.stream.recv() => Input::Delivery(delivery),
+            request = self.requests.message(), if takes_requests => Input::Request(request?),
+            _ = self.progress.tick() => Input::ProgressTick,
+            () = self.auth.changed() => Input::AuthChanged,
+            () = stopped(&mut self.stop) => Input::End,
+            // A snapshot replaced the state. The client resumes as it does after a lost connection.
+            _ = self.generation.changed() => Input::End,
         })
     }
 
@@ -231,21 +224,21 @@ impl Session {
         }
     }
 
-    /// Creates a watch, or says why not.
+    /// Creates a watch, or returns the cancel reason.
     async fn create(&mut self, create: &WatchCreateRequest) -> Result<(), String> {
         let refused = |refusal: WatchRefusal| refusal.to_string();
-        // A negative start is refused before the right is judged, an empty interval after it.
+        // A negative start revision is rejected before the permission check, and an empty range after it.
         if create.start_revision >= 0 {
-            self.rights.judge(create).await.map_err(grpc_text)?;
+            self.auth.authorize(create).await.map_err(grpc_text)?;
         }
         let create = WatchCreate::from_request(create).map_err(refused)?;
         self.stream.create(create).await.map(|_| ()).map_err(refused)
     }
 
     async fn refuse(&mut self, cancel_reason: String) {
-        // What earlier requests have caused comes first.
+        // Send the responses to earlier requests first.
         while let Some(delivery) = self.stream.try_recv() {
-            self.rights.refresh(&self.stream).await;
+            self.auth.refresh(&self.stream).await;
             self.deliver(delivery);
         }
         let response = WatchResponse {
@@ -259,7 +252,7 @@ impl Session {
         self.outbox.push_back(WatchFrame { response, events: None });
     }
 
-    /// Hands a delivery on and notes what that took.
+    /// Queues a delivery and records how long that took.
     fn deliver_timed(&mut self, delivery: Delivery) {
         let context = self.context.clone();
         let metrics = &context.metrics.watch;
@@ -290,13 +283,13 @@ impl Session {
             DeliveryBody::Progress => {}
             DeliveryBody::Canceled => {
                 response.canceled = true;
-                response.cancel_reason = self.rights.take_reason(delivery.watch_id);
+                response.cancel_reason = self.auth.take_reason(delivery.watch_id);
             }
             DeliveryBody::Compacted { compact_revision } => {
                 response.canceled = true;
                 response.compact_revision = compact_revision;
             }
-            DeliveryBody::Events { .. } if self.rights.is_ended(delivery.watch_id) => return,
+            DeliveryBody::Events { .. } if self.auth.is_ended(delivery.watch_id) => return,
             DeliveryBody::Events { events, may_fragment } => {
                 let bytes_max = self.context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
                 let n_events = events.n_events();

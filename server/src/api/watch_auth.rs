@@ -1,5 +1,5 @@
-//! By whose rights a watch stream runs. etcd asks once, when a watch is created; here a watch ends when its user loses
-//! the right to it, so that nobody goes on seeing what was closed to them.
+//! Authorization of watch streams. etcd checks permissions only when a watch is created. Quorate also cancels a watch when
+//! its user loses read permission, so that revoked users stop receiving events.
 
 use super::auth_caller::Credentials;
 use super::context::SharedContext;
@@ -13,38 +13,37 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use tokio::sync::watch;
 
-/// The user of a stream, once one was needed.
+/// The user of a stream, recorded at the first permission check.
 struct Owner {
     name: Arc<str>,
-    /// A user whose password was changed has to log in anew, and so has one that was made anew under the old name.
+    /// Detects a password change, or a user recreated under the same name. Both require a new login.
     password_hash: Option<Bytes>,
 }
 
-/// Rights of one stream.
-pub struct WatchRights {
+/// The authorization state of one stream.
+pub struct WatchAuth {
     context: SharedContext,
     credentials: Credentials,
     owner: Option<Owner>,
-    /// The generation of users and roles by which all watches were judged last.
-    judged: u64,
+    /// The auth generation at which all watches were last checked.
+    checked: u64,
     changed: watch::Receiver<u64>,
-    /// Watches that are being ended, and why.
+    /// Watches that are being cancelled, with the reason.
     ended: HashMap<i64, EtcdError>,
 }
 
-impl WatchRights {
-    /// Rights of a stream that brought these credentials.
-    pub fn new(context: SharedContext, credentials: Credentials) -> WatchRights {
+impl WatchAuth {
+    pub fn new(context: SharedContext, credentials: Credentials) -> WatchAuth {
         let changed = context.state.auth.changed();
-        let judged = context.state.auth.generation();
-        WatchRights { context, credentials, owner: None, judged, changed, ended: HashMap::new() }
+        let checked = context.state.auth.generation();
+        WatchAuth { context, credentials, owner: None, checked, changed, ended: HashMap::new() }
     }
 
-    /// Judges a request for a watch, on the interval as it was sent.
+    /// Authorizes a create request, using the range exactly as it was sent.
     ///
     /// # Errors
-    /// An invalid token or a missing right.
-    pub async fn judge(&mut self, create: &WatchCreateRequest) -> Result<(), EtcdError> {
+    /// The token is invalid or a permission is missing.
+    pub async fn authorize(&mut self, create: &WatchCreateRequest) -> Result<(), EtcdError> {
         let auth = self.context.state.auth.clone();
         if !auth.is_enabled() {
             return Ok(());
@@ -52,9 +51,9 @@ impl WatchRights {
         let caller = self.context.caller(&self.credentials).await?;
         let view = auth.view();
         let key: &[u8] = if create.key.is_empty() { &[0] } else { &create.key };
-        let judged = view.check(&caller, Access::Read, key, &create.range_end);
-        // etcd has no other texts for a watch.
-        judged.map_err(|error| match error {
+        let checked = view.check(&caller, Access::Read, key, &create.range_end);
+        // etcd reports only these errors for a watch.
+        checked.map_err(|error| match error {
             EtcdError::RevisionOfAuthStoreIsOld | EtcdError::UserNameIsEmpty => error,
             _ => EtcdError::PermissionDenied,
         })?;
@@ -80,15 +79,14 @@ impl WatchRights {
         }
     }
 
-    /// Judges all watches of the stream again, if users or roles have changed since they were judged. To be called
-    /// before anything that was received from the stream is passed on.
+    /// Checks all watches again if users or roles have changed. Call this before sending anything received from the stream.
     pub async fn refresh(&mut self, stream: &AsyncWatchStream) {
         let auth = self.context.state.auth.clone();
         let generation = auth.generation();
-        if generation == self.judged {
+        if generation == self.checked {
             return;
         }
-        self.judged = generation;
+        self.checked = generation;
         if !auth.is_enabled() {
             return;
         }
@@ -96,13 +94,13 @@ impl WatchRights {
         if ranges.is_empty() {
             return;
         }
-        let caller = self.present_caller().await;
+        let caller = self.current_caller().await;
         let view = auth.view();
         for (id, range) in ranges {
-            let judged = caller.as_ref().map_err(|error| *error).and_then(|caller| {
+            let checked = caller.as_ref().map_err(|error| *error).and_then(|caller| {
                 view.check(caller, Access::Read, range.start(), range.wire_end())
             });
-            if let Err(error) = judged
+            if let Err(error) = checked
                 && stream.cancel(id).await
             {
                 self.ended.insert(id, error);
@@ -110,8 +108,8 @@ impl WatchRights {
         }
     }
 
-    /// The stream's user with a proof of now, if it is still the same user.
-    async fn present_caller(&mut self) -> Result<Caller, EtcdError> {
+    /// Returns the stream's user at the current auth revision, unless its login is no longer valid.
+    async fn current_caller(&mut self) -> Result<Caller, EtcdError> {
         let Some(owner) = &self.owner else {
             // Created while authentication was off.
             let caller = self.context.caller(&self.credentials).await?;
@@ -128,12 +126,12 @@ impl WatchRights {
         Ok(Caller { name: owner.name.clone(), revision: view.revision() })
     }
 
-    /// True for a watch of which nothing may be shown any more.
+    /// Whether the watch was cancelled for lack of permission, so that its events must be dropped.
     pub fn is_ended(&self, watch_id: i64) -> bool {
         !self.ended.is_empty() && self.ended.contains_key(&watch_id)
     }
 
-    /// Why a watch that is told to be cancelled was ended here; empty when its client wished it.
+    /// The cancel reason of a watch. Empty if the client cancelled it.
     pub fn take_reason(&mut self, watch_id: i64) -> String {
         self.ended.remove(&watch_id).map(grpc_text).unwrap_or_default()
     }

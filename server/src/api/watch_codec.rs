@@ -1,4 +1,4 @@
-//! How watch messages go onto the wire: the events of a message were encoded once for all watchers and are only copied.
+//! The codec for watch streams. Events are encoded once for all watchers, and only copied here.
 
 use prost::Message;
 use quorate_proto::etcdserverpb::{WatchRequest, WatchResponse};
@@ -19,7 +19,7 @@ pub struct WatchFrame {
 }
 
 impl WatchFrame {
-    /// Bytes of its events.
+    /// The encoded size of its events.
     pub fn events_len(&self) -> usize {
         match &self.events {
             None => 0,
@@ -50,7 +50,6 @@ impl Codec for WatchCodec {
     }
 }
 
-/// Writes frames.
 #[derive(Clone, Copy, Debug)]
 pub struct FrameEncoder;
 
@@ -71,7 +70,6 @@ impl Encoder for FrameEncoder {
     }
 }
 
-/// Reads requests.
 #[derive(Clone, Copy, Debug)]
 pub struct RequestDecoder;
 

@@ -1,18 +1,17 @@
-//! `--auth-token`: `simple`, or `jwt` with its options. Files are named here and read by the node.
+//! Parses `--auth-token`: `simple`, or `jwt` with its options. The key files are read later, by `node`.
 
 use super::{ConfigError, parse_duration};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Lifetime of signed tokens where `ttl` is not given.
+/// Default lifetime of a JWT.
 const JWT_TTL: Duration = Duration::from_secs(300);
 
-/// How tokens are made and judged.
+/// The type of auth token.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum AuthToken {
-    /// Random letters that every member knows.
+    /// A random string that is replicated to all members.
     Simple,
-    /// Signed claims.
     Jwt {
         /// `sign-method`.
         method: String,
@@ -29,23 +28,23 @@ fn malformed(value: &str, expected: &'static str) -> ConfigError {
     ConfigError::Malformed { flag: "auth-token", value: value.to_owned(), expected }
 }
 
-/// Reads the flag. Options that etcd does not know are passed over there with a warning; they are refused here, because
-/// a misspelt key file would be found only by whoever cannot log in.
+/// Parses the flag. etcd only warns about unknown options. Quorate rejects them, because a misspelled key file option
+/// would otherwise go unnoticed until a login fails.
 ///
 /// # Errors
-/// Another kind of token, an option without value, given twice or unknown, or no duration.
+/// The token type is unknown, an option is unknown, repeated or has no value, or `ttl` is not a duration.
 pub fn parse_auth_token(value: &str) -> Result<AuthToken, ConfigError> {
     let mut parts = value.split(',');
     match parts.next() {
         Some("simple") => return Ok(AuthToken::Simple),
         Some("jwt") => {}
-        _ => return Err(malformed(value, "simple or jwt,... is needed")),
+        _ => return Err(malformed(value, "expected simple or jwt,...")),
     }
     let (mut method, mut public_key, mut private_key, mut ttl) = (None, None, None, None);
     for part in parts {
         let pair = part.split_once('=').filter(|(_, value)| !value.contains('='));
         let (name, text) =
-            pair.ok_or_else(|| malformed(value, "options have the form name=value"))?;
+            pair.ok_or_else(|| malformed(value, "options must have the form name=value"))?;
         let slot = match name {
             "sign-method" => &mut method,
             "pub-key" => &mut public_key,
@@ -54,21 +53,20 @@ pub fn parse_auth_token(value: &str) -> Result<AuthToken, ConfigError> {
             _ => {
                 return Err(malformed(
                     value,
-                    "its options are pub-key, priv-key, sign-method, ttl",
+                    "valid options are pub-key, priv-key, sign-method, ttl",
                 ));
             }
         };
         if slot.replace(text).is_some() {
-            return Err(malformed(value, "every option may be given once"));
+            return Err(malformed(value, "each option may be given only once"));
         }
     }
     let method =
-        method.ok_or_else(|| malformed(value, "jwt needs sign-method, for example RS256"))?;
+        method.ok_or_else(|| malformed(value, "jwt requires sign-method, for example RS256"))?;
     let ttl = match ttl.filter(|ttl| !ttl.is_empty()) {
         None => JWT_TTL,
-        Some(ttl) => {
-            parse_duration(ttl).ok_or_else(|| malformed(value, "ttl is a duration such as 10m"))?
-        }
+        Some(ttl) => parse_duration(ttl)
+            .ok_or_else(|| malformed(value, "ttl must be a duration such as 10m"))?,
     };
     let path = |text: Option<&str>| text.filter(|text| !text.is_empty()).map(PathBuf::from);
     Ok(AuthToken::Jwt {
@@ -83,7 +81,7 @@ pub fn parse_auth_token(value: &str) -> Result<AuthToken, ConfigError> {
 mod tests {
     use super::*;
 
-    /// The forms of etcd's documentation are read, and what is misspelt is told.
+    /// The examples from etcd's documentation parse, and malformed values are rejected.
     #[test]
     fn forms() {
         assert_eq!(parse_auth_token("simple").unwrap(), AuthToken::Simple);

@@ -1,40 +1,34 @@
-//! Names that older releases of etcd gave to flags, above all the `--experimental-*` forms of 3.5: unit files are full
-//! of them. They are accepted as flags, variables and keys of the file, with one warning each. What a name of today
-//! means is in [`super::FLAGS`].
+//! Flag names from older etcd releases, mostly the `--experimental-*` names of 3.5, which many unit files still use.
+//! They are accepted as flags, variables and config file keys, with one warning each. Current names are in [`super::FLAGS`].
 
 use super::Kind;
 
-/// What an old name stands for.
+/// What replaces a deprecated flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Meaning {
-    /// This flag.
+pub enum Replacement {
     Flag(&'static str),
-    /// This feature gate, on or off.
     Gate(&'static str),
 }
 
-/// One old name.
 #[derive(Clone, Copy, Debug)]
-pub struct OldSpelling {
+pub struct DeprecatedFlag {
     /// The name without dashes.
     pub name: &'static str,
-    /// Shape of its value.
     pub kind: Kind,
-    /// What it stands for now.
-    pub meaning: Meaning,
+    pub replacement: Replacement,
 }
 
-const fn flag(name: &'static str, kind: Kind, now: &'static str) -> OldSpelling {
-    OldSpelling { name, kind, meaning: Meaning::Flag(now) }
+const fn flag(name: &'static str, kind: Kind, now: &'static str) -> DeprecatedFlag {
+    DeprecatedFlag { name, kind, replacement: Replacement::Flag(now) }
 }
 
-const fn gate(name: &'static str, now: &'static str) -> OldSpelling {
-    OldSpelling { name, kind: Kind::Switch, meaning: Meaning::Gate(now) }
+const fn gate(name: &'static str, now: &'static str) -> DeprecatedFlag {
+    DeprecatedFlag { name, kind: Kind::Switch, replacement: Replacement::Gate(now) }
 }
 
-/// All of them (`etcd:server/embed/config.go` of 3.4, 3.5 and 3.6).
+/// From `etcd:server/embed/config.go` in 3.4, 3.5 and 3.6.
 #[rustfmt::skip]
-pub const OLD_SPELLINGS: &[OldSpelling] = &[
+pub const DEPRECATED_FLAGS: &[DeprecatedFlag] = &[
     gate("experimental-initial-corrupt-check", "InitialCorruptCheck"),
     gate("experimental-compact-hash-check-enabled", "CompactHashCheck"),
     gate("experimental-enable-lease-checkpoint", "LeaseCheckpoint"),
@@ -68,12 +62,12 @@ mod tests {
     use super::super::FLAGS;
     use super::*;
 
-    /// Every old name stands for something that exists, and is no name of today.
+    /// Every deprecated name maps to an existing flag and does not collide with a current name.
     #[test]
-    fn meanings_exist() {
-        for old in OLD_SPELLINGS {
+    fn replacements_exist() {
+        for old in DEPRECATED_FLAGS {
             assert!(FLAGS.iter().all(|flag| flag.name != old.name), "{}", old.name);
-            if let Meaning::Flag(name) = old.meaning {
+            if let Replacement::Flag(name) = old.replacement {
                 assert!(FLAGS.iter().any(|flag| flag.name == name), "{name}");
             }
         }

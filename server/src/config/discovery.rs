@@ -1,12 +1,11 @@
-//! The flags of bootstrap by discovery: through DNS SRV records, or through the v3 discovery service. Who is asked and
-//! what comes of it is the node's business.
+//! Flags for bootstrapping through DNS SRV records or the v3 discovery service. The lookups are done by `node`.
 
 use super::ConfigError;
 use super::reader::Reader;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Where the initial cluster is learnt from.
+/// The source of the initial cluster's member list.
 #[derive(Clone, Debug)]
 pub enum Discovery {
     /// DNS SRV records of a domain.
@@ -20,9 +19,8 @@ pub enum Discovery {
     V3(Box<DiscoveryService>),
 }
 
-/// How the discovery service is reached. Field names are those of the flags.
+/// Connection settings for the discovery service. Fields are named after the flags.
 #[derive(Clone)]
-#[allow(missing_docs)]
 pub struct DiscoveryService {
     pub token: String,
     pub endpoints: Vec<String>,
@@ -41,7 +39,7 @@ pub struct DiscoveryService {
 
 impl std::fmt::Debug for DiscoveryService {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        // Neither the password nor the token, which admits members.
+        // Omits the password, and the token because it lets members join.
         f.debug_struct("DiscoveryService")
             .field("endpoints", &self.endpoints)
             .finish_non_exhaustive()
@@ -49,28 +47,28 @@ impl std::fmt::Debug for DiscoveryService {
 }
 
 impl Discovery {
-    /// Reads and checks the flags; `None` for a static bootstrap.
+    /// Returns `None` for a static bootstrap.
     ///
     /// # Errors
-    /// Half of a pair is given, or two ways of bootstrap at once.
+    /// Only one of the token and the endpoints is set, or several bootstrap methods are.
     pub(super) fn read(read: &Reader<'_>) -> Result<Option<Discovery>, ConfigError> {
         if read.text("discovery-fallback") == "proxy" {
             let text =
                 "v2 proxy is deprecated, and --discovery-fallback can't be configured as \"proxy\"";
-            return Err(ConfigError::Contradiction(text.to_owned()));
+            return Err(ConfigError::Invalid(text.to_owned()));
         }
         let (token, endpoints) = (read.text("discovery-token"), read.list("discovery-endpoints"));
         let domain = read.text("discovery-srv");
         if token.is_empty() != endpoints.is_empty() {
             let text = "both --discovery-token and --discovery-endpoints must be set";
-            return Err(ConfigError::Contradiction(text.to_owned()));
+            return Err(ConfigError::Invalid(text.to_owned()));
         }
         let ways =
             [!read.text("initial-cluster").is_empty(), !token.is_empty(), !domain.is_empty()];
         if ways.into_iter().filter(|way| *way).count() > 1 {
             let text = "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \
                         \"discovery-endpoints\" or \"discovery-srv\"";
-            return Err(ConfigError::Contradiction(text.to_owned()));
+            return Err(ConfigError::Invalid(text.to_owned()));
         }
         if !domain.is_empty() {
             let service_name = read.text("discovery-srv-name");
@@ -108,9 +106,8 @@ mod tests {
         }
     }
 
-    /// One way of bootstrap at a time, and whole, with etcd's texts.
     #[test]
-    fn one_way_at_a_time() {
+    fn exactly_one_complete_bootstrap_method_is_allowed() {
         let both = "both --discovery-token and --discovery-endpoints must be set";
         assert_eq!(refusal(&["--discovery-token=t"]), both);
         let many = "multiple discovery or bootstrap flags are set";

@@ -1,8 +1,8 @@
-//! Durations of flags: Go's, and never negative.
+//! Parses non-negative durations in Go's syntax.
 
 use std::time::Duration;
 
-/// Parses a Go duration; `None` where Go would refuse it, or where it is negative.
+/// Returns `None` if Go would reject the duration or if it is negative.
 pub fn parse_duration(text: &str) -> Option<Duration> {
     let nanos = quorate_input::parse_duration(text).ok()?;
     u64::try_from(nanos).ok().map(Duration::from_nanos)
@@ -12,7 +12,6 @@ pub fn parse_duration(text: &str) -> Option<Duration> {
 mod tests {
     use super::*;
 
-    /// The forms that harnesses pass are understood, everything else is refused.
     #[test]
     fn go_forms() {
         assert_eq!(parse_duration("1h0m0s"), Some(Duration::from_secs(3600)));

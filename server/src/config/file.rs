@@ -1,16 +1,16 @@
-//! The configuration file (`--config-file`, YAML or JSON): its keys become the same raw values that flags give.
+//! Reads `--config-file` (YAML or JSON) into the same raw values that flags produce.
 //!
-//! As in etcd, the file replaces flags and variables altogether, and keys that nobody knows do not keep a member from
-//! starting; unlike etcd, they are warned of. Durations are integer nanoseconds; texts as on the command line are taken
-//! too. A value of the wrong kind is refused: what is passed over could be what keeps strangers out.
+//! As in etcd, the file replaces all flags and environment variables, and unknown keys do not prevent startup. Unlike
+//! etcd, Quorate warns about them. Durations are integer nanoseconds or strings as on the command line. A value of the
+//! wrong type is an error, because ignoring it could disable a security setting.
 
-use super::deprecated::{Meaning, OLD_SPELLINGS};
+use super::deprecated::{DEPRECATED_FLAGS, Replacement};
 use super::parse::{Source, Values, switch_gate};
-use super::{ConfigError, FLAGS, Kind, settle, yaml};
+use super::{ConfigError, FLAGS, Kind, normalize, yaml};
 use serde_yaml_ng::Value;
 use std::path::Path;
 
-/// Keys of a nested map and the flags that they are.
+/// The keys of a section, each with the flag that it sets.
 type Keys = &'static [(&'static str, &'static str)];
 
 const CLIENT_SECURITY: Keys = &[
@@ -25,7 +25,7 @@ const CLIENT_SECURITY: Keys = &[
     ("allowed-cn", "client-cert-allowed-cn"),
     ("allowed-hostname", "client-cert-allowed-hostname"),
 ];
-/// A key of both maps that says something of peers only.
+/// Allowed in both security sections, but it affects only peers.
 const CLIENTS_HAVE_NO_SAN_CHECK: &str = "skip-client-san-verification";
 const PEER_SECURITY: Keys = &[
     ("cert-file", "peer-cert-file"),
@@ -59,11 +59,10 @@ const DISCOVERY_SECURE: Keys = &[
 ];
 const DISCOVERY_AUTH: Keys = &[("username", "discovery-user"), ("password", "discovery-password")];
 
-/// The keys that have keys of their own.
 const SECTIONS: [&str; 4] =
     ["client-transport-security", "peer-transport-security", "socket-options", "discovery-config"];
 
-/// Keys of older samples that say nothing, whatever their value.
+/// Keys from old sample files that have no effect.
 fn is_retired(key: &str) -> bool {
     matches!(key, "discovery" | "discovery-fallback" | "discovery-proxy")
 }
@@ -71,7 +70,7 @@ fn is_retired(key: &str) -> bool {
 /// Reads the file into `values`, which hold the defaults.
 ///
 /// # Errors
-/// The file cannot be read, is no map, or a value has the wrong shape.
+/// The file is unreadable or not a map, or a value has the wrong type.
 pub(super) fn read(
     path: &Path,
     values: &mut Values,
@@ -80,13 +79,13 @@ pub(super) fn read(
     let failed = |reason: String| ConfigError::File { path: path.to_owned(), reason };
     let bytes = std::fs::read(path).map_err(|error| failed(error.to_string()))?;
     let text = quorate_input::decode(&bytes).map_err(|error| failed(error.to_string()))?;
-    let (document, remarks) = yaml::read(&text).map_err(failed)?;
-    warnings.extend(remarks.into_iter().map(|remark| format!("{}: {remark}", path.display())));
+    let (document, notes) = yaml::read(&text).map_err(failed)?;
+    warnings.extend(notes.into_iter().map(|note| format!("{}: {note}", path.display())));
     let mut filler = Filler { path, values, warnings };
     match document {
         Value::Null => Ok(()),
         Value::Mapping(_) => filler.top(&document),
-        _ => Err(failed("a map of keys is needed".to_owned())),
+        _ => Err(failed("expected a map of keys".to_owned())),
     }
 }
 
@@ -96,7 +95,7 @@ struct Filler<'a> {
     warnings: &'a mut Vec<String>,
 }
 
-/// The entries of a map with text keys.
+/// The entries of a map that have string keys.
 fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
     let map = value.as_mapping().into_iter().flatten();
     map.filter_map(|(key, value)| Some((key.as_str()?, value)))
@@ -104,7 +103,7 @@ fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
 
 impl Filler<'_> {
     fn top(&mut self, document: &Value) -> Result<(), ConfigError> {
-        // Names of flags first: what a nested map says comes on top.
+        // Top-level keys first, so that sections override them.
         let (nested, plain): (Vec<_>, Vec<_>) =
             entries(document).partition(|(key, _)| SECTIONS.contains(key));
         for (key, value) in plain {
@@ -114,9 +113,7 @@ impl Filler<'_> {
             match key {
                 _ if value.is_null() => {}
                 _ if !value.is_mapping() => {
-                    return Err(
-                        self.misshapen(key, "a section: keys of its own, indented below it")
-                    );
+                    return Err(self.wrong_type(key, "a section with indented keys"));
                 }
                 "client-transport-security" => {
                     self.nested_if(key, value, CLIENT_SECURITY, |key| {
@@ -148,7 +145,7 @@ impl Filler<'_> {
         Ok(())
     }
 
-    /// A section inside another one; none where it is absent or empty.
+    /// Returns a nested section, or `None` if it is absent or empty.
     fn section<'v>(
         &self,
         name: &str,
@@ -157,7 +154,7 @@ impl Filler<'_> {
         match value {
             None | Some(Value::Null) => Ok(None),
             Some(map) if map.is_mapping() => Ok(Some(map)),
-            Some(_) => Err(self.misshapen(name, "a section: keys of its own, indented below it")),
+            Some(_) => Err(self.wrong_type(name, "a section with indented keys")),
         }
     }
 
@@ -187,12 +184,13 @@ impl Filler<'_> {
         {
             return self.set(flag.name, value);
         }
-        if let Some(old) = OLD_SPELLINGS.iter().find(|old| old.name == key) {
-            self.warnings.push(super::parse::old_spelling_text(old));
-            return match old.meaning {
-                Meaning::Flag(name) => self.set(name, value),
-                Meaning::Gate(name) => {
-                    let is_on = value.as_bool().ok_or_else(|| self.misshapen(key, "true or false"));
+        if let Some(old) = DEPRECATED_FLAGS.iter().find(|old| old.name == key) {
+            self.warnings.push(super::parse::deprecation_warning(old));
+            return match old.replacement {
+                Replacement::Flag(name) => self.set(name, value),
+                Replacement::Gate(name) => {
+                    let is_on =
+                        value.as_bool().ok_or_else(|| self.wrong_type(key, "true or false"));
                     switch_gate(self.values, name, is_on?, Source::File);
                     Ok(())
                 }
@@ -209,10 +207,10 @@ impl Filler<'_> {
 
     fn unknown(&mut self, key: &str) {
         let path = self.path.display();
-        self.warnings.push(format!("unknown key {key} in {path} is ignored. Is it spelled right?"));
+        self.warnings.push(format!("unknown key {key} in {path} is ignored; check its spelling"));
     }
 
-    fn misshapen(&self, key: &str, expected: &str) -> ConfigError {
+    fn wrong_type(&self, key: &str, expected: &str) -> ConfigError {
         let reason = format!("the value of {key} must be {expected}");
         ConfigError::File { path: self.path.to_owned(), reason }
     }
@@ -221,9 +219,9 @@ impl Filler<'_> {
         let Some(flag) = FLAGS.iter().find(|flag| flag.name == name) else { return Ok(()) };
         let value = &as_yaml_1_1(value, flag.kind);
         if value.is_mapping() {
-            return Err(self.misshapen(name, "a value, not keys of its own"));
+            return Err(self.wrong_type(name, "a single value, not a section"));
         }
-        let Some(text) = text(value).filter(|text| !text.is_empty() || !is_unset_by_nothing(name))
+        let Some(text) = text(value).filter(|text| !text.is_empty() || !empty_means_default(name))
         else {
             return Ok(());
         };
@@ -235,27 +233,27 @@ impl Filler<'_> {
             Kind::Time => {
                 (is_number || value.is_string(), "nanoseconds, or a duration such as \"10m\"")
             }
-            Kind::Text => (true, "a text"),
+            Kind::Text => (true, "a string"),
         };
         if !fits {
-            return Err(self.misshapen(name, expected));
+            return Err(self.wrong_type(name, expected));
         }
         let text = if flag.kind == Kind::Time && is_number { format!("{text}ns") } else { text };
-        let text = settle(name, name, text, self.warnings)?;
+        let text = normalize(name, name, text, self.warnings)?;
         self.values.insert(name, (text, Source::File));
         Ok(())
     }
 }
 
-/// An empty text leaves these at their defaults; elsewhere it is a value.
-fn is_unset_by_nothing(name: &str) -> bool {
+/// For these keys an empty string means the default. For all others it is a value.
+fn empty_means_default(name: &str) -> bool {
     name.ends_with("-urls") || matches!(name, "log-level" | "corrupt-check-time")
 }
 
-/// The value as etcd's reader has it, which reads YAML 1.1: `yes` and `off` are switches, and a whole number may be written
-/// with an exponent, as Helm writes large ones, with a fraction of zero, with underscores, or in octal.
+/// Interprets a value as etcd's YAML 1.1 parser does. `yes` and `off` are booleans. An integer may have an exponent (Helm
+/// writes large numbers that way), a zero fraction or underscores, or be octal.
 fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
-    /// Up to here every whole number has a float of its own.
+    /// Integers up to this value are exact as `f64`.
     const EXACT_MAX: f64 = (1_u64 << 53) as f64;
     let whole =
         |number: f64| (number.fract() == 0.0 && number.abs() <= EXACT_MAX).then_some(number as i64);
@@ -278,7 +276,7 @@ fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
     meant.unwrap_or_else(|| value.clone())
 }
 
-/// A scalar, or a list of them, as the flag would have it; `None` for no value at all.
+/// Formats a scalar or a list of scalars as a flag value.
 fn text(value: &Value) -> Option<String> {
     match value {
         Value::Null => None,
@@ -314,9 +312,9 @@ mod tests {
         }
     }
 
-    /// The file replaces flags and variables, and takes lists, nanoseconds and nested maps.
+    /// Also covers lists, nanoseconds and sections.
     #[test]
-    fn the_file_replaces_the_rest() {
+    fn the_file_replaces_flags_and_variables() {
         let (config, _) = load(
             "snapshot-count: 77\nbackend-batch-interval: 20000000\nlog-outputs: [stdout]\n\
              warning-apply-duration: 10ms\nsocket-options:\n  reuse-port: true\n\
@@ -331,7 +329,7 @@ mod tests {
         assert_eq!(config.auto_compaction_retention, "5");
     }
 
-    /// JSON is YAML, keys of 3.5 are known, strangers are warned of, and etcd's old proxy keys say nothing.
+    /// JSON and 3.5 keys are accepted, unknown keys cause a warning, and etcd's old proxy keys are ignored.
     #[test]
     fn old_and_unknown_keys() {
         let (config, warnings) = load(
@@ -340,13 +338,13 @@ mod tests {
         )
         .unwrap();
         assert_eq!((config.name.as_str(), config.learners_max), ("m", 3));
-        assert!(config.feature_gates.is_asked_for("InitialCorruptCheck"));
+        assert!(config.feature_gates.is_explicitly_on("InitialCorruptCheck"));
         assert!(warnings.iter().any(|warning| warning.contains("unknown key nonsense")));
     }
 
-    /// Numbers as Helm writes them, the switches of YAML 1.1, and texts that say nothing.
+    /// Covers numbers as Helm writes them, YAML 1.1 booleans and empty strings.
     #[test]
-    fn values_as_yaml_1_1_has_them() {
+    fn values_follow_yaml_1_1() {
         let (config, _) = load(
             "quota-backend-bytes: 8.589934592e+09\nsnapshot-count: 8_000\nheartbeat-interval: 150.0\n\
              pre-vote: off\nsocket-options: {reuse-port: yes}\nlog-level: \"\"\nlisten-peer-urls: \"\"\n\
@@ -366,7 +364,7 @@ mod tests {
         }
     }
 
-    /// Letter case, a key that stands twice and a second document are as etcd has them; all are told.
+    /// Letter case, duplicate keys and a second document are handled as in etcd. The last two cause warnings.
     #[test]
     fn spellings_of_keys() {
         let (config, warnings) = load(
@@ -376,14 +374,13 @@ mod tests {
         .unwrap();
         assert_eq!((config.name.as_str(), config.data_dir.to_str()), ("last", Some("/a")));
         assert!(config.security.client.client_cert_auth);
-        for told in ["name stands 3 times", "second document"] {
-            assert!(warnings.iter().any(|warning| warning.contains(told)), "{warnings:?}");
+        for message in ["name appears 3 times", "second document"] {
+            assert!(warnings.iter().any(|warning| warning.contains(message)), "{warnings:?}");
         }
     }
 
-    /// The same file, however an editor has saved it.
     #[test]
-    fn every_way_to_save_it() {
+    fn byte_order_marks_utf16_and_crlf_are_accepted() {
         let text = "name: größe\r\ndata-dir: '/x '\r\nsocket-options:\r\n  reuse-port: true\r\n";
         let marked = format!("\u{feff}{text}");
         let utf16 = |bytes: fn(u16) -> [u8; 2]| marked.encode_utf16().flat_map(bytes).collect();
@@ -397,17 +394,17 @@ mod tests {
         assert!(refused.contains("line 1") && refused.contains("UTF-8"), "{refused}");
     }
 
-    /// What etcd knows of a client's certificate only by its file is taken from there.
+    /// etcd has no flag for this setting, only a config file key.
     #[test]
-    fn names_of_clients() {
+    fn allowed_client_common_names_are_read() {
         let (config, _) = load("client-transport-security:\n  allowed-cn: [a, b]\n").unwrap();
         assert_eq!(config.security.client.allowed_cns, ["a", "b"]);
     }
 
-    /// Wrong shapes, a file that is not there and one that is no YAML are refused with code 1.
+    /// Wrong types, a missing file and invalid YAML exit with code 1.
     #[test]
-    fn refusals() {
-        for (text, told) in [
+    fn invalid_values_are_rejected() {
+        for (text, message) in [
             ("snapshot-count: \"5\"\n", "snapshot-count"),
             ("pre-vote: 3\n", "pre-vote"),
             ("a: [", "line 2"),
@@ -424,7 +421,7 @@ mod tests {
         ] {
             let error = load(text).unwrap_err();
             assert_eq!(error.exit_code(), 1, "{text}");
-            assert!(error.to_string().contains(told), "{text}: {error}");
+            assert!(error.to_string().contains(message), "{text}: {error}");
         }
         let missing = parse(["--config-file=/nonexistent".to_owned()], []).unwrap_err();
         assert_eq!(missing.exit_code(), 1);

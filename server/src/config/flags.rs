@@ -1,13 +1,12 @@
-//! Every flag of etcd v3.7.4 in one table, and what Quorate does with it.
+//! The table of all etcd v3.7.4 flags and whether Quorate supports each.
 //!
-//! The parser, the environment, `--help` and the reference page are all made from this table, so they cannot disagree.
+//! The parser, the environment variables, `--help` and `docs/flags.md` are all generated from this table.
 
-/// What a flag's value looks like.
+/// The type of a flag's value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// Any text.
     Text,
-    /// A boolean; given bare it means true.
+    /// A boolean. Without a value it means true.
     Switch,
     /// An unsigned Go integer literal.
     Count,
@@ -17,27 +16,22 @@ pub enum Kind {
     Time,
 }
 
-/// What Quorate does with a flag.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Support {
-    /// It has etcd's effect.
+    /// It has the same effect as in etcd.
     Honoured,
     /// It is accepted with one warning and has no effect.
     Ignored,
 }
 
-/// One flag.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
     /// Heading in `--help`.
     pub group: &'static str,
     /// Name without dashes.
     pub name: &'static str,
-    /// Shape of its value.
     pub kind: Kind,
-    /// Value where none is given.
     pub default: &'static str,
-    /// What becomes of it.
     pub support: Support,
     /// One sentence for `--help`.
     pub help: &'static str,
@@ -206,7 +200,6 @@ mod tests {
     use super::*;
     use std::collections::HashSet;
 
-    /// A name stands once in the table.
     #[test]
     fn names_are_unique() {
         let mut seen = HashSet::new();
@@ -215,7 +208,7 @@ mod tests {
         }
     }
 
-    /// Whoever says that a flag is honoured reads it: its name stands in the code that makes the configuration.
+    /// The name of every supported flag appears in the code that builds the configuration.
     #[test]
     fn honoured_flags_are_read() {
         let readers = [

@@ -1,13 +1,12 @@
-//! Feature gates (`--feature-gates`): the names that etcd v3.7.4 knows, and what this member makes of each.
+//! The feature gates of etcd v3.7.4 (`--feature-gates`) and their effect in Quorate.
 
 use super::ConfigError;
 use super::reader::Reader;
 
-/// One gate.
 struct Gate {
     name: &'static str,
     is_alpha: bool,
-    /// Its state where nobody has switched it; etcd's, unless the module that asks says why not.
+    /// Same as in etcd, except where the comment on `GATES` says otherwise.
     default: bool,
 }
 
@@ -19,8 +18,8 @@ const fn beta(name: &'static str) -> Gate {
     Gate { name, is_alpha: false, default: true }
 }
 
-/// `etcd:server/features/etcd_features.go`. The checks against corruption and the kept TTLs are on here: they cost
-/// next to nothing, and not to have them is what etcd's users miss.
+/// From `etcd:server/features/etcd_features.go`. Unlike etcd, Quorate enables the corruption checks and lease checkpoints
+/// by default, because they cost almost nothing and etcd users often regret not having them.
 const GATES: &[Gate] = &[
     alpha("StopGRPCServiceOnDefrag", false),
     alpha("InitialCorruptCheck", true),
@@ -32,14 +31,14 @@ const GATES: &[Gate] = &[
     beta("FastLeaseKeepAlive"),
     alpha("PriorityRequest", false),
 ];
-/// Gates of parts that Quorate does not have, or has always on.
+/// Gates for features that Quorate lacks or always enables.
 const WITHOUT_EFFECT: [&str; 4] = [
     "TxnModeWriteWithSharedBuffer",
     "LeaseCheckpointPersist",
     "FastLeaseKeepAlive",
     "PriorityRequest",
 ];
-/// Names of whole groups.
+/// These set all gates of a stage.
 const ALL_ALPHA: &str = "AllAlpha";
 const ALL_BETA: &str = "AllBeta";
 
@@ -47,15 +46,12 @@ const ALL_BETA: &str = "AllBeta";
 #[derive(Clone, Debug)]
 pub struct FeatureGates {
     states: Vec<(&'static str, bool)>,
-    /// Those that the operator has switched by name.
+    /// Gates that the operator set by name.
     given: Vec<&'static str>,
 }
 
 impl FeatureGates {
-    /// Reads the flag.
-    ///
-    /// # Errors
-    /// An unknown gate, a value that is no boolean, or a gate that needs another one.
+    /// Fails on an unknown gate, a non-boolean value, or a gate whose prerequisite is not enabled.
     pub(super) fn read(read: &Reader<'_>) -> Result<FeatureGates, ConfigError> {
         let refused = |text: String| read.shape_error("feature-gates", text);
         let mut switched = Vec::new();
@@ -86,22 +82,21 @@ impl FeatureGates {
         let gates = FeatureGates { states, given };
         if last("LeaseCheckpointPersist") == Some(true) && last("LeaseCheckpoint") != Some(true) {
             let text = "enabling feature gate LeaseCheckpointPersist requires enabling feature gate LeaseCheckpoint";
-            return Err(ConfigError::Contradiction(text.to_owned()));
+            return Err(ConfigError::Invalid(text.to_owned()));
         }
         Ok(gates)
     }
 
-    /// Whether a gate is on.
     pub fn is_on(&self, name: &str) -> bool {
         self.states.iter().any(|(known, on)| *known == name && *on)
     }
 
-    /// Whether the operator has asked for it by name.
-    pub fn is_asked_for(&self, name: &str) -> bool {
+    /// Whether the operator enabled the gate by name.
+    pub fn is_explicitly_on(&self, name: &str) -> bool {
         self.is_on(name) && self.given.contains(&name)
     }
 
-    /// Gates that the operator has switched and that switch nothing here.
+    /// Gates that the operator set but that have no effect in Quorate.
     pub fn without_effect(&self) -> impl Iterator<Item = &'static str> + '_ {
         self.given.iter().copied().filter(|name| WITHOUT_EFFECT.contains(name))
     }
@@ -129,18 +124,18 @@ mod tests {
         }
     }
 
-    /// A gate by its own name wins over its group; the last one of two wins.
+    /// A named gate overrides its group, and the last of two settings wins.
     #[test]
     fn states() {
         let gates = gates("AllAlpha=false,CompactHashCheck=false,CompactHashCheck=true").unwrap();
-        assert!(gates.is_on("CompactHashCheck") && gates.is_asked_for("CompactHashCheck"));
+        assert!(gates.is_on("CompactHashCheck") && gates.is_explicitly_on("CompactHashCheck"));
         assert!(!gates.is_on("InitialCorruptCheck") && gates.is_on("FastLeaseKeepAlive"));
         assert_eq!(gates.without_effect().count(), 0);
     }
 
-    /// What etcd refuses is refused with its exit code.
+    /// Invalid gates exit with the same code as in etcd.
     #[test]
-    fn refusals() {
+    fn invalid_values_are_rejected() {
         assert_eq!(gates("Nope=true").unwrap_err().exit_code(), 2);
         assert_eq!(gates("CompactHashCheck=x").unwrap_err().exit_code(), 2);
         assert_eq!(gates("LeaseCheckpointPersist=true").unwrap_err().exit_code(), 1);

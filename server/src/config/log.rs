@@ -1,4 +1,4 @@
-//! The logging flags: level, format, where lines go and how files of them rotate. Nothing is opened here.
+//! Parses the logging flags: level, format, outputs and rotation. The outputs are opened by `logging`.
 
 use super::ConfigError;
 use super::parse::Values;
@@ -7,12 +7,10 @@ use serde::Deserialize;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A place that log lines go to.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum LogOutput {
-    /// Standard error; `default` too.
+    /// Also selected by `default`.
     Stderr,
-    /// Standard output.
     Stdout,
     /// systemd's journal.
     Journal,
@@ -20,22 +18,21 @@ pub enum LogOutput {
     File(PathBuf),
 }
 
-/// How a log file is replaced by a fresh one.
+/// Log rotation settings.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rotation {
-    /// Size at which it is replaced, in bytes.
+    /// The file is rotated at this size.
     pub bytes_max: u64,
-    /// Old files go at this age.
+    /// Rotated files are deleted at this age.
     pub age_max: Option<Duration>,
-    /// Old files that are kept; 0 for all.
+    /// Number of rotated files to keep; 0 keeps all.
     pub backups_max: usize,
-    /// Old files are named by local time instead of UTC.
+    /// Name rotated files by local time instead of UTC.
     pub is_local_time: bool,
-    /// Old files are packed with gzip.
+    /// Compress rotated files with gzip.
     pub compresses: bool,
 }
 
-/// What the logging flags say.
 #[derive(Clone, Debug)]
 pub struct LogConfig {
     /// `--log-level`.
@@ -44,11 +41,11 @@ pub struct LogConfig {
     pub outputs: Vec<LogOutput>,
     /// JSON instead of text.
     pub is_json: bool,
-    /// `--log-rotation-config-json`, where `--enable-log-rotation` is set.
+    /// `--log-rotation-config-json`, if `--enable-log-rotation` is set.
     pub rotation: Option<Rotation>,
 }
 
-/// lumberjack's settings under the names of etcd's flag; a size of 0 stands for 100 MB.
+/// The settings of lumberjack, etcd's rotation library. A size of 0 means 100 MB.
 #[derive(Default, Deserialize)]
 #[serde(default)]
 struct RotationJson {
@@ -75,10 +72,6 @@ impl LogConfig {
         LogConfig::read(&Reader(values))
     }
 
-    /// Reads and checks the flags.
-    ///
-    /// # Errors
-    /// The first value that etcd would refuse.
     pub(super) fn read(read: &Reader<'_>) -> Result<LogConfig, ConfigError> {
         let level = match read.text("log-level").to_lowercase() {
             level if level == "warning" => "warn".to_owned(),
@@ -87,12 +80,15 @@ impl LogConfig {
         let levels = ["debug", "info", "warn", "error", "dpanic", "panic", "fatal"];
         if !levels.contains(&level.as_str()) {
             let text =
-                format!("unrecognized log level {level:?}: one of {} is needed", levels.join(", "));
+                format!("unrecognized log level {level:?}: expected one of {}", levels.join(", "));
             return Err(ConfigError::Syntax(text));
         }
         if read.text("logger") != "zap" {
-            let text = format!("--logger={} is not known: only zap is", read.text("logger"));
-            return Err(ConfigError::Contradiction(text));
+            let text = format!(
+                "--logger={} is not supported: the only logger is zap",
+                read.text("logger")
+            );
+            return Err(ConfigError::Invalid(text));
         }
         let outputs = outputs(&read.text("log-outputs"))?;
         let rotation = match read.switch("enable-log-rotation")? {
@@ -108,7 +104,7 @@ fn outputs(text: &str) -> Result<Vec<LogOutput>, ConfigError> {
     let names: Vec<&str> = text.split(',').map(str::trim).filter(|name| !name.is_empty()).collect();
     if names.len() > 1 && names.contains(&"default") {
         let text = "multi logoutput for \"default\" is not supported yet";
-        return Err(ConfigError::Contradiction(text.to_owned()));
+        return Err(ConfigError::Invalid(text.to_owned()));
     }
     let output = |name: &&str| match *name {
         "default" | "stderr" => LogOutput::Stderr,
@@ -130,11 +126,10 @@ fn rotation(outputs: &[LogOutput], json: &str) -> Result<Rotation, ConfigError> 
     if files > 1 || (files == 0 && outputs.len() == 1) {
         let text =
             "--log-outputs requires a single file path when --log-rotate-config-json is defined";
-        return Err(ConfigError::Contradiction(text.to_owned()));
+        return Err(ConfigError::Invalid(text.to_owned()));
     }
-    let json: RotationJson = serde_json::from_str(json).map_err(|error| {
-        ConfigError::Contradiction(format!("invalid log rotation config: {error}"))
-    })?;
+    let json: RotationJson = serde_json::from_str(json)
+        .map_err(|error| ConfigError::Invalid(format!("invalid log rotation config: {error}")))?;
     let megabytes = if json.maxsize == 0 { 100 } else { json.maxsize };
     Ok(Rotation {
         bytes_max: megabytes.saturating_mul(1 << 20),
@@ -157,9 +152,9 @@ mod tests {
         }
     }
 
-    /// Outputs are several places at once, each once; `default` stands alone.
+    /// Duplicate outputs are merged, and `default` cannot be combined with others.
     #[test]
-    fn places() {
+    fn outputs_and_levels() {
         let file = LogOutput::File(PathBuf::from("/x/log"));
         assert_eq!(log(&[]).unwrap().outputs, [LogOutput::Stderr]);
         let outputs = log(&["--log-outputs=stderr,/x/log,stdout,stderr"]).unwrap().outputs;
@@ -171,7 +166,7 @@ mod tests {
         assert_eq!(log(&["--logger=capnslog"]).unwrap_err().exit_code(), 1);
     }
 
-    /// Rotation needs one file, among other outputs or alone, and a config of etcd's shape.
+    /// Rotation requires exactly one file among the outputs, and JSON in etcd's format.
     #[test]
     fn rotations() {
         let json = "--log-rotation-config-json={\"maxsize\": 1, \"maxbackups\": 2}";

@@ -1,34 +1,33 @@
-//! One value of one setting, wherever it came from: what an environment file, a shell or an editor left around it goes,
-//! and is told of.
+//! Strips the stray whitespace and quotes that an environment file, a shell or an editor left around a value, with a warning.
 
 use super::ConfigError;
 use std::path::Path;
 
-/// The value that was meant. `said` is how the operator named the setting.
+/// Returns the cleaned value. `label` is the flag, variable or key as the operator wrote it.
 ///
 /// # Errors
-/// A folder whose name needs the spaces or quotes is there: a member begun beside it would be an empty one.
-pub(super) fn settle(
+/// A directory exists under the uncleaned name. Starting in the cleaned path would create an empty member next to it.
+pub(super) fn normalize(
     flag: &str,
-    said: &str,
+    label: &str,
     value: String,
     warnings: &mut Vec<String>,
 ) -> Result<String, ConfigError> {
     if flag == "discovery-password" {
-        // Spaces and quotes may belong to it; a line's end never does.
+        // Spaces and quotes can be part of a password, but a line ending cannot.
         return Ok(value.trim_end_matches(['\r', '\n']).to_owned());
     }
     let tidied = quorate_input::tidy(&value);
     let Some(slip) = tidied.slip else { return Ok(value) };
     if matches!(flag, "data-dir" | "wal-dir") && Path::new(&value).exists() {
         let text = format!(
-            "{said} has {slip}, and there is a folder of exactly that name ({value:?}). Rename the folder to {:?} if \
-             its data is this member's, or remove it, and mend the setting.",
+            "{label} has {slip}, and a directory with exactly that name exists ({value:?}). Rename the directory to {:?} if \
+             it holds this member's data, or remove it. Then correct the setting.",
             tidied.value
         );
-        return Err(ConfigError::Contradiction(text));
+        return Err(ConfigError::Invalid(text));
     }
-    warnings.push(format!("{said} has {slip}, which is passed over"));
+    warnings.push(format!("{label} has {slip}, which is ignored"));
     Ok(tidied.value.to_owned())
 }
 
@@ -36,27 +35,26 @@ pub(super) fn settle(
 mod tests {
     use super::*;
 
-    /// The value is the one that was meant, and the operator hears of it.
     #[test]
-    fn what_is_around_a_value_goes() {
+    fn stray_characters_are_stripped_with_a_warning() {
         let mut warnings = Vec::new();
-        let mut settled =
-            |flag, value: &str| settle(flag, "ETCD_X", value.to_owned(), &mut warnings).unwrap();
-        assert_eq!(settled("data-dir", "/nowhere/x\r"), "/nowhere/x");
-        assert_eq!(settled("name", "\"a\""), "a");
-        assert_eq!(settled("name", "a b"), "a b");
-        assert_eq!(settled("discovery-password", " \"a\"\r"), " \"a\"");
+        let mut normalized =
+            |flag, value: &str| normalize(flag, "ETCD_X", value.to_owned(), &mut warnings).unwrap();
+        assert_eq!(normalized("data-dir", "/nowhere/x\r"), "/nowhere/x");
+        assert_eq!(normalized("name", "\"a\""), "a");
+        assert_eq!(normalized("name", "a b"), "a b");
+        assert_eq!(normalized("discovery-password", " \"a\"\r"), " \"a\"");
         assert_eq!(warnings.len(), 2);
         assert!(warnings[0].contains("ETCD_X has a carriage return at its end"), "{warnings:?}");
     }
 
-    /// A member that an earlier start has put into the folder with the odd name is not passed over.
+    /// An earlier start may have stored the member's data under the uncleaned name.
     #[test]
-    fn a_folder_of_that_name_is_not_left_behind() {
+    fn an_existing_directory_with_the_uncleaned_name_is_an_error() {
         let folder = tempfile::tempdir().unwrap();
         let odd = format!("{}/data\r", folder.path().display());
         std::fs::create_dir(&odd).unwrap();
-        let refused = settle("data-dir", "ETCD_DATA_DIR", odd, &mut Vec::new()).unwrap_err();
-        assert!(refused.to_string().contains("Rename the folder"), "{refused}");
+        let refused = normalize("data-dir", "ETCD_DATA_DIR", odd, &mut Vec::new()).unwrap_err();
+        assert!(refused.to_string().contains("Rename the directory"), "{refused}");
     }
 }

@@ -1,11 +1,11 @@
-//! Flags and environment in, raw values out: Go's flag syntax on top of clap.
+//! Parses flags and environment variables into raw values, emulating Go's flag syntax on top of clap.
 //!
-//! One or two dashes, `--flag value` or `--flag=value`, bare booleans, the last one of a repeated flag wins. What is
-//! wrong with a flag's shape ends with code 2, as Go's flag package does it, the same in a variable with 1.
+//! A flag has one or two dashes and takes `--flag value` or `--flag=value`. A bare boolean is true, and the last of a
+//! repeated flag wins. As in etcd, a malformed flag exits with code 2 and a malformed variable with code 1.
 
-use super::deprecated::{Meaning, OLD_SPELLINGS, OldSpelling};
+use super::deprecated::{DEPRECATED_FLAGS, DeprecatedFlag, Replacement};
 use super::restore::{self, RestoreArgs};
-use super::{FLAGS, Flag, Kind, Support, file, settle};
+use super::{FLAGS, Flag, Kind, Support, file, normalize};
 use clap::{Arg, ArgAction, ArgMatches, Command};
 use quorate_input::{parse_bool, parse_duration, parse_int, parse_uint};
 use std::collections::{BTreeMap, HashSet};
@@ -32,29 +32,29 @@ pub type Values = BTreeMap<&'static str, (String, Source)>;
 /// What the command line asks for.
 #[derive(Debug)]
 pub enum Invocation {
-    /// Run a member.
+    /// Run a member with these values, and log these warnings.
     Serve(Values, Vec<String>),
-    /// Make a data directory from a snapshot file.
+    /// Create a data directory from a snapshot file.
     Restore(RestoreArgs),
-    /// Print this text and end with this code.
+    /// Print this text and exit with this code.
     Print(String, i32),
 }
 
-/// clap's message and its tip in one line, without the usage text and without the advice to write the flag as a value.
+/// Condenses clap's error into one line. Drops the usage text and the misleading tip to pass the flag as a value.
 pub(super) fn one_line(message: &str, program: &str) -> String {
-    let is_told = |line: &&str| {
+    let is_kept = |line: &&str| {
         !line.is_empty()
             && !line.starts_with("tip: to pass '")
             && !line.starts_with("For more information")
     };
     let lines = message.lines().map(str::trim).take_while(|line| !line.starts_with("Usage:"));
-    let told: Vec<&str> = lines.filter(is_told).collect();
-    let told = told.join(" ").replace(": <file>", ": the snapshot FILE");
-    format!("{}. See {program} --help.", told.trim_start_matches("error: "))
+    let message: Vec<&str> = lines.filter(is_kept).collect();
+    let message = message.join(" ").replace(": <file>", ": the snapshot FILE");
+    format!("{}. See {program} --help.", message.trim_start_matches("error: "))
 }
 
-/// Parses arguments (without the program name) and `ETCD_*` variables. The warnings that come with the values are
-/// for the log, which is not open yet.
+/// Parses arguments (without the program name) and `ETCD_*` variables. Warnings are returned with the values because the
+/// log is not open yet.
 ///
 /// # Errors
 /// An unknown flag, a stray argument, a malformed value, a flag given by both command line and environment, or a
@@ -78,7 +78,7 @@ pub fn parse(
         }
     };
     if let Some(stray) = matches.get_many::<String>(STRAY).and_then(|mut strays| strays.next()) {
-        return Err(ConfigError::Contradiction(format!("{stray:?} is not a valid flag")));
+        return Err(ConfigError::Invalid(format!("{stray:?} is not a valid flag")));
     }
     if let Some(value) = matches.get_one::<String>("version") {
         check_shape("version", Kind::Switch, value, Source::Flag)?;
@@ -96,7 +96,7 @@ pub fn parse(
     Ok(Invocation::Serve(values, warnings))
 }
 
-/// Go's flag package takes one dash for two.
+/// Go's flag package accepts one dash in place of two.
 fn double_dash(arg: String) -> String {
     let is_long = arg.starts_with('-') && !arg.starts_with("--") && arg.len() > 2;
     if is_long { format!("-{arg}") } else { arg }
@@ -119,7 +119,7 @@ fn go_arch() -> &'static str {
     }
 }
 
-/// Where clap puts what is no flag.
+/// The clap argument that collects positional arguments.
 const STRAY: &str = "stray arguments";
 
 fn serve_command() -> Command {
@@ -136,7 +136,7 @@ fn serve_command() -> Command {
         let arg = valued(flag.name, flag.kind).help(help_text(flag)).help_heading(flag.group);
         command = command.arg(arg.hide(flag.group == "Retired"));
     }
-    for old in OLD_SPELLINGS {
+    for old in DEPRECATED_FLAGS {
         command = command.arg(valued(old.name, old.kind).hide(true));
     }
     let stray = Arg::new(STRAY).num_args(0..).trailing_var_arg(true).hide(true);
@@ -166,7 +166,6 @@ pub(super) fn valued(name: &'static str, kind: Kind) -> Arg {
     }
 }
 
-/// The configuration file, if one is named.
 fn config_file(matches: &ArgMatches, environment: &BTreeMap<String, String>) -> Option<PathBuf> {
     let flag = matches.get_one::<String>("config-file").cloned();
     let path = flag.filter(|path| !path.is_empty());
@@ -203,15 +202,15 @@ fn find(
     warnings: &mut Vec<String>,
 ) -> Result<Option<(String, Source)>, ConfigError> {
     let variable = variable(name);
-    // A variable that holds nothing but a line's end is an empty one.
+    // A variable that contains only whitespace counts as unset.
     let from_environment = environment.get(&variable).filter(|value| !value.trim().is_empty());
-    let (value, source, said) = match (matches.get_one::<String>(name), from_environment) {
+    let (value, source, label) = match (matches.get_one::<String>(name), from_environment) {
         (Some(_), Some(_)) => return Err(ConfigError::Shadowed(variable)),
         (Some(value), None) => (value, Source::Flag, format!("--{name}")),
         (None, Some(value)) => (value, Source::Environment, variable),
         (None, None) => return Ok(None),
     };
-    Ok(Some((settle(name, &said, value.clone(), warnings)?, source)))
+    Ok(Some((normalize(name, &label, value.clone(), warnings)?, source)))
 }
 
 fn collect(
@@ -226,22 +225,25 @@ fn collect(
             values.insert(flag.name, (value, source));
         }
     }
-    for old in OLD_SPELLINGS {
+    for old in DEPRECATED_FLAGS {
         let Some((value, source)) = find(matches, environment, old.name, warnings)? else {
             continue;
         };
         check_shape(old.name, old.kind, &value, source)?;
-        warnings.push(old_spelling_text(old));
-        match old.meaning {
-            Meaning::Flag(name) if values.get(name).is_some_and(|old| old.1 == Source::Default) => {
+        warnings.push(deprecation_warning(old));
+        match old.replacement {
+            Replacement::Flag(name)
+                if values.get(name).is_some_and(|old| old.1 == Source::Default) =>
+            {
                 values.insert(name, (value, source));
             }
-            // The name of today wins.
-            Meaning::Flag(_) => {}
-            Meaning::Gate(name) => switch_gate(&mut values, name, is_true(&value), source),
+            // The current name takes precedence.
+            Replacement::Flag(_) => {}
+            Replacement::Gate(name) => switch_gate(&mut values, name, is_true(&value), source),
         }
     }
-    let names = FLAGS.iter().map(|flag| flag.name).chain(OLD_SPELLINGS.iter().map(|old| old.name));
+    let names =
+        FLAGS.iter().map(|flag| flag.name).chain(DEPRECATED_FLAGS.iter().map(|old| old.name));
     let known: HashSet<String> = names.map(variable).collect();
     for name in environment.keys().filter(|name| name.starts_with("ETCD_")) {
         if !known.contains(name) && !HARMLESS_VARIABLES.contains(&name.as_str()) {
@@ -251,14 +253,14 @@ fn collect(
     Ok(values)
 }
 
-/// Variables that are no flags and that nobody needs to be told of.
+/// Variables that are not flags but are common enough not to warn about.
 const HARMLESS_VARIABLES: [&str; 3] = ["ETCD_VERSION", "ETCD_UNSUPPORTED_ARCH", "ETCD_VERIFY"];
 
 fn is_true(value: &str) -> bool {
     parse_bool(value) == Some(true)
 }
 
-/// Switches a feature gate, unless `--feature-gates` names it itself.
+/// Sets a feature gate, unless `--feature-gates` already names it.
 pub(super) fn switch_gate(values: &mut Values, name: &str, is_on: bool, source: Source) {
     let Some(gates) = values.get_mut("feature-gates") else { return };
     if gates.0.split(',').any(|gate| gate.split('=').next() == Some(name)) {
@@ -268,22 +270,22 @@ pub(super) fn switch_gate(values: &mut Values, name: &str, is_on: bool, source: 
     *gates = (format!("{}{comma}{name}={is_on}", gates.0), source);
 }
 
-/// Tells what to write instead.
-pub(super) fn old_spelling_text(old: &OldSpelling) -> String {
+/// The deprecation warning, which names the replacement.
+pub(super) fn deprecation_warning(old: &DeprecatedFlag) -> String {
     let name = old.name;
-    match old.meaning {
-        Meaning::Flag(now) => format!("--{name} is deprecated. Use --{now} instead."),
-        Meaning::Gate(gate) => {
+    match old.replacement {
+        Replacement::Flag(now) => format!("--{name} is deprecated. Use --{now} instead."),
+        Replacement::Gate(gate) => {
             format!("--{name} is deprecated. Use --feature-gates={gate}=true instead.")
         }
     }
 }
 
-/// What `--v2-deprecation` may say; it has no effect.
+/// Valid values of `--v2-deprecation`, which has no effect.
 const V2_PHASES: [&str; 4] =
     ["write-only", "write-only-skip-check", "write-only-drop-data", "gone"];
 
-/// What Go's flag package would refuse before anything is looked at.
+/// Rejects the values that Go's flag package rejects while parsing.
 fn check_shape(
     name: &'static str,
     kind: Kind,
@@ -309,16 +311,16 @@ fn check_shape(
     Err(shape_error(name, value, source, &format!("expected {expected}")))
 }
 
-/// In the words of Go's flag package, with its one dash.
+/// Uses the wording of Go's flag package, including its single dash.
 fn shape_error(name: &'static str, value: &str, source: Source, reason: &str) -> ConfigError {
-    let said = match source {
+    let label = match source {
         Source::Environment => variable(name),
         _ => format!("flag -{name}"),
     };
-    let text = format!("invalid value {value:?} for {said}: {reason}");
+    let text = format!("invalid value {value:?} for {label}: {reason}");
     match source {
         Source::Flag => ConfigError::Syntax(format!("{text}. See quorate-server --help.")),
-        _ => ConfigError::Contradiction(text),
+        _ => ConfigError::Invalid(text),
     }
 }
 
@@ -334,7 +336,7 @@ fn warn_of_ignored(values: &Values, warnings: &mut Vec<String>) {
     }
 }
 
-/// Two texts are looked for by etcd's own tests.
+/// etcd's own tests match the first two messages.
 fn ignored_text(name: &str) -> String {
     match name {
         "max-snapshots" => {
@@ -370,7 +372,7 @@ mod tests {
         assert_eq!(values["pre-vote"].0, "false");
     }
 
-    /// The environment fills what flags leave open; both at once is refused, empty counts as unset.
+    /// Variables set what flags do not. Setting both is an error, and an empty variable counts as unset.
     #[test]
     fn environment() {
         let values = serve(&[], &[("ETCD_NAME", "e"), ("ETCD_DATA_DIR", "")]).unwrap();
@@ -380,9 +382,8 @@ mod tests {
         assert!(matches!(both, Err(ConfigError::Shadowed(_))));
     }
 
-    /// Unknown flags and stray arguments are refused; what could do harm when ignored is refused too.
     #[test]
-    fn refusals() {
+    fn unknown_flags_and_stray_arguments_are_rejected() {
         assert!(matches!(serve(&["--no-such-flag"], &[]), Err(ConfigError::Syntax(_))));
         let stray = serve(&["--name=a", "stray"], &[]).unwrap_err();
         assert_eq!(
@@ -391,19 +392,19 @@ mod tests {
         );
     }
 
-    /// What clap says is one sentence that is true here: no tip to write the flag as a value, no second "try --help".
+    /// clap's tip to pass the flag as a value and its second "try --help" are removed.
     #[test]
-    fn complaints_are_one_sentence() {
-        let told = |args: &[&str]| serve(args, &[]).unwrap_err().to_string();
-        assert!(!told(&["--no-such-flag"]).contains("as a value"));
-        assert!(!told(&["--name"]).contains("For more information"));
-        let restore = told(&["restore"]);
+    fn usage_errors_are_one_line() {
+        let message = |args: &[&str]| serve(args, &[]).unwrap_err().to_string();
+        assert!(!message(&["--no-such-flag"]).contains("as a value"));
+        assert!(!message(&["--name"]).contains("For more information"));
+        let restore = message(&["restore"]);
         assert!(!restore.contains('\n') && restore.contains("snapshot FILE"), "{restore}");
     }
 
-    /// Exit codes of values with the wrong shape, as real etcd 3.7.4 ends with them.
+    /// The expected codes are those of etcd 3.7.4.
     #[test]
-    fn shapes() {
+    fn exit_codes_of_malformed_values() {
         for flag in [
             "--snapshot-count=x",
             "--snapshot-count=-1",
@@ -421,9 +422,9 @@ mod tests {
         assert!(variable.to_string().contains("ETCD_SNAPSHOT_COUNT"));
     }
 
-    /// Names of 3.5 work as flags and variables; what is given by today's name wins.
+    /// Names from 3.5 work as flags and variables, and the current name takes precedence.
     #[test]
-    fn old_spellings() {
+    fn deprecated_names() {
         let args = ["--experimental-initial-corrupt-check", "--experimental-max-learners=2"];
         let environment = [("ETCD_EXPERIMENTAL_COMPACTION_BATCH_LIMIT", "7")];
         let values = serve(&args, &environment).unwrap();

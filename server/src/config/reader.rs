@@ -1,4 +1,4 @@
-//! Raw values by their kinds. What fits together and what does not is judged in `checks`.
+//! Typed access to the raw values. Combinations of flags are checked in `validation`.
 
 use super::parse::{Source, Values};
 use super::{ConfigError, ListenUrl, UrlError, parse_url_list};
@@ -6,7 +6,6 @@ use quorate_input::{parse_bool, parse_duration, parse_int, parse_uint};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// The raw values, read flag by flag.
 pub(super) struct Reader<'a>(pub(super) &'a Values);
 
 impl Reader<'_> {
@@ -23,17 +22,17 @@ impl Reader<'_> {
         Some(self.text(flag)).filter(|path| !path.is_empty()).map(PathBuf::from)
     }
 
-    /// A value that Go's flag package would refuse: code 2 where it came as a flag, 1 otherwise.
+    /// The error for a malformed value. It exits with code 2 if the value came from a flag, and 1 otherwise.
     pub(super) fn shape_error(&self, flag: &'static str, reason: String) -> ConfigError {
         match self.0.get(flag) {
             Some((value, Source::Flag)) => {
                 ConfigError::Syntax(format!("invalid value {value:?} for flag -{flag}: {reason}"))
             }
-            _ => ConfigError::Contradiction(format!("invalid --{flag}: {reason}")),
+            _ => ConfigError::Invalid(format!("invalid --{flag}: {reason}")),
         }
     }
 
-    /// By flag or variable; a file with only one of two URLs keeps the other's default, as in etcd.
+    /// Whether a flag or a variable set it. The config file does not count: as in etcd, it may set listen URLs alone.
     pub(super) fn is_given(&self, flag: &'static str) -> bool {
         let given =
             |(_, source): &(String, Source)| matches!(source, Source::Flag | Source::Environment);
@@ -56,7 +55,7 @@ impl Reader<'_> {
         converted.map_err(|_| self.shape_error(flag, "value out of range".to_owned()))
     }
 
-    /// A number whose 0 stands for another default.
+    /// Returns `default` if the value is 0.
     pub(super) fn number_or(
         &self,
         flag: &'static str,
@@ -90,7 +89,7 @@ impl Reader<'_> {
         parse_url_list(&self.text(flag)).map_err(|error| self.url_error(flag, error))
     }
 
-    /// etcd's flag package refuses what is no URL on the command line, etcd itself what comes from elsewhere.
+    /// As in etcd, a bad URL is a usage error on the command line and a validation error elsewhere.
     fn url_error(&self, flag: &'static str, error: UrlError) -> ConfigError {
         match self.0.get(flag) {
             Some((_, Source::Flag)) => self.shape_error(flag, error.to_string()),
@@ -98,12 +97,11 @@ impl Reader<'_> {
         }
     }
 
-    /// URLs of a flag that may be empty, as a variable in a unit file may leave it.
+    /// Accepts an empty value, which an unset variable in a unit file produces.
     pub(super) fn urls_or_none(&self, flag: &'static str) -> Result<Vec<ListenUrl>, ConfigError> {
         if self.text(flag).is_empty() { Ok(Vec::new()) } else { self.urls(flag) }
     }
 
-    /// Listen URLs of a flag that may be empty.
     pub(super) fn listen_urls_or_none(
         &self,
         flag: &'static str,
@@ -119,7 +117,7 @@ impl Reader<'_> {
         Ok(urls)
     }
 
-    /// Origins between commas: URLs, or `*`.
+    /// Comma-separated origins, each a URL or `*`.
     pub(super) fn origins(&self, flag: &'static str) -> Result<Vec<String>, ConfigError> {
         let origins = self.list(flag);
         for origin in origins.iter().filter(|origin| *origin != "*") {
@@ -129,7 +127,7 @@ impl Reader<'_> {
     }
 }
 
-/// A word out of a few.
+/// Matches the value against `allowed`, ignoring case.
 pub(super) fn one_of<const N: usize>(
     read: &Reader<'_>,
     flag: &'static str,
@@ -140,6 +138,6 @@ pub(super) fn one_of<const N: usize>(
         return Ok((*known).to_owned());
     }
     let text =
-        format!("invalid value {value:?} for --{flag}: one of {} is needed", allowed.join(", "));
-    Err(ConfigError::Contradiction(text))
+        format!("invalid value {value:?} for --{flag}: expected one of {}", allowed.join(", "));
+    Err(ConfigError::Invalid(text))
 }

@@ -5,12 +5,12 @@ use super::{ConfigError, Kind};
 use clap::{Arg, Command};
 use quorate_input::{parse_bool, parse_uint};
 
-/// Arguments of `quorate-server restore FILE`, those of `etcdutl snapshot restore`.
+/// Arguments of `quorate-server restore FILE`. They match `etcdutl snapshot restore`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct RestoreArgs {
     /// Snapshot file.
     pub file: String,
-    /// `--data-dir`; `<name>.etcd` where absent.
+    /// `--data-dir`; defaults to `<name>.etcd`.
     pub data_dir: Option<String>,
     /// `--wal-dir`.
     pub wal_dir: Option<String>,
@@ -28,11 +28,11 @@ pub struct RestoreArgs {
     pub bump_revision: u64,
     /// `--mark-compacted`.
     pub mark_compacted: bool,
-    /// `--for-etcd`: the release line that is to start on the directory.
+    /// `--for-etcd`: the etcd release that will run on the directory.
     pub for_etcd: Option<String>,
 }
 
-/// Reads the command line behind the word `restore`.
+/// Parses the arguments of the `restore` subcommand.
 ///
 /// # Errors
 /// An unknown flag, or no file.
@@ -64,8 +64,8 @@ pub(super) fn parse(args: Vec<String>) -> Result<Invocation, ConfigError> {
         Ok(matches) => matches,
         Err(error) if !error.use_stderr() => return Ok(Invocation::Print(error.to_string(), 0)),
         Err(error) => {
-            let told = one_line(&error.to_string(), "quorate-server restore");
-            return Err(ConfigError::Syntax(told));
+            let message = one_line(&error.to_string(), "quorate-server restore");
+            return Err(ConfigError::Syntax(message));
         }
     };
     let get = |name: &str| matches.get_one::<String>(name).cloned();

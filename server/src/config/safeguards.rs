@@ -1,27 +1,26 @@
-//! The flags by which a member protects itself: corruption checks, space, memory, promotion of learners.
+//! Flags for a member's safeguards: corruption checks, quota recovery, memory limits and learner promotion.
 
 use super::ConfigError;
 use super::gates::FeatureGates;
 use super::reader::Reader;
 use std::time::Duration;
 
-/// Bytes of large answers in flight where the operator has not chosen a number.
+/// Default of `--max-answer-bytes-in-flight`.
 const ANSWER_BYTES_MAX: usize = 512 << 20;
-/// Bytes of requests that are still coming where the operator has not chosen a number.
+/// Default of `--max-request-bytes-in-flight`.
 const REQUEST_BYTES_MAX: usize = 256 << 20;
 
-/// What these flags say.
 #[derive(Clone, Debug)]
-pub struct Defence {
-    /// Compare with the others before serving.
+pub struct Safeguards {
+    /// Compare data hashes with the other members before serving.
     pub checks_at_start: bool,
-    /// Refuse to start for any difference, as etcd does where its gate is on, not only against a majority.
+    /// Fail to start on any mismatch, as etcd does with this gate enabled. Otherwise only a mismatch with the majority counts.
     pub is_strict_at_start: bool,
-    /// `--corrupt-check-time`; `None` for never.
+    /// `--corrupt-check-time`; `None` if disabled.
     pub corrupt_check_time: Option<Duration>,
     /// `--compact-hash-check-time`; `None` where the gate is off.
     pub compact_hash_check_time: Option<Duration>,
-    /// `--nospace-disarm-after`; `None` for never.
+    /// `--nospace-disarm-after`; `None` if disabled.
     pub nospace_disarm_after: Option<Duration>,
     /// `--max-answer-bytes-in-flight`.
     pub answer_bytes_max: usize,
@@ -33,23 +32,19 @@ pub struct Defence {
     pub downgrade_check_time: Duration,
 }
 
-impl Defence {
-    /// Reads and checks the flags.
-    ///
-    /// # Errors
-    /// The first value that etcd would refuse.
-    pub(super) fn read(read: &Reader<'_>, gates: &FeatureGates) -> Result<Defence, ConfigError> {
+impl Safeguards {
+    pub(super) fn read(read: &Reader<'_>, gates: &FeatureGates) -> Result<Safeguards, ConfigError> {
         let compact_hash = read.time("compact-hash-check-time")?;
         if compact_hash.is_zero() {
             let text = "--compact-hash-check-time must be >0 (set to 0s)";
-            return Err(ConfigError::Contradiction(text.to_owned()));
+            return Err(ConfigError::Invalid(text.to_owned()));
         }
         let corrupt = read.time("corrupt-check-time")?;
         let disarm = read.time("nospace-disarm-after")?;
         let downgrade = read.time("downgrade-check-time")?;
-        Ok(Defence {
+        Ok(Safeguards {
             checks_at_start: gates.is_on("InitialCorruptCheck"),
-            is_strict_at_start: gates.is_asked_for("InitialCorruptCheck"),
+            is_strict_at_start: gates.is_explicitly_on("InitialCorruptCheck"),
             corrupt_check_time: (!corrupt.is_zero()).then_some(corrupt),
             compact_hash_check_time: gates.is_on("CompactHashCheck").then_some(compact_hash),
             nospace_disarm_after: (!disarm.is_zero()).then_some(disarm),

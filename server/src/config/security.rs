@@ -1,22 +1,18 @@
-//! The TLS flags: the files and rules of client and peer listeners, and etcd's checks of what fits together. No file is read here.
+//! Parses the TLS flags of the client and peer listeners and validates them as etcd does. Reads no files.
 
-use super::validation::ConfigError;
 use super::reader::Reader;
 use super::urls::ListenUrl;
+use super::validation::ConfigError;
 use std::path::PathBuf;
 
-/// A TLS version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum TlsVersion {
-    /// `TLS1.2`.
     Tls12,
-    /// `TLS1.3`.
     Tls13,
 }
 
-/// TLS of one kind of listener. Field names are those of the flags, without `peer-`.
+/// TLS settings of the client or the peer listeners. Fields are named after the flags, without `peer-`.
 #[derive(Clone, Debug, Default)]
-#[allow(missing_docs)]
 pub struct ListenerSecurity {
     pub cert_file: Option<PathBuf>,
     pub key_file: Option<PathBuf>,
@@ -36,7 +32,7 @@ pub struct ListenerSecurity {
 pub struct Security {
     /// The client and metrics URLs.
     pub client: ListenerSecurity,
-    /// The peer URLs, and calls to peers.
+    /// The peer URLs and outgoing peer connections.
     pub peer: ListenerSecurity,
     /// IANA numbers of `--cipher-suites`; empty for all.
     pub cipher_suites: Vec<u16>,
@@ -48,7 +44,7 @@ pub struct Security {
     pub self_signed_years: u32,
 }
 
-/// Go's names of suites with their IANA numbers, those of TLS 1.3 and the insecure ones too: Go knows them all.
+/// Go's cipher suite names and their IANA numbers. Includes the TLS 1.3 and insecure suites, because Go accepts them.
 #[rustfmt::skip]
 const SUITES: &[(&str, u16)] = &[
     ("TLS_RSA_WITH_RC4_128_SHA", 0x0005), ("TLS_RSA_WITH_3DES_EDE_CBC_SHA", 0x000a),
@@ -67,12 +63,12 @@ const SUITES: &[(&str, u16)] = &[
 ];
 
 impl ListenerSecurity {
-    /// True where neither certificate nor key is given and none will be made.
+    /// Whether there is no certificate or key, and none will be generated.
     pub fn is_empty(&self) -> bool {
         self.cert_file.is_none() && self.key_file.is_none() && !self.auto_tls
     }
 
-    /// etcd's checks of one kind of listener that speaks TLS.
+    /// etcd's checks for a listener that uses TLS.
     fn check(&self) -> Result<(), ConfigError> {
         let shown = |path: &Option<PathBuf>| {
             path.as_ref().map(|path| path.display().to_string()).unwrap_or_default()
@@ -100,14 +96,11 @@ impl ListenerSecurity {
 }
 
 fn refused<T>(text: String) -> Result<T, ConfigError> {
-    Err(ConfigError::Contradiction(text))
+    Err(ConfigError::Invalid(text))
 }
 
 impl Security {
-    /// Reads the flags.
-    ///
-    /// # Errors
-    /// What etcd refuses of versions and suites.
+    /// Fails on the versions and cipher suites that etcd rejects.
     pub(super) fn read(read: &Reader<'_>) -> Result<Security, ConfigError> {
         let min_version = version(&read.text("tls-min-version"))?.unwrap_or(TlsVersion::Tls12);
         let max_version = version(&read.text("tls-max-version"))?.unwrap_or(TlsVersion::Tls13);
@@ -162,10 +155,10 @@ impl Security {
         })
     }
 
-    /// Checks that what speaks TLS has what it takes (`etcd:server/embed/etcd.go`).
+    /// Checks that every TLS URL has a certificate and a key (`etcd:server/embed/etcd.go`).
     ///
     /// # Errors
-    /// In etcd's words.
+    /// The messages are etcd's.
     pub(super) fn check_urls(
         &self,
         peer: &[ListenUrl],
@@ -178,7 +171,7 @@ impl Security {
         }
         if let Some(url) = peer.iter().find(|url| url.is_tls() && self.peer.is_empty()) {
             return refused(format!(
-                "cannot listen on TLS for {}: KeyFile and CertFile are not presented. Give --peer-cert-file and \
+                "cannot listen on TLS for {}: KeyFile and CertFile are not presented. Set --peer-cert-file and \
                  --peer-key-file.",
                 url.address
             ));
@@ -227,9 +220,8 @@ mod tests {
         }
     }
 
-    /// What does not fit together is refused in etcd's words.
     #[test]
-    fn refusals_are_etcds() {
+    fn invalid_combinations_fail_with_etcds_messages() {
         let advertised = "--advertise-client-urls=https://127.0.0.1:1";
         for (args, text) in [
             (

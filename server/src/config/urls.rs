@@ -1,23 +1,19 @@
-//! URL lists as etcd's flags take them: comma-separated, `http`, `https`, `unix` or `unixs`, no path.
+//! Parses etcd's URL lists: comma-separated, with scheme `http`, `https`, `unix` or `unixs`, and no path.
 
 use std::fmt;
 
-/// Why a URL was refused.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 pub enum UrlError {
-    /// Not one of the four schemes.
     #[error("URL scheme must be http, https, unix, or unixs: {0}")]
     Scheme(String),
     /// Host or port is missing.
     #[error(r#"URL address does not have the form "host:port": {0}"#)]
     Address(String),
-    /// There is something behind the port.
     #[error("URL must not contain a path: {0}")]
     Path(String),
-    /// A listen URL needs an address, not a name.
+    /// A listen URL must have an IP address, not a host name.
     #[error("expected IP in URL for binding ({0})")]
     NotAnIp(String),
-    /// An empty list.
     #[error("no valid URLs given")]
     Empty,
 }
@@ -37,12 +33,12 @@ impl ListenUrl {
         matches!(self.scheme.as_str(), "https" | "unixs")
     }
 
-    /// True for the socket-file schemes. `unix://localhost:20000` is a file of that name in the working directory.
+    /// True for Unix sockets. `unix://localhost:20000` is a file of that name in the working directory.
     pub fn is_unix(&self) -> bool {
         self.scheme.starts_with("unix")
     }
 
-    /// Host without brackets, and port; `None` for socket files.
+    /// The host, without brackets, and the port. `None` for Unix sockets.
     pub fn host_and_port(&self) -> Option<(&str, &str)> {
         if self.is_unix() {
             return None;
@@ -51,7 +47,7 @@ impl ListenUrl {
         Some((host.trim_start_matches('[').trim_end_matches(']'), port))
     }
 
-    /// Checks that a socket can be bound to it without asking DNS.
+    /// Checks that the URL can be bound without a DNS lookup.
     ///
     /// # Errors
     /// The host is a name other than `localhost`.
@@ -74,7 +70,7 @@ impl fmt::Display for ListenUrl {
 /// Parses a comma-separated list.
 ///
 /// # Errors
-/// The first URL that etcd would refuse, or an empty list.
+/// The first URL that etcd would reject, or an empty list.
 pub fn parse_url_list(text: &str) -> Result<Vec<ListenUrl>, UrlError> {
     let urls = quorate_input::tidy_list(text).map(parse_url).collect::<Result<Vec<_>, _>>()?;
     if urls.is_empty() { Err(UrlError::Empty) } else { Ok(urls) }
@@ -84,7 +80,7 @@ fn parse_url(text: &str) -> Result<ListenUrl, UrlError> {
     let Some((scheme, rest)) = text.split_once("://") else {
         return Err(UrlError::Scheme(text.to_owned()));
     };
-    // Go's parser takes any letter case, and writes schemes in lower case.
+    // Go's parser accepts any letter case and lowercases the scheme.
     let scheme = scheme.to_ascii_lowercase();
     let url = ListenUrl { scheme: scheme.clone(), address: rest.to_owned() };
     match scheme.as_str() {
@@ -105,7 +101,7 @@ fn parse_url(text: &str) -> Result<ListenUrl, UrlError> {
 mod tests {
     use super::*;
 
-    /// Lists are split and refused as etcd does it.
+    /// Lists are split and validated as in etcd.
     #[test]
     fn lists() {
         let urls = parse_url_list("http://127.0.0.1:1,https://localhost:2").unwrap();
@@ -119,7 +115,7 @@ mod tests {
         assert!(parse_url_list("unix://localhost:20000").unwrap()[0].is_unix());
     }
 
-    /// Names cannot be bound, `localhost` and addresses can.
+    /// `localhost` and IP addresses can be bound, but other host names cannot.
     #[test]
     fn binding() {
         let check = |text: &str| parse_url_list(text).unwrap()[0].check_bindable();

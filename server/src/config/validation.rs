@@ -1,68 +1,57 @@
-//! From raw values to a checked [`Config`]; every refusal says which flag is wrong and what it must be.
+//! Validates raw values and builds a [`Config`]. Every error names the flag and what it expects.
 
 use super::parse::Values;
 use super::reader::{Reader, one_of};
 use super::security::Security;
 use super::{
-    AuthToken, Defence, Discovery, FeatureGates, ListenUrl, LogConfig, UrlError, parse_auth_token,
+    AuthToken, Discovery, FeatureGates, ListenUrl, LogConfig, Safeguards, UrlError,
+    parse_auth_token,
 };
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// A configuration that cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum ConfigError {
-    /// clap's own text: unknown flag, stray argument, missing value.
+    /// A usage error, such as an unknown flag or a missing value.
     #[error("{0}")]
     Syntax(String),
-    /// A value of the wrong shape.
     #[error("invalid value {value:?} for --{flag}: {expected}")]
     Malformed {
-        /// Flag without dashes.
+        /// The flag's name without dashes.
         flag: &'static str,
-        /// What was given.
         value: String,
-        /// What would be right.
         expected: &'static str,
     },
-    /// Given twice.
+    /// Set both as a flag and as an environment variable.
     #[error(
         "conflicting environment variable {0:?} is shadowed by corresponding command-line flag \
          (either unset environment variable or disable flag)"
     )]
     Shadowed(String),
-    /// The configuration file.
     #[error("configuration file {}: {reason}", path.display())]
-    File {
-        /// Which one.
-        path: PathBuf,
-        /// What is wrong with it.
-        reason: String,
-    },
-    /// A URL list.
+    File { path: PathBuf, reason: String },
     #[error("invalid --{0}: {1}")]
     Urls(&'static str, #[source] UrlError),
-    /// Values that do not fit together.
+    /// Conflicting values, or any other error that exits with code 1.
     #[error("{0}")]
-    Contradiction(String),
+    Invalid(String),
 }
 
 impl ConfigError {
-    /// A value of the wrong shape for a number.
+    /// The error for a value that is not an integer.
     pub fn malformed(flag: &'static str, value: &str) -> ConfigError {
         ConfigError::Malformed { flag, value: value.to_owned(), expected: "expected an integer" }
     }
 
-    /// Exit code: 2 for syntax as Go's flag package, 1 for the rest.
+    /// 2 for a usage error, as in Go's flag package, and 1 otherwise.
     pub fn exit_code(&self) -> i32 {
         if matches!(self, ConfigError::Syntax(_)) { 2 } else { 1 }
     }
 }
 
-/// A checked configuration. Field names are those of the flags.
+/// A validated configuration. Fields are named after the flags.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)]
 pub struct Config {
     pub name: String,
     pub data_dir: PathBuf,
@@ -110,7 +99,7 @@ pub struct Config {
     pub force_new_cluster: bool,
     pub unsafe_no_fsync: bool,
     pub feature_gates: FeatureGates,
-    pub defence: Defence,
+    pub safeguards: Safeguards,
     pub discovery: Option<Discovery>,
     pub auth_token: AuthToken,
     pub bcrypt_cost: u32,
@@ -118,9 +107,8 @@ pub struct Config {
     pub http: HttpConfig,
 }
 
-/// What is served beside gRPC, and to whom. Field names are those of the flags.
+/// Settings of the HTTP endpoints. Fields are named after the flags.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)]
 pub struct HttpConfig {
     pub enable_grpc_gateway: bool,
     pub enable_v2: bool,
@@ -136,12 +124,12 @@ fn data_dir(read: &Reader<'_>, name: &str) -> PathBuf {
 }
 
 fn check_advertised(read: &Reader<'_>) -> Result<(), ConfigError> {
-    // etcd looks at each flag's shape before it compares any.
+    // etcd checks the syntax of each flag before it checks combinations.
     read.urls("listen-client-urls")?;
     if read.is_given("listen-client-urls") && !read.is_given("advertise-client-urls") {
         let text =
             "--advertise-client-urls is required when --listen-client-urls is set explicitly";
-        return Err(ConfigError::Contradiction(text.to_owned()));
+        return Err(ConfigError::Invalid(text.to_owned()));
     }
     Ok(())
 }
@@ -156,10 +144,10 @@ fn http(read: &Reader<'_>) -> Result<HttpConfig, ConfigError> {
 }
 
 impl Config {
-    /// Checks raw values and fills in what depends on other values.
+    /// Validates raw values and fills in the defaults that depend on other values.
     ///
     /// # Errors
-    /// The first value that etcd would refuse.
+    /// The first value that etcd would reject.
     pub fn from_values(values: &Values) -> Result<Config, ConfigError> {
         let read = Reader(values);
         let name = read.text("name");
@@ -206,7 +194,7 @@ impl Config {
             pre_vote: read.switch("pre-vote")?,
             auto_compaction_mode: one_of(&read, "auto-compaction-mode", ["periodic", "revision"])?,
             auto_compaction_retention: read.text("auto-compaction-retention"),
-            // etcd takes any other word for basic.
+            // etcd treats any other value as basic.
             metrics_extensive: read.text("metrics") == "extensive",
             log: LogConfig::read(&read)?,
             warning_unary_request_duration: slow_request(&read)?,
@@ -219,7 +207,7 @@ impl Config {
             learners_max: read.number("max-learners")?,
             force_new_cluster: read.switch("force-new-cluster")?,
             unsafe_no_fsync: read.switch("unsafe-no-fsync")?,
-            defence: Defence::read(&read, &feature_gates)?,
+            safeguards: Safeguards::read(&read, &feature_gates)?,
             discovery: Discovery::read(&read)?,
             feature_gates,
             auth_token: parse_auth_token(&read.text("auth-token"))?,
@@ -241,23 +229,22 @@ impl Config {
         )
     }
 
-    /// Time a write waits for its answer: 5 s and two elections.
+    /// How long a write waits for its result: 5 s plus two election timeouts.
     pub fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election
     }
 
-    /// Smallest TTL in seconds that a lease is granted: one and a half elections, rounded up.
+    /// The minimum lease TTL in seconds: 1.5 election timeouts, rounded up.
     pub fn lease_ttl_min(&self) -> i64 {
         let millis = self.election.as_millis() as i64 * 3 / 2;
         (millis + 999) / 1000
     }
 
-    /// Directory of the log.
     pub fn wal_path(&self) -> PathBuf {
         self.wal_dir.clone().unwrap_or_else(|| self.data_dir.join("member").join("wal"))
     }
 
-    /// Directory of the state.
+    /// The directory that holds the database and snapshots.
     pub fn state_path(&self) -> PathBuf {
         self.data_dir.join("member").join("snap")
     }
@@ -278,19 +265,19 @@ fn timers(read: &Reader<'_>) -> Result<(Duration, Duration), ConfigError> {
     let election: u64 = read.number("election-timeout")?;
     if heartbeat == 0 || election == 0 {
         let text = "--heartbeat-interval and --election-timeout must be >0 (set in milliseconds)";
-        return Err(ConfigError::Contradiction(text.to_owned()));
+        return Err(ConfigError::Invalid(text.to_owned()));
     }
     if heartbeat.saturating_mul(5) > election {
         let text = format!(
             "--election-timeout[{election}ms] should be at least as 5 times as --heartbeat-interval[{heartbeat}ms]"
         );
-        return Err(ConfigError::Contradiction(text));
+        return Err(ConfigError::Invalid(text));
     }
     if election > 50_000 {
         let text = format!(
             "--election-timeout[{election}ms] is too long, and should be set less than 50000ms"
         );
-        return Err(ConfigError::Contradiction(text));
+        return Err(ConfigError::Invalid(text));
     }
     Ok((Duration::from_millis(heartbeat), Duration::from_millis(election)))
 }
@@ -306,7 +293,7 @@ fn initial_cluster(
         urls.sort();
         return Ok(InitialUrls::from([(name.to_owned(), urls)]));
     }
-    let refused = |error| ConfigError::Contradiction(format!("invalid --initial-cluster: {error}"));
+    let refused = |error| ConfigError::Invalid(format!("invalid --initial-cluster: {error}"));
     InitialCluster::parse(&text).map_err(refused)
 }
 
@@ -322,7 +309,7 @@ mod tests {
         }
     }
 
-    /// Without flags the defaults of etcd hold, and the initial cluster follows name and advertised URLs.
+    /// The defaults are etcd's, and the initial cluster is derived from the name and the advertised URLs.
     #[test]
     fn defaults() {
         let config = config(&["--name", "m1"]).unwrap();
@@ -334,9 +321,9 @@ mod tests {
         assert_eq!(config.quota_bytes, 2 << 30);
     }
 
-    /// Values that do not fit together are refused with etcd's texts.
+    /// Conflicting values are rejected with etcd's messages.
     #[test]
-    fn contradictions() {
+    fn conflicting_values_are_rejected() {
         for (args, text) in [
             (vec!["--heartbeat-interval=300"], "at least as 5 times"),
             (

@@ -1,29 +1,29 @@
-//! The configuration file's text as a tree of values, read as etcd's own reader does: letter case does not matter in keys,
-//! of a key that stands twice the last one holds, and only the first document counts. Each of these is remarked on.
+//! Parses the config file's YAML as etcd does: keys are case-insensitive, the last duplicate key wins, and only the first
+//! document is read. Duplicate keys and further documents produce warnings.
 
 use serde::Deserialize;
 use serde::de::{EnumAccess, Error as _, MapAccess, SeqAccess, VariantAccess, Visitor};
 use serde_yaml_ng::{Mapping, Value};
 use std::fmt;
 
-/// Reads a document; beside it, what its author should hear.
+/// Returns the document and any warnings.
 ///
 /// # Errors
-/// It is no YAML, or holds a tag of which nobody knows what it means.
+/// The text is not YAML or contains an unknown tag.
 pub(super) fn read(text: &str) -> Result<(Value, Vec<String>), String> {
     let mut documents = serde_yaml_ng::Deserializer::from_str(text);
     let Some(first) = documents.next() else { return Ok((Value::Null, Vec::new())) };
     let node = Node::deserialize(first).map_err(|error| error.to_string())?;
-    let mut remarks = Vec::new();
-    let mut document = node.into_value(&mut remarks);
+    let mut notes = Vec::new();
+    let mut document = node.into_value(&mut notes);
     document.apply_merge().map_err(|error| error.to_string())?;
     if documents.next().is_some() {
-        remarks.push("a second document begins after `---`: it is passed over".to_owned());
+        notes.push("the second document, after `---`, is ignored".to_owned());
     }
-    Ok((document, remarks))
+    Ok((document, notes))
 }
 
-/// A value whose maps still hold every key that was written.
+/// A value whose maps still contain their duplicate keys.
 enum Node {
     Plain(Value),
     List(Vec<Node>),
@@ -31,20 +31,20 @@ enum Node {
 }
 
 impl Node {
-    fn into_value(self, remarks: &mut Vec<String>) -> Value {
+    fn into_value(self, notes: &mut Vec<String>) -> Value {
         match self {
             Node::Plain(value) => value,
             Node::List(items) => {
-                Value::Sequence(items.into_iter().map(|item| item.into_value(remarks)).collect())
+                Value::Sequence(items.into_iter().map(|item| item.into_value(notes)).collect())
             }
-            Node::Map(entries) => Value::Mapping(merge(entries, remarks)),
+            Node::Map(entries) => Value::Mapping(merge(entries, notes)),
         }
     }
 }
 
-/// One entry for each key in lower case. Among spellings that differ the lower case wins, as in etcd, where keys are
-/// sorted before they are taken in.
-fn merge(entries: Vec<(String, Node)>, remarks: &mut Vec<String>) -> Mapping {
+/// Lowercases the keys and keeps one entry for each. If spellings differ, the lowercase one wins, because etcd sorts the
+/// keys before it reads them.
+fn merge(entries: Vec<(String, Node)>, notes: &mut Vec<String>) -> Mapping {
     let mut groups: Vec<(String, Vec<(String, Node)>)> = Vec::new();
     for (written, node) in entries {
         let key = written.to_lowercase();
@@ -56,11 +56,11 @@ fn merge(entries: Vec<(String, Node)>, remarks: &mut Vec<String>) -> Mapping {
     let mut map = Mapping::new();
     for (key, mut same) in groups {
         if same.len() > 1 {
-            remarks.push(format!("{key} stands {} times: the last one holds", same.len()));
+            notes.push(format!("{key} appears {} times; the last value is used", same.len()));
         }
         same.sort_by(|a, b| a.0.cmp(&b.0));
         if let Some((_, node)) = same.pop() {
-            map.insert(Value::String(key), node.into_value(remarks));
+            map.insert(Value::String(key), node.into_value(notes));
         }
     }
     map
@@ -124,7 +124,7 @@ impl<'de> Visitor<'de> for NodeVisitor {
                 Value::String(key) => key,
                 Value::Bool(key) => key.to_string(),
                 Value::Number(key) => key.to_string(),
-                _ => return Err(A::Error::custom("a key must be a word")),
+                _ => return Err(A::Error::custom("a key must be a string")),
             };
             map.push((key, value));
         }
@@ -134,9 +134,6 @@ impl<'de> Visitor<'de> for NodeVisitor {
     fn visit_enum<A: EnumAccess<'de>>(self, tagged: A) -> Result<Node, A::Error> {
         let (tag, value) = tagged.variant::<String>()?;
         value.newtype_variant::<Value>()?;
-        Err(A::Error::custom(format!(
-            "the tag !{} means nothing here",
-            tag.trim_start_matches('!')
-        )))
+        Err(A::Error::custom(format!("unsupported YAML tag !{}", tag.trim_start_matches('!'))))
     }
 }

@@ -1,7 +1,6 @@
-//! The shape of log lines, as zap writes them for etcd: one JSON object a line with `level`, `ts`, `caller`, `msg` and the fields.
+//! Formats log lines like etcd's zap logger: one JSON object per line with `level`, `ts`, `caller`, `msg` and the fields.
 //!
-//! Programs wait for lines and parse them (`ready to serve client requests` above all), so they are never coloured. Where
-//! lines go is decided in `sinks`.
+//! Lines are never coloured, because programs parse them and wait for some, such as `ready to serve client requests`.
 
 use serde_json::{Map, Value};
 use std::fmt;
@@ -16,7 +15,7 @@ pub(super) const FATAL_TARGET: &str = "quorate::fatal";
 
 /// One line per event.
 pub(super) struct ZapFormat {
-    /// JSON instead of text between tabs.
+    /// JSON instead of tab-separated text.
     pub(super) is_json: bool,
 }
 
@@ -68,14 +67,14 @@ fn level_name(metadata: &Metadata<'_>) -> &'static str {
     }
 }
 
-/// `folder/file.rs:line`, as zap's callers look.
+/// `directory/file.rs:line`, as in zap.
 fn caller(event: &Event<'_>) -> String {
     let metadata = event.metadata();
     let file = metadata.file().unwrap_or("unknown");
     format!("{}:{}", short(file), metadata.line().unwrap_or_default())
 }
 
-/// A file with the folder it lies in; the folder `src` says nothing, so that of the crate stands for it.
+/// The file name and its directory. `src` is replaced by the crate's directory, which is more informative.
 fn short(file: &str) -> String {
     let mut parts = file.rsplit('/');
     let name = parts.next().unwrap_or(file);
@@ -126,7 +125,6 @@ where
 mod tests {
     use super::short;
 
-    /// A caller is told by its part of the server, be that a folder or a crate.
     #[test]
     fn callers_are_short() {
         assert_eq!(short("server/src/api/kv.rs"), "api/kv.rs");

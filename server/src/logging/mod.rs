@@ -1,5 +1,4 @@
-//! The log: lines as etcd's users know them, in the places that the operator names. Belongs to the program's entry; the
-//! others only speak to `tracing`.
+//! Writes the server's log in etcd's format to the configured outputs. Only `main` uses this module; other code calls `tracing`.
 
 mod format;
 mod open;

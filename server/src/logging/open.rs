@@ -1,4 +1,4 @@
-//! Opens the log as the configuration says. What lines look like and where they go are decided in `format` and `sinks`.
+//! Initializes logging from the configuration. See `format` for the line format and `sinks` for the outputs.
 
 use super::format::{FATAL_TARGET, ZapFormat};
 use super::queue::LogQueue;
@@ -15,15 +15,13 @@ const EXIT_WAIT: Duration = Duration::from_secs(2);
 
 static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
 
-/// A place for lines that cannot be opened.
+/// A log output cannot be opened.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "open sink {path:?}: {source}. Make the directory and give it to the member's user, or choose another of --log-outputs."
+    "open sink {path:?}: {source}. Create the directory and make it writable for the server's user, or change --log-outputs."
 )]
 pub struct LogError {
-    /// The file.
     pub(super) path: PathBuf,
-    /// What the system says.
     pub(super) source: io::Error,
 }
 
@@ -41,7 +39,7 @@ pub fn open(config: &LogConfig) -> Result<(), LogError> {
         "error" | "panic" | "fatal" | "dpanic" => "error",
         _ => "info",
     };
-    let filter = ours(level);
+    let filter = own_crates_filter(level);
     let format = ZapFormat { is_json: config.is_json };
     let queue = LogQueue::start(Sinks::open(config)?)
         .map_err(|source| LogError { path: PathBuf::from("log thread"), source })?;
@@ -67,21 +65,21 @@ pub fn flush() {
     }
 }
 
-/// What our own crates log, whose names all begin alike. What libraries log is of no use to an operator; openraft in
-/// particular calls ordinary elections errors.
-fn ours(level: &str) -> EnvFilter {
+/// Enables only Quorate's own crates. Library logs do not help an operator: openraft, for example, logs normal elections
+/// as errors.
+fn own_crates_filter(level: &str) -> EnvFilter {
     EnvFilter::new(format!("off,quorate={level}"))
 }
 
 #[cfg(test)]
 mod tests {
-    use super::ours;
+    use super::own_crates_filter;
     use tracing::Level;
 
-    /// Every crate of the server is heard at the level that was asked for, a library never.
     #[test]
-    fn our_crates_are_heard() {
-        let subscriber = tracing_subscriber::fmt().with_env_filter(ours("info")).finish();
+    fn only_quorate_crates_are_logged() {
+        let subscriber =
+            tracing_subscriber::fmt().with_env_filter(own_crates_filter("info")).finish();
         tracing::subscriber::with_default(subscriber, || {
             assert!(tracing::enabled!(target: "quorate_server::node::run", Level::INFO));
             assert!(tracing::enabled!(target: "quorate_storage::backend", Level::INFO));

@@ -1,5 +1,5 @@
-//! A log file that is replaced when it has grown, by the rules of the library that etcd uses (lumberjack): the old one
-//! gets its time into its name, is packed if asked, and goes when there are too many or it is too old.
+//! Rotates a log file by size, like lumberjack (etcd's library). A rotated file gets a timestamp in its name, is optionally
+//! compressed, and is deleted when it exceeds the count or age limit.
 
 use super::sinks::open_file;
 use crate::config::Rotation;
@@ -10,10 +10,9 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-/// Where the clock stands, as it goes into a name.
+/// The timestamp in the name of a rotated file.
 const TIME_FORMAT: &str = "%Y-%m-%dT%H-%M-%S.%3f";
 
-/// See the module.
 pub(super) struct RotatingFile {
     path: PathBuf,
     rotation: Rotation,
@@ -22,20 +21,14 @@ pub(super) struct RotatingFile {
 }
 
 impl RotatingFile {
-    /// Opens the file, or makes it.
-    ///
-    /// # Errors
-    /// The system refuses.
+    /// Opens or creates the file.
     pub(super) fn open(path: &Path, rotation: Rotation) -> io::Result<RotatingFile> {
         let file = open_file(path)?;
         let bytes = file.metadata()?.len();
         Ok(RotatingFile { path: path.to_owned(), rotation, file, bytes })
     }
 
-    /// Writes a line, into a fresh file if it does not fit into this one.
-    ///
-    /// # Errors
-    /// The disk is full, most likely.
+    /// Writes a line, rotating first if it would exceed the size limit.
     pub(super) fn write_line(&mut self, line: &[u8]) -> io::Result<()> {
         if self.bytes > 0 && self.bytes + line.len() as u64 > self.rotation.bytes_max {
             self.rotate()?;
@@ -55,9 +48,9 @@ impl RotatingFile {
         self.file = open_file(&self.path)?;
         self.bytes = 0;
         let (path, rotation) = (self.path.clone(), self.rotation.clone());
-        // Packing may take seconds, and who logs must not wait for it. Without a thread it happens next time.
+        // Compression can take seconds and must not block logging. If the thread cannot start, the next rotation cleans up.
         let tidy = std::thread::Builder::new().name("log-rotation".to_owned());
-        drop(tidy.spawn(move || tidy_up(&path, &rotation)));
+        drop(tidy.spawn(move || clean_up(&path, &rotation)));
         Ok(())
     }
 
@@ -75,7 +68,7 @@ fn name_parts(path: &Path) -> (String, String) {
     (text(path.file_stem()).unwrap_or_default(), extension)
 }
 
-/// The old files of a log, newest first: their names sort by time.
+/// The rotated files, newest first. Their names sort by time.
 fn backups(path: &Path) -> Vec<PathBuf> {
     let (stem, extension) = name_parts(path);
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
@@ -96,7 +89,7 @@ fn backups(path: &Path) -> Vec<PathBuf> {
     found
 }
 
-fn tidy_up(path: &Path, rotation: &Rotation) {
+fn clean_up(path: &Path, rotation: &Rotation) {
     for (n, backup) in backups(path).into_iter().enumerate() {
         let is_surplus = rotation.backups_max > 0 && n >= rotation.backups_max;
         let is_old = rotation.age_max.is_some_and(|age_max| {
@@ -104,24 +97,24 @@ fn tidy_up(path: &Path, rotation: &Rotation) {
             let age = modified.map(|at| SystemTime::now().duration_since(at).unwrap_or_default());
             age.is_ok_and(|age| age > age_max)
         });
-        // A file that cannot be removed or packed is tried again at the next rotation.
+        // A failed removal or compression is retried at the next rotation.
         if is_surplus || is_old {
             drop(fs::remove_file(&backup));
         } else if rotation.compresses && backup.extension().is_none_or(|last| last != "gz") {
-            drop(pack(&backup));
+            drop(compress(&backup));
         }
     }
 }
 
-fn pack(path: &Path) -> io::Result<()> {
+fn compress(path: &Path) -> io::Result<()> {
     let mut name = path.as_os_str().to_owned();
     name.push(".gz");
-    let packed = PathBuf::from(name);
-    let unfinished = packed.with_extension("gz.tmp");
+    let compressed = PathBuf::from(name);
+    let unfinished = compressed.with_extension("gz.tmp");
     let mut encoder = GzEncoder::new(open_file(&unfinished)?, Compression::default());
     io::copy(&mut File::open(path)?, &mut encoder)?;
     encoder.finish()?.sync_all()?;
-    fs::rename(&unfinished, &packed)?;
+    fs::rename(&unfinished, &compressed)?;
     fs::remove_file(path)
 }
 
@@ -139,9 +132,9 @@ mod tests {
         }
     }
 
-    /// A full file is set aside whole, a fresh one takes the next line; surplus old ones go, the others are packed.
+    /// Excess rotated files are deleted, and the rest are compressed.
     #[test]
-    fn full_files_are_replaced() {
+    fn full_files_are_rotated() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("etcd.log");
         let mut file = RotatingFile::open(&path, rotation()).unwrap();
@@ -155,9 +148,9 @@ mod tests {
             fs::write(folder.path().join(name), "old\n").unwrap();
         }
         fs::write(folder.path().join("etcd-other.log"), "somebody else's\n").unwrap();
-        // The thread of the rotation above may be at it as well.
+        // The thread of the rotation above may be cleaning up concurrently.
         let is_tidy = || {
-            tidy_up(&path, &rotation());
+            clean_up(&path, &rotation());
             let left = backups(&path);
             left.len() == 2 && left.iter().all(|path| path.extension().unwrap() == "gz")
         };

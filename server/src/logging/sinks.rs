@@ -1,5 +1,4 @@
-//! The places that log lines go to: the standard streams, files, systemd's journal. Every line goes to all of them.
-//! How a file is replaced when it has grown is decided in `rotating`.
+//! The log outputs: stdout, stderr, files and the systemd journal. Every line is written to all configured outputs.
 
 use super::open::LogError;
 use super::rotating::RotatingFile;
@@ -11,9 +10,8 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 
-/// Where journald takes lines.
 const JOURNAL_SOCKET: &str = "/run/systemd/journal/socket";
-/// Readable by a group that ships logs, and by nobody else.
+/// Readable only by the owner and its group, which may ship the logs.
 const FILE_MODE: u32 = 0o640;
 
 enum Sink {
@@ -24,20 +22,15 @@ enum Sink {
     Journal(UnixDatagram),
 }
 
-/// All places of a member.
 pub(super) struct Sinks(Vec<Sink>);
 
 impl Sinks {
-    /// Opens what must be opened.
-    ///
-    /// # Errors
-    /// A file cannot be opened.
     pub(super) fn open(config: &LogConfig) -> Result<Sinks, LogError> {
         let sink = |output: &LogOutput| {
             Ok(match (output, &config.rotation) {
                 (LogOutput::Stderr, _) => Sink::Stderr,
                 (LogOutput::Stdout, _) => Sink::Stdout,
-                // As in etcd, what the journal does not take goes to standard error.
+                // As in etcd, fall back to stderr if the journal is unavailable.
                 (LogOutput::Journal, _) => journal().map_or(Sink::Stderr, Sink::Journal),
                 (LogOutput::File(path), None) => {
                     let failed = |source| LogError { path: path.clone(), source };
@@ -54,7 +47,7 @@ impl Sinks {
     }
 }
 
-/// Opens a log file for lines at its end.
+/// Opens a log file for appending.
 pub(super) fn open_file(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).append(true).mode(FILE_MODE).open(path)
 }
@@ -65,7 +58,7 @@ fn journal() -> Option<UnixDatagram> {
     Some(socket)
 }
 
-/// A line in journald's own protocol; the text's length stands before it, so it may hold anything.
+/// Encodes a line in journald's native protocol. The message is length-prefixed, so it may contain any bytes.
 fn journal_entry(line: &[u8]) -> Vec<u8> {
     let line = line.strip_suffix(b"\n").unwrap_or(line);
     let has = |level: &str| {
@@ -108,7 +101,7 @@ impl Sink {
 
 impl Write for Sinks {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // One place that is full or gone does not silence the others.
+        // A failing output must not affect the others.
         let outcomes: Vec<_> = self.0.iter().map(|sink| sink.write(line)).collect();
         outcomes.into_iter().find(Result::is_ok).unwrap_or(Ok(())).map(|()| line.len())
     }
@@ -122,9 +115,9 @@ impl Write for Sinks {
 mod tests {
     use super::*;
 
-    /// Every place gets every line whole; a journal entry names level and length.
+    /// Also checks the priority and length of a journal entry.
     #[test]
-    fn lines_go_everywhere() {
+    fn every_output_gets_every_line() {
         let folder = tempfile::tempdir().unwrap();
         let paths = ["a.log", "b.log"].map(|name| folder.path().join(name));
         let outputs = paths.iter().cloned().map(LogOutput::File).collect();
@@ -140,9 +133,8 @@ mod tests {
         assert!(entry.starts_with(head) && entry[head.len()] == 26);
     }
 
-    /// A file in a directory that is not there is told, with its name.
     #[test]
-    fn missing_directories_are_told() {
+    fn a_missing_directory_is_reported_with_the_path() {
         let outputs = vec![LogOutput::File("/nonexistent/log".into())];
         let config = LogConfig { level: "info".to_owned(), outputs, is_json: true, rotation: None };
         let Err(error) = Sinks::open(&config) else { panic!("opened") };

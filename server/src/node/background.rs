@@ -1,4 +1,4 @@
-//! Which background loops a member runs, by its flags. The loops themselves are in `tasks`.
+//! Starts the background tasks that the flags enable. The tasks are implemented in `tasks`.
 
 use crate::api::{self, SharedContext};
 use crate::apply::{Outcome, State};
@@ -6,13 +6,13 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::raft::Raft;
 use crate::tasks::{
-    AutoCompaction, CorruptionCheck, LeaseKeeper, SpaceKeeper, V2Keeper, keep_cluster_version,
+    AutoCompaction, CorruptionCheck, LeaseKeeper, NospaceRecovery, V2Keeper, keep_cluster_version,
     promote_learners,
 };
 use std::sync::Arc;
 use tokio::task::JoinSet;
 
-/// Starts those that need no client listener.
+/// Starts the tasks that do not need the API context.
 pub(super) fn spawn(
     tasks: &mut JoinSet<()>,
     config: &Config,
@@ -21,9 +21,9 @@ pub(super) fn spawn(
     state: &Arc<State>,
     metrics: &Metrics,
 ) {
-    let defence = &config.defence;
+    let safeguards = &config.safeguards;
     tasks.spawn(retention.run(raft.clone(), state.clone()));
-    let interval = defence.downgrade_check_time;
+    let interval = safeguards.downgrade_check_time;
     tasks.spawn(keep_cluster_version(raft.clone(), state.clone(), interval));
     tasks.spawn(count_leader_changes(raft.clone(), metrics.clone()));
     let keeper = LeaseKeeper {
@@ -35,34 +35,38 @@ pub(super) fn spawn(
     };
     tasks.spawn(keeper.run());
     let check = || CorruptionCheck { raft: raft.clone(), state: state.clone() };
-    if let Some(interval) = defence.corrupt_check_time {
+    if let Some(interval) = safeguards.corrupt_check_time {
         tasks.spawn(check().every(interval));
     }
-    if let Some(interval) = defence.compact_hash_check_time {
-        tasks.spawn(check().of_compactions_every(interval));
+    if let Some(interval) = safeguards.compact_hash_check_time {
+        tasks.spawn(check().check_compactions_every(interval));
     }
     let quota = u64::try_from(config.quota_bytes).unwrap_or(0);
-    if let (Some(disarm_after), 1..) = (defence.nospace_disarm_after, quota) {
+    if let (Some(disarm_after), 1..) = (safeguards.nospace_disarm_after, quota) {
         let (raft, state) = (raft.clone(), state.clone());
-        tasks.spawn(SpaceKeeper { raft, state, quota_bytes: quota, disarm_after }.run());
+        tasks.spawn(NospaceRecovery { raft, state, quota_bytes: quota, disarm_after }.run());
     }
 }
 
-/// Starts those that ask as clients do.
-pub(super) fn spawn_asking(tasks: &mut JoinSet<()>, config: &Config, context: &SharedContext) {
+/// Starts the tasks that need the API context.
+pub(super) fn spawn_with_context(
+    tasks: &mut JoinSet<()>,
+    config: &Config,
+    context: &SharedContext,
+) {
     let keeper = V2Keeper {
         raft: context.raft.clone(),
         state: context.state.clone(),
         clock: context.clock.clone(),
     };
     tasks.spawn(keeper.run());
-    if !config.defence.promotes_learners {
+    if !config.safeguards.promotes_learners {
         return;
     }
     let (raft, state) = (context.raft.clone(), context.state.clone());
-    let (judge, asker) = (context.clone(), context.clone());
-    let is_in_sync = move |id| api::is_in_sync(&judge, id);
-    let promote = move |id| api::promote_learner(asker.clone(), id);
+    let (checker, promoter) = (context.clone(), context.clone());
+    let is_in_sync = move |id| api::is_in_sync(&checker, id);
+    let promote = move |id| api::promote_learner(promoter.clone(), id);
     tasks.spawn(promote_learners(raft, state, is_in_sync, promote));
 }
 

@@ -1,7 +1,7 @@
-//! The data directory: made, locked, recognised. What is in it decides over everything the `initial-*` flags say.
+//! Creates, locks and identifies the data directory. Existing data takes precedence over all `--initial-*` flags.
 //!
-//! Layout (etcd's): `member/wal` is the log, `member/snap` the state. A directory with etcd's database at `member/snap/db`,
-//! from a running cluster or restored, is taken over first (`takeover`).
+//! The layout is etcd's: `member/wal` holds the WAL and `member/snap` the database. If `member/snap/db` is an etcd database,
+//! whether from a stopped member or a restore, the directory is migrated first (see `migration`).
 
 use super::error::{Context as _, NodeError, Result, refuse};
 use super::state::backend_options;
@@ -18,7 +18,7 @@ use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
 use std::path::Path;
 use std::sync::Arc;
 
-/// A directory that is ours and ready to start from.
+/// A locked data directory that is ready for startup.
 pub(super) struct DataDir {
     pub(super) member_id: u64,
     pub(super) cluster_id: u64,
@@ -26,30 +26,30 @@ pub(super) struct DataDir {
     _lock: File,
 }
 
-/// Opens or makes the directory.
+/// Opens or creates the directory.
 ///
 /// # Errors
-/// It is in use, belongs to something else, or the flags do not describe a cluster that this member is part of. Then
-/// it is left as it was.
+/// The directory is in use or unusable, or the flags do not describe a cluster that includes this member. The directory
+/// is left unchanged.
 pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir> {
     let root = &config.data_dir;
     let (wal_dir, snap_dir) = (config.wal_path(), config.state_path());
-    look_around(config)?;
-    let (places, options) = (migration::Places::of(config), backend_options(config)?);
-    let lone = places.clone();
-    tokio::task::spawn_blocking(move || migration::settle(&places, &options))
+    warn_of_unknown_files(config)?;
+    let (places, options) = (migration::Layout::of(config), backend_options(config)?);
+    let layout = places.clone();
+    tokio::task::spawn_blocking(move || migration::migrate(&places, &options))
         .await
-        .context("the take-over broke off")??;
+        .context("the in-place migration was interrupted")??;
     let has_log = has_log(&wal_dir)?;
     if has_log {
-        migration::refuse_lone_log(&lone)?;
+        migration::reject_orphan_wal(&layout)?;
     }
-    if !has_log && engine_of(&snap_dir.join("state")).context("the state cannot be used")?.is_some()
+    if !has_log && engine_of(&snap_dir.join("state")).context("cannot open the database")?.is_some()
     {
         refuse!(
-            "there is no log in {}, yet {} holds a state that was made with one. Give the --wal-dir, or mount the disk, \
-             that it was started with. If the log is lost this member may have voted and promised what it no longer \
-             knows: remove it from the cluster and add it again with an empty directory.",
+            "no WAL found in {}, but {} contains a database. Pass the --wal-dir that this member last used, or mount its \
+             disk. If the WAL is lost, the member has forgotten its votes and acknowledged entries and must not rejoin as it is: \
+             remove it from the cluster and add it again with an empty data directory.",
             wal_dir.display(),
             snap_dir.display()
         );
@@ -57,14 +57,14 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
     let unfinished = root.join(datadir::UNFINISHED);
     if !has_log && unfinished.exists() {
         refuse!(
-            "a restore into {} was broken off: {} is what it had made. Started now, this member would begin without any \
-             data. Remove {} and restore again.",
+            "a restore into {} was interrupted and left {} behind. Starting now would create an empty member. Remove {} \
+             and restore again.",
             root.display(),
             unfinished.display(),
             unfinished.display()
         );
     }
-    // Judged before anything is written, so that a wrong flag leaves no trace.
+    // Validate before writing anything, so that a wrong flag leaves no files behind.
     let plan = if has_log { None } else { Some(plan_bootstrap(config, dialer).await?) };
     make_dirs(root, &snap_dir)?;
     let lock = lock(root)?;
@@ -72,20 +72,20 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let members = if is_joining { Vec::new() } else { cluster.members.clone() };
         let cluster = InitialCluster { members, cluster_id: cluster.cluster_id };
-        make_way(&wal_dir)?;
+        remove_empty_wal_dir(&wal_dir)?;
         let options = wal::Options { prepare_ahead: false, ..wal::Options::default() };
         datadir::create_log(disk, &wal_dir, &cluster, member_id, false, options)
-            .context("failed to make the log")?;
+            .context("failed to create the WAL")?;
     }
     let (member_id, cluster_id) = read_identity(&wal_dir)?;
     Ok(DataDir { member_id, cluster_id, _lock: lock })
 }
 
-/// Warns of what is nobody's business here, in etcd's words: operators keep snapshots, logs and notes beside `member`.
+/// Logs etcd's warning for each unexpected file. These are not errors, because operators keep snapshots and notes next to `member`.
 ///
 /// # Errors
-/// It is no directory.
-pub(super) fn look_around(config: &Config) -> Result<()> {
+/// The data directory cannot be read.
+pub(super) fn warn_of_unknown_files(config: &Config) -> Result<()> {
     let root = &config.data_dir;
     let Ok(entries) = std::fs::read_dir(root) else {
         if root.exists() {
@@ -111,7 +111,7 @@ pub(super) fn look_around(config: &Config) -> Result<()> {
     Ok(())
 }
 
-/// True where a log has been begun. A directory without segments that somebody made for it is none, as in etcd.
+/// Whether the directory contains a WAL segment. As in etcd, an empty directory does not count.
 fn has_log(wal_dir: &Path) -> Result<bool> {
     let is_segment = |entry: std::io::Result<std::fs::DirEntry>| {
         entry.is_ok_and(|entry| entry.path().extension().is_some_and(|found| found == "wal"))
@@ -123,16 +123,16 @@ fn has_log(wal_dir: &Path) -> Result<bool> {
     }
 }
 
-/// The log appears whole, by a rename, so that an empty directory in its place has to go.
-fn make_way(wal_dir: &Path) -> Result<()> {
+/// The new WAL is renamed into place atomically, so an empty directory at its path must be removed first.
+fn remove_empty_wal_dir(wal_dir: &Path) -> Result<()> {
     match std::fs::remove_dir(wal_dir) {
         Ok(()) => Ok(()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => Ok(()),
         Err(error) => {
             let path = wal_dir.display();
             refuse!(
-                "{path} cannot be replaced by the log: {error}. Where a disk is mounted there, give a directory below \
-                 it, such as {path}/wal."
+                "cannot create the WAL at {path}: {error}. If that is a mount point, set --wal-dir to a subdirectory such as \
+                 {path}/wal."
             )
         }
     }
@@ -165,15 +165,15 @@ fn lock(root: &Path) -> Result<File> {
     }
 }
 
-/// A damaged log is never mended by guessing.
+/// A damaged WAL is never repaired by guessing.
 fn unreadable(error: &quorate_etcd_files::Error) -> NodeError {
     NodeError::Refused(format!(
-        "failed to read the log: {error}. Restore a snapshot into a new directory, or remove this member from the \
-         cluster and add it again with an empty one."
+        "failed to read the WAL: {error}. Restore a snapshot into a new directory, or remove this member from the \
+         cluster and add it again with an empty data directory."
     ))
 }
 
-/// Ids from the log's first record; they win over all flags.
+/// Reads the member and cluster IDs from the WAL's metadata record. They take precedence over all flags.
 fn read_identity(wal_dir: &Path) -> Result<(u64, u64)> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut reader = wal::Reader::open(&disk, wal_dir).map_err(|error| unreadable(&error))?;
@@ -183,13 +183,13 @@ fn read_identity(wal_dir: &Path) -> Result<(u64, u64)> {
         }
     }
     refuse!(
-        "the log in {} does not say whose it is. Restore a snapshot into a new directory.",
+        "the WAL in {} has no member or cluster ID. Restore a snapshot into a new directory.",
         wal_dir.display()
     )
 }
 
-/// Who belongs to the initial cluster, and its token: from the flags, from DNS or from a discovery service.
-async fn learn_cluster(config: &Config, advertised: &[String]) -> Result<(InitialUrls, String)> {
+/// Returns the initial members and the cluster token, from the flags, DNS or a discovery service.
+async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(InitialUrls, String)> {
     match &config.discovery {
         None => Ok((config.initial_cluster.clone(), config.initial_cluster_token.clone())),
         Some(Discovery::Srv { domain, service_name }) => {
@@ -200,7 +200,7 @@ async fn learn_cluster(config: &Config, advertised: &[String]) -> Result<(Initia
             Ok((cluster, config.initial_cluster_token.clone()))
         }
         Some(Discovery::V3(service)) => {
-            // As in etcd, the ids are made with the discovery token.
+            // As in etcd, the IDs are derived from the discovery token.
             let own = InitialUrls::from([(config.name.clone(), advertised.to_vec())]);
             let alone = InitialCluster::new(&own, &service.token)
                 .context("invalid --initial-advertise-peer-urls")?;
@@ -211,7 +211,7 @@ async fn learn_cluster(config: &Config, advertised: &[String]) -> Result<(Initia
     }
 }
 
-/// The cluster to start or to join, this member's id in it, and whether it joins.
+/// Returns the cluster, this member's ID in it, and whether the member joins an existing cluster.
 async fn plan_bootstrap(
     config: &Config,
     dialer: &TlsDialer,
@@ -219,7 +219,7 @@ async fn plan_bootstrap(
     let mut advertised: Vec<String> =
         config.initial_advertise_peer_urls.iter().map(ToString::to_string).collect();
     advertised.sort();
-    let (initial_cluster, token) = learn_cluster(config, &advertised).await?;
+    let (initial_cluster, token) = discover_cluster(config, &advertised).await?;
     let listed = initial_cluster.get(&config.name).cloned();
     let own_urls = match (&config.discovery, listed) {
         // SRV discovery has already matched the records against the advertised URLs.

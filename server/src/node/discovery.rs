@@ -1,7 +1,7 @@
-//! Bootstrap through a discovery service (`--discovery-endpoints`): members register under a token in another etcd
-//! cluster, and the first so many of them are the initial cluster.
+//! Bootstrap through a discovery service (`--discovery-endpoints`). Members register under a token in another etcd
+//! cluster, and the first `size` of them form the initial cluster.
 //!
-//! Source: `etcd:server/etcdserver/api/v3discovery/discovery.go`. Where etcd watches, this looks twice a second.
+//! Source: `etcd:server/etcdserver/api/v3discovery/discovery.go`. etcd watches the registry; Quorate polls it.
 
 use super::error::{Context as _, Result};
 use crate::config::DiscoveryService;
@@ -17,12 +17,11 @@ use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::{Certificate, Channel, ClientTlsConfig, Endpoint, Identity, Uri};
 use tonic::{Request, Status};
 
-/// Time between two looks at the registry.
-const LOOK_INTERVAL: Duration = Duration::from_millis(500);
-/// Longest pause after a failed call.
+const POLL_INTERVAL: Duration = Duration::from_millis(500);
+/// Maximum backoff after a failed request.
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(30);
 
-/// Why the registry is of no use, in etcd's words.
+/// A discovery error with etcd's wording, followed by a hint.
 fn refusal(reason: &str, hint: &str) -> super::error::NodeError {
     super::error::NodeError::Refused(format!("discovery: {reason}. {hint}"))
 }
@@ -31,15 +30,15 @@ fn refusal(reason: &str, hint: &str) -> super::error::NodeError {
 struct Registry<'a> {
     service: &'a DiscoveryService,
     channel: Channel,
-    /// Proof of who this is, where the service asks for it.
+    /// The auth token, if the service requires authentication.
     token: Option<MetadataValue<Ascii>>,
 }
 
 /// Registers this member and waits until the cluster is complete.
 ///
 /// # Errors
-/// The service refuses, the registry is broken, or the cluster is full without this member. A service that does not
-/// answer is asked again and again.
+/// The service rejects a request, the registry is invalid, or the cluster is already full. An unreachable service is
+/// retried forever.
 pub(super) async fn initial_cluster(
     service: &DiscoveryService,
     member_id: u64,
@@ -54,9 +53,9 @@ pub(super) async fn initial_cluster(
     }
     let size = registry.size().await?;
     tracing::info!(size, "found the discovery registry");
-    registry.check_place(&key, size).await?;
+    registry.check_not_full(&key, size).await?;
     registry.retried("register", async |registry| registry.register(&key, &own).await).await?;
-    registry.check_place(&key, size).await?;
+    registry.check_not_full(&key, size).await?;
     let mut n_seen = 0;
     loop {
         let members = registry.members().await?;
@@ -68,11 +67,12 @@ pub(super) async fn initial_cluster(
             let list: Vec<String> =
                 members.into_iter().take(size).map(|(_, value)| value).collect();
             return InitialCluster::parse(&list.join(",")).map_err(|error| {
-                let hint = "A registered value is no name=url; take a fresh token.";
+                let hint =
+                    "A registered value is not of the form name=url. Use a new discovery token.";
                 refusal(&error.to_string(), hint)
             });
         }
-        tokio::time::sleep(LOOK_INTERVAL).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -85,7 +85,9 @@ fn connect(service: &DiscoveryService) -> Result<Channel> {
     for url in &service.endpoints {
         let endpoint = endpoint(service, url)?;
         endpoints.push(if is_tls(url) {
-            endpoint.tls_config(tls(service)?).context("TLS of the discovery service")?
+            endpoint
+                .tls_config(tls(service)?)
+                .context("invalid TLS settings for the discovery service")?
         } else {
             endpoint
         });
@@ -104,14 +106,15 @@ fn endpoint(service: &DiscoveryService, url: &str) -> Result<Endpoint> {
     Ok(endpoint)
 }
 
-/// A channel to the first endpoint that answers, whoever it is.
+/// Connects to the first endpoint that responds, without verifying its certificate.
 fn connect_unverified(service: &DiscoveryService) -> Result<Channel> {
     tracing::warn!("--discovery-insecure-skip-tls-verify: the discovery service is not verified");
     let pair = match (&service.cert, &service.key) {
         (Some(cert), Some(key)) => Some(Pair { cert: cert.clone(), key: key.clone() }),
         _ => None,
     };
-    let dialer = UnverifiedDialer::new(pair.as_ref()).context("TLS of the discovery service")?;
+    let dialer = UnverifiedDialer::new(pair.as_ref())
+        .context("invalid TLS settings for the discovery service")?;
     let address = |url: &String| url.split_once("://").map_or(url.as_str(), |it| it.1).to_owned();
     let addresses: Arc<[String]> = service.endpoints.iter().map(address).collect();
     let limit = service.dial_timeout;
@@ -128,7 +131,7 @@ fn connect_unverified(service: &DiscoveryService) -> Result<Channel> {
             Err(refused)
         }
     });
-    // TLS is spoken below.
+    // The scheme is http because the connector adds TLS itself.
     Ok(endpoint(service, "http://discovery")?.connect_with_connector_lazy(connect))
 }
 
@@ -159,23 +162,19 @@ impl Registry<'_> {
         request
     }
 
-    /// Asks until the service answers; what it refuses is final.
+    /// Retries transient errors with backoff. Any other error is final.
     async fn retried<T>(
         &mut self,
         what: &str,
         call: impl AsyncFn(&mut Self) -> std::result::Result<T, Status>,
     ) -> Result<T> {
-        let mut pause = LOOK_INTERVAL;
+        let mut pause = POLL_INTERVAL;
         loop {
             match call(self).await {
                 Ok(answer) => return Ok(answer),
-                Err(status) if is_passing(&status) => {
+                Err(status) if is_transient(&status) => {
                     let reason = status.message();
-                    tracing::warn!(
-                        what,
-                        reason,
-                        "the discovery service does not answer; asking again"
-                    );
+                    tracing::warn!(what, reason, "discovery service is not responding; retrying");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(RETRY_PAUSE_MAX);
                 }
@@ -220,7 +219,7 @@ impl Registry<'_> {
 
     async fn size(&mut self) -> Result<usize> {
         let found = self.range(self.key("_config/size"), String::new()).await?;
-        let hint = "Put the cluster's size there, as a number above 0.";
+        let hint = "Set the key to the cluster size, a positive integer.";
         let Some((_, key, size)) = found.into_iter().next() else {
             return Err(refusal("size key not found", hint));
         };
@@ -228,7 +227,7 @@ impl Registry<'_> {
         size.ok_or_else(|| refusal("size key is bad", &format!("{key}: {hint}")))
     }
 
-    /// Registered members in the order in which they came: key and value.
+    /// The key and value of each registered member, in registration order.
     async fn members(&mut self) -> Result<Vec<(String, String)>> {
         let prefix = self.key("members/");
         // The byte after the slash.
@@ -238,8 +237,8 @@ impl Registry<'_> {
         Ok(found.into_iter().map(|(_, key, value)| (key, value)).collect())
     }
 
-    /// The cluster must have room for this member, or have it already.
-    async fn check_place(&mut self, own_key: &str, size: usize) -> Result<()> {
+    /// Fails if the cluster is full and this member is not part of it.
+    async fn check_not_full(&mut self, own_key: &str, size: usize) -> Result<()> {
         let members = self.members().await?;
         let place = members.iter().position(|(key, _)| key == own_key);
         if place.unwrap_or(members.len()) >= size {
@@ -257,8 +256,8 @@ impl Registry<'_> {
     }
 }
 
-/// A service that is not there, or has no leader, may be back soon.
-fn is_passing(status: &Status) -> bool {
+/// An unreachable or leaderless service may recover soon.
+fn is_transient(status: &Status) -> bool {
     use tonic::Code;
     matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled)
 }

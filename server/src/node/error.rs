@@ -1,38 +1,29 @@
-//! Why a member does not start or go on, in sentences for whoever runs it.
+//! Errors that prevent a member from starting or force it to stop.
 
 use std::error::Error;
 
-/// Why a member does not start or go on. [`NodeError::is_refusal`] tells whether the operator's wish was at fault.
+/// Why a member cannot start or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
-    /// What was asked for cannot be; nothing was changed.
+    /// The configuration or the data directory is unusable. Nothing was changed.
     #[error("{0}")]
     Refused(String),
-    /// A step failed.
     #[error("{step}: {source}")]
-    Failed {
-        /// What was being done.
-        step: String,
-        /// Why it failed.
-        source: Box<dyn Error + Send + Sync>,
-    },
+    Failed { step: String, source: Box<dyn Error + Send + Sync> },
 }
 
-/// The module's result.
 pub(super) type Result<T> = std::result::Result<T, NodeError>;
 
 impl NodeError {
-    /// True where the flags or the directory must change before another try.
+    /// Whether the flags or the directory must change before a retry can succeed.
     pub fn is_refusal(&self) -> bool {
         matches!(self, NodeError::Refused(_))
     }
 }
 
-/// Names the step in which something failed.
+/// Adds the failed step to an error, like `anyhow::Context`.
 pub(super) trait Context<T> {
-    /// Adds what was being done.
     fn context(self, step: impl Into<String>) -> Result<T>;
-    /// The same, with a text that is only made when needed.
     fn with_context(self, step: impl FnOnce() -> String) -> Result<T>;
 }
 
@@ -46,7 +37,7 @@ impl<T, E: Into<Box<dyn Error + Send + Sync>>> Context<T> for std::result::Resul
     }
 }
 
-/// Returns a refusal, made like a formatted text.
+/// Returns early with [`NodeError::Refused`] and a formatted message.
 macro_rules! refuse {
     ($($text:tt)*) => {
         return Err($crate::node::error::NodeError::Refused(format!($($text)*)))

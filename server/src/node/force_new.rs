@@ -1,8 +1,7 @@
-//! `--force-new-cluster`: the log is continued by entries that remove everybody else, so that this member is the
-//! cluster. Ids stay as they are.
+//! `--force-new-cluster`: appends entries to the WAL that remove all other members. The member and cluster IDs are kept.
 //!
-//! Unlike etcd, nothing at the log's end is dropped: with one survivor, an entry that the dead leader acknowledged may
-//! be exactly there.
+//! Unlike etcd, Quorate keeps the uncommitted tail of the WAL. On the only survivor, it may hold a write that the dead
+//! leader acknowledged.
 
 use super::error::{Context as _, Result};
 use crate::cluster::{ClusterState, ConfChangeContext, Member};
@@ -16,12 +15,11 @@ use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
-/// Continues the log in `wal_dir`, which belongs to the state in `backend`. `cluster` is the membership as the state has it;
-/// `peer_urls` are this member's.
+/// Appends the removals to the WAL in `wal_dir`. `cluster` is the membership stored in `backend`, and `peer_urls` are this member's.
 ///
 /// # Errors
-/// The log is damaged, has lost its end, or cannot be written. Entries behind a lost end would take the place of applied ones
-/// and never be applied themselves.
+/// The WAL is damaged, truncated or not writable. After a truncation, new entries would reuse indexes that are already
+/// applied and so would never be applied themselves.
 pub(super) fn remove_others(
     wal_dir: &Path,
     backend: &Backend,
@@ -30,22 +28,22 @@ pub(super) fn remove_others(
 ) -> Result<()> {
     let options = Options { prepare_ahead: false, ..Options::default() };
     let (mut log, mut replay) =
-        Writer::open(Arc::new(OsDisk), wal_dir, options).context("failed to open the log")?;
+        Writer::open(Arc::new(OsDisk), wal_dir, options).context("failed to open the WAL")?;
     let state = StateSide {
         applied: &backend.applied().unwrap_or_default(),
         synced: backend.synced_log().at_open(),
         members: cluster.members().iter().map(|member| member.id).collect(),
     };
     join_log_and_state(wal_dir, &mut log, &mut replay, &state)
-        .context("--force-new-cluster cannot go on from this directory")?;
+        .context("--force-new-cluster cannot use this data directory")?;
     let reader = log.entry_reader();
     let (mut ids, mut last_leader) = (BTreeSet::new(), 0);
     for place in &replay.entries {
-        let entry = reader.read(place).context("failed to read the log")?;
+        let entry = reader.read(place).context("failed to read the WAL")?;
         last_leader = entry.leader_member_id();
         if entry.r#type() == EntryType::EntryConfChange {
             ids.insert(
-                ConfChange::decode(entry.data()).context("failed to read the log")?.node_id(),
+                ConfChange::decode(entry.data()).context("failed to read the WAL")?.node_id(),
             );
         }
     }
@@ -64,15 +62,15 @@ pub(super) fn remove_others(
             membership: None,
         });
     }
-    let dropped_nothing = replay.last_index().saturating_sub(replay.hard_state.commit());
+    let uncommitted = replay.last_index().saturating_sub(replay.hard_state.commit());
     tracing::warn!(
-        uncommitted_entries_kept = dropped_nothing,
+        uncommitted_entries_kept = uncommitted,
         changes = changes.len(),
-        "forcing restart member as a cluster of its own"
+        "forcing restart member as a single-member cluster"
     );
     log.append_hard_state(&HardState { term: Some(term), commit: Some(last), ..replay.hard_state });
-    log.write().context("failed to write the log")?;
-    log.sync().context("failed to sync the log")?;
+    log.write().context("failed to write the WAL")?;
+    log.sync().context("failed to sync the WAL")?;
     Ok(())
 }
 
@@ -80,7 +78,7 @@ fn last_term(replay: &Replay) -> u64 {
     replay.entries.last().map_or(0, |entry| entry.term).max(replay.hard_state.term())
 }
 
-/// Removes everybody else, and makes this member a voter where it is none.
+/// Removes all other members, and makes this member a voter if it is not one.
 fn changes(
     cluster: &ClusterState,
     ids: BTreeSet<u64>,
@@ -97,7 +95,7 @@ fn changes(
             r#type: Some(ConfChangeType::ConfChangeAddNode as i32),
             node_id: Some(own),
             context: Some(
-                serde_json::to_vec(&context).context("failed to describe this member")?.into(),
+                serde_json::to_vec(&context).context("failed to serialize this member")?.into(),
             ),
             ..ConfChange::default()
         });
@@ -115,9 +113,9 @@ fn changes(
 mod tests {
     use super::*;
 
-    /// Others go, ids that are gone already are left alone, a learner becomes a voter.
+    /// Members that were already removed are skipped, and a learner becomes a voter.
     #[test]
-    fn everybody_else_is_removed() {
+    fn all_other_members_are_removed() {
         let cluster = ClusterState::new(1, 5);
         for id in [5, 6, 7] {
             cluster.put_member(Member { id, is_learner: id == 5, ..Member::default() });

@@ -1,6 +1,6 @@
-//! Joining a cluster that runs: its members tell who belongs to it, and that must be what the flags say.
+//! Joins a running cluster: fetches its member list and checks it against the flags.
 //!
-//! Asked over HTTP at the peer URLs, as etcd does it (`/members`, cluster id in a header), with TLS where they have it.
+//! As in etcd, the list comes from `/members` on a peer URL, over HTTP or HTTPS, with the cluster ID in a header.
 
 use super::error::{Context as _, Result, refuse};
 use crate::tls::TlsDialer;
@@ -17,50 +17,52 @@ use std::time::Duration;
 
 /// Header with the cluster id in hex.
 pub(super) const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
-/// Largest answer that is read, in bytes.
 const ANSWER_BYTES_MAX: usize = 1 << 20;
 /// Time limit for connecting to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for the response, as in etcd. It includes the member's DNS lookups for our certificate.
-const ANSWER_TIME: Duration = Duration::from_secs(10);
-/// How long a new member waits for the others to say whether it has run before. They usually are not running yet.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
+/// How long a new member waits for the others to report whether it has run before. Usually they are not running yet.
 const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends a `GET`; the connection lives as long as the answer is read.
+/// Sends a `GET`. The connection stays open until the response has been read.
 async fn get(dialer: &TlsDialer, peer_url: &str, path: &str) -> Result<Response<Incoming>> {
     let socket =
-        dialer.dial(peer_url, b"http/1.1", CONNECT_TIMEOUT).await.context("no connection")?;
+        dialer.dial(peer_url, b"http/1.1", CONNECT_TIMEOUT).await.context("failed to connect")?;
     let host = peer_url.split_once("://").map_or(peer_url, |(_, address)| address);
     let request = Request::get(path)
         .header(http::header::HOST, host)
         .body(Empty::<Bytes>::new())
-        .context("peer URL cannot be asked")?;
-    let (mut sender, driver) = http1::handshake(TokioIo::new(socket)).await.context("no answer")?;
+        .context("invalid peer URL")?;
+    let (mut sender, driver) =
+        http1::handshake(TokioIo::new(socket)).await.context("no response")?;
     tokio::spawn(driver);
-    let answer = tokio::time::timeout(ANSWER_TIME, sender.send_request(request)).await;
-    answer.context("no answer in time")?.context("no answer")
+    let answer = tokio::time::timeout(RESPONSE_TIMEOUT, sender.send_request(request)).await;
+    answer.context("request timed out")?.context("no response")
 }
 
-/// Asks one member for the list of members.
-async fn ask(dialer: &TlsDialer, peer_url: &str) -> Result<(u64, Vec<Member>)> {
+/// Fetches the cluster ID and the member list from one peer.
+async fn fetch_members(dialer: &TlsDialer, peer_url: &str) -> Result<(u64, Vec<Member>)> {
     let response = get(dialer, peer_url, "/members").await?;
     let id = response
         .headers()
         .get(CLUSTER_ID_HEADER)
-        .ok_or("no cluster id in the answer")
-        .context("answer")?;
+        .ok_or("the cluster ID header is missing")
+        .context("invalid response")?;
     let cluster_id = u64::from_str_radix(id.to_str().unwrap_or_default(), 16)
-        .context("cluster id is no hex number")?;
+        .context("cluster ID is not hexadecimal")?;
     let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
-    let body = tokio::time::timeout(ANSWER_TIME, body).await.context("answer broke off")?;
-    let body = body.context("answer broke off")?.to_bytes();
-    Ok((cluster_id, serde_json::from_slice(&body).context("answer is no list of members")?))
+    let body = tokio::time::timeout(RESPONSE_TIMEOUT, body)
+        .await
+        .context("timed out reading the response")?;
+    let body = body.context("failed to read the response")?.to_bytes();
+    Ok((cluster_id, serde_json::from_slice(&body).context("response is not a member list")?))
 }
 
-/// Finds the cluster that `existing` means, and this member in it by `own_urls`, its entry in `urls`.
+/// Fetches the existing cluster and this member's ID in it. `own_urls` is this member's entry in `urls`.
 ///
 /// # Errors
-/// No member answers, or the running cluster is not the one of the flags.
+/// No member responds, or the running cluster does not match the flags.
 pub(super) async fn find_cluster(
     dialer: &TlsDialer,
     urls: &InitialUrls,
@@ -68,7 +70,7 @@ pub(super) async fn find_cluster(
 ) -> Result<(InitialCluster, u64)> {
     let mut reason = "--initial-cluster names no other member".to_owned();
     for peer_url in urls.values().flatten().filter(|url| !own_urls.contains(url)) {
-        match ask(dialer, peer_url).await {
+        match fetch_members(dialer, peer_url).await {
             Ok((cluster_id, members)) => {
                 let (urls, own_urls) = (urls.clone(), own_urls.to_vec());
                 let check = move || check(cluster_id, members, &urls, &own_urls);
@@ -80,8 +82,8 @@ pub(super) async fn find_cluster(
         }
     }
     refuse!(
-        "cannot fetch cluster info from peer urls: {reason}. Is the cluster up, and is \
-         --initial-cluster-state=existing right?"
+        "cannot fetch cluster info from peer urls: {reason}. Check that the cluster is running and that \
+         --initial-cluster-state=existing is correct."
     )
 }
 
@@ -94,7 +96,7 @@ fn check(
 ) -> Result<(InitialCluster, u64)> {
     if members.len() != urls.len() {
         refuse!(
-            "member count is unequal: the cluster has {}, --initial-cluster {}. Use the line that `member add` printed.",
+            "member count is unequal: the cluster has {}, --initial-cluster lists {}. Use the value that `member add` printed.",
             members.len(),
             urls.len()
         );
@@ -140,16 +142,16 @@ fn find_by_address(members: &[&Member], listed: &[String]) -> Result<usize> {
         [] => refuse!("unmatched member while checking PeerURLs: no member has {listed}"),
         // A guess could give this process the identity of another member.
         _ => refuse!(
-            "{listed} in --initial-cluster resolves to several members. Use the line that `member add` printed."
+            "{listed} in --initial-cluster resolves to several members. Use the value that `member add` printed."
         ),
     }
 }
 
-/// A `new` start is refused where a running member knows this one as started: its data was lost, and as a new member
-/// it could vote a second time for what it has forgotten.
+/// Rejects `--initial-cluster-state=new` if a running member reports that this one has started before. Its data was lost
+/// then, and it could vote twice in the same term.
 ///
 /// # Errors
-/// The cluster runs already with this member in it.
+/// The cluster is already running with this member in it.
 pub(super) async fn refuse_if_bootstrapped(
     dialer: &TlsDialer,
     cluster: &InitialCluster,
@@ -157,7 +159,7 @@ pub(super) async fn refuse_if_bootstrapped(
 ) -> Result<()> {
     let others = cluster.members.iter().filter(|member| member.id != id);
     let asked = others.flat_map(|member| &member.peer_urls).map(|url| async move {
-        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, ask(dialer, url)).await.ok()?.ok()
+        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, fetch_members(dialer, url)).await.ok()?.ok()
     });
     let answers = futures::future::join_all(asked).await;
     for (cluster_id, members) in answers.into_iter().flatten() {
@@ -165,7 +167,7 @@ pub(super) async fn refuse_if_bootstrapped(
             members.iter().any(|member| member.id == id && !member.client_urls.is_empty());
         if cluster_id == cluster.cluster_id && is_started {
             refuse!(
-                "member {id:x} has already been bootstrapped. Its data is not here: remove the member, add it again \
+                "member {id:x} has already been bootstrapped. Its data directory is empty: remove the member, add it again \
                  and start it with --initial-cluster-state=existing."
             );
         }

@@ -1,4 +1,4 @@
-//! Which ports there are, what is served behind each, and the TLS of both sides; nothing is accepted here.
+//! Binds the client, peer and metrics ports and sets up their TLS. Connections are accepted elsewhere.
 
 use super::error::{Context as _, Result, refuse};
 use crate::api::Router;
@@ -14,26 +14,26 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Descriptors that are not for clients, as in etcd.
+/// File descriptors that clients may not use, as in etcd.
 const RESERVED_DESCRIPTORS: u64 = 150;
 
-/// Time for the head of an HTTP/1.1 request: etcd's `ReadHeaderTimeout`.
-const HEAD_TIME: Duration = Duration::from_secs(300);
-/// Shortest time between a client's pings where the flag is 0: grpc-go's own default, as with etcd.
+/// Timeout for the headers of an HTTP/1.1 request: etcd's `ReadHeaderTimeout`.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
+/// Minimum interval between client pings if the flag is 0. This is grpc-go's default, which etcd inherits.
 const PING_MIN_DEFAULT: Duration = Duration::from_secs(300);
-/// TLS of this member.
+/// The member's client and peer TLS configuration.
 pub(super) struct Tls {
     pub(super) client: Option<Arc<TlsKeeper>>,
     pub(super) peer: Option<Arc<TlsKeeper>>,
-    /// The address that peers are called from, where it is not the system's choice.
+    /// The source address of peer connections; `None` lets the kernel choose.
     source: Option<IpAddr>,
 }
 
 impl Tls {
-    /// Reads the files, and makes those of `--auto-tls`.
+    /// Loads the certificates, generating them for `--auto-tls`.
     ///
     /// # Errors
-    /// A file that cannot be used; its text names it.
+    /// A file is unusable. The message names it.
     pub(super) fn open(config: &Config, metrics: &Metrics) -> Result<Tls> {
         let security = &config.security;
         let fixtures = config.data_dir.join("fixtures");
@@ -48,7 +48,7 @@ impl Tls {
             client = Some(keeper("client", &security.client, security, pair, metrics)?);
         }
         let mut peer = None;
-        // Calls to peers need it even where the peer URLs are plain.
+        // Outgoing peer connections need TLS settings even if this member's peer URLs are plaintext.
         if !security.peer.is_empty() {
             let hosts = hosts(config.listen_peer_urls.iter());
             let folder = fixtures.join("peer");
@@ -58,14 +58,13 @@ impl Tls {
         Ok(Tls { client, peer, source: source(config) })
     }
 
-    /// How peers are called.
     pub(super) fn dialer(&self) -> TlsDialer {
         TlsDialer::new(self.peer.clone()).calling_from(self.source)
     }
 }
 
-/// The address that peers are called from: the first advertised one that others can see, with the gate
-/// `SetMemberLocalAddr`; else the system's choice. A member whose certificate names one address of several needs it.
+/// With the `SetMemberLocalAddr` gate, peer connections originate from the first advertised address that is neither loopback
+/// nor unspecified. A multi-homed member needs this if its certificate names only one address.
 fn source(config: &Config) -> Option<IpAddr> {
     if !config.feature_gates.is_on("SetMemberLocalAddr") {
         return None;
@@ -121,11 +120,11 @@ fn keeper(
         ([], hosts) => Allowed::Hosts(hosts.to_vec()),
         (names, _) => Allowed::CommonNames(names.to_vec()),
     };
-    // Members that made their own certificates cannot check each other's: etcd drops these flags without a word.
-    let is_blind = name == "peer" && is_self_signed;
-    if is_blind && (listener.client_cert_auth || listener.trusted_ca_file.is_some()) {
+    // Members cannot verify each other's self-signed certificates. etcd ignores these flags silently.
+    let is_unverified = name == "peer" && is_self_signed;
+    if is_unverified && (listener.client_cert_auth || listener.trusted_ca_file.is_some()) {
         tracing::warn!(
-            "--peer-auto-tls: members cannot verify each other, so --peer-client-cert-auth and --peer-trusted-ca-file have no effect; give the members certificates"
+            "--peer-auto-tls: members cannot verify each other, so --peer-client-cert-auth and --peer-trusted-ca-file have no effect; use certificates signed by a CA"
         );
     }
     let options = TlsOptions {
@@ -135,15 +134,15 @@ fn keeper(
             (Some(cert), Some(key)) => Some(Pair { cert: cert.clone(), key: key.clone() }),
             _ => None,
         },
-        trusted_ca: listener.trusted_ca_file.clone().filter(|_| !is_blind),
-        client_cert_auth: listener.client_cert_auth && !is_blind,
-        crl: listener.crl_file.clone().filter(|_| !is_blind),
-        allowed: if is_blind { Allowed::Any } else { allowed },
+        trusted_ca: listener.trusted_ca_file.clone().filter(|_| !is_unverified),
+        client_cert_auth: listener.client_cert_auth && !is_unverified,
+        crl: listener.crl_file.clone().filter(|_| !is_unverified),
+        allowed: if is_unverified { Allowed::Any } else { allowed },
         cipher_suites: security.cipher_suites.clone(),
         min_version: version(security.min_version),
         max_version: version(security.max_version),
         is_self_signed,
-        checks_address: !listener.skip_client_san_verification && !is_blind,
+        checks_address: !listener.skip_client_san_verification && !is_unverified,
         server_name: None,
     };
     tracing::info!(
@@ -157,12 +156,12 @@ fn keeper(
     TlsKeeper::open(options, metrics.clone()).with_context(|| format!("{name} TLS"))
 }
 
-/// A path for the log; empty where none is given, as etcd writes it.
+/// Formats an optional path for the log. As in etcd, an unset path is empty.
 fn shown(path: &Option<PathBuf>) -> std::path::Display<'_> {
     path.as_deref().unwrap_or(Path::new("")).display()
 }
 
-/// A port for clients. It listens, so that who calls a member that is starting waits for it, as with etcd.
+/// A client port. It listens from the start, so that, as with etcd, clients of a starting member wait instead of being refused.
 pub(super) struct ClientPort {
     address: String,
     serves: Serves,
@@ -171,12 +170,12 @@ pub(super) struct ClientPort {
 }
 
 impl ClientPort {
-    /// True for a port that a member serves before it is ready: whoever looks after it wants to know why it is not.
+    /// Metrics ports are served before the member is ready, so that an operator can see why it is not.
     pub(super) fn opens_early(&self) -> bool {
         self.serves == Serves::Metrics
     }
 
-    /// What is to be served, said in etcd's words.
+    /// Logs etcd's "serving" messages and returns the listener with its service.
     pub(super) fn open(self, router: &Router) -> (Listener, Opening<Router>) {
         let ClientPort { address, serves, acceptor, listener } = self;
         let traffic = serves.traffic();
@@ -198,7 +197,7 @@ impl ClientPort {
     }
 }
 
-/// Takes the ports for clients and metrics. One address under `http` and `https` is one port that speaks both.
+/// Binds the client and metrics ports. An address listed as both `http` and `https` becomes one port that serves both.
 ///
 /// # Errors
 /// A port is in use.
@@ -228,14 +227,14 @@ pub(super) fn bind_client_ports(config: &Config, tls: &Tls) -> Result<Vec<Client
             (Some(keeper), true) => Acceptor::with_tls(keeper.clone(), is_plain),
             _ => Acceptor::plain(),
         };
-        let socket = bind(url, config.socket_reuse_port).context("failed to take a port")?;
+        let socket = bind(url, config.socket_reuse_port).context("failed to bind a port")?;
         let listener = socket.listen().context("failed to listen")?;
         Ok(ClientPort { address: url.address.clone(), serves, acceptor, listener })
     };
     groups.into_iter().map(open).collect()
 }
 
-/// Takes the address of a URL, which an error names.
+/// Binds a URL's address. Errors include the URL.
 fn bind(url: &ListenUrl, reuse_port: bool) -> io::Result<Bound> {
     let address = match url.host_and_port() {
         Some((host, port)) => Address::Tcp(host, port),
@@ -243,7 +242,7 @@ fn bind(url: &ListenUrl, reuse_port: bool) -> io::Result<Bound> {
     };
     Listener::bind(address, reuse_port).map_err(|error| {
         let hint = if error.kind() == io::ErrorKind::AddrInUse {
-            ". Another process listens there: stop it or choose another port."
+            ". Another process is listening on this address: stop it or choose another port."
         } else {
             ""
         };
@@ -251,7 +250,7 @@ fn bind(url: &ListenUrl, reuse_port: bool) -> io::Result<Bound> {
     })
 }
 
-/// etcd's warnings about a plain URL beside certificates.
+/// Logs etcd's warnings for a plaintext URL that is configured together with certificates.
 fn warn_of_plain(url: &ListenUrl, listener: &ListenerSecurity, kind: &str) {
     if url.is_tls() {
         return;
@@ -270,10 +269,6 @@ fn warn_of_plain(url: &ListenUrl, listener: &ListenerSecurity, kind: &str) {
     }
 }
 
-/// Takes the ports for peers.
-///
-/// # Errors
-/// A port is in use.
 pub(super) fn bind_peer_ports(config: &Config, tls: &Tls) -> Result<Vec<(Bound, Acceptor)>> {
     let open = |url: &ListenUrl| {
         warn_of_plain(url, &config.security.peer, "peer");
@@ -281,13 +276,13 @@ pub(super) fn bind_peer_ports(config: &Config, tls: &Tls) -> Result<Vec<(Bound, 
             Some(keeper) if url.is_tls() => Acceptor::with_tls(keeper.clone(), false),
             _ => Acceptor::plain(),
         };
-        let socket = bind(url, config.socket_reuse_port).context("failed to take a port")?;
+        let socket = bind(url, config.socket_reuse_port).context("failed to bind a port")?;
         Ok((socket, acceptor))
     };
     config.listen_peer_urls.iter().map(open).collect()
 }
 
-/// Raises the limit of open descriptors as far as the system lets, and says how many connections clients may have.
+/// Raises the open file limit to the hard limit, and returns the maximum number of client connections.
 ///
 /// # Errors
 /// The limit leaves nothing for clients.
@@ -295,7 +290,7 @@ pub(super) fn connections_max() -> Result<usize> {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let limit = getrlimit(Resource::Nofile);
     let raised = Rlimit { current: limit.maximum, maximum: limit.maximum };
-    // Go's runtime does the same at its start; where it is not allowed the old limit holds.
+    // Go's runtime does the same at startup. If it is not permitted, the current limit applies.
     let limit = match setrlimit(Resource::Nofile, raised) {
         Ok(()) => limit.maximum,
         Err(_) => limit.current,
@@ -307,7 +302,7 @@ pub(super) fn connections_max() -> Result<usize> {
              {RESERVED_DESCRIPTORS}"
         );
     }
-    // A semaphore takes no more than that, and no machine has more.
+    // Stay within the capacity of a semaphore. No host allows more descriptors anyway.
     Ok(usize::try_from(limit - RESERVED_DESCRIPTORS).unwrap_or(usize::MAX).min(1 << 30))
 }
 
@@ -317,10 +312,10 @@ fn api_threads() -> usize {
     (cores / 2).clamp(1, 8)
 }
 
-/// Begins to listen on ports that were taken.
+/// Starts listening on bound ports.
 ///
 /// # Errors
-/// Another process was faster.
+/// Another process started listening on one of them first.
 pub(super) fn listen_all(bound: Vec<(Bound, Acceptor)>) -> Result<Vec<(Listener, Acceptor)>> {
     let listen = |(bound, acceptor): (Bound, Acceptor)| {
         Ok((bound.listen().context("failed to listen")?, acceptor))
@@ -328,7 +323,6 @@ pub(super) fn listen_all(bound: Vec<(Bound, Acceptor)>) -> Result<Vec<(Listener,
     bound.into_iter().map(listen).collect()
 }
 
-/// How client connections are served.
 pub(super) fn serve_options(config: &Config, connections_max: usize) -> ServeOptions {
     let (interval, timeout) = (config.grpc_keepalive_interval, config.grpc_keepalive_timeout);
     ServeOptions {
@@ -342,6 +336,6 @@ pub(super) fn serve_options(config: &Config, connections_max: usize) -> ServeOpt
         keepalive_timeout: timeout,
         reuse_port: config.socket_reuse_port,
         connections_max,
-        head_time: HEAD_TIME,
+        head_time: HEADER_TIMEOUT,
     }
 }

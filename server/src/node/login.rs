@@ -1,4 +1,4 @@
-//! How callers of this member prove who they are: from flags and key files to what the handlers use.
+//! Builds the authentication settings for the request handlers from flags and key files.
 
 use super::error::{Context as _, Result};
 use crate::api::{
@@ -9,10 +9,10 @@ use crate::config::{AuthToken, Config};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Reads the keys of signed tokens, if tokens are to be signed.
+/// Loads the JWT keys, if JWT is configured.
 ///
 /// # Errors
-/// A file cannot be read or holds no key of the right kind.
+/// A file is unreadable or does not contain a key of the required type.
 pub fn options(config: &Config, clock: SharedClock) -> Result<LoginOptions> {
     let tokens = match &config.auth_token {
         AuthToken::Simple => TokenKind::Simple,
@@ -27,15 +27,14 @@ pub fn options(config: &Config, clock: SharedClock) -> Result<LoginOptions> {
                 private_key: private_key.as_ref().map(read).transpose()?,
                 ttl: *ttl,
             };
-            let jwt = Jwt::new(options, clock).context("--auth-token cannot be used")?;
+            let jwt = Jwt::new(options, clock).context("invalid --auth-token")?;
             TokenKind::Jwt(Arc::new(jwt))
         }
     };
     Ok(LoginOptions { tokens, by_certificate: config.security.client.client_cert_auth })
 }
 
-/// What hashes and checks passwords, on so many threads. As etcd does, it takes the default for a cost that bcrypt does
-/// not have.
+/// Creates the bcrypt pool. As in etcd, an out-of-range cost is replaced by the default.
 pub fn passwords(config: &Config, threads: usize) -> Passwords {
     let mut cost = config.bcrypt_cost;
     if !(COST_MIN..=COST_MAX).contains(&cost) {

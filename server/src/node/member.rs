@@ -1,5 +1,5 @@
-//! A member without its sockets: state, raft, background tasks and request handlers. `run` puts it behind listeners, and
-//! the simulator on a simulated network and disk.
+//! A member without its sockets: state, raft, background tasks and request handlers. `run` adds real listeners, and the
+//! simulator adds a simulated network and disk.
 
 use super::background;
 use super::error::{Context as _, Result};
@@ -30,26 +30,22 @@ use std::time::Instant;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 
-/// Large responses that are read at a time, per core.
+/// Concurrent large reads per core.
 const LARGE_READS_PER_CORE: usize = 1;
 
-/// What a member runs on. Its data directory must already hold a log with these ids.
+/// The environment that a member runs in. Its data directory must already contain a WAL with these IDs.
 pub struct Platform {
-    /// The cluster's id.
     pub cluster_id: u64,
-    /// The member's id.
     pub member_id: u64,
     /// The connection to the peers.
     pub transport: SharedTransport,
     /// Monotonic and wall-clock time.
     pub clock: SharedClock,
-    /// The backend's options. Their disk also holds the log.
+    /// The WAL uses the same disk as the backend.
     pub backend: BackendOptions,
     /// The log's segment and queue sizes.
     pub wal_limits: WalLimits,
-    /// The number of CPU cores.
     pub cores: usize,
-    /// Where the member records its metrics.
     pub metrics: Metrics,
 }
 
@@ -68,7 +64,7 @@ impl Member {
     /// Opens the state, starts raft and the background tasks. A leader need not be known yet.
     ///
     /// # Errors
-    /// The state or the log cannot be used.
+    /// The database or the WAL is unusable.
     pub async fn start(
         config: Config,
         retention: AutoCompaction,
@@ -80,8 +76,9 @@ impl Member {
             let applier = open_state(&config, &platform, compactions)?;
             Result::Ok((config, platform, applier))
         };
-        let (config, platform, applier) =
-            quorate_threads::spawn_blocking(open).await.context("failed to read the state")??;
+        let (config, platform, applier) = quorate_threads::spawn_blocking(open)
+            .await
+            .context("failed to read the database")??;
         let state = applier.state().clone();
         let (stop, stopping) = watch::channel(false);
         let (compacted_sender, compacted) = watch::channel(state.store().compact_revision());
@@ -108,7 +105,7 @@ impl Member {
         context
             .raft
             .set_forward_handler(Arc::new(Forwarding { calls, state: context.state.clone() }));
-        background::spawn_asking(&mut tasks, &config, &context);
+        background::spawn_with_context(&mut tasks, &config, &context);
         Ok(Member { config, context, tasks, fatal, stop })
     }
 
@@ -124,13 +121,13 @@ impl Member {
         let name = self.config.name.clone();
         let urls: Vec<String> =
             self.config.advertise_client_urls.iter().map(ToString::to_string).collect();
-        let defence = self.config.defence.clone();
+        let safeguards = self.config.safeguards.clone();
         let check = CorruptionCheck { raft: raft.clone(), state: state.clone() };
         let times = self.context.metrics.server.request_times.clone();
         async move {
             let checked = async {
-                match defence.checks_at_start {
-                    true => check.at_start(defence.is_strict_at_start).await,
+                match safeguards.checks_at_start {
+                    true => check.at_start(safeguards.is_strict_at_start).await,
                     false => Ok(()),
                 }
             };
@@ -164,7 +161,7 @@ fn open_state(
     let auth = Arc::new(AuthStore::new(clock.clone(), config.auth_token_ttl));
     let mut applier =
         Applier::open(backend.clone(), cluster.clone(), auth, clock.clone(), compactions)
-            .context("failed to read the state")?;
+            .context("failed to read the database")?;
     applier.observe(Box::new(ApplyTimes::new(metrics.clone(), config.warning_apply_duration)));
     if config.force_new_cluster {
         let urls = &config.initial_advertise_peer_urls;
@@ -239,7 +236,7 @@ fn context(
     stop: watch::Receiver<bool>,
     compacted: watch::Receiver<i64>,
 ) -> SharedContext {
-    // One core stays free, so that logins cannot starve the requests they are for.
+    // Leave one core free, so that logins cannot starve other requests.
     let password_threads = platform.cores.saturating_sub(1).max(1);
     Arc::new(Context {
         raft,
@@ -260,12 +257,12 @@ fn context(
             stops_service_on_defrag: config.feature_gates.is_on("StopGRPCServiceOnDefrag"),
         },
         answers: AnswerBudget::new(
-            config.defence.answer_bytes_max,
+            config.safeguards.answer_bytes_max,
             LARGE_READS_PER_CORE * platform.cores,
             config.request_timeout(),
         ),
-        request_budget: RequestBudget::new(config.defence.request_bytes_max),
-        lease_ids: LeaseIds::anywhere(),
+        request_budget: RequestBudget::new(config.safeguards.request_bytes_max),
+        lease_ids: LeaseIds::random_start(),
         login,
         passwords: login::passwords(config, password_threads),
         http: HttpOptions {

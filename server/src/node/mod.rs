@@ -1,4 +1,4 @@
-//! A member from start to stop: data directory, state, log, listeners, background loops, and back in reverse.
+//! A member's lifecycle: opens the data directory, database, WAL, listeners and background tasks, and closes them in reverse.
 
 mod background;
 mod data_dir;
@@ -10,6 +10,7 @@ mod join;
 mod listeners;
 mod login;
 mod member;
+mod migration;
 mod observer;
 mod peer_listener;
 mod restore;
@@ -19,7 +20,6 @@ mod srv;
 mod state;
 mod stop;
 mod systemd;
-mod migration;
 mod watch_threads;
 
 pub use error::NodeError;

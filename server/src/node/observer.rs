@@ -1,4 +1,4 @@
-//! What raft, apply and peers measure, written into the metrics. Decides nothing.
+//! Records measurements from raft, apply and the peer transport as metrics.
 
 use crate::api::{SlowApply, Summarize};
 use crate::apply::{ApplyObserver, Outcome, Reply};
@@ -11,7 +11,7 @@ use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use std::time::{Duration, Instant};
 
-/// Counts for raft.
+/// Records raft's metrics.
 pub(super) struct MetricsObserver {
     pub(super) metrics: Metrics,
     /// `--heartbeat-interval`.
@@ -48,7 +48,7 @@ impl Observer for MetricsObserver {
     }
 
     fn heartbeat_sent(&self, since_last: Duration) {
-        // etcd's measure of a leader that is overloaded.
+        // etcd's criterion for an overloaded leader.
         if since_last > 2 * self.heartbeat {
             self.metrics.server.heartbeat_send_failures.inc();
         }
@@ -90,12 +90,12 @@ impl Observer for MetricsObserver {
     }
 }
 
-/// A member as labels name it.
+/// A member ID as a label value.
 fn hex(id: MemberId) -> String {
     format!("{id:x}")
 }
 
-/// Round trips to peers, which are few enough for a label to be looked up.
+/// Records peer round-trip times. Samples are rare, so looking up the label each time is cheap enough.
 pub(super) fn round_trips(metrics: &Metrics) -> HearRoundTrip {
     let times = metrics.network.peer_round_trip.clone();
     Box::new(move |peer, took| {
@@ -103,7 +103,7 @@ pub(super) fn round_trips(metrics: &Metrics) -> HearRoundTrip {
     })
 }
 
-/// Counts for apply, with the clock that apply itself may not read.
+/// Times applied entries. The state machine must be deterministic and cannot read the clock itself.
 pub(super) struct ApplyTimes {
     metrics: Metrics,
     /// `--warning-apply-duration`.
@@ -147,7 +147,7 @@ impl ApplyObserver for ApplyTimes {
     fn applied(&mut self, request: &InternalRaftRequest, outcome: &Outcome) {
         let took = self.started.elapsed();
         let kind = RequestKind::of(request);
-        // To be told that a revision is compacted is an answer like any other, as in etcd.
+        // As in etcd, a "compacted" error counts as a success.
         let is_success = matches!(outcome, Ok(_) | Err(EtcdError::Compacted));
         self.metrics.server.apply_times.observe(kind, is_success, took);
         self.count_leases(kind, outcome);

@@ -1,6 +1,6 @@
-//! The peer port: members talk gRPC here, and may ask over plain HTTP who belongs to the cluster.
+//! The peer port: serves the gRPC peer protocol and the HTTP `/members` endpoint.
 //!
-//! Nothing of the client API is served here, as in etcd since 3.6.
+//! As in etcd 3.6 and later, it does not serve the client API.
 
 use super::join::CLUSTER_ID_HEADER;
 use crate::cluster::{ClusterState, Member};
@@ -24,12 +24,12 @@ use tokio::task::JoinSet;
 use tonic::Status;
 use tower::Service;
 
-/// Bytes a peer may send on one stream, and on one connection, before it must wait.
+/// HTTP/2 flow control windows in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
 const CONNECTION_WINDOW: u32 = 16 << 20;
-/// Connections at a time. Each peer has two, and asks over a few more.
+/// Each peer keeps two connections and briefly opens a few more.
 const CONNECTIONS_MAX: usize = 1024;
-/// Time for the head of an HTTP/1.1 request.
+/// Timeout for the headers of an HTTP/1.1 request.
 const HEADER_READ_TIME: Duration = Duration::from_secs(10);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
@@ -42,7 +42,7 @@ struct PeerRouter {
     cluster: Arc<ClusterState>,
 }
 
-/// Begins to accept peers.
+/// Starts accepting peer connections.
 pub(super) fn open(
     tasks: &mut JoinSet<()>,
     listeners: Vec<(Listener, Acceptor)>,
@@ -56,10 +56,10 @@ pub(super) fn open(
 }
 
 async fn accept(listener: Listener, acceptor: Acceptor, router: PeerRouter) {
-    let places = Arc::new(Semaphore::new(CONNECTIONS_MAX));
+    let permits = Arc::new(Semaphore::new(CONNECTIONS_MAX));
     let mut connections = JoinSet::new();
     loop {
-        let Ok(place) = places.clone().acquire_owned().await else { return };
+        let Ok(permit) = permits.clone().acquire_owned().await else { return };
         tokio::select! {
             incoming = listener.accept_any() => match incoming {
                 Ok(incoming) => {
@@ -68,7 +68,7 @@ async fn accept(listener: Listener, acceptor: Acceptor, router: PeerRouter) {
                         if let Some(socket) = incoming.admit(&acceptor).await {
                             serve(TokioIo::new(socket), router).await;
                         }
-                        drop(place);
+                        drop(permit);
                     });
                 }
                 Err(error) => {

@@ -1,14 +1,14 @@
-//! `quorate-server restore FILE`: the flags of `etcdutl snapshot restore` in front of the code of `etcd-files`.
+//! `quorate-server restore FILE`: passes the flags of `etcdutl snapshot restore` to `quorate_etcd_files`.
 
 use super::error::{Context as _, Result, refuse};
 use crate::config::RestoreArgs;
 use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, RestoreOptions};
 use std::path::{Path, PathBuf};
 
-/// Makes a data directory from a snapshot file.
+/// Creates a data directory from a snapshot file.
 ///
 /// # Errors
-/// The flags contradict each other, the file is damaged, or the directory is not empty; then nothing is left behind.
+/// The flags conflict, the file is damaged, or the directory is not empty. Nothing is left behind.
 pub fn restore(args: &RestoreArgs) -> Result<()> {
     if args.bump_revision > 0 && !args.mark_compacted {
         refuse!("--mark-compacted required if --revision-bump > 0");

@@ -9,7 +9,7 @@ use super::observer::round_trips;
 use super::peer_listener;
 use super::signals::{StopSignal, StopSignals};
 use super::state::backend_options;
-use super::stop::{Ended, end_of, finish_calls, hand_over};
+use super::stop::{Ended, drain_requests, transfer_leadership, wait_for_stop};
 use crate::api::Router;
 use crate::clock::SystemClock;
 use crate::config::Config;
@@ -24,14 +24,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 
-/// Runs a member until a signal, its removal from the cluster, or a fault ends it. Returns the signal.
+/// Runs a member until it receives a signal, is removed from the cluster, or fails. Returns the signal, if any.
 ///
 /// # Errors
-/// Whatever kept the member from starting or going on; the text says what to do.
+/// The member could not start or continue. The message says what to do.
 pub fn run(config: Config) -> Result<Option<StopSignal>> {
     tracing::info!(args = ?std::env::args().collect::<Vec<_>>(), "Running: ");
     log_start(&config);
-    // Raft, peers and background work. Clients are served by threads of their own.
+    // This runtime runs raft, peers and background tasks. Clients are served by separate threads.
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(raft_threads())
         .thread_name("raft")
@@ -39,7 +39,7 @@ pub fn run(config: Config) -> Result<Option<StopSignal>> {
         .build()
         .context("failed to start the runtime")?;
     let outcome = runtime.block_on(run_member(config));
-    // Nothing that is left may keep a stopping process up.
+    // Leftover tasks must not delay the exit.
     runtime.shutdown_timeout(Duration::from_millis(100));
     outcome
 }
@@ -48,7 +48,7 @@ fn cores() -> usize {
     std::thread::available_parallelism().map_or(2, usize::from)
 }
 
-/// Raft's work is one pipeline: more threads than two only wake each other.
+/// Raft is a single pipeline, so more than two threads only add wakeups.
 fn raft_threads() -> usize {
     if cores() > 2 { 2 } else { 1 }
 }
@@ -82,15 +82,15 @@ fn log_start(config: &Config) {
     }
     if config.name == "default" {
         tracing::warn!(
-            "'default' is the name of this member; give every member a name of its own with --name"
+            "this member is named 'default'; give each member a unique name with --name"
         );
     }
     if config.unsafe_no_fsync {
-        tracing::warn!("--unsafe-no-fsync: acknowledged writes are lost with the machine");
+        tracing::warn!("--unsafe-no-fsync: acknowledged writes are lost if the host crashes");
     }
 }
 
-/// A member with what only a real process has.
+/// A member plus the parts that the simulator does not have.
 struct Server {
     member: Member,
     /// Turns true when no more requests are accepted.
@@ -100,8 +100,8 @@ struct Server {
 }
 
 async fn run_member(config: Config) -> Result<Option<StopSignal>> {
-    let mut signals = StopSignals::new().context("failed to take over signals")?;
-    // Ports first: a port in use must leave the data directory untouched.
+    let mut signals = StopSignals::new().context("failed to install signal handlers")?;
+    // Bind first, so that a port conflict leaves the data directory untouched.
     let connections_max = listeners::connections_max()?;
     let metrics = Metrics::new(config.metrics_extensive);
     metrics.server.show_features(config.feature_gates.all());
@@ -116,7 +116,7 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
         }
     };
     let context = server.member.context.clone();
-    let router = Router::new(context.clone()).context("failed to make the JSON gateway")?;
+    let router = Router::new(context.clone()).context("failed to create the JSON gateway")?;
     let shards = Shards::start(
         &listeners::serve_options(&server.member.config, connections_max),
         &server.closing.subscribe(),
@@ -128,7 +128,7 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     server.open(&shards, &router, early_ports);
     let ended = tokio::select! {
         checked = server.member.joined() => checked.err().map(|error| Ended::Fatal(Fatal::new(error))),
-        ended = end_of(&server.member, &mut signals) => Some(ended),
+        ended = wait_for_stop(&server.member, &mut signals) => Some(ended),
     };
     if let Some(ended) = ended {
         return server.stop(shards, ended).await;
@@ -138,10 +138,10 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     super::systemd::notify_ready();
     let (raft, fault) = (context.raft.clone(), server.member.fatal.clone());
     server.member.tasks.spawn(super::systemd::keep_watchdog(async move || {
-        // A blocked runtime does not get here, and a member with a fault is about to end.
+        // A blocked runtime never gets here, and a member with a fatal error is about to exit.
         raft.wait_applied(raft.applied_index()).await && fault.borrow().is_none()
     }));
-    let ended = end_of(&server.member, &mut signals).await;
+    let ended = wait_for_stop(&server.member, &mut signals).await;
     server.stop(shards, ended).await
 }
 
@@ -158,7 +158,7 @@ async fn start(
     let clock = SystemClock::shared();
     let login = login::options(&config, clock.clone())?;
     let data_dir = data_dir::open(&config, &tls.dialer()).await?;
-    // Reading the log may take long. Peers that call meanwhile wait, as with etcd, and need not be told to call again.
+    // Reading the WAL can take long. Listen first so that, as with etcd, peers wait instead of reconnecting.
     let peer_listeners = listeners::listen_all(peer_sockets)?;
     let DataDir { cluster_id, member_id, .. } = data_dir;
     let identity = Identity { cluster_id, member_id };
@@ -183,7 +183,7 @@ async fn start(
 }
 
 impl Server {
-    /// Serves the ports from now on.
+    /// Starts serving the ports.
     fn open(&mut self, shards: &Arc<Shards<Router>>, router: &Router, ports: Vec<ClientPort>) {
         for port in ports {
             let (listener, opening) = port.open(router);
@@ -192,7 +192,7 @@ impl Server {
         }
     }
 
-    /// Hands leadership over, closes the listeners, stops raft, makes the state durable.
+    /// Transfers leadership, closes the listeners, stops raft and flushes the database.
     async fn stop(
         mut self,
         shards: Arc<Shards<Router>>,
@@ -201,7 +201,7 @@ impl Server {
         let (fault, signal) = match ended {
             Ended::Signal(signal) => {
                 tracing::info!(%signal, "received signal; shutting down");
-                hand_over(&self.member.context.raft).await;
+                transfer_leadership(&self.member.context.raft).await;
                 (None, Some(signal))
             }
             Ended::Removed(delay) => {
@@ -217,20 +217,20 @@ impl Server {
         tracing::info!(name = self.member.config.name, "closing etcd server");
         self.closing.send_replace(true);
         if fault.is_none() {
-            finish_calls(&self.member.context.raft).await;
+            drain_requests(&self.member.context.raft).await;
         }
         self.member.halt().await;
         let threads =
             tokio::task::spawn_blocking(move || Arc::into_inner(shards).map(Shards::join));
-        threads.await.context("serving threads")?;
+        threads.await.context("failed to stop the serving threads")?;
         let backend = self.member.context.state.backend.clone();
         if let Some(fault) = fault {
             refuse!("{fault}");
         }
         tokio::task::spawn_blocking(move || backend.close())
             .await
-            .context("failed to close the state")?
-            .context("failed to close the state")?;
+            .context("failed to close the database")?
+            .context("failed to close the database")?;
         tracing::info!(name = self.member.config.name, "closed etcd server");
         Ok(signal)
     }

@@ -1,5 +1,5 @@
-//! Bootstrap through DNS: SRV records name the members (`--discovery-srv`), and the record that leads to this member's
-//! own address is its own. Where records come from is the system's resolver configuration.
+//! Bootstrap through DNS SRV records (`--discovery-srv`), using the system's resolver configuration. A member recognizes
+//! its own record by the address that it resolves to.
 //!
 //! Source: `etcd:client/pkg/srv/srv.go`, `etcd:server/embed/config.go` (`GetDNSClusterNames`).
 
@@ -12,7 +12,7 @@ use std::net::IpAddr;
 /// Scheme and service of the records.
 const SERVICES: [(&str, &str); 2] = [("https", "etcd-server-ssl"), ("http", "etcd-server")];
 
-/// Where the members of a service are; without the dot at the end of their names.
+/// Returns the SRV targets of a service, without trailing dots.
 async fn targets(dns: &Dns, service: &str, domain: &str) -> Result<Vec<Target>> {
     let name = format!("_{service}._tcp.{domain}");
     let found = dns.targets(&name).await;
@@ -30,10 +30,10 @@ async fn addresses(dns: &Dns, host: &str) -> Vec<IpAddr> {
     })
 }
 
-/// The initial cluster that DNS describes, with this member under `name`.
+/// Builds the initial cluster from DNS, with this member under `name`.
 ///
 /// # Errors
-/// DNS does not answer, knows no members, or not this one.
+/// DNS does not respond, lists no members, or does not list this one.
 pub(super) async fn initial_cluster(
     dns: &Dns,
     (domain, service_name): (&str, &str),
@@ -68,9 +68,9 @@ pub(super) async fn initial_cluster(
             tracing::info!(url, "got bootstrap from DNS for etcd-server");
             match mine {
                 Some((own_scheme, _)) if *own_scheme != scheme => reasons.push(format!(
-                    "bootstrap url {url} has another scheme than --initial-advertise-peer-urls"
+                    "bootstrap url {url} has a different scheme from --initial-advertise-peer-urls"
                 )),
-                // By the name that DNS has for it, all members compute the same ids.
+                // Use the DNS name, so that all members compute the same IDs.
                 Some(_) => members.entry(name.to_owned()).or_default().push(url),
                 None => {
                     members.insert(n_others.to_string(), vec![url]);
@@ -84,7 +84,7 @@ pub(super) async fn initial_cluster(
     }
     if !members.contains_key(name) {
         refuse!(
-            "cannot find local etcd member {name:?} in SRV records. One of them must lead to \
+            "cannot find local etcd member {name:?} in SRV records. One of them must resolve to \
              --initial-advertise-peer-urls ({}).",
             advertised.join(",")
         );
@@ -93,7 +93,7 @@ pub(super) async fn initial_cluster(
     Ok(members)
 }
 
-/// Scheme, host and port of a URL that was checked.
+/// Splits a validated URL into scheme, host and port.
 fn parts(url: &str) -> Option<(&str, &str, u16)> {
     let (scheme, address) = url.split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
@@ -151,7 +151,7 @@ mod tests {
         answer
     }
 
-    /// The record that leads to the member's own address is its own; the others get numbers for names.
+    /// The member finds its own record by address. The others are named by number.
     #[tokio::test]
     async fn records_make_a_cluster() {
         let dns = serve_dns().await;
@@ -164,9 +164,9 @@ mod tests {
         assert_eq!(members, wanted);
     }
 
-    /// A member that DNS does not name, and a domain without records, are refused in etcd's words.
+    /// A member without a record and a domain without records fail with etcd's messages.
     #[tokio::test]
-    async fn strangers_are_refused() {
+    async fn unlisted_members_are_rejected() {
         let dns = serve_dns().await;
         let stranger = ["http://127.0.0.9:2380".to_owned()];
         let error = initial_cluster(&dns, ("example.test", "prod"), "me", &stranger).await;

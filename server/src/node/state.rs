@@ -1,4 +1,4 @@
-//! How a member's state is opened. What is in it is not looked at here.
+//! Opens a member's database, and defragments it at startup if configured.
 
 use super::error::{Context as _, Result};
 use crate::config::Config;
@@ -7,7 +7,7 @@ use crate::storage::{Backend, BackendOptions, Batch, Keyspace, SyncPolicy};
 use crate::types::{STORAGE_VERSION, STORAGE_VERSION_ROW};
 use std::sync::Arc;
 
-/// Options that the flags ask for.
+/// Backend options from the flags.
 ///
 /// # Errors
 /// `--storage-engine` names no engine.
@@ -21,10 +21,10 @@ pub fn backend_options(config: &Config) -> Result<BackendOptions> {
     })
 }
 
-/// Opens the state, or makes an empty one.
+/// Opens the database, or creates an empty one.
 ///
 /// # Errors
-/// It is damaged, another engine's, or the disk failed.
+/// It is damaged or belongs to a different engine, or the disk failed.
 pub(super) fn open_backend(
     config: &Config,
     options: BackendOptions,
@@ -36,19 +36,19 @@ pub(super) fn open_backend(
         ..options
     };
     let backend = Backend::open(&config.state_path().join("state"), options)
-        .context("the state cannot be used")?;
+        .context("cannot open the database")?;
     let version =
-        backend.get(Keyspace::Meta, STORAGE_VERSION_ROW).context("failed to read the state")?;
+        backend.get(Keyspace::Meta, STORAGE_VERSION_ROW).context("failed to read the database")?;
     if version.is_none() {
         let mut batch = Batch::housekeeping();
         batch.put(Keyspace::Meta, STORAGE_VERSION_ROW, STORAGE_VERSION);
-        backend.write(batch).context("failed to write the state")?;
+        backend.write(batch).context("failed to write the database")?;
     }
     defragment_at_start(config, &backend)?;
     Ok(backend)
 }
 
-/// `--bootstrap-defrag-threshold-megabytes`: only where enough would be gained.
+/// Defragments if that frees at least `--bootstrap-defrag-threshold-megabytes`.
 fn defragment_at_start(config: &Config, backend: &Backend) -> Result<()> {
     if backend.sizes().total_bytes.saturating_sub(backend.sizes().in_use_bytes)
         < config.bootstrap_defrag_threshold_bytes

@@ -1,5 +1,4 @@
-//! How a member comes to its end: what ends it, and what it still owes its clients and its cluster. The order in which its
-//! parts are taken down is decided in `run`.
+//! Graceful shutdown: what triggers it, draining requests and transferring leadership. `run` decides the order of the steps.
 
 use super::member::Member;
 use super::signals::{StopSignal, StopSignals};
@@ -8,15 +7,16 @@ use crate::apply::Outcome;
 use crate::raft::{Fatal, Raft};
 use std::time::Duration;
 
-/// Time that a leader gives its successor at SIGTERM.
-const HAND_OVER_TIME: Duration = Duration::from_millis(500);
-/// Time that a member has to tell the others of its own removal. One that hears of it from them ends at once, as in etcd.
+/// Timeout for the leadership transfer on SIGTERM.
+const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
+/// How long a member keeps running after applying its own removal, so that the others learn of it. As in etcd, a member
+/// that learns of its removal from a peer exits immediately.
 const REMOVED_TIME: Duration = Duration::from_secs(1);
-/// Time that calls under way have for their outcome once the listeners are closed.
-const FINISH_TIME: Duration = Duration::from_secs(1);
-/// A stopping member looks so often, and so many times, for proposals: what has come may not have been proposed yet.
+/// How long in-flight requests may take once the listeners are closed.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
+/// Draining ends after `QUIET_POLLS` polls in a row find no proposals. A request that has arrived may not be proposed yet.
 const QUIET_TIME: Duration = Duration::from_millis(10);
-const QUIET_LOOKS: usize = 3;
+const QUIET_POLLS: usize = 3;
 
 /// Why a member stops.
 #[derive(Debug)]
@@ -37,14 +37,14 @@ impl Member {
             () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => Ended::Removed(Duration::ZERO),
             () = own_removal(&self.context) => Ended::Removed(REMOVED_TIME),
             fault = async { fatal.wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()) } => {
-                Ended::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped by itself")))
+                Ended::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped unexpectedly")))
             }
         }
     }
 }
 
 /// Waits for whatever stops a running member.
-pub(super) async fn end_of(member: &Member, signals: &mut StopSignals) -> Ended {
+pub(super) async fn wait_for_stop(member: &Member, signals: &mut StopSignals) -> Ended {
     tokio::select! {
         signal = signals.next() => Ended::Signal(signal),
         ended = member.ended() => ended,
@@ -62,30 +62,32 @@ async fn own_removal(context: &SharedContext) {
     }
 }
 
-/// Waits until what was proposed has its outcome: whoever asked before the listeners were closed is answered, as with etcd.
-pub(super) async fn finish_calls(raft: &Raft<Outcome>) {
+/// Waits for pending proposals so that, as in etcd, requests accepted before the listeners closed get a response.
+pub(super) async fn drain_requests(raft: &Raft<Outcome>) {
     let finished = async {
         let mut quiet = 0;
-        while quiet < QUIET_LOOKS {
+        while quiet < QUIET_POLLS {
             tokio::time::sleep(QUIET_TIME).await;
             let is_quiet = raft.status().pending_proposals == 0;
             quiet = if is_quiet { quiet + 1 } else { 0 };
         }
     };
-    if tokio::time::timeout(FINISH_TIME, finished).await.is_err() {
-        tracing::warn!("calls are left without an answer");
+    if tokio::time::timeout(DRAIN_TIMEOUT, finished).await.is_err() {
+        tracing::warn!(
+            "timed out waiting for in-flight requests; shutting down without responding to them"
+        );
     }
 }
 
-/// Makes the best follower the leader, where this member leads and there is one.
-pub(super) async fn hand_over(raft: &Raft<Outcome>) {
+/// If this member is the leader, transfers leadership to the best follower.
+pub(super) async fn transfer_leadership(raft: &Raft<Outcome>) {
     if !raft.is_leader() {
         return;
     }
     let Some(successor) = raft.best_successor() else { return };
-    match tokio::time::timeout(HAND_OVER_TIME, raft.transfer_leader(successor)).await {
+    match tokio::time::timeout(TRANSFER_TIMEOUT, raft.transfer_leader(successor)).await {
         Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "leadership was not handed over"),
-        Err(_) => tracing::warn!("leadership was not handed over in time"),
+        Ok(Err(error)) => tracing::warn!(%error, "failed to transfer leadership"),
+        Err(_) => tracing::warn!("leadership transfer timed out"),
     }
 }

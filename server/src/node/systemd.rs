@@ -1,8 +1,7 @@
-//! Talks to systemd, where the member was started as a unit of type notify: ready, stopping, and alive for its watchdog.
+//! Sends readiness and watchdog notifications to systemd when the member runs as a `Type=notify` unit.
 
 use quorate_host::ServiceManager;
 
-/// Tells that clients are served.
 pub(super) fn notify_ready() {
     let manager = ServiceManager::of_the_environment();
     if !manager.is_there() {
@@ -15,8 +14,7 @@ pub(super) fn notify_ready() {
     }
 }
 
-/// Gives signs of life, twice in the time that systemd grants, as long as `is_alive` answers yes. A member that hangs
-/// gives none and is started again.
+/// Pings the watchdog twice per timeout while `is_alive` returns true. A hung member stops pinging, and systemd restarts it.
 pub(super) async fn keep_watchdog(is_alive: impl AsyncFn() -> bool) {
     let manager = ServiceManager::of_the_environment();
     let Some(time) = manager.watchdog_time() else { return };
@@ -28,7 +26,7 @@ pub(super) async fn keep_watchdog(is_alive: impl AsyncFn() -> bool) {
                 }
             }
             _ => tracing::warn!(
-                "no sign of life for the init daemon: this member does not answer itself"
+                "skipping watchdog notification to init daemon: this member failed its liveness check"
             ),
         }
         tokio::time::sleep(time / 2).await;

@@ -15,42 +15,39 @@ const PERIODIC_INTERVAL_MAX: Duration = Duration::from_secs(3600);
 /// Samples of the revision per interval in periodic mode.
 const SAMPLES_PER_INTERVAL: u32 = 10;
 
-/// How much history is kept.
+/// How much history to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// All of it.
     Off,
-    /// That of this much time.
     Periodic(Duration),
-    /// This many revisions.
     Revisions(i64),
 }
 
 /// A retention that is neither a number nor a duration.
 #[derive(Debug, thiserror::Error)]
 #[error(
-    "invalid --auto-compaction-retention {0:?}: a number of hours or revisions, or a duration such as 30m, is needed"
+    "invalid --auto-compaction-retention {0:?}: expected a number of hours or revisions, or a duration such as 30m"
 )]
 pub struct RetentionError(String);
 
 impl AutoCompaction {
-    /// Reads the two flags. A bare number means hours in periodic mode.
+    /// Parses the mode and retention flags. In periodic mode, a bare number means hours.
     ///
     /// # Errors
-    /// The retention has another form.
+    /// The retention is neither a number nor a duration.
     pub fn parse(mode: &str, retention: &str) -> Result<AutoCompaction, RetentionError> {
         let wrong = || RetentionError(retention.to_owned());
         let number = retention.parse::<u32>().ok();
         match (mode, number) {
             (_, Some(0)) => Ok(AutoCompaction::Off),
             ("revision", Some(revisions)) => Ok(AutoCompaction::Revisions(revisions.into())),
-            // etcd takes a duration for its nanoseconds, and so keeps all there ever was.
+            // etcd converts the duration to nanoseconds and keeps that many revisions, which is effectively all.
             ("revision", None) => {
                 let period = parse_duration(retention).ok_or_else(wrong)?;
                 let revisions = i64::try_from(period.as_nanos()).unwrap_or(i64::MAX);
                 tracing::warn!(
-                    "--auto-compaction-retention={retention} is a duration, and --auto-compaction-mode=revision counts \
-                     revisions: {revisions} are kept, which is no compaction. Is --auto-compaction-mode=periodic meant?"
+                    "--auto-compaction-retention={retention} is a duration, but --auto-compaction-mode=revision counts \
+                     revisions: {revisions} are kept, so nothing will be compacted. Did you mean --auto-compaction-mode=periodic?"
                 );
                 Ok(AutoCompaction::Revisions(revisions))
             }
@@ -78,7 +75,7 @@ impl AutoCompaction {
 async fn run_periodic(period: Duration, raft: &Raft<Outcome>, state: &State) {
     let interval = period.min(PERIODIC_INTERVAL_MAX);
     let pause = interval / SAMPLES_PER_INTERVAL;
-    // Samples that cover the period; the oldest is as old as what may go.
+    // The samples span the retention period, so the oldest is the revision to compact to.
     let n_samples = (period.as_nanos() / pause.as_nanos().max(1)).max(1) as usize;
     let mut samples = VecDeque::with_capacity(n_samples + 1);
     let mut until_next = 0;
@@ -89,7 +86,7 @@ async fn run_periodic(period: Duration, raft: &Raft<Outcome>, state: &State) {
             continue;
         }
         let oldest = samples.pop_front().unwrap_or_default();
-        // What failed, or was another leader's until now, is due at the next sample.
+        // After a failure, or while another member leads, try again at the next sample.
         if until_next == 0 && compact(raft, state, oldest).await {
             until_next = SAMPLES_PER_INTERVAL;
         }
@@ -104,7 +101,7 @@ async fn run_revisions(keep: i64, raft: &Raft<Outcome>, state: &State) {
     }
 }
 
-/// Compacts on the leader; false where it was not this member's to do, or failed.
+/// Returns false if this member is not the leader or the compaction failed.
 async fn compact(raft: &Raft<Outcome>, state: &State, revision: i64) -> bool {
     if raft.leader() != Some(state.cluster.local_id()) {
         return false;
@@ -129,7 +126,7 @@ async fn compact(raft: &Raft<Outcome>, state: &State, revision: i64) -> bool {
 mod tests {
     use super::*;
 
-    /// The two flags together, as etcd reads them.
+    /// The flags are interpreted as in etcd.
     #[test]
     fn retentions() {
         let parse = |mode, retention| AutoCompaction::parse(mode, retention).unwrap();

@@ -1,4 +1,4 @@
-//! The physical part of compactions, in small steps with pauses, on a thread of its own.
+//! Physically deletes compacted revisions on a dedicated thread, in small batches with pauses.
 
 use crate::clock::SharedClock;
 use crate::metrics::StoreMetrics;
@@ -9,26 +9,24 @@ use std::time::{Duration, Instant};
 use tokio::sync::mpsc::Receiver;
 use tokio::sync::watch;
 
-/// Compactions that wait. One more makes apply wait: a cluster that compacts faster than it can remove must slow down.
+/// Maximum queued compactions. A full queue blocks apply, which slows a cluster that compacts faster than it can delete.
 pub const COMPACTION_QUEUE: usize = 1024;
 
-/// How fast rows are removed, and where it is noted.
 #[derive(Clone)]
 pub struct CompactorOptions {
     /// `--compaction-batch-limit`: revisions per step.
     pub batch_limit: NonZeroUsize,
     /// `--compaction-sleep-interval`: pause between steps.
     pub pause: Duration,
-    /// Where times and rows are counted.
     pub metrics: StoreMetrics,
-    /// Tells when a compaction ended.
+    /// Provides the timestamp of the last compaction.
     pub clock: SharedClock,
 }
 
-/// Starts the thread. `done` gets the revision of every finished compaction, `fatal` the error that ends the member.
+/// Starts the thread. `done` receives the revision of each finished compaction, and `fatal` an error that stops the member.
 ///
 /// # Errors
-/// The system gives no thread.
+/// The thread cannot be created.
 pub fn spawn_compactor(
     mut queue: Receiver<Compaction>,
     options: CompactorOptions,
@@ -57,7 +55,7 @@ fn milliseconds(time: Duration) -> f64 {
     time.as_secs_f64() * 1000.0
 }
 
-/// False when the member stops; the next start takes the compaction up again.
+/// Returns false if the member is stopping. The next start resumes the compaction.
 fn run(
     mut compaction: Compaction,
     options: &CompactorOptions,

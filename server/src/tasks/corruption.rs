@@ -1,8 +1,8 @@
-//! Whether all members hold the same data: hashes are compared at the start, from time to time, and after compactions.
-//! The minority gets the CORRUPT alarm, under which the cluster takes no more writes.
+//! Corruption checks: compares the members' data hashes at startup, periodically and after compactions. Members in the
+//! minority get the CORRUPT alarm, which makes the cluster reject writes.
 //!
-//! Follows `etcd:server/etcdserver/corrupt.go`, with one difference: etcd blames whoever differs from the leader, and
-//! refuses the start of a healthy member beside a damaged one; here the majority is right.
+//! Follows `etcd:server/etcdserver/corrupt.go`, except that the majority decides. etcd blames whoever differs from the
+//! leader, and does not let a healthy member start next to a corrupt one.
 
 use crate::apply::{Outcome, State};
 use crate::raft::{ForwardError, Raft};
@@ -20,16 +20,16 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// The number under which members ask each other for hashes.
-pub const HASH_QUESTION: u32 = 16;
-/// Time that a member has for its hash; a large state takes seconds.
-const ANSWER_TIME: Duration = Duration::from_secs(7);
+/// The forwarded-request kind for hash requests between members.
+pub const HASH_REQUEST: u32 = 16;
+/// Timeout for a peer's hash. Hashing a large database takes seconds.
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 
-/// Other members hold other data at the same revision.
+/// Other members have different data at the same revision.
 #[derive(Debug, thiserror::Error)]
 #[error(
     "found data inconsistency with peers: this member's hash at revision {revision} differs from that of {differing} of \
-     {asked} members that answered. Remove this member, delete its data directory and add it again; the others go on."
+     {asked} members that responded. Remove this member, delete its data directory and add it again. The other members keep running."
 )]
 pub struct Inconsistent {
     revision: i64,
@@ -37,11 +37,11 @@ pub struct Inconsistent {
     asked: usize,
 }
 
-/// Answers another member's question.
+/// Serves another member's hash request.
 ///
 /// # Errors
-/// The revision is compacted or lies in the future; the text says which.
-pub async fn answer_hash_question(state: Arc<State>, body: Bytes) -> Result<Bytes, String> {
+/// The revision is compacted or in the future.
+pub async fn serve_hash_request(state: Arc<State>, body: Bytes) -> Result<Bytes, String> {
     let request = HashKvRequest::decode(body).map_err(|error| error.to_string())?;
     let hash = hash(&state, request.revision).await?;
     Ok(response(&state, &hash).encode_to_vec().into())
@@ -65,15 +65,13 @@ async fn hash(state: &State, revision: i64) -> Result<KvHash, String> {
 
 /// Compares this member's data with that of the others.
 pub struct CorruptionCheck {
-    /// To reach the others, and to propose alarms.
     pub raft: Raft<Outcome>,
-    /// What is hashed.
     pub state: Arc<State>,
 }
 
 impl CorruptionCheck {
-    /// Compares before this member serves. `is_strict` refuses for any difference, as etcd does; else a majority of
-    /// those that answer must be against this member.
+    /// Runs before the member serves clients. With `is_strict`, any mismatch is an error, as in etcd. Otherwise the members
+    /// that differ must outnumber those that agree.
     ///
     /// # Errors
     /// The data differs.
@@ -84,7 +82,7 @@ impl CorruptionCheck {
             return Ok(());
         }
         let Ok(own) = hash(&self.state, revision).await else { return Ok(()) };
-        let answers = self.ask(revision).await;
+        let answers = self.fetch_hashes(revision).await;
         let comparable = answers.iter().filter(|(_, hash)| is_comparable(&own, hash));
         let asked = comparable.clone().count();
         let differing = comparable.filter(|(_, hash)| hash.hash != own.hash).count();
@@ -100,7 +98,7 @@ impl CorruptionCheck {
         Ok(())
     }
 
-    /// Compares whole hashes at this interval while this member leads.
+    /// Periodically compares hashes of the whole store while this member is the leader.
     pub async fn every(self, interval: Duration) {
         loop {
             tokio::time::sleep(interval).await;
@@ -114,30 +112,33 @@ impl CorruptionCheck {
 
     async fn compare_whole(&self) -> Result<(), String> {
         let first = hash(&self.state, 0).await?;
-        let answers = self.ask(first.hash_revision).await;
+        let answers = self.fetch_hashes(first.hash_revision).await;
         self.raft.read_index().await.map_err(|error| error.to_string())?;
         let second = hash(&self.state, 0).await?;
         let is_same = first.hash_revision == second.hash_revision
             && first.compact_revision == second.compact_revision;
         if is_same && first.hash != second.hash {
-            tracing::warn!(revision = first.hash_revision, "found hash mismatch with itself");
+            tracing::warn!(
+                revision = first.hash_revision,
+                "found hash mismatch between two local hashes of the same revision"
+            );
             self.raise(self.state.cluster.local_id()).await;
         }
         for (id, answer) in &answers {
             let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-            // Nobody is ahead of a leader that was proven to lead afterwards.
+            // No member can be ahead of a leader that confirmed its leadership afterwards.
             if revision > second.hash_revision || answer.compact_revision > second.compact_revision
             {
                 tracing::warn!(member = format_args!("{id:x}"), "member is ahead of the leader");
                 self.raise(*id).await;
             }
         }
-        self.judge(&first, &answers).await;
+        self.compare(&first, &answers).await;
         Ok(())
     }
 
-    /// Compares the hashes that compactions have left at this interval while this member leads.
-    pub async fn of_compactions_every(self, interval: Duration) {
+    /// Periodically compares the hashes recorded by compactions while this member is the leader.
+    pub async fn check_compactions_every(self, interval: Duration) {
         let mut checked = 0;
         loop {
             tokio::time::sleep(interval).await;
@@ -147,41 +148,41 @@ impl CorruptionCheck {
         }
     }
 
-    /// Returns the newest revision at which all members were found alike.
+    /// Returns the newest revision at which all members matched.
     async fn compare_compactions(&self, checked: i64) -> i64 {
         let mut hashes = self.state.store().compact_hashes();
         hashes.retain(|hash| hash.hash_revision > checked);
-        let (mut n_checked, mut alike) = (0, None);
+        let (mut n_checked, mut matched) = (0, None);
         for own in hashes.iter().rev() {
             n_checked += 1;
-            let answers = self.ask(own.hash_revision).await;
-            let is_same = self.judge(own, &answers).await;
+            let answers = self.fetch_hashes(own.hash_revision).await;
+            let is_same = self.compare(own, &answers).await;
             let n_comparable = answers.iter().filter(|(_, hash)| is_comparable(own, hash)).count();
             if is_same && n_comparable == self.others().len() {
-                alike = Some(own.hash_revision);
+                matched = Some(own.hash_revision);
             }
-            // A member that was down, or stopped within a compaction, has no hash of it: an older one may tell.
-            if !is_same || alike.is_some() {
+            // A member that was down, or stopped during a compaction, has no hash for it. Try an older one.
+            if !is_same || matched.is_some() {
                 break;
             }
         }
         if n_checked > 0 {
             tracing::info!(
                 number_of_hashes_checked = n_checked,
-                revision = alike,
+                revision = matched,
                 "finished compaction hash check"
             );
         }
-        alike.unwrap_or(checked)
+        matched.unwrap_or(checked)
     }
 
-    /// Raises alarms for those that are in the minority; false where there was a difference.
-    async fn judge(&self, own: &KvHash, answers: &[(MemberId, HashKvResponse)]) -> bool {
+    /// Raises alarms for the members in the minority. Returns false on a mismatch.
+    async fn compare(&self, own: &KvHash, answers: &[(MemberId, HashKvResponse)]) -> bool {
         let comparable = answers.iter().filter(|(_, hash)| is_comparable(own, hash));
         let mut votes = vec![(self.state.cluster.local_id(), own.hash)];
         votes.extend(comparable.map(|(id, hash)| (*id, hash.hash)));
-        let guilty = minority(&votes, 1 + self.others().len());
-        for id in &guilty {
+        let corrupt = minority(&votes, 1 + self.others().len());
+        for id in &corrupt {
             tracing::error!(
                 revision = own.hash_revision,
                 member = format_args!("{id:x}"),
@@ -189,7 +190,7 @@ impl CorruptionCheck {
             );
             self.raise(*id).await;
         }
-        guilty.is_empty()
+        corrupt.is_empty()
     }
 
     fn others(&self) -> Vec<MemberId> {
@@ -198,27 +199,27 @@ impl CorruptionCheck {
         members.iter().map(|member| member.id).filter(|id| *id != local).collect()
     }
 
-    /// Asks all others at once; those that do not know are left out.
-    async fn ask(&self, revision: i64) -> Vec<(MemberId, HashKvResponse)> {
+    /// Requests hashes from all other members concurrently. Omits those that cannot provide one.
+    async fn fetch_hashes(&self, revision: i64) -> Vec<(MemberId, HashKvResponse)> {
         let body: Bytes = HashKvRequest { revision }.encode_to_vec().into();
-        let ask = |id: MemberId| {
+        let fetch_hashes = |id: MemberId| {
             let body = body.clone();
             async move {
-                match self.raft.forward(id, HASH_QUESTION, body, ANSWER_TIME).await {
+                match self.raft.forward(id, HASH_REQUEST, body, RESPONSE_TIMEOUT).await {
                     Ok(answer) => Some((id, HashKvResponse::decode(answer).ok()?)),
                     Err(ForwardError::Refused(reason)) => {
                         let reason = String::from_utf8_lossy(&reason).into_owned();
-                        tracing::debug!(reason, "a member has no hash to compare with");
+                        tracing::debug!(reason, "peer has no hash for this revision");
                         None
                     }
                     Err(error) => {
-                        tracing::debug!(%error, "a member was not asked for its hash");
+                        tracing::debug!(%error, "failed to fetch hash from peer");
                         None
                     }
                 }
             }
         };
-        join_all(self.others().into_iter().map(ask)).await.into_iter().flatten().collect()
+        join_all(self.others().into_iter().map(fetch_hashes)).await.into_iter().flatten().collect()
     }
 
     async fn raise(&self, member_id: MemberId) {
@@ -230,18 +231,17 @@ impl CorruptionCheck {
         let alarm = Some(AlarmRequest { action, member_id, alarm });
         let request = InternalRaftRequest { alarm, ..InternalRaftRequest::default() };
         if let Err(error) = self.raft.propose(request.into()).await {
-            tracing::warn!(%error, "failed to raise the CORRUPT alarm; the next check tries again");
+            tracing::warn!(%error, "failed to raise the CORRUPT alarm; the next check will retry");
         }
     }
 }
 
-/// Hashes of different compactions say nothing about each other.
+/// Hashes are comparable only if they cover the same range of revisions.
 fn is_comparable(own: &KvHash, other: &HashKvResponse) -> bool {
     own.compact_revision == other.compact_revision && own.hash_revision == other.hash_revision
 }
 
-/// Who has another hash than the majority of all members; member 0, which stands for the whole cluster, where no hash
-/// has one.
+/// The members whose hash differs from the majority's. Without a majority, returns member 0, which means the whole cluster.
 fn minority(votes: &[(MemberId, u32)], n_members: usize) -> Vec<MemberId> {
     let mut holders: BTreeMap<u32, Vec<MemberId>> = BTreeMap::new();
     for (id, hash) in votes {
@@ -266,7 +266,7 @@ fn minority(votes: &[(MemberId, u32)], n_members: usize) -> Vec<MemberId> {
 mod tests {
     use super::*;
 
-    /// The majority is right, even against the leader; without one the whole cluster is suspect.
+    /// The majority wins, even against the leader. Without one, the whole cluster is suspect.
     #[test]
     fn the_majority_is_right() {
         assert!(minority(&[(1, 7), (2, 7), (3, 7)], 3).is_empty());

@@ -1,5 +1,4 @@
-//! Leases on the leader: it keeps their deadlines for its term, revokes expired ones through the log, and checkpoints
-//! long ones.
+//! The leader's lease task: tracks deadlines during its term, revokes expired leases through raft, and checkpoints long ones.
 
 use crate::apply::{Outcome, State};
 use crate::auth::ROOT;
@@ -22,13 +21,10 @@ const REVOKES_IN_FLIGHT: usize = 128;
 const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(300);
 const CHECKPOINTS_PER_ENTRY: usize = 1000;
 
-/// Keeps the leases of a cluster while its member leads.
+/// Manages leases while this member is the leader.
 pub struct LeaseKeeper {
-    /// Leadership and proposals.
     pub raft: Raft<Outcome>,
-    /// The leases.
     pub state: Arc<State>,
-    /// Counts expired leases.
     pub metrics: Metrics,
     /// `--election-timeout`: what a new leader adds to every deadline.
     pub election: Duration,
@@ -72,7 +68,7 @@ impl LeaseKeeper {
     async fn expire(&self, term: u64) {
         let lessor = &self.state.lessor;
         loop {
-            // Without a quorum the holders cannot renew either, so their leases are spared.
+            // Without a quorum, clients cannot renew either, so their leases do not expire.
             if !lessor.has_expired() || self.raft.confirm_leadership().await != Ok(Some(term)) {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
                 continue;
@@ -120,7 +116,7 @@ impl LeaseKeeper {
         loop {
             tokio::time::sleep(CHECKPOINT_INTERVAL).await;
             for ids in lessor.long_lived(CHECKPOINT_INTERVAL).chunks(CHECKPOINTS_PER_ENTRY) {
-                // Renewals of these leases wait for the entry, so it must not be given up.
+                // Renewals of these leases wait for the entry, so retry until it is applied.
                 loop {
                     let request = checkpoint_request(&lessor.begin_checkpoints(ids));
                     let Err(error) = self.raft.propose_as_leader(term, request.into()).await else {

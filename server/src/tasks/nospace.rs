@@ -1,8 +1,8 @@
-//! The way out of NOSPACE without an operator: a member that raised the alarm frees what can be freed, and takes its own
-//! alarm back once it has been well below the quota for some time. What raises the alarm is `api`'s.
+//! Automatic recovery from NOSPACE. A member that raised the alarm defragments, and disarms its alarm once it has stayed
+//! well below the quota for a while. The alarm is raised in `api`.
 //!
-//! etcd keeps the alarm until somebody disarms it (etcd-io/etcd #9992, #20753). Safe is this much: only a member's own
-//! alarm, only with a tenth of the quota free, only after that has held for a while, and through the log.
+//! etcd keeps the alarm until an operator disarms it (etcd-io/etcd #9992, #20753). To be safe, a member disarms only its own
+//! alarm, only after a tenth of the quota has stayed free for `--nospace-disarm-after`, and only through raft.
 
 use crate::apply::{Outcome, State};
 use crate::raft::Raft;
@@ -12,18 +12,14 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Looks in the time after which the alarm is taken back.
-const LOOKS: u32 = 10;
-/// Longest time between two looks.
-const LOOK_INTERVAL_MAX: Duration = Duration::from_secs(5);
-/// Time between two defragmentations, each of which copies the whole state.
+/// Polls per `--nospace-disarm-after`.
+const POLLS: u32 = 10;
+const POLL_INTERVAL_MAX: Duration = Duration::from_secs(5);
+/// Minimum time between defragmentations, each of which copies the whole database.
 const DEFRAGMENT_PAUSE: Duration = Duration::from_secs(300);
 
-/// Watches the space of a member.
-pub struct SpaceKeeper {
-    /// To propose the end of the alarm.
+pub struct NospaceRecovery {
     pub raft: Raft<Outcome>,
-    /// Sizes and alarms.
     pub state: Arc<State>,
     /// `--quota-backend-bytes`, above 0.
     pub quota_bytes: u64,
@@ -31,10 +27,10 @@ pub struct SpaceKeeper {
     pub disarm_after: Duration,
 }
 
-impl SpaceKeeper {
+impl NospaceRecovery {
     /// Runs until the task is dropped.
     pub async fn run(self) {
-        let pause = (self.disarm_after / LOOKS).min(LOOK_INTERVAL_MAX);
+        let pause = (self.disarm_after / POLLS).min(POLL_INTERVAL_MAX);
         let mut defragmented: Option<Instant> = None;
         let mut free_since: Option<Instant> = None;
         loop {
@@ -44,7 +40,7 @@ impl SpaceKeeper {
                 continue;
             }
             let sizes = self.state.backend.sizes();
-            if self.is_well_below(sizes.quota_bytes()) {
+            if self.is_well_below_quota(sizes.quota_bytes()) {
                 let since = *free_since.get_or_insert_with(Instant::now);
                 if since.elapsed() >= self.disarm_after {
                     self.disarm().await;
@@ -54,7 +50,7 @@ impl SpaceKeeper {
             free_since = None;
             let may_defragment = defragmented
                 .is_none_or(|last| last.elapsed() >= DEFRAGMENT_PAUSE.min(10 * self.disarm_after));
-            if self.is_well_below(sizes.in_use_bytes) && may_defragment {
+            if self.is_well_below_quota(sizes.in_use_bytes) && may_defragment {
                 self.defragment().await;
                 defragmented = Some(Instant::now());
             }
@@ -70,7 +66,7 @@ impl SpaceKeeper {
         self.state.alarms.list(AlarmType::Nospace).contains(&self.own_alarm())
     }
 
-    fn is_well_below(&self, bytes: u64) -> bool {
+    fn is_well_below_quota(&self, bytes: u64) -> bool {
         bytes < self.quota_bytes / 10 * 9
     }
 
@@ -90,8 +86,10 @@ impl SpaceKeeper {
         let alarm = Some(AlarmRequest { action, member_id, alarm });
         let request = InternalRaftRequest { alarm, ..InternalRaftRequest::default() };
         match self.raft.propose(request.into()).await {
-            Ok(_) => tracing::info!("took back the NOSPACE alarm: there is space again"),
-            Err(error) => tracing::warn!(%error, "failed to take back the NOSPACE alarm"),
+            Ok(_) => {
+                tracing::info!("disarmed the NOSPACE alarm: the database is below the quota again")
+            }
+            Err(error) => tracing::warn!(%error, "failed to disarm the NOSPACE alarm"),
         }
     }
 }

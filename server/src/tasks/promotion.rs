@@ -1,5 +1,5 @@
-//! `--auto-promote-learners`: while this member leads, learners that have started are promoted once they pass the checks
-//! that an operator's request has to pass. Those checks are `api`'s, which hands them in.
+//! `--auto-promote-learners`: the leader promotes each started learner once it passes the same checks as a manual promotion.
+//! The checks live in `api` and are passed in as closures.
 
 use crate::apply::{Outcome, State};
 use crate::raft::Raft;
@@ -8,11 +8,10 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two looks; a learner must be in sync at two of them.
+/// Polling interval. A learner must be in sync at two consecutive polls.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs until the task is dropped. `is_in_sync` judges a learner, `promote` asks for its promotion and tells what was
-/// wrong.
+/// Runs until the task is dropped. `promote` returns the reason if it fails.
 pub async fn promote_learners(
     raft: Raft<Outcome>,
     state: Arc<State>,
@@ -32,8 +31,8 @@ pub async fn promote_learners(
         for id in ready.intersection(&seen_in_sync) {
             let learner = format!("{id:x}");
             match promote(*id).await {
-                Ok(()) => tracing::info!(learner, "promoted a learner that is in sync"),
-                Err(reason) => tracing::debug!(learner, reason, "a learner stays one for now"),
+                Ok(()) => tracing::info!(learner, "promoted a learner that has caught up"),
+                Err(reason) => tracing::debug!(learner, reason, "learner cannot be promoted yet"),
             }
         }
         seen_in_sync = ready;

@@ -1,4 +1,4 @@
-//! Tells the cluster this member's name and client URLs; until that is committed it has not started.
+//! Publishes this member's name and client URLs to the cluster. The member counts as started once that is committed.
 
 use crate::apply::Outcome;
 use crate::cluster::ClusterState;
@@ -7,11 +7,9 @@ use quorate_proto::etcdserverpb::InternalRaftRequest;
 use quorate_proto::membershippb::{Attributes, ClusterMemberAttrSetRequest};
 use std::time::Duration;
 
-/// Pause after a failed try.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// Publishes until it has succeeded. Saying it twice does no harm, so it is tried again even when the outcome of a
-/// try is unknown.
+/// Retries until it succeeds. The request is idempotent, so it is retried even if an attempt's outcome is unknown.
 pub async fn publish_attributes(
     raft: &Raft<Outcome>,
     cluster: &ClusterState,

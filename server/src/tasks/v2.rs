@@ -1,4 +1,4 @@
-//! Keys of the v2 API on the leader: what has reached its end is let go through the log.
+//! The leader's task that expires v2 keys through raft.
 
 use crate::apply::{Outcome, State};
 use crate::auth::ROOT;
@@ -8,19 +8,15 @@ use quorate_proto::etcdserverpb::{InternalRaftRequest, RequestHeader, V2Request}
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two looks, half of etcd's.
+/// Polling interval, half of etcd's.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Time after a failure.
+/// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// Keeps the keys while its member leads.
 pub struct V2Keeper {
-    /// Leadership and proposals.
     pub raft: Raft<Outcome>,
-    /// The keys.
     pub state: Arc<State>,
-    /// What ends are compared with.
     pub clock: SharedClock,
 }
 
@@ -34,15 +30,15 @@ impl V2Keeper {
             }
             let now = i64::try_from(self.clock.unix_time().as_nanos()).unwrap_or(i64::MAX);
             if self.state.v2.next_end().is_some_and(|end| end <= now) {
-                self.let_go(now).await;
+                self.expire(now).await;
             }
         }
     }
 
-    /// Has all members let go of what ends by now; the log decides when that is, not their clocks.
-    async fn let_go(&self, now: i64) {
+    /// Proposes the expiry of all keys that are due. The entry carries the time, so the members' clocks do not matter.
+    async fn expire(&self, now: i64) {
         let v2 = V2Request { method: "SYNC".to_owned(), time: now, ..V2Request::default() };
-        // Nobody's wish: with authentication on only root may change these keys.
+        // With authentication enabled, only root may change v2 keys.
         let header = Some(RequestHeader {
             id: 0,
             username: ROOT.to_owned(),
@@ -51,8 +47,8 @@ impl V2Keeper {
         let request = InternalRaftRequest { header, v2: Some(Box::new(v2)), ..Default::default() };
         match self.raft.propose(request.into()).await {
             Ok(Ok(_)) => return,
-            Ok(Err(error)) => tracing::warn!(%error, "failed to let v2 keys expire"),
-            Err(error) => tracing::warn!(%error, "failed to let v2 keys expire"),
+            Ok(Err(error)) => tracing::warn!(%error, "failed to expire v2 keys"),
+            Err(error) => tracing::warn!(%error, "failed to expire v2 keys"),
         }
         tokio::time::sleep(PAUSE).await;
     }

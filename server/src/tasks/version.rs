@@ -1,5 +1,5 @@
-//! The cluster version and, following it, the storage version: the leader sets the first once the cluster has none, or
-//! another one than it should; every member writes the second into its own state.
+//! Maintains the cluster and storage versions. The leader sets the cluster version if it is missing or wrong, and every
+//! member copies it to its own storage version.
 
 use crate::apply::{Outcome, State};
 use crate::raft::Raft;
@@ -9,11 +9,11 @@ use quorate_proto::membershippb::ClusterVersionSetRequest;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two looks, etcd's monitor interval.
+/// Polling interval, the same as etcd's monitor.
 const INTERVAL: Duration = Duration::from_secs(4);
 
-/// Runs until the task is dropped. All members of a Quorate cluster speak [`CLUSTER_VERSION`]; while a downgrade is
-/// under way, which is looked for every `downgrade_interval`, the version is its target.
+/// Runs until the task is dropped. The version is [`CLUSTER_VERSION`], or the target of a downgrade in progress.
+/// Downgrades are polled every `downgrade_interval`.
 pub async fn keep_cluster_version(
     raft: Raft<Outcome>,
     state: Arc<State>,
@@ -34,7 +34,7 @@ pub async fn keep_cluster_version(
     }
 }
 
-/// The version that the cluster should have, if it has another.
+/// The version that the cluster should have, if it differs from the current one.
 fn version_to_set(state: &State) -> Option<String> {
     let downgrade = state.cluster.downgrade();
     let now = state.cluster.version();
@@ -50,7 +50,7 @@ async fn keep(raft: &Raft<Outcome>, state: &State) {
     if version_to_set(state).is_none() {
         return;
     }
-    // Decided again on the current state: a deposed leader's may be old.
+    // Check again after confirming leadership, because a deposed leader's state may be stale.
     let Ok(Some(term)) = raft.confirm_leadership().await else { return };
     let Some(wanted) = version_to_set(state) else { return };
     let cluster_version_set = Some(ClusterVersionSetRequest { ver: wanted.clone() });
@@ -61,8 +61,8 @@ async fn keep(raft: &Raft<Outcome>, state: &State) {
     }
 }
 
-/// Brings the storage version of this member's state to the cluster's. The rows of 3.6 and 3.7 are the same; what the
-/// number changes is which etcd takes a snapshot of them.
+/// Sets this member's storage version to the cluster version. 3.6 and 3.7 store the same rows, so the number only decides
+/// which etcd release accepts a snapshot of them.
 async fn follow(state: &Arc<State>) {
     let Some(version) = state.cluster.version() else { return };
     if state.storage_version() == version {

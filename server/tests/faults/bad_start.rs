@@ -272,9 +272,9 @@ fn lost_log() {
     let lone = Lone::with_data();
     let (log, aside) = (lone.data().join("member/wal"), lone.folder.path().join("wal-aside"));
     fs::rename(&log, &aside).unwrap();
-    lone.refuses(&[], &["no log", "--wal-dir", "add it again"]);
+    lone.refuses(&[], &["no WAL", "--wal-dir", "add it again"]);
     fs::create_dir(&log).unwrap();
-    lone.refuses(&[], &["no log"]);
+    lone.refuses(&[], &["no WAL"]);
 }
 
 /// An empty directory that was made for the log beforehand is used, as etcd does.
@@ -347,7 +347,7 @@ pub fn put_by_json(address: &str) {
 fn broken_off_restore() {
     let lone = Lone::new();
     fs::create_dir_all(lone.data().join("member.tmp/snap")).unwrap();
-    lone.refuses(&[], &["was broken off", "restore again"]);
+    lone.refuses(&[], &["was interrupted", "restore again"]);
 }
 
 /// A directory that a running member holds.

@@ -69,7 +69,7 @@ async fn a_full_disk_leaves_etcd_its_directory() {
     process.start().unwrap();
     assert!(!process.wait().unwrap().success());
     let log = fs::read_to_string(&process.log).unwrap();
-    assert!(log.contains("which is as it was") && log.contains("pace"), "{log}");
+    assert!(log.contains("which is unchanged") && log.contains("pace"), "{log}");
     fs::remove_file(&process.log).unwrap();
     assert!(!lone.moved() && !lone.data.join("member.takeover").exists());
     fs::remove_file(&filler).unwrap();

@@ -73,7 +73,7 @@ fn the_old_etcdctl_sees_no_difference() {
         let (our, their) = (said(&ours, line), said(&etcd, line));
         println!("{line}: {their}");
         if line == "user list" {
-            assert!(our.contains("no users of its own"), "{our}");
+            assert!(our.contains("v2 auth API is not supported"), "{our}");
         } else if line.starts_with("setdir") || line.starts_with("-o extended") {
             assert_eq!(our.lines().count(), their.lines().count(), "{line}: {our}");
         } else {

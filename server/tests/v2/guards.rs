@@ -84,7 +84,7 @@ fn the_first_use_needs_all_members() {
     let url = cluster.members[0].client_url.clone();
     let refused = ask(&url, "PUT /a < value=1");
     assert_eq!(refused.status, 500, "{}", refused.body);
-    assert!(refused.body.contains("every member must say that it knows it"), "{}", refused.body);
+    assert!(refused.body.contains("every member must confirm that it supports the v2 API"), "{}", refused.body);
     let process = &mut cluster.members[2].process;
     process.start().unwrap();
     process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
@@ -143,10 +143,10 @@ fn keys_of_an_etcd_are_not_lost_in_silence() {
         String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
     };
     let refused = start("--enable-v2=true");
-    assert!(refused.contains("holds keys of etcd's v2 API"), "{refused}");
+    assert!(refused.contains("contains v2 API keys"), "{refused}");
     assert!(
         !directory.join("member.takeover").exists() && directory.join("member/snap/db").exists()
     );
     let taken = start("--enable-v2=false");
-    assert!(taken.contains("are not taken along") && taken.contains("ready to serve"), "{taken}");
+    assert!(taken.contains("are not migrated") && taken.contains("ready to serve"), "{taken}");
 }

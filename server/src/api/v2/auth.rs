@@ -1,7 +1,7 @@
-//! Who may use the v2 API. Its keys are in nobody's role, so with authentication on they are root's alone: by a token, by a
-//! certificate, or by name and password, which is all that old clients know.
+//! Authentication for the v2 API. No role covers v2 keys, so with authentication enabled only root can access them. Root
+//! may use a token, a certificate, or HTTP basic auth, which is all that old clients support.
 
-use crate::api::auth_caller::Proven;
+use crate::api::auth_caller::VerifiedCaller;
 use crate::api::context::Context;
 use crate::auth::Caller;
 use base64::Engine as _;
@@ -12,16 +12,16 @@ use quorate_proto::errors::EtcdError;
 use tonic::metadata::MetadataMap;
 use tonic::{Request, Status};
 
-/// A request for the handlers of version 3, with all that says who calls.
+/// Builds a request for the v3 handlers that carries the caller's credentials.
 pub fn call<T>(parts: &Parts, message: T) -> Request<T> {
     let metadata = MetadataMap::from_headers(parts.headers.clone());
     Request::from_parts(metadata, parts.extensions.clone(), message)
 }
 
-/// Checks name and password, once for a request, and leaves with it whose they are.
+/// Verifies basic auth once per request, and stores the user in the request's extensions.
 ///
 /// # Errors
-/// They are wrong, or cannot be read.
+/// The credentials are wrong or malformed.
 pub async fn identify(context: &Context, parts: &mut Parts) -> Result<(), Status> {
     let header = parts.headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok());
     let basic = header.and_then(|header| header.split_once(' '));
@@ -36,9 +36,9 @@ pub async fn identify(context: &Context, parts: &mut Parts) -> Result<(), Status
     let checked = context.check_password(name, password).await;
     let revision = checked.map_err(|status| match EtcdError::from_text(status.message()) {
         Some(EtcdError::TooManyRequests) => status,
-        // Whatever is wrong with the user, it is not said.
+        // Do not reveal why the user was rejected.
         _ => EtcdError::AuthFailed.into(),
     })?;
-    parts.extensions.insert(Proven(Caller { name: name.into(), revision }));
+    parts.extensions.insert(VerifiedCaller(Caller { name: name.into(), revision }));
     Ok(())
 }

@@ -1,15 +1,15 @@
-//! The first use of the v2 API in a cluster. Its entries stop a member of a release that does not know them, so before the
-//! first one every member is asked. From then on the state itself says that all know it.
+//! Guards the first use of the v2 API in a cluster. A v2 entry stops a member whose release does not support it, so every
+//! member is asked first. After that, the replicated state records that the API is in use.
 
 use crate::api::context::Context;
 use crate::api::forward::knows_v2;
 use futures::future::join_all;
 
-/// Sees to it that v2 entries may be proposed.
+/// Checks that v2 entries may be proposed.
 ///
 /// # Errors
-/// Which member is in the way, and what to do about it.
-pub async fn begin(context: &Context) -> Result<(), String> {
+/// The message names the member that prevents it, and says what to do.
+pub async fn check_first_use(context: &Context) -> Result<(), String> {
     if context.state.v2.is_used() {
         return Ok(());
     }

@@ -1,18 +1,16 @@
-//! Forms in queries and bodies, as Go's `ParseForm` reads them: an old client that sends something odd gets what it always
-//! got.
+//! Parses URL-encoded forms in queries and bodies like Go's `ParseForm`, so that odd requests from old clients behave as in etcd.
 
 use quorate_http::{RequestBody, RequestBudget};
 use quorate_v2::{Code, Refusal};
 use std::sync::Arc;
 
-/// Bytes of a body.
 const BODY_MAX: usize = 10 << 20;
-/// What a request counts for while its body is missing.
+/// Bytes charged to the request budget in addition to the body.
 const REQUEST_BYTES: usize = 1024;
-/// The only kind of body that is read.
+/// The only content type whose body is read.
 const FORM: &str = "application/x-www-form-urlencoded";
 
-/// Names with their values, in order; the first of equal names counts.
+/// Name-value pairs in order. The first of duplicate names wins.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Form(Vec<(Vec<u8>, Vec<u8>)>);
 
@@ -21,16 +19,12 @@ fn refused(reason: impl Into<bytes::Bytes>) -> Refusal {
 }
 
 impl Form {
-    /// The value of a name.
     pub fn get(&self, name: &str) -> Option<&[u8]> {
         let found = self.0.iter().find(|(known, _)| known == name.as_bytes());
         found.map(|(_, value)| value.as_slice())
     }
 
-    /// Adds what a text says behind what is there.
-    ///
-    /// # Errors
-    /// A part of it cannot be read.
+    /// Parses `text` and appends its pairs.
     pub fn read(&mut self, text: &[u8]) -> Result<(), Refusal> {
         let parts = text.split(|byte| *byte == b'&').filter(|part| !part.is_empty());
         for part in parts {
@@ -45,10 +39,10 @@ impl Form {
     }
 }
 
-/// Reads `%XX`, and in forms `+` for a space.
+/// Decodes `%XX`, and in forms also `+` as a space.
 ///
 /// # Errors
-/// A percent sign without two digits behind it.
+/// A percent sign is not followed by two hex digits.
 pub fn unescape(text: &[u8], is_form: bool) -> Result<Vec<u8>, Refusal> {
     let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
     let mut out = Vec::with_capacity(text.len());
@@ -75,7 +69,7 @@ pub fn unescape(text: &[u8], is_form: bool) -> Result<Vec<u8>, Refusal> {
 /// Whether a body of this type is a form.
 ///
 /// # Errors
-/// The type has parameters that are none.
+/// The content type has malformed parameters.
 pub fn is_form(content_type: &[u8]) -> Result<bool, Refusal> {
     let text = String::from_utf8_lossy(content_type);
     let mut parts = text.split(';').map(str::trim);
@@ -92,7 +86,7 @@ pub fn is_form(content_type: &[u8]) -> Result<bool, Refusal> {
 /// Reads a body to its end.
 ///
 /// # Errors
-/// It is too large, broke off, or found no room.
+/// The body is too large or incomplete, or the request budget is exhausted.
 pub async fn read_body(
     body: RequestBody,
     budget: &Arc<RequestBudget>,
@@ -125,7 +119,7 @@ pub async fn read_form(body: RequestBody, budget: &Arc<RequestBudget>) -> Result
 mod tests {
     use super::*;
 
-    /// Plus signs, escapes and missing values; of equal names the first.
+    /// Covers plus signs, escapes, missing values and duplicate names.
     #[test]
     fn forms_are_read() {
         let mut form = Form::default();
@@ -135,7 +129,7 @@ mod tests {
         assert_eq!(form.get("nothing"), None);
     }
 
-    /// What is broken is shown as Go shows it.
+    /// The messages are Go's.
     #[test]
     fn broken_forms_are_refused() {
         for (text, reason) in [
@@ -148,7 +142,7 @@ mod tests {
         assert_eq!(unescape(b"a+%2f", false).unwrap(), b"a+/");
     }
 
-    /// Only forms are read, whatever the letters and with any parameters.
+    /// The content type is case-insensitive and may have parameters.
     #[test]
     fn types_of_bodies() {
         assert!(is_form(b"Application/X-www-form-urlencoded; charset=utf-8").unwrap());

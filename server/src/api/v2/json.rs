@@ -1,10 +1,9 @@
-//! Keys, events and texts as JSON, byte by byte as Go writes them for etcd: clients and their tests compare texts.
+//! Writes v2 JSON byte for byte as etcd does, because clients and their tests compare it as text.
 
 use bytes::Bytes;
 use jiff::Timestamp;
 use quorate_v2::{Action, Event, Listing, Node, Refusal, seconds_left};
 
-/// etcd's word for an action.
 fn word(action: Action) -> &'static str {
     match action {
         Action::Get => "get",
@@ -18,7 +17,7 @@ fn word(action: Action) -> &'static str {
     }
 }
 
-/// A text in quotes. Bytes that are no text become U+FFFD, each one for itself.
+/// Writes a JSON string. Each invalid UTF-8 byte becomes U+FFFD.
 pub fn write_text(text: &[u8], out: &mut String) {
     out.push('"');
     for chunk in text.utf8_chunks() {
@@ -40,7 +39,7 @@ pub fn write_text(text: &[u8], out: &mut String) {
     out.push('"');
 }
 
-/// A list of texts.
+/// Writes an array of strings.
 pub fn write_texts<'a>(texts: impl IntoIterator<Item = &'a str>, out: &mut String) {
     out.push('[');
     for (n, text) in texts.into_iter().enumerate() {
@@ -52,14 +51,14 @@ pub fn write_texts<'a>(texts: impl IntoIterator<Item = &'a str>, out: &mut Strin
     out.push(']');
 }
 
-/// A time of the calendar.
+/// Writes an RFC 3339 timestamp.
 pub fn write_time(nanoseconds: i64, out: &mut String) {
-    // All that fits into the number is a time.
+    // Every `i64` is a valid timestamp.
     let time = Timestamp::from_nanosecond(i128::from(nanoseconds)).unwrap_or_default();
     out.push_str(&format!("\"{time}\""));
 }
 
-/// A node up to what is in it. Every field ends with a comma; [`end_node`] takes the last one back.
+/// Writes a node's fields up to its children. Every field ends with a comma, and [`end_node`] removes the last one.
 fn begin_node(path: &[u8], node: &Node, ttl: i64, out: &mut String) {
     out.push('{');
     if !path.is_empty() {
@@ -85,7 +84,7 @@ fn begin_node(path: &[u8], node: &Node, ttl: i64, out: &mut String) {
     }
 }
 
-/// The rest of a node, and a comma.
+/// Writes the rest of a node, followed by a comma.
 fn end_node(node: &Node, out: &mut String) {
     for (name, index) in
         [("modifiedIndex", node.modified_index), ("createdIndex", node.created_index)]
@@ -98,20 +97,20 @@ fn end_node(node: &Node, out: &mut String) {
     out.push_str("},");
 }
 
-/// Closes what ended with a comma.
+/// Replaces the trailing comma with the closing brace.
 fn close(mut out: String) -> Bytes {
     out.pop();
     out.push_str("}\n");
     out.into()
 }
 
-/// The answer to a read at `now`, in nanoseconds since 1970. Directories may be nested deeper than a stack is.
+/// The response to a read at `now` (Unix nanoseconds). Iterative, because directories can nest deeper than the stack allows.
 pub fn listing(listing: &Listing, now: i64) -> Bytes {
     let mut out = String::from("{\"action\":\"get\",\"node\":");
     let top = &listing.node;
     begin_node(&top.path, top, seconds_left(top.expires_at, now), &mut out);
     let depth = quorate_v2::Path::new(&top.path).depth();
-    // Nodes that are not ended, and whether there is anything in them yet.
+    // The open nodes, each with whether a child has been written.
     let mut open = vec![(top, false)];
     let end_last = |open: &mut Vec<(&Node, bool)>, out: &mut String| {
         let Some((node, has_nodes)) = open.pop() else { return };
@@ -139,7 +138,7 @@ pub fn listing(listing: &Listing, now: i64) -> Bytes {
     close(out)
 }
 
-/// An event; a brief one is its action alone.
+/// Writes an event. With `is_brief`, only its action.
 pub fn event(event: &Event, is_brief: bool) -> Bytes {
     let mut out = format!("{{\"action\":\"{}\",", word(event.action));
     let nodes = [("node", Some(&event.node)), ("prevNode", event.prev.as_ref())];
@@ -153,7 +152,6 @@ pub fn event(event: &Event, is_brief: bool) -> Bytes {
     close(out)
 }
 
-/// A refusal.
 pub fn refusal(refusal: &Refusal) -> Bytes {
     let Refusal { code, cause, index } = refusal;
     let mut out = format!("{{\"errorCode\":{},\"message\":\"{}\",", *code as u16, code.message());
@@ -177,7 +175,7 @@ mod tests {
         out
     }
 
-    /// Go's way to escape.
+    /// The escapes are Go's.
     #[test]
     fn texts_are_escaped() {
         assert_eq!(
@@ -188,7 +186,7 @@ mod tests {
         assert_eq!(text(b"\xe2\x80x\xff"), "\"\\ufffd\\ufffdx\\ufffd\"");
     }
 
-    /// Directories hold what is in them, an empty one nothing, and the root has neither key nor index.
+    /// An empty directory has no `nodes`, and the root has neither key nor index.
     #[test]
     fn nodes_are_nested() {
         let folder = Node { is_directory: true, ..Node::default() };
@@ -208,7 +206,7 @@ mod tests {
         assert_eq!(empty, "{\"action\":\"get\",\"node\":{\"dir\":true}}\n");
     }
 
-    /// Times are written to the last digit that is not zero.
+    /// Trailing zeros of the fraction are omitted.
     #[test]
     fn times_are_short() {
         let mut out = String::new();

@@ -1,35 +1,28 @@
-//! A request for `/v2/keys` from its parameters: which there are, and in which order etcd finds fault with them.
+//! Parses the parameters of a `/v2/keys` request, validating them in the same order as etcd.
 
 use super::form::Form;
 use bytes::Bytes;
 use http::Method;
 use quorate_v2::{Code, Path, Refusal, Request, Wish};
 
-/// Names in a path, and its bytes: each directory that is made on the way has a row with its whole path.
+/// Limits on a path's depth and length. Each implicitly created directory stores a row with its full path.
 const NAMES_MAX: usize = 256;
 const PATH_BYTES_MAX: usize = 8 * 1024;
-/// Nanoseconds of a second.
+/// One second in nanoseconds.
 const SECOND: i64 = 1_000_000_000;
 
-/// What a client asks for.
 #[derive(Clone, Debug)]
-pub enum Asked {
-    /// To read.
+pub enum KeyRequest {
     Read {
-        /// The key.
         path: Path,
-        /// All that is below it.
         is_recursive: bool,
-        /// As new as everything acknowledged before.
+        /// Whether the read is linearizable.
         is_quorum: bool,
     },
-    /// To wait for a change.
     Wait(Wish),
-    /// To change something.
     Write {
-        /// How; for the log.
         request: Box<Request>,
-        /// The answer may leave out what was written.
+        /// `noValueOnSuccess`: the response may omit the node.
         is_brief: bool,
     },
 }
@@ -54,7 +47,7 @@ impl Parameters<'_> {
         number.map(Some).ok_or_else(|| refused(code, format!("invalid value for {name:?}")))
     }
 
-    /// `quote` stands around the name where a value is refused.
+    /// `quote` surrounds the name in the error message.
     fn switch_or_none(&self, name: &str, quote: &str) -> Result<Option<bool>, Refusal> {
         match self.0.get(name) {
             None => Ok(None),
@@ -72,11 +65,11 @@ impl Parameters<'_> {
     }
 }
 
-/// Reads a request that comes at `now`, in nanoseconds since 1970.
+/// Parses a request that arrived at `now` (Unix nanoseconds).
 ///
 /// # Errors
-/// The first thing that is wrong with it.
-pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<Asked, Refusal> {
+/// The first invalid parameter.
+pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRequest, Refusal> {
     let read = Parameters(form);
     let prev_index = read.number("prevIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
     let since = read.number("waitIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
@@ -105,13 +98,13 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<Asked
         }
     }
     let path = Path::new(path);
-    // A plain read of a quorum is no wait, whatever else it says.
+    // `quorum` takes precedence over `wait`.
     match *method {
         Method::GET if is_wait && !is_quorum => {
-            return Ok(Asked::Wait(Wish { path, is_recursive: recursive, is_stream, since }));
+            return Ok(KeyRequest::Wait(Wish { path, is_recursive: recursive, is_stream, since }));
         }
         Method::GET | Method::HEAD => {
-            return Ok(Asked::Read { path, is_recursive: recursive, is_quorum });
+            return Ok(KeyRequest::Read { path, is_recursive: recursive, is_quorum });
         }
         _ => check_size(&path)?,
     }
@@ -129,10 +122,10 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<Asked
         refresh,
         ..Request::default()
     };
-    Ok(Asked::Write { request: Box::new(request), is_brief })
+    Ok(KeyRequest::Write { request: Box::new(request), is_brief })
 }
 
-/// When a key ends that lives for so many seconds. One that would outlive all calendars has no end.
+/// The expiry time for a TTL in seconds. Returns 0 (never) on overflow.
 fn end_of(now: i64, ttl: u64) -> i64 {
     let life = i64::try_from(ttl).ok().and_then(|ttl| ttl.checked_mul(SECOND));
     life.and_then(|life| now.checked_add(life)).unwrap_or(0)
@@ -140,7 +133,7 @@ fn end_of(now: i64, ttl: u64) -> i64 {
 
 fn check_size(path: &Path) -> Result<(), Refusal> {
     let cause = if path.depth() > NAMES_MAX {
-        format!("the key has more than {NAMES_MAX} names")
+        format!("the key has more than {NAMES_MAX} path segments")
     } else if path.bytes().len() > PATH_BYTES_MAX {
         format!("the key is longer than {PATH_BYTES_MAX} bytes")
     } else {
@@ -153,15 +146,15 @@ fn check_size(path: &Path) -> Result<(), Refusal> {
 mod tests {
     use super::*;
 
-    fn asked(method: Method, text: &str) -> Result<Asked, Refusal> {
+    fn parsed(method: Method, text: &str) -> Result<KeyRequest, Refusal> {
         let mut form = Form::default();
         form.read(text.as_bytes()).unwrap();
         read(&method, b"/a", &form, SECOND)
     }
 
-    /// Where several things are wrong, the one that etcd finds first is told.
+    /// With several invalid parameters, the error is the one that etcd reports.
     #[test]
-    fn faults_come_in_order() {
+    fn errors_are_reported_in_etcds_order() {
         let all = [
             ("prevIndex=-1", 203),
             ("recursive", 209),
@@ -175,23 +168,23 @@ mod tests {
         ];
         for (at, (_, code)) in all.iter().enumerate() {
             let rest: Vec<&str> = all[at..].iter().map(|(text, _)| *text).collect();
-            let refusal = asked(Method::PUT, &rest.join("&")).unwrap_err();
+            let refusal = parsed(Method::PUT, &rest.join("&")).unwrap_err();
             assert_eq!(refusal.code as u16, *code, "{rest:?}");
         }
     }
 
-    /// A life is counted from now; an empty one is none, and so is more than can be counted.
+    /// A TTL counts from now. An empty or overflowing TTL means no expiry.
     #[test]
-    fn ends_are_stamped() {
-        let end = |text: &str| match asked(Method::PUT, text).unwrap() {
-            Asked::Write { request, .. } => request.expires_at,
+    fn ttls_become_expiry_times() {
+        let end = |text: &str| match parsed(Method::PUT, text).unwrap() {
+            KeyRequest::Write { request, .. } => request.expires_at,
             other => panic!("{other:?}"),
         };
         assert_eq!((end("ttl=5"), end("ttl="), end("ttl=0")), (6 * SECOND, 0, SECOND));
         assert_eq!((end("ttl=99999999999"), end("ttl=18446744073709551615")), (0, 0));
     }
 
-    /// A path that would make too many rows is refused when it is written, and merely not there when it is read.
+    /// Writing a path that would create too many rows is rejected, but reading it is not.
     #[test]
     fn deep_paths_are_refused() {
         let deep = "/a".repeat(NAMES_MAX + 1);

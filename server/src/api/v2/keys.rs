@@ -1,9 +1,9 @@
-//! `/v2/keys`: reads from this member's state, writes through the log.
+//! `/v2/keys`: reads are served locally, and writes go through raft.
 
-use super::response::{Answer, from_status, refusal, success};
-use super::first_use::begin;
+use super::first_use::check_first_use;
 use super::form::{Form, is_form, read_form};
-use super::key_request::{Asked, read};
+use super::key_request::{KeyRequest, read};
+use super::response::{Answer, from_status, refusal, success};
 use super::{auth, json, watch};
 use crate::api::auth_caller::Credentials;
 use crate::api::context::{Context, SharedContext};
@@ -15,7 +15,7 @@ use quorate_http::{RequestBody, ResponseBody};
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 use quorate_v2::{Action, Code, Path, Refusal, Request, action_of};
 
-/// What a key costs beyond its bytes, by etcd's estimate.
+/// etcd's estimate of a key's storage overhead.
 const KEY_OVERHEAD_BYTES: usize = 256;
 
 /// Nanoseconds since 1970.
@@ -23,7 +23,7 @@ pub fn now(context: &Context) -> i64 {
     i64::try_from(context.clock.unix_time().as_nanos()).unwrap_or(i64::MAX)
 }
 
-/// Answers a request for the key at `path`.
+/// Serves a request for the key at `path`.
 pub async fn answer(
     context: &SharedContext,
     parts: &mut Parts,
@@ -43,24 +43,26 @@ async fn try_answer(
     path: &[u8],
 ) -> Result<Answer, Refusal> {
     let form = form(context, parts, body).await?;
-    let asked = read(&parts.method, path, &form, now(context))?;
+    let parsed = read(&parts.method, path, &form, now(context))?;
     drop(form);
     auth::identify(context, parts).await.map_err(|status| from_status(&status))?;
     let credentials = context.credentials(&auth::call(parts, ()));
     context.require_root(&credentials).await.map_err(|status| from_status(&status))?;
-    match asked {
-        Asked::Read { path, is_recursive, is_quorum } => {
+    match parsed {
+        KeyRequest::Read { path, is_recursive, is_quorum } => {
             if is_quorum {
                 context.linearize().await.map_err(|status| from_status(&status))?;
             }
             show(context, path, is_recursive).await
         }
-        Asked::Wait(wish) => watch::answer(context, wish, credentials),
-        Asked::Write { request, is_brief } => write(context, &credentials, request, is_brief).await,
+        KeyRequest::Wait(wish) => watch::answer(context, wish, credentials),
+        KeyRequest::Write { request, is_brief } => {
+            write(context, &credentials, request, is_brief).await
+        }
     }
 }
 
-/// The parameters: those of the body first, which only two methods have, and only of one type.
+/// Collects the parameters. The body takes precedence over the query, and is read only for a PUT or POST with a form.
 async fn form(context: &Context, parts: &Parts, body: RequestBody) -> Result<Form, Refusal> {
     let mut form = Form::default();
     let kind = parts.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
@@ -71,7 +73,7 @@ async fn form(context: &Context, parts: &Parts, body: RequestBody) -> Result<For
     Ok(form)
 }
 
-/// A directory may be large: it is read when there is room for it, away from the threads that serve.
+/// A directory can be large, so it is listed on the blocking pool, within the response memory budget.
 async fn show(context: &SharedContext, path: Path, is_recursive: bool) -> Result<Answer, Refusal> {
     let (tree, now) = (context.state.v2.tree(), now(context));
     let is_large = tree.is_directory(&path);
@@ -100,20 +102,22 @@ async fn write(
     is_brief: bool,
 ) -> Result<Answer, Refusal> {
     let failed = |status: tonic::Status| from_status(&status);
-    // The value stands in the key and in its event.
+    // The value is stored twice: in the key and in its event.
     let cost = KEY_OVERHEAD_BYTES + 2 * (request.path.len() + request.value.len());
     let _held = context.request_budget.reserve_write(cost).map_err(failed)?;
     if !matches!(action_of(&request), Action::Delete | Action::CompareAndDelete) {
         context.admit(cost).await.map_err(failed)?;
     }
-    begin(context).await.map_err(|reason| Refusal::of_request(Code::RaftInternal, reason))?;
+    check_first_use(context)
+        .await
+        .map_err(|reason| Refusal::of_request(Code::RaftInternal, reason))?;
     let proposal =
         InternalRaftRequest { v2: Some(request), ..InternalRaftRequest::default() }.into();
     let event = match context.propose_as(credentials, proposal).await.map_err(failed)? {
         Reply::V2(outcome) => outcome?,
         other => return Err(from_status(&crate::api::status::unexpected_reply(&other))),
     };
-    // Only requests that no client can send are answered without an event.
+    // Only internal requests produce no event.
     let event = event.ok_or_else(|| Refusal::of_request(Code::InvalidForm, ""))?;
     let status = if event.is_creation() { StatusCode::CREATED } else { StatusCode::OK };
     let is_brief = is_brief && !matches!(event.action, Action::Delete | Action::CompareAndDelete);

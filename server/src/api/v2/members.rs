@@ -1,9 +1,9 @@
-//! `/v2/members` and `/v2/machines`: the cluster as old clients ask for it before they use it. Changes go the way of
-//! version 3, with all its checks.
+//! `/v2/members` and `/v2/machines`, which old clients use to discover the cluster. Changes go through the v3 handlers and
+//! all their checks.
 
-use super::response::{Answer, JSON, of_cluster, page};
 use super::form::read_body;
 use super::json::{write_text, write_texts};
+use super::response::{Answer, JSON, of_cluster, page};
 use super::{auth, route};
 use crate::api::cluster::ClusterApi;
 use crate::api::context::SharedContext;
@@ -20,15 +20,14 @@ use quorate_proto::etcdserverpb::{MemberAddRequest, MemberRemoveRequest, MemberU
 use serde::Deserialize;
 use tonic::Status;
 
-/// Bytes of a request.
 const BODY_MAX: usize = 64 * 1024;
 
-/// Why a request is refused: the status and its message.
+/// An error response: the status and its message.
 struct Refused(StatusCode, String);
 
-/// What a change says.
+/// The body of an add or update request.
 #[derive(Deserialize)]
-struct Wanted {
+struct MemberRequest {
     #[serde(rename = "peerURLs", default)]
     peer_urls: Vec<String>,
 }
@@ -55,7 +54,7 @@ pub fn machines(context: &SharedContext) -> Answer {
     page(context, StatusCode::OK, "text/plain; charset=utf-8", urls.join(", ").into())
 }
 
-/// Answers `/v2/members` and what is below it.
+/// Serves `/v2/members` and its subpaths.
 pub async fn answer(
     context: &SharedContext,
     parts: &mut Parts,
@@ -121,8 +120,8 @@ async fn identify(context: &SharedContext, parts: &mut Parts) -> Result<(), Refu
     auth::identify(context, parts).await.map_err(|status| refused(&status))
 }
 
-/// The URLs in a change, checked and in order.
-async fn wanted(
+/// Returns the validated and sorted peer URLs from the request body.
+async fn requested_urls(
     context: &SharedContext,
     parts: &Parts,
     body: RequestBody,
@@ -136,12 +135,13 @@ async fn wanted(
     let bad = |text: String| Refused(StatusCode::BAD_REQUEST, text);
     let body = read_body(body, &context.request_budget, BODY_MAX).await;
     let body = body.map_err(|error| bad(String::from_utf8_lossy(&error.cause).into_owned()))?;
-    let wanted: Wanted = serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
-        true => bad("unexpected end of JSON input".to_owned()),
-        false => bad(error.to_string()),
-    })?;
+    let request: MemberRequest =
+        serde_json::from_slice(&body).map_err(|error| match error.is_eof() {
+            true => bad("unexpected end of JSON input".to_owned()),
+            false => bad(error.to_string()),
+        })?;
     let urls =
-        parse_url_list(&wanted.peer_urls.join(",")).map_err(|error| bad(error.to_string()))?;
+        parse_url_list(&request.peer_urls.join(",")).map_err(|error| bad(error.to_string()))?;
     let mut urls: Vec<String> = urls.iter().map(ToString::to_string).collect();
     urls.sort();
     Ok(urls)
@@ -149,7 +149,7 @@ async fn wanted(
 
 async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> Answered {
     identify(context, parts).await?;
-    let peer_ur_ls = wanted(context, parts, body).await?;
+    let peer_ur_ls = requested_urls(context, parts, body).await?;
     let request = auth::call(parts, MemberAddRequest { peer_ur_ls, is_learner: false });
     let added = ClusterApi::new(context.clone()).member_add(request).await;
     let member = added.map_err(|status| refused(&status))?.into_inner().member.unwrap_or_default();
@@ -172,7 +172,7 @@ async fn update(
 ) -> Answered {
     identify(context, parts).await?;
     let id = id_of(name)?;
-    let peer_ur_ls = wanted(context, parts, body).await?;
+    let peer_ur_ls = requested_urls(context, parts, body).await?;
     let request = auth::call(parts, MemberUpdateRequest { id, peer_ur_ls });
     let updated = ClusterApi::new(context.clone()).member_update(request).await;
     updated.map_err(|status| about(context, id, &status))?;
@@ -188,7 +188,7 @@ async fn remove(context: &SharedContext, parts: &mut Parts, name: &str) -> Answe
     Ok((StatusCode::NO_CONTENT, String::new()))
 }
 
-/// etcd's words for a member that is not there.
+/// Maps an error about a member, using etcd's messages for an unknown or removed one.
 fn about(context: &SharedContext, id: u64, status: &Status) -> Refused {
     match status.message() {
         text if text != EtcdError::MemberNotFound.text() => refused(status),
@@ -212,7 +212,7 @@ fn refused(status: &Status) -> Refused {
             Refused(StatusCode::UNAUTHORIZED, "Insufficient credentials".to_owned())
         }
         _ => {
-            tracing::warn!(reason = text, "a change of the members was refused");
+            tracing::warn!(reason = text, "membership change refused");
             Refused(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error".to_owned())
         }
     }

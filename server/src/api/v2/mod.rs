@@ -1,16 +1,15 @@
-//! etcd's v2 API over HTTP (`--enable-v2`): keys with times to live, directories and waits, and what old clients ask of the
-//! cluster before they use them.
+//! etcd's v2 HTTP API (`--enable-v2`): keys with TTLs, directories, watches, and the cluster endpoints that old clients need.
 //!
-//! What the requests do to the keys is `quorate_v2`'s. Reading order: `route`, `keys`, `key_request`, `form`, `json`.
+//! The store itself is in `quorate_v2`. Suggested reading order: `route`, `keys`, `key_request`, `form`, `json`.
 
-mod response;
+mod auth;
 mod first_use;
 mod form;
-mod auth;
 mod json;
 mod key_request;
 mod keys;
 mod members;
+mod response;
 mod route;
 mod stats;
 mod watch;

@@ -1,4 +1,4 @@
-//! Answers to v2 clients: statuses, headers, refusals.
+//! Builds v2 responses: status codes, headers and errors.
 
 use super::json;
 use crate::api::context::Context;
@@ -11,7 +11,6 @@ use quorate_proto::errors::EtcdError;
 use quorate_v2::{Code, Refusal};
 use tonic::Status;
 
-/// An answer that is being made.
 pub type Answer = Response<ResponseBody>;
 
 pub const JSON: &str = "application/json";
@@ -20,7 +19,7 @@ const INDEX: HeaderName = HeaderName::from_static("x-etcd-index");
 const RAFT_INDEX: HeaderName = HeaderName::from_static("x-raft-index");
 const RAFT_TERM: HeaderName = HeaderName::from_static("x-raft-term");
 
-/// The status that goes with an error.
+/// The HTTP status of a v2 error code.
 fn status(code: Code) -> StatusCode {
     match code {
         Code::KeyNotFound => StatusCode::NOT_FOUND,
@@ -32,12 +31,12 @@ fn status(code: Code) -> StatusCode {
     }
 }
 
-/// A page of this cluster.
+/// A response with the cluster ID header.
 pub fn page(context: &Context, status: StatusCode, kind: &'static str, body: Bytes) -> Answer {
     of_cluster(context, http_endpoints::page(status, kind, body).map(ResponseBody::page))
 }
 
-/// Says which cluster answers.
+/// Adds the cluster ID header.
 pub fn of_cluster(context: &Context, mut response: Answer) -> Answer {
     let id = format!("{:x}", context.state.cluster.cluster_id());
     if let Ok(id) = HeaderValue::from_str(&id) {
@@ -46,7 +45,7 @@ pub fn of_cluster(context: &Context, mut response: Answer) -> Answer {
     response
 }
 
-/// The answer to a request for keys that went well.
+/// The response to a successful keys request.
 pub fn success(context: &Context, status: StatusCode, index: u64, body: ResponseBody) -> Answer {
     let mut response = of_cluster(context, Response::new(body));
     *response.status_mut() = status;
@@ -58,14 +57,14 @@ pub fn success(context: &Context, status: StatusCode, index: u64, body: Response
     response
 }
 
-/// The answer to one that did not.
+/// The response to a failed keys request.
 pub fn refusal(context: &Context, refusal: &Refusal) -> Answer {
     let mut response = page(context, status(refusal.code), JSON, json::refusal(refusal));
     response.headers_mut().insert(INDEX, refusal.index.into());
     response
 }
 
-/// What v2 clients are told where the rest of the server says no.
+/// Converts a gRPC status to a v2 error.
 pub fn from_status(status: &Status) -> Refusal {
     let text = status.message().to_owned();
     match EtcdError::from_text(&text) {
@@ -81,7 +80,7 @@ pub fn from_status(status: &Status) -> Refusal {
     }
 }
 
-/// Who may not do it, or has not said who it is.
+/// The error for missing credentials or permissions.
 fn unauthorized() -> Refusal {
     Refusal::of_request(Code::Unauthorized, "Insufficient credentials")
 }

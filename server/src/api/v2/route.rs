@@ -1,7 +1,7 @@
 //! Paths and methods of the v2 API.
 
-use super::response::{Answer, page};
 use super::form::unescape;
+use super::response::{Answer, page};
 use super::{keys, members, stats};
 use crate::api::context::SharedContext;
 use crate::api::http_endpoints;
@@ -10,12 +10,10 @@ use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, LOCATION};
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use quorate_http::{RequestBody, ResponseBody};
 
-/// Whether a path is of this API.
 pub fn is_path(path: &str) -> bool {
     path.starts_with("/v2/")
 }
 
-/// Answers a request.
 pub async fn answer(context: &SharedContext, request: Request<RequestBody>) -> Answer {
     let (mut parts, body) = request.into_parts();
     let Ok(path) = unescape(parts.uri.path().as_bytes(), false) else { return bad_path() };
@@ -51,31 +49,33 @@ pub async fn answer(context: &SharedContext, request: Request<RequestBody>) -> A
     }
 }
 
-/// v2 has no users of its own here: the one list of users is that of version 3. Not a server's error, whose text old clients
-/// do not show.
+/// Users exist only in the v3 API. The status is 404 and not 5xx, because old clients hide the message of a server error.
 fn no_users(context: &SharedContext) -> Answer {
-    let text = r#"{"message":"The v2 API has no users of its own here. Turn on authentication with the v3 API (etcdctl auth enable): the v2 keys are then root's alone."}"#;
+    let text = r#"{"message":"The v2 auth API is not supported. Enable authentication with the v3 API (etcdctl auth enable); only root can then access v2 keys."}"#;
     page(context, StatusCode::NOT_FOUND, super::response::JSON, Bytes::from_static(text.as_bytes()))
 }
 
-/// What is said to a method that a path does not know.
 pub fn not_allowed(methods: &'static str) -> Answer {
-    let mut response = http_endpoints::text_page(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
+    let mut response =
+        http_endpoints::text_page(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     if !methods.is_empty() {
         response.headers_mut().insert(ALLOW, HeaderValue::from_static(methods));
     }
     response.map(ResponseBody::page)
 }
 
-/// What Go's server says to a path that it cannot read.
+/// Go's response to a malformed path.
 fn bad_path() -> Answer {
-    let mut response =
-        http_endpoints::page(StatusCode::BAD_REQUEST, "text/plain; charset=utf-8", "400 Bad Request");
+    let mut response = http_endpoints::page(
+        StatusCode::BAD_REQUEST,
+        "text/plain; charset=utf-8",
+        "400 Bad Request",
+    );
     response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     response.map(ResponseBody::page)
 }
 
-/// The path without doubled slashes and dots. A slash at its end stays.
+/// Removes repeated slashes and dot segments. Keeps a trailing slash.
 fn cleaned(path: &[u8]) -> Vec<u8> {
     let clean = quorate_v2::Path::new(path);
     let slash: &[u8] = if path.ends_with(b"/") || clean.is_root() { b"/" } else { b"" };
@@ -114,7 +114,7 @@ fn redirect(method: &Method, path: &[u8], uri: &Uri) -> Answer {
 mod tests {
     use super::*;
 
-    /// Clean paths stay, and so does a slash at the end.
+    /// Clean paths and trailing slashes are preserved.
     #[test]
     fn paths_are_cleaned() {
         for (path, clean) in [

@@ -1,20 +1,20 @@
-//! `/v2/stats`: who leads since when, how far the others are, how often what was asked.
+//! `/v2/stats`: the leader and its uptime, follower latencies, and operation counts.
 
-use super::response::{Answer, JSON, page};
 use super::json::{write_text, write_time};
 use super::keys::now;
+use super::response::{Answer, JSON, page};
 use crate::api::context::SharedContext;
 use crate::raft::Role;
 use http::StatusCode;
 use quorate_v2::Action;
 use std::time::Duration;
 
-/// A time so long ago, in nanoseconds since 1970.
+/// The Unix time in nanoseconds, `time` ago.
 fn ago(context: &SharedContext, time: Duration) -> i64 {
     now(context).saturating_sub(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX))
 }
 
-/// A duration as Go writes it.
+/// Formats a duration as Go does.
 fn duration(time: Duration) -> String {
     let (seconds, rest) = (time.as_secs(), time.subsec_nanos());
     let fraction = match rest {
@@ -102,7 +102,7 @@ pub fn of_store(context: &SharedContext) -> Answer {
 mod tests {
     use super::*;
 
-    /// Go's way to write a duration.
+    /// The format is Go's.
     #[test]
     fn durations() {
         let text = |ms: u64| duration(Duration::from_millis(ms));

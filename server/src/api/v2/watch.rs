@@ -1,7 +1,7 @@
-//! Waits for changes (`?wait=true`): the head at once, then a line for the event, or one for each of a stream.
+//! v2 watches (`?wait=true`). The headers are sent immediately, followed by one line per event.
 
-use super::response::{Answer, success};
 use super::json;
+use super::response::{Answer, success};
 use crate::api::auth_caller::Credentials;
 use crate::api::context::SharedContext;
 use bytes::Bytes;
@@ -12,7 +12,6 @@ use quorate_http::ResponseBody;
 use quorate_v2::{Refusal, Watch, Wish};
 use tonic::Status;
 
-/// A client that waits.
 struct Waiting {
     context: SharedContext,
     credentials: Credentials,
@@ -22,7 +21,7 @@ struct Waiting {
 }
 
 impl Waiting {
-    /// The next line; none at the end, when the member stops, and when the client's right is gone.
+    /// The next line. `None` when the watch has ended, the member stops, or the client has lost its permission.
     async fn next(&mut self) -> Option<Bytes> {
         if self.is_over {
             return None;
@@ -37,10 +36,10 @@ impl Waiting {
     }
 }
 
-/// Begins to wait.
+/// Starts a watch.
 ///
 /// # Errors
-/// What is asked for has been forgotten.
+/// The requested index is no longer in the event history.
 pub fn answer(
     context: &SharedContext,
     wish: Wish,

@@ -1,7 +1,7 @@
-//! Builds our directory beside etcd's: the log copied byte by byte, the state from the rows of the database.
+//! Builds Quorate's directory next to etcd's: copies the WAL byte for byte and imports the rows of the database.
 
-use super::journal::{Origin, failed, look};
-use super::layout::Places;
+use super::journal::{Origin, failed, fingerprint};
+use super::layout::Layout;
 use crate::apply::{ImportError, Imported, import};
 use crate::node::error::{Context as _, Result, refuse};
 use crate::raft::{Membership, Peer, StoredMembership};
@@ -17,46 +17,46 @@ use std::path::Path;
 /// Bytes copied at a time.
 const CHUNK: u64 = 1 << 20;
 
-/// Builds everything and decides the take-over by writing `ORIGIN`. Expects that nothing has been built yet.
-pub(super) fn build(places: &Places, options: &BackendOptions, stamp: String) -> Result<Origin> {
-    let data_dir = places.data_dir();
+/// Builds the staging directory, which must not exist yet, and commits the migration by writing `ORIGIN`.
+pub(super) fn build(layout: &Layout, options: &BackendOptions, stamp: String) -> Result<Origin> {
+    let data_dir = layout.data_dir();
     let survivor = Survivor::open_locked(&data_dir).context("failed to read etcd's directory")?;
     let etcd = refuse_newer(survivor.database())?;
-    tell(&survivor, &etcd, places);
+    log_source(&survivor, &etcd, layout);
     refuse_lost_log(&survivor)?;
-    look_for_v2_keys(&survivor, places)?;
+    check_v2_keys(&survivor, layout)?;
     check_structure(survivor.database())?;
-    let look = look(&places.member(), &data_dir.wal())?;
+    let look = fingerprint(&layout.member(), &data_dir.wal())?;
     let disk = options.disk.as_ref();
-    let snap = places.staging().join("snap");
+    let snap = layout.staging().join("snap");
     disk.create_dir_all(&snap).map_err(failed("create", &snap))?;
-    copy_log(disk, &data_dir.wal(), &places.staged_wal())?;
+    copy_log(disk, &data_dir.wal(), &layout.staged_wal())?;
     build_state(&survivor, &snap.join("state"), options)?;
-    for dir in [&snap, &places.staging(), &places.root] {
+    for dir in [&snap, &layout.staging(), &layout.root] {
         disk.sync_dir(dir).map_err(failed("sync", dir))?;
     }
-    let kept = [Some(places.kept_member(&stamp)), places.kept_wal(&stamp)];
+    let kept = [Some(layout.kept_member(&stamp)), layout.kept_wal(&stamp)];
     let origin = Origin { stamp, etcd, kept: kept.into_iter().flatten().collect(), look };
-    origin.write(disk, places)?;
+    origin.write(disk, layout)?;
     Ok(origin)
 }
 
-fn tell(survivor: &Survivor, etcd: &str, places: &Places) {
+fn log_source(survivor: &Survivor, etcd: &str, layout: &Layout) {
     let log = survivor.replay();
     tracing::info!(
         etcd,
-        data_dir = %places.root.display(),
+        data_dir = %layout.root.display(),
         cluster = format!("{:x}", log.metadata.cluster_id()),
         member = format!("{:x}", log.metadata.node_id()),
         database_bytes = survivor.database().size(),
         database_index = survivor.consistent_index(),
         commit_index = survivor.commit_index(),
         last_index = log.last_index(),
-        "etcd wrote this data directory; taking it over"
+        "found an etcd data directory; migrating it in place"
     );
 }
 
-/// The release line that wrote the database. One that is newer than this server may hold what it does not understand.
+/// Returns the etcd release that wrote the database. Rejects releases newer than this server, whose data it may not understand.
 fn refuse_newer(database: &Database) -> Result<String> {
     let row = |name: &str, key: &[u8]| -> Result<Option<String>> {
         let bucket = database.bucket(name).context("failed to read etcd's database")?;
@@ -76,8 +76,8 @@ fn refuse_newer(database: &Database) -> Result<String> {
     for version in [&schema, &cluster].into_iter().flatten() {
         if line(version).is_none_or(|theirs| theirs > ours) {
             refuse!(
-                "etcd's directory is of version {version:?}; this server knows up to {}.{}. Downgrade the cluster \
-                 with etcd first, or take a newer Quorate.",
+                "etcd's data directory has version {version:?}, but this server supports only up to {}.{}. Downgrade the \
+                 cluster with etcd first, or upgrade Quorate.",
                 ours.0,
                 ours.1
             );
@@ -91,32 +91,31 @@ fn refuse_newer(database: &Database) -> Result<String> {
     Ok(if is_35 { "3.5".to_owned() } else { "3.4".to_owned() })
 }
 
-/// etcd would repair the log's end, and then never serve: what is left of it does not reach to what was applied.
+/// Rejects a WAL that ends before the applied index. etcd would repair its tail and then never serve.
 fn refuse_lost_log(survivor: &Survivor) -> Result<()> {
     let Some(lost) = survivor.lost() else { return Ok(()) };
     refuse!(
-        "{lost}. Nothing was changed. Go on from the other members: remove this one from the cluster and add it again with \
-         an empty directory. Where it is the only one, save what is left with `quoratectl snapshot export`, or restore a \
-         snapshot."
+        "{lost}. Nothing was changed. Remove this member from the cluster and add it again with an empty data directory. If \
+         it is the only member, save the remaining data with `quoratectl snapshot export`, or restore a snapshot."
     );
 }
 
-/// Keys of the v2 API are not taken along. Who counts on them must not find that out by their absence.
-fn look_for_v2_keys(survivor: &Survivor, places: &Places) -> Result<()> {
-    if !survivor.has_v2_keys().context("failed to read etcd's log")? {
+/// v2 keys are not migrated. An operator who relies on them must learn that before they are missing.
+fn check_v2_keys(survivor: &Survivor, layout: &Layout) -> Result<()> {
+    if !survivor.has_v2_keys().context("failed to read etcd's WAL")? {
         return Ok(());
     }
-    if places.wants_v2 {
+    if layout.wants_v2 {
         refuse!(
-            "{} holds keys of etcd's v2 API, which are not taken along. Nothing was changed. Start etcd again and copy them \
-             into a new cluster that serves the v2 API (read them with GET /v2/keys/?recursive=true), or start once \
-             without --enable-v2 to go on without them.",
-            places.root.display()
+            "{} contains v2 API keys, which are not migrated. Nothing was changed. Start etcd again and copy them into a \
+             new cluster that serves the v2 API (read them with GET /v2/keys/?recursive=true), or start once without \
+             --enable-v2 to continue without them.",
+            layout.root.display()
         );
     }
     tracing::warn!(
-        data_dir = %places.root.display(),
-        "keys of etcd's v2 API are not taken along; they stay in the original, which is kept"
+        data_dir = %layout.root.display(),
+        "v2 API keys are not migrated; they remain in the original directory, which is kept"
     );
     Ok(())
 }
@@ -125,8 +124,8 @@ fn check_structure(database: &Database) -> Result<()> {
     let check = database.check().context("failed to read etcd's database")?;
     let Some(first) = check.findings.first() else { return Ok(()) };
     refuse!(
-        "etcd's database {} is damaged at offset {}: {} ({} findings in all). Nothing was changed. Remove this member \
-         from the cluster and add it again with an empty directory, or restore a snapshot.",
+        "etcd's database {} is damaged at offset {}: {} ({} problems in total). Nothing was changed. Remove this member \
+         from the cluster and add it again with an empty data directory, or restore a snapshot.",
         database.path().display(),
         first.offset,
         first.what,
@@ -134,14 +133,14 @@ fn check_structure(database: &Database) -> Result<()> {
     );
 }
 
-/// Copies the segments. Chunks of zeros, which are prepared space, become holes.
+/// Copies the segments. All-zero chunks are preallocated space and become holes.
 fn copy_log(disk: &dyn Disk, from: &Path, to: &Path) -> Result<()> {
     disk.create_dir_all(to).map_err(failed("create", to))?;
-    for segment in wal::list_segments(disk, from).context("failed to read etcd's log")? {
+    for segment in wal::list_segments(disk, from).context("failed to read etcd's WAL")? {
         let target = to.join(segment.path.file_name().unwrap_or_default());
         let source = disk.open_read(&segment.path).map_err(failed("open", &segment.path))?;
         let copy = disk.create(&target).map_err(failed("create", &target))?;
-        let length = source.len().map_err(failed("measure", &segment.path))?;
+        let length = source.len().map_err(failed("stat", &segment.path))?;
         copy.set_len(length).map_err(failed("allocate", &target))?;
         let mut chunk = Vec::new();
         let mut at = 0;
@@ -162,7 +161,7 @@ fn copy_log(disk: &dyn Disk, from: &Path, to: &Path) -> Result<()> {
 
 fn build_state(survivor: &Survivor, path: &Path, options: &BackendOptions) -> Result<()> {
     let found = survivor.membership().context("failed to find the members")?;
-    let term = survivor.term().context("failed to read etcd's log")?;
+    let term = survivor.term().context("failed to read etcd's WAL")?;
     let mark = AppliedMark { term, index: survivor.consistent_index(), leader_member_id: 0 };
     let peer = |(id, member): (&u64, &quorate_etcd_files::rows::Member)| {
         let peer_urls = member.peer_urls.clone();
@@ -178,13 +177,13 @@ fn build_state(survivor: &Survivor, path: &Path, options: &BackendOptions) -> Re
         members: found.members.into_values().collect(),
         removed: found.removed.into_iter().collect(),
     };
-    let backend = Backend::open(path, options.clone()).context("failed to make the state")?;
+    let backend = Backend::open(path, options.clone()).context("failed to create the database")?;
     match import(&backend, survivor.database(), &imported) {
         Err(ImportError::Row(damaged)) => refuse!(
-            "{damaged}. Nothing was changed; etcd does not start on it either. Remove this member from the cluster and add \
-             it again with an empty directory, or restore a snapshot."
+            "{damaged}. Nothing was changed; etcd cannot start on this database either. Remove this member from the cluster and add \
+             it again with an empty data directory, or restore a snapshot."
         ),
         done => done.context("failed to copy the rows of etcd's database")?,
     }
-    backend.close().context("failed to close the state")
+    backend.close().context("failed to close the database")
 }

@@ -1,13 +1,13 @@
-//! A directory that nobody could go on with is refused before anything of it is moved, each time anew.
+//! A damaged etcd directory is rejected on every attempt, before anything is moved.
 
 use super::tests::{etcds_directory, options, original};
-use super::{Places, refuse_lone_log, settle};
+use super::{Layout, migrate, reject_orphan_wal};
 use quorate_etcd_files::disk::OsDisk;
 use std::sync::Arc;
 
-/// Replaces all occurrences of some bytes in etcd's database; pages have no checksums.
-fn patch(places: &Places, from: &[u8], to: &[u8]) {
-    let path = places.member().join("snap").join("db");
+/// Replaces all occurrences of `from` in etcd's database. bbolt's data pages have no checksums.
+fn patch(layout: &Layout, from: &[u8], to: &[u8]) {
+    let path = layout.member().join("snap").join("db");
     let mut bytes = std::fs::read(&path).unwrap();
     let found: Vec<_> =
         (0..bytes.len() - from.len()).filter(|at| bytes[*at..].starts_with(from)).collect();
@@ -18,13 +18,13 @@ fn patch(places: &Places, from: &[u8], to: &[u8]) {
     std::fs::write(&path, bytes).unwrap();
 }
 
-/// Wants the take-over to be refused twice in the same words, with nothing changed or begun.
-fn refused(places: &Places) -> String {
-    let was = original(&places.member(), None);
+/// Asserts that the migration fails twice with the same message and changes nothing.
+fn refused(layout: &Layout) -> String {
+    let was = original(&layout.member(), None);
     let refuse = || {
-        let error = settle(places, &options(Arc::new(OsDisk))).unwrap_err().to_string();
-        assert_eq!(original(&places.member(), None), was, "{error}");
-        assert!(!places.is_begun() && places.is_etcds(), "{error}");
+        let error = migrate(layout, &options(Arc::new(OsDisk))).unwrap_err().to_string();
+        assert_eq!(original(&layout.member(), None), was, "{error}");
+        assert!(!layout.is_in_progress() && layout.is_etcd_dir(), "{error}");
         assert!(error.contains("Nothing was changed"), "{error}");
         error
     };
@@ -33,7 +33,7 @@ fn refused(places: &Places) -> String {
     first
 }
 
-/// A row that the state could not read is named by its bucket and its key.
+/// The error names the row's bucket and key.
 #[test]
 fn a_damaged_row_is_refused_before_the_move() {
     let revision = [&2_u64.to_be_bytes()[..], b"_"].concat();
@@ -44,42 +44,42 @@ fn a_damaged_row_is_refused_before_the_move() {
     ];
     for (from, to, named) in cases {
         let folder = tempfile::tempdir().unwrap();
-        let places = etcds_directory(folder.path(), None);
-        patch(&places, from, to);
-        let error = refused(&places);
+        let layout = etcds_directory(folder.path(), None);
+        patch(&layout, from, to);
+        let error = refused(&layout);
         assert!(error.contains(named), "{error}");
     }
 }
 
-/// A log that ends before what the database holds has lost entries, and acknowledged ones may be behind them.
+/// A WAL that ends before the database's applied index has lost entries, possibly acknowledged ones.
 #[test]
 fn a_log_that_ends_too_early_is_refused_before_the_move() {
     let folder = tempfile::tempdir().unwrap();
-    let places = etcds_directory(folder.path(), None);
+    let layout = etcds_directory(folder.path(), None);
     patch(
-        &places,
+        &layout,
         &[&b"consistent_index"[..], &3_u64.to_be_bytes()].concat(),
         &[&b"consistent_index"[..], &9_u64.to_be_bytes()].concat(),
     );
-    let error = refused(&places);
+    let error = refused(&layout);
     assert!(error.contains("ends here with entry 3"), "{error}");
     assert!(error.contains("applied up to entry 9"), "{error}");
 }
 
-/// With etcd's database gone nothing is begun beside its log, so that it can be put back.
+/// No new database may be created next to the WAL, so that the operator can restore etcd's.
 #[test]
 fn a_log_without_its_database_is_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let places = etcds_directory(folder.path(), None);
-    refuse_lone_log(&places).unwrap();
-    let (db, away) = (places.member().join("snap").join("db"), folder.path().join("db"));
+    let layout = etcds_directory(folder.path(), None);
+    reject_orphan_wal(&layout).unwrap();
+    let (db, away) = (layout.member().join("snap").join("db"), folder.path().join("db"));
     std::fs::rename(&db, &away).unwrap();
-    let was = original(&places.member(), None);
-    let error = refuse_lone_log(&places).unwrap_err().to_string();
-    assert!(error.contains("goes on from a state of entry 3"), "{error}");
-    assert_eq!(original(&places.member(), None), was);
+    let was = original(&layout.member(), None);
+    let error = reject_orphan_wal(&layout).unwrap_err().to_string();
+    assert!(error.contains("requires a database at entry 3"), "{error}");
+    assert_eq!(original(&layout.member(), None), was);
     std::fs::rename(&away, &db).unwrap();
-    settle(&places, &options(Arc::new(OsDisk))).unwrap();
-    assert!(!places.is_etcds());
-    refuse_lone_log(&places).unwrap();
+    migrate(&layout, &options(Arc::new(OsDisk))).unwrap();
+    assert!(!layout.is_etcd_dir());
+    reject_orphan_wal(&layout).unwrap();
 }

@@ -1,6 +1,6 @@
-//! `ORIGIN`: the file by whose appearance a take-over is decided, and the moves that follow it.
+//! The `ORIGIN` file, which is the commit point of a migration, and the renames that follow it.
 
-use super::layout::Places;
+use super::layout::Layout;
 use crate::node::error::{Context as _, NodeError, Result, refuse};
 use quorate_etcd_files::disk::Disk;
 use quorate_etcd_files::wal;
@@ -10,23 +10,23 @@ use std::path::{Path, PathBuf};
 
 const ORIGIN: &str = "ORIGIN";
 
-/// What was built, from what, and under which name the original is kept. Stays in `member` as a note for the operator.
+/// Describes the original directory and where it is kept. The file stays in `member` as a record for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Origin {
-    /// Time in the name of what is kept.
+    /// The timestamp in the name of the kept directory.
     pub(super) stamp: String,
-    /// Release line that wrote the directory, for example `3.5`.
+    /// The etcd release that wrote the directory, for example `3.5`.
     pub(super) etcd: String,
     /// Where the original is kept.
     pub(super) kept: Vec<PathBuf>,
-    /// What the original looked like when it was read.
+    /// The fingerprint of the original when it was read.
     pub(super) look: u32,
 }
 
 impl Origin {
-    /// The decision of an earlier start; `None` where there is none yet.
-    pub(super) fn read(places: &Places) -> Result<Option<Origin>> {
-        let path = places.staging().join(ORIGIN);
+    /// Returns `None` unless an earlier start committed a migration.
+    pub(super) fn read(layout: &Layout) -> Result<Option<Origin>> {
+        let path = layout.staging().join(ORIGIN);
         let text = match std::fs::read(&path) {
             Ok(text) => text,
             Err(error) if error.kind() == std::io::ErrorKind::NotFound => return Ok(None),
@@ -36,11 +36,11 @@ impl Origin {
         origin.map(Some).with_context(|| format!("{} is damaged", path.display()))
     }
 
-    /// Decides: durable, whole or not at all.
-    pub(super) fn write(&self, disk: &dyn Disk, places: &Places) -> Result<()> {
-        let staging = places.staging();
+    /// Commits the migration, atomically and durably.
+    pub(super) fn write(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
+        let staging = layout.staging();
         let (path, new) = (staging.join(ORIGIN), staging.join("ORIGIN.new"));
-        let text = serde_json::to_vec_pretty(self).context("failed to describe the original")?;
+        let text = serde_json::to_vec_pretty(self).context("failed to serialize ORIGIN")?;
         let file = disk.create(&new).map_err(failed("create", &new))?;
         file.write_all_at(&text, 0).map_err(failed("write", &new))?;
         file.sync_data().map_err(failed("sync", &new))?;
@@ -48,35 +48,35 @@ impl Origin {
         disk.sync_dir(&staging).map_err(failed("sync", &staging))
     }
 
-    /// Moves the original aside and what was built into its place. May be repeated until it has succeeded.
-    pub(super) fn switch(&self, disk: &dyn Disk, places: &Places) -> Result<()> {
-        if let (Some(wal), Some(kept)) = (places.separate_wal(), places.kept_wal(&self.stamp)) {
-            // The copy is the same bytes, so between these two moves and the next ones etcd could still start.
-            exchange(disk, wal, &kept, &places.staged_wal())?;
+    /// Moves the original aside and the staging directory into its place. Safe to repeat after a crash.
+    pub(super) fn switch(&self, disk: &dyn Disk, layout: &Layout) -> Result<()> {
+        if let (Some(wal), Some(kept)) = (layout.separate_wal(), layout.kept_wal(&self.stamp)) {
+            // The WAL copy is identical, so etcd could still start between this swap and the next.
+            exchange(disk, wal, &kept, &layout.staged_wal())?;
         }
-        let kept = places.kept_member(&self.stamp);
-        exchange(disk, &places.member(), &kept, &places.staging())
+        let kept = layout.kept_member(&self.stamp);
+        exchange(disk, &layout.member(), &kept, &layout.staging())
     }
 
-    /// True while the original is what it was when it was read: nobody started etcd on it since.
-    pub(super) fn fits(&self, places: &Places) -> Result<bool> {
-        let (member, kept) = (places.member(), places.kept_member(&self.stamp));
+    /// Whether the original is unchanged since it was read, that is, etcd has not run on it since.
+    pub(super) fn is_current(&self, layout: &Layout) -> Result<bool> {
+        let (member, kept) = (layout.member(), layout.kept_member(&self.stamp));
         if member.exists() && kept.exists() {
             refuse!(
-                "{} and {} are both there although a take-over was to move one to the other. Move away the one that \
-                 does not belong here.",
+                "both {} and {} exist, but an interrupted migration was renaming the first to the second. Move away the one \
+                 that does not belong here.",
                 member.display(),
                 kept.display()
             );
         }
         let member = if member.exists() { member } else { kept };
-        let kept = places.kept_wal(&self.stamp).filter(|kept| kept.exists());
-        let wal = kept.unwrap_or_else(|| places.wal_of(&member));
-        Ok(look(&member, &wal)? == self.look)
+        let kept = layout.kept_wal(&self.stamp).filter(|kept| kept.exists());
+        let wal = kept.unwrap_or_else(|| layout.wal_of(&member));
+        Ok(fingerprint(&member, &wal)? == self.look)
     }
 }
 
-/// `live` becomes `kept`, `built` becomes `live`; what has been done already is passed over.
+/// Renames `live` to `kept` and `built` to `live`, skipping the steps that are already done.
 fn exchange(disk: &dyn Disk, live: &Path, kept: &Path, built: &Path) -> Result<()> {
     if !disk.exists(built) {
         return Ok(());
@@ -90,8 +90,8 @@ fn exchange(disk: &dyn Disk, live: &Path, kept: &Path, built: &Path) -> Result<(
     disk.sync_dir(parent).map_err(failed("sync", parent))
 }
 
-/// A number that changes when etcd writes to its directory: names, sizes and times of its databases and its log.
-pub(super) fn look(member: &Path, wal: &Path) -> Result<u32> {
+/// A checksum of the names, sizes and modification times of etcd's databases and WAL. It changes whenever etcd writes.
+pub(super) fn fingerprint(member: &Path, wal: &Path) -> Result<u32> {
     let mut crc = 0;
     for folder in [&member.join("snap"), wal] {
         let entries = std::fs::read_dir(folder).map_err(failed("list", folder))?;
@@ -107,7 +107,7 @@ pub(super) fn look(member: &Path, wal: &Path) -> Result<u32> {
             if !is_data {
                 continue;
             }
-            let about = std::fs::metadata(&path).map_err(failed("look at", &path))?;
+            let about = std::fs::metadata(&path).map_err(failed("stat", &path))?;
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let text = format!("{name} {} {} {}\n", about.len(), about.mtime(), about.mtime_nsec());
             crc = crc32c::crc32c_append(crc, text.as_bytes());
@@ -116,7 +116,7 @@ pub(super) fn look(member: &Path, wal: &Path) -> Result<u32> {
     Ok(crc)
 }
 
-/// Names the step and the file; for `map_err`.
+/// For `map_err`: adds the action and the path to an I/O error.
 pub(super) fn failed(action: &str, path: &Path) -> impl FnOnce(std::io::Error) -> NodeError {
     let step = format!("failed to {action} {}", path.display());
     move |source| NodeError::Failed { step, source: source.into() }

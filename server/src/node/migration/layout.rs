@@ -1,4 +1,4 @@
-//! Where things are before, during and after a take-over. Looks at the disk, changes nothing.
+//! The paths used before, during and after a migration. This module only reads the disk.
 
 use crate::config::Config;
 use crate::node::error::{Result, refuse};
@@ -7,69 +7,68 @@ use std::ffi::OsStr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-/// The directory that is being built.
 pub(in crate::node) const STAGING: &str = "member.takeover";
-/// Put behind the name of what is kept; the time follows.
+/// Appended to the name of a kept directory, followed by a timestamp.
 const KEPT: &str = ".etcd-";
 
-/// True for the name under which a take-over leaves etcd's own directory.
+/// Whether this is the name under which a migration keeps etcd's original directory.
 pub(in crate::node) fn is_kept_original(name: &OsStr) -> bool {
     name.to_string_lossy().starts_with("member.etcd-")
 }
 
-/// See the module.
 #[derive(Clone, Debug)]
-pub(in crate::node) struct Places {
+pub(in crate::node) struct Layout {
     pub(super) root: PathBuf,
-    pub(super) log: LogPlace,
-    /// `--enable-v2`: somebody counts on the keys of that API.
+    pub(super) log: WalLocation,
+    /// `--enable-v2`: the operator relies on v2 keys.
     pub(super) wants_v2: bool,
 }
 
-/// Where the log is.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum LogPlace {
-    /// Below `member`, at this path: it moves with it.
+pub(super) enum WalLocation {
+    /// At this path inside `member`, so it moves with it.
     Inside(PathBuf),
-    /// Elsewhere: it is moved by itself.
+    /// Outside `member`, so it is moved separately.
     Separate(PathBuf),
 }
 
-impl Places {
-    pub(in crate::node) fn of(config: &Config) -> Places {
-        let places = Places::with_wal_dir(&config.data_dir, config.wal_dir.as_deref());
-        Places { wants_v2: config.http.enable_v2, ..places }
+impl Layout {
+    pub(in crate::node) fn of(config: &Config) -> Layout {
+        let layout = Layout::with_wal_dir(&config.data_dir, config.wal_dir.as_deref());
+        Layout { wants_v2: config.http.enable_v2, ..layout }
     }
 
-    pub(super) fn with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Places {
+    pub(super) fn with_wal_dir(root: &Path, wal_dir: Option<&Path>) -> Layout {
         let data_dir = DataDir::new(root, wal_dir);
-        let inside = data_dir.wal_in_member().map(LogPlace::Inside);
-        let log = inside.unwrap_or_else(|| LogPlace::Separate(data_dir.wal()));
-        Places { root: root.to_owned(), log, wants_v2: false }
+        let inside = data_dir.wal_in_member().map(WalLocation::Inside);
+        let log = inside.unwrap_or_else(|| WalLocation::Separate(data_dir.wal()));
+        Layout { root: root.to_owned(), log, wants_v2: false }
     }
 
-    /// Refuses a layout that moving directories cannot replace.
+    /// Rejects a layout that cannot be migrated by renaming directories.
     ///
     /// # Errors
-    /// The log is not in a directory of its own, or one that has to be moved is a mount point.
+    /// The WAL has no dedicated directory, or a directory that must be renamed is a mount point.
     pub(super) fn check(&self) -> Result<()> {
         let (member, wal) = (self.member(), self.wal());
         let is_apart = match &self.log {
-            LogPlace::Inside(below) => !below.as_os_str().is_empty() && !below.starts_with("snap"),
-            LogPlace::Separate(wal) => !resolve(&member).starts_with(resolve(wal)),
+            WalLocation::Inside(below) => {
+                !below.as_os_str().is_empty() && !below.starts_with("snap")
+            }
+            WalLocation::Separate(wal) => !resolve(&member).starts_with(resolve(wal)),
         };
         if !is_apart {
             refuse!(
-                "the log of etcd in {} is not in a directory of its own, so that it cannot be taken over. Stop every etcd, \
-                 move the files *.wal into a new directory, and give that with --wal-dir.",
+                "cannot migrate: etcd's WAL in {} is not in a dedicated directory. Stop etcd, move the *.wal files into a \
+                 new directory, and pass it as --wal-dir.",
                 wal.display()
             );
         }
         for path in [member, wal] {
             if is_mount_point(&path) {
                 refuse!(
-                    "{} is a mount point, which a take-over cannot move. Mount the disk elsewhere, move what is on it into \
-                     a directory below, and give that with --data-dir or --wal-dir.",
+                    "cannot migrate: {} is a mount point and cannot be renamed. Move its contents into a subdirectory of the \
+                     disk, mounting the disk elsewhere if necessary, and set --data-dir or --wal-dir accordingly.",
                     path.display()
                 );
             }
@@ -77,11 +76,11 @@ impl Places {
         Ok(())
     }
 
-    /// The log's directory of its own, where it has one.
+    /// The WAL directory, if it is outside `member`.
     pub(super) fn separate_wal(&self) -> Option<&Path> {
         match &self.log {
-            LogPlace::Inside(_) => None,
-            LogPlace::Separate(wal) => Some(wal),
+            WalLocation::Inside(_) => None,
+            WalLocation::Separate(wal) => Some(wal),
         }
     }
 
@@ -89,15 +88,14 @@ impl Places {
         self.wal_of(&self.member())
     }
 
-    /// The log that belongs to `member`, also where that is kept under another name.
+    /// The WAL that belongs to `member`, which may have been renamed.
     pub(super) fn wal_of(&self, member: &Path) -> PathBuf {
         match &self.log {
-            LogPlace::Inside(below) => member.join(below),
-            LogPlace::Separate(wal) => wal.clone(),
+            WalLocation::Inside(below) => member.join(below),
+            WalLocation::Separate(wal) => wal.clone(),
         }
     }
 
-    /// The directory as etcd's tools name its parts.
     pub(super) fn data_dir(&self) -> DataDir {
         DataDir::new(&self.root, Some(&self.wal()))
     }
@@ -110,11 +108,10 @@ impl Places {
         self.root.join(STAGING)
     }
 
-    /// Where the log is built.
     pub(super) fn staged_wal(&self) -> PathBuf {
         match &self.log {
-            LogPlace::Inside(below) => self.staging().join(below),
-            LogPlace::Separate(wal) => with_suffix(wal, ".takeover"),
+            WalLocation::Inside(below) => self.staging().join(below),
+            WalLocation::Separate(wal) => with_suffix(wal, ".takeover"),
         }
     }
 
@@ -126,14 +123,14 @@ impl Places {
         self.separate_wal().map(|wal| with_suffix(wal, &format!("{KEPT}{stamp}")))
     }
 
-    /// True where etcd's database is there, and no state of ours.
-    pub(super) fn is_etcds(&self) -> bool {
+    /// Whether the directory has an etcd database and no Quorate database.
+    pub(super) fn is_etcd_dir(&self) -> bool {
         let snap = self.member().join("snap");
         snap.join("db").is_file() && !snap.join("state").join("CURRENT").exists()
     }
 
-    /// True where an earlier take-over has left something to finish or to remove.
-    pub(super) fn is_begun(&self) -> bool {
+    /// Whether an earlier migration left something to finish or remove.
+    pub(super) fn is_in_progress(&self) -> bool {
         self.staging().exists() || self.separate_wal().is_some() && self.staged_wal().exists()
     }
 }

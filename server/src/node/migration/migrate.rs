@@ -1,103 +1,103 @@
-//! What a start does about a directory that is etcd's, or was being taken over when the last start ended.
+//! Runs at startup: migrates an etcd directory, or recovers from an interrupted migration.
 
 use super::build::build;
 use super::journal::{Origin, failed};
-use super::layout::Places;
+use super::layout::Layout;
 use crate::node::error::{Context as _, NodeError, Result, refuse};
 use crate::storage::BackendOptions;
 use quorate_etcd_files::disk::Disk;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
-/// Takes over etcd's directory, finishes what an earlier start had decided, or removes what it had only begun. Afterwards
-/// the directory is ours, or empty, or untouched. Reads and writes as much as the database holds: not for async tasks.
+/// Migrates etcd's directory, finishes a committed migration, or removes an uncommitted one. Afterwards the directory is
+/// Quorate's, empty, or untouched. This copies the whole database, so do not call it from an async task.
 ///
 /// # Errors
-/// A running etcd has the directory, it is damaged or too new, or the disk failed; then it is as it was.
-pub(in crate::node) fn settle(places: &Places, options: &BackendOptions) -> Result<()> {
-    if !places.is_begun() && !places.is_etcds() {
+/// etcd is running on the directory, the directory is damaged or too new, or the disk failed. The directory is unchanged.
+pub(in crate::node) fn migrate(layout: &Layout, options: &BackendOptions) -> Result<()> {
+    if !layout.is_in_progress() && !layout.is_etcd_dir() {
         return Ok(());
     }
     let disk = options.disk.as_ref();
-    let _only_start = lock_root(&places.root)?;
-    if let Some(origin) = Origin::read(places)? {
-        if origin.fits(places)? {
-            return finish(&origin, places, options);
+    let _only_start = lock_root(&layout.root)?;
+    if let Some(origin) = Origin::read(layout)? {
+        if origin.is_current(layout)? {
+            return finish(&origin, layout, options);
         }
         tracing::warn!("etcd has run since its directory was read; reading it again");
     }
-    remove_leftovers(disk, places)?;
-    if !places.is_etcds() {
+    remove_leftovers(disk, layout)?;
+    if !layout.is_etcd_dir() {
         return Ok(());
     }
-    places.check()?;
-    if !places.data_dir().wal().is_dir() {
+    layout.check()?;
+    if !layout.data_dir().wal().is_dir() {
         refuse!(
-            "{} has a database of etcd but no log at {}. Give --wal-dir if the log is elsewhere, or restore a snapshot \
-             into a new directory.",
-            places.root.display(),
-            places.data_dir().wal().display()
+            "{} contains an etcd database, but there is no WAL at {}. Set --wal-dir if the WAL is elsewhere, or restore a \
+             snapshot into a new directory.",
+            layout.root.display(),
+            layout.data_dir().wal().display()
         );
     }
-    let locked = places.data_dir().lock().context("failed to lock etcd's database")?;
+    let locked = layout.data_dir().lock().context("failed to lock etcd's database")?;
     let Some(_lock) = locked else {
         refuse!(
             "{} is in use by a running etcd. Stop it first, or choose another --data-dir.",
-            places.root.display()
+            layout.root.display()
         );
     };
-    let origin = match build(places, options, stamp(places)) {
+    let origin = match build(layout, options, stamp(layout)) {
         Ok(origin) => origin,
         Err(error) => {
-            // The first error is the one to tell.
-            if let Err(second) = remove_leftovers(disk, places) {
-                tracing::warn!(error = %second, "what was begun stays behind until the next start");
+            // Return the original error, not the cleanup's.
+            if let Err(second) = remove_leftovers(disk, layout) {
+                tracing::warn!(error = %second, "failed to remove the partial migration; the next start will retry");
             }
             return Err(unchanged(error));
         }
     };
-    finish(&origin, places, options)
+    finish(&origin, layout, options)
 }
 
-/// Says that nothing has happened to whoever reads only the last line.
+/// Adds that the directory is unchanged, for operators who read only the last log line.
 fn unchanged(error: NodeError) -> NodeError {
     match error {
         NodeError::Refused(text) => NodeError::Refused(text),
         error => NodeError::Failed {
-            step: "failed to take over etcd's data directory, which is as it was".to_owned(),
+            step: "failed to migrate etcd's data directory, which is unchanged".to_owned(),
             source: error.into(),
         },
     }
 }
 
-fn finish(origin: &Origin, places: &Places, options: &BackendOptions) -> Result<()> {
-    origin.switch(options.disk.as_ref(), places)?;
+fn finish(origin: &Origin, layout: &Layout, options: &BackendOptions) -> Result<()> {
+    origin.switch(options.disk.as_ref(), layout)?;
     let kept: Vec<_> = origin.kept.iter().map(|path| path.display().to_string()).collect();
     tracing::info!(
         etcd = origin.etcd,
         kept = kept.join(" "),
-        "took over etcd's data directory; the original is kept. Before the first write the way back is: stop all \
-         members, move `member` away, rename what is kept to what it was, start etcd. Later: restore a snapshot."
+        "migrated etcd's data directory; the original is kept. To roll back before the first write: stop all members, \
+         move `member` away, rename the kept directories to their original names, and start etcd. After that, restore a snapshot."
     );
     Ok(())
 }
 
-/// One start at a time; needs no file of its own.
+/// Excludes concurrent starts. Locks the directory itself, so no lock file is needed.
 fn lock_root(root: &Path) -> Result<File> {
     let dir = File::open(root).map_err(failed("open", root))?;
     match dir.try_lock() {
         Ok(()) => Ok(dir),
         Err(TryLockError::WouldBlock) => refuse!(
-            "{} is being taken over by another process. Wait for it, or stop it.",
+            "{} is being migrated by another process. Wait for it, or stop it.",
             root.display()
         ),
         Err(TryLockError::Error(error)) => Err(failed("lock", root)(error)),
     }
 }
 
-fn remove_leftovers(disk: &dyn Disk, places: &Places) -> Result<()> {
-    let separate = places.separate_wal().is_some().then(|| places.staged_wal());
-    for path in [Some(places.staging()), separate].into_iter().flatten() {
+fn remove_leftovers(disk: &dyn Disk, layout: &Layout) -> Result<()> {
+    let separate = layout.separate_wal().is_some().then(|| layout.staged_wal());
+    for path in [Some(layout.staging()), separate].into_iter().flatten() {
         if disk.exists(&path) {
             disk.remove_dir_all(&path).map_err(failed("remove", &path))?;
         }
@@ -105,11 +105,11 @@ fn remove_leftovers(disk: &dyn Disk, places: &Places) -> Result<()> {
     Ok(())
 }
 
-/// The time in the name of what is kept, to the second, in UTC; a number behind it where that name is taken.
-fn stamp(places: &Places) -> String {
+/// The UTC timestamp for the name of the kept directory, with a numeric suffix if that name is taken.
+fn stamp(layout: &Layout) -> String {
     let now = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
     let is_free = |stamp: &String| {
-        !places.kept_member(stamp).exists() && !places.kept_wal(stamp).is_some_and(|p| p.exists())
+        !layout.kept_member(stamp).exists() && !layout.kept_wal(stamp).is_some_and(|p| p.exists())
     };
     let numbered = (2..).map(|n| format!("{now}-{n}"));
     std::iter::once(now.clone()).chain(numbered).find(is_free).unwrap_or(now)

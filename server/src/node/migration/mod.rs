@@ -1,26 +1,26 @@
-//! Taking over a data directory that etcd 3.4 to 3.7 wrote: its member goes on as Quorate. The original is kept beside it.
+//! In-place migration of a data directory written by etcd 3.4 to 3.7. The member continues as Quorate, and the original is kept.
 //!
 //! ```text
-//! member/                    what etcd left; read, never written to
-//! member.takeover/           built from it, under a lock that keeps every etcd away
-//! member.takeover/ORIGIN     written last: from here on a restart only finishes the moves
+//! member/                    etcd's directory; only read
+//! member.takeover/           the staging directory, built while holding etcd's database lock
+//! member.takeover/ORIGIN     the commit point; after it, a restart only finishes the renames
 //! member        → member.etcd-<time>
 //! member.takeover → member
 //! ```
-//! A log that is kept elsewhere (`--wal-dir`) is built and moved the same way, beside itself. Whatever ends the process
-//! before `ORIGIN` is there has changed nothing; what it left is removed by the next start. Applying the entries that
-//! etcd's database does not hold yet is the ordinary start's business, as after any crash.
+//! A separate WAL directory (`--wal-dir`) is staged and renamed in the same way. A crash before `ORIGIN` exists changes
+//! nothing, and the next start removes the leftovers. WAL entries that etcd had not applied yet are applied by the normal
+//! startup, as after any crash.
 
 mod build;
 #[cfg(test)]
 mod damage_tests;
 mod journal;
-mod orphan_wal;
 mod layout;
 mod migrate;
+mod orphan_wal;
 #[cfg(test)]
 mod tests;
 
-pub(super) use orphan_wal::refuse_lone_log;
-pub(super) use layout::{Places, STAGING, is_kept_original};
-pub(super) use migrate::settle;
+pub(super) use layout::{Layout, STAGING, is_kept_original};
+pub(super) use migrate::migrate;
+pub(super) use orphan_wal::reject_orphan_wal;

@@ -1,7 +1,7 @@
-//! A take-over that is broken off at every single step, as a kill would and as a full disk would.
+//! Interrupts a migration at every step, by a simulated kill and by a full disk.
 
 use super::journal::Origin;
-use super::{Places, settle};
+use super::{Layout, migrate};
 use crate::raft::StoredMembership;
 use crate::storage::{Backend, BackendOptions, Keyspace};
 use quorate_etcd_files::bbolt::ImageWriter;
@@ -13,23 +13,23 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering};
 
-/// What the disk does once its operations are used up.
+/// How the disk fails once its operations are used up.
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum End {
-    /// The process is gone: nothing happens any more.
+    /// The process was killed: every operation fails.
     Dead,
-    /// No room for anything new; names can still be moved and removed.
+    /// Writes fail, but renames and removals still work.
     Full,
 }
 
-/// The real disk for so many operations that change something.
+/// The real disk, which fails after a set number of modifying operations.
 #[derive(Clone, Debug)]
-struct EndingDisk {
+struct FailingDisk {
     left: Arc<AtomicI64>,
     end: End,
 }
 
-impl EndingDisk {
+impl FailingDisk {
     fn operate(&self, needs_room: bool) -> io::Result<()> {
         if self.left.fetch_sub(1, Ordering::SeqCst) > 0 {
             return Ok(());
@@ -42,11 +42,11 @@ impl EndingDisk {
     }
 
     fn wrap(&self, file: Arc<dyn File>) -> Arc<dyn File> {
-        Arc::new(EndingFile { file, disk: self.clone() })
+        Arc::new(FailingFile { file, disk: self.clone() })
     }
 }
 
-impl Disk for EndingDisk {
+impl Disk for FailingDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         Ok(self.wrap(OsDisk.open(path)?))
     }
@@ -86,12 +86,12 @@ impl Disk for EndingDisk {
 }
 
 #[derive(Debug)]
-struct EndingFile {
+struct FailingFile {
     file: Arc<dyn File>,
-    disk: EndingDisk,
+    disk: FailingDisk,
 }
 
-impl File for EndingFile {
+impl File for FailingFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         self.file.read_exact_at(buffer, offset)
     }
@@ -116,8 +116,8 @@ pub(super) fn options(disk: Arc<dyn Disk>) -> BackendOptions {
     BackendOptions { disk, ..BackendOptions::default() }
 }
 
-/// A directory as etcd's restore leaves it, of a cluster of three, with a key and a user.
-pub(super) fn etcds_directory(folder: &Path, wal: Option<&Path>) -> Places {
+/// A directory as etcd's restore creates it, for a three-member cluster with one key and one user.
+pub(super) fn etcds_directory(folder: &Path, wal: Option<&Path>) -> Layout {
     let snapshot = folder.join("snapshot");
     let mut image = ImageWriter::new(Vec::new());
     for keyspace in Keyspace::ALL {
@@ -145,15 +145,15 @@ pub(super) fn etcds_directory(folder: &Path, wal: Option<&Path>) -> Places {
         bump_revision: None,
     };
     restore(&snapshot, &restored).unwrap();
-    let places = Places::with_wal_dir(&root, wal);
-    for segment in OsDisk.list(&places.data_dir().wal()).unwrap() {
-        // Prepared space would only make the test slow.
+    let layout = Layout::with_wal_dir(&root, wal);
+    for segment in OsDisk.list(&layout.data_dir().wal()).unwrap() {
+        // Preallocated space would only slow the test down.
         OsDisk.open(&segment).unwrap().set_len(1 << 16).unwrap();
     }
-    places
+    layout
 }
 
-/// Names, contents and times of all files below.
+/// The name, contents and modification time of every file under `folder`.
 fn tree(folder: &Path) -> BTreeMap<PathBuf, (Vec<u8>, std::time::SystemTime)> {
     let mut all = BTreeMap::new();
     let mut folders = vec![folder.to_owned()];
@@ -171,23 +171,23 @@ fn tree(folder: &Path) -> BTreeMap<PathBuf, (Vec<u8>, std::time::SystemTime)> {
     all
 }
 
-/// What etcd left, log and all.
+/// etcd's files, including the WAL.
 pub(super) type Original = Vec<BTreeMap<PathBuf, (Vec<u8>, std::time::SystemTime)>>;
 
 pub(super) fn original(member: &Path, wal: Option<&Path>) -> Original {
     [Some(member), wal].into_iter().flatten().map(tree).collect()
 }
 
-fn check_taken_over(places: &Places, was: &Original) -> String {
-    let kept = OsDisk.list(&places.root).unwrap();
+fn check_migrated(layout: &Layout, was: &Original) -> String {
+    let kept = OsDisk.list(&layout.root).unwrap();
     let kept: Vec<_> =
         kept.iter().filter(|path| super::is_kept_original(path.file_name().unwrap())).collect();
     assert_eq!(kept.len(), 1, "{kept:?}");
     let stamp = kept[0].to_string_lossy().rsplit_once(".etcd-").unwrap().1.to_owned();
-    let wal = places.kept_wal(&stamp);
+    let wal = layout.kept_wal(&stamp);
     assert_eq!(original(kept[0], wal.as_deref()), *was, "the original is kept as it was");
-    assert!(!places.is_begun() && !places.is_etcds());
-    let state = places.member().join("snap").join("state");
+    assert!(!layout.is_in_progress() && !layout.is_etcd_dir());
+    let state = layout.member().join("snap").join("state");
     let backend = Backend::open(&state, options(Arc::new(OsDisk))).unwrap();
     let mark = backend.applied_at_open().unwrap();
     assert_eq!((mark.index, mark.term), (3, 1));
@@ -207,96 +207,96 @@ fn check_taken_over(places: &Places, was: &Original) -> String {
     stamp
 }
 
-/// Puts the original back, as the guide tells operators to.
-fn go_back(places: &Places, stamp: &str) {
-    std::fs::remove_dir_all(places.member()).unwrap();
-    std::fs::rename(places.kept_member(stamp), places.member()).unwrap();
-    if let (Some(wal), Some(kept)) = (places.separate_wal(), places.kept_wal(stamp)) {
+/// Restores the original, as the migration guide describes.
+fn roll_back(layout: &Layout, stamp: &str) {
+    std::fs::remove_dir_all(layout.member()).unwrap();
+    std::fs::rename(layout.kept_member(stamp), layout.member()).unwrap();
+    if let (Some(wal), Some(kept)) = (layout.separate_wal(), layout.kept_wal(stamp)) {
         std::fs::remove_dir_all(wal).unwrap();
         std::fs::rename(kept, wal).unwrap();
     }
 }
 
-/// Breaks the take-over off after every number of operations, and takes over again.
-fn break_off_everywhere(end: End, wal_is_separate: bool) {
-    // Some hundred take-overs: in memory, where there is room, since nothing here asks whether a sync was honest.
+/// Interrupts the migration after each possible number of operations, then migrates again.
+fn interrupt_at_every_step(end: End, wal_is_separate: bool) {
+    // Hundreds of migrations run here. tmpfs is fast, and nothing depends on real syncs.
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let wal = wal_is_separate.then(|| folder.path().join("log"));
-    let places = etcds_directory(folder.path(), wal.as_deref());
-    let was = original(&places.member(), wal.as_deref());
-    let mut broken_off = 0;
+    let layout = etcds_directory(folder.path(), wal.as_deref());
+    let was = original(&layout.member(), wal.as_deref());
+    let mut interrupted = 0;
     for operations in 0.. {
         let left = Arc::new(AtomicI64::new(operations));
-        let outcome = settle(&places, &options(Arc::new(EndingDisk { left, end })));
+        let outcome = migrate(&layout, &options(Arc::new(FailingDisk { left, end })));
         if let Err(error) = &outcome {
-            broken_off += 1;
-            let is_decided = matches!(Origin::read(&places), Ok(Some(_)))
-                || !places.member().join("snap").join("db").exists();
+            interrupted += 1;
+            let is_decided = matches!(Origin::read(&layout), Ok(Some(_)))
+                || !layout.member().join("snap").join("db").exists();
             if !is_decided {
-                assert_eq!(original(&places.member(), wal.as_deref()), was, "after {operations}");
-                assert!(end == End::Dead || !places.is_begun(), "left behind: {error}");
+                assert_eq!(original(&layout.member(), wal.as_deref()), was, "after {operations}");
+                assert!(end == End::Dead || !layout.is_in_progress(), "left behind: {error}");
             }
         }
-        settle(&places, &options(Arc::new(OsDisk))).unwrap();
-        let stamp = check_taken_over(&places, &was);
-        go_back(&places, &stamp);
+        migrate(&layout, &options(Arc::new(OsDisk))).unwrap();
+        let stamp = check_migrated(&layout, &was);
+        roll_back(&layout, &stamp);
         if outcome.is_ok() {
             break;
         }
     }
-    assert!(broken_off > 15, "only {broken_off} steps");
+    assert!(interrupted > 15, "only {interrupted} steps");
 }
 
 /// kill -9 at every step.
 #[test]
-fn a_killed_take_over_changes_nothing() {
-    break_off_everywhere(End::Dead, false);
+fn a_killed_migration_changes_nothing() {
+    interrupt_at_every_step(End::Dead, false);
 }
 
-/// The same with a log that is kept elsewhere: two directories are moved.
+/// With a separate WAL directory, two directories are renamed.
 #[test]
-fn a_killed_take_over_with_its_own_log_dir() {
-    break_off_everywhere(End::Dead, true);
+fn a_killed_migration_with_a_separate_wal_dir_changes_nothing() {
+    interrupt_at_every_step(End::Dead, true);
 }
 
 /// A disk that fills up at every step.
 #[test]
 fn a_full_disk_changes_nothing() {
-    break_off_everywhere(End::Full, false);
+    interrupt_at_every_step(End::Full, false);
 }
 
-/// Whoever starts etcd again on what a broken-off take-over has read must not lose what etcd then writes.
+/// If etcd runs again after an interrupted migration, its new writes must not be lost.
 #[test]
-fn a_decision_is_void_when_etcd_has_run_since() {
+fn a_committed_migration_is_redone_if_etcd_has_run_since() {
     let folder = tempfile::tempdir().unwrap();
-    let places = etcds_directory(folder.path(), None);
+    let layout = etcds_directory(folder.path(), None);
     let origin =
-        super::build::build(&places, &options(Arc::new(OsDisk)), "then".to_owned()).unwrap();
-    assert!(origin.fits(&places).unwrap());
-    let segment = OsDisk.list(&places.data_dir().wal()).unwrap().remove(0);
+        super::build::build(&layout, &options(Arc::new(OsDisk)), "then".to_owned()).unwrap();
+    assert!(origin.is_current(&layout).unwrap());
+    let segment = OsDisk.list(&layout.data_dir().wal()).unwrap().remove(0);
     OsDisk.open(&segment).unwrap().write_all_at(&[0], 1 << 16).unwrap();
-    assert!(!origin.fits(&places).unwrap());
-    let was = original(&places.member(), None);
-    settle(&places, &options(Arc::new(OsDisk))).unwrap();
-    assert_ne!(check_taken_over(&places, &was), "then");
+    assert!(!origin.is_current(&layout).unwrap());
+    let was = original(&layout.member(), None);
+    migrate(&layout, &options(Arc::new(OsDisk))).unwrap();
+    assert_ne!(check_migrated(&layout, &was), "then");
 }
 
 /// A running etcd holds its database's lock, and its directory is left alone.
 #[test]
 fn a_running_etcd_is_left_alone() {
     let folder = tempfile::tempdir().unwrap();
-    let places = etcds_directory(folder.path(), None);
-    let was = original(&places.member(), None);
-    let _running = places.data_dir().lock().unwrap().unwrap();
-    let error = settle(&places, &options(Arc::new(OsDisk))).unwrap_err();
+    let layout = etcds_directory(folder.path(), None);
+    let was = original(&layout.member(), None);
+    let _running = layout.data_dir().lock().unwrap().unwrap();
+    let error = migrate(&layout, &options(Arc::new(OsDisk))).unwrap_err();
     assert!(error.to_string().contains("running etcd"), "{error}");
-    assert_eq!(original(&places.member(), None), was);
-    assert!(!places.is_begun());
+    assert_eq!(original(&layout.member(), None), was);
+    assert!(!layout.is_in_progress());
 }
 
-/// A log inside `member` stays inside under whatever name `--wal-dir` calls it: what is kept and what goes on both have one.
+/// A WAL inside `member` stays inside however `--wal-dir` spells its path, so both the original and the copy have one.
 #[test]
-fn a_log_inside_member_has_many_names() {
+fn a_wal_inside_member_is_recognized_under_any_path() {
     for (place, name) in [
         ("member/wal", "data/../data/./member/wal"),
         ("member/wal", "link/member/wal"),
@@ -309,22 +309,22 @@ fn a_log_inside_member_has_many_names() {
         std::os::unix::fs::symlink(&root, folder.path().join("link")).unwrap();
         std::os::unix::fs::symlink(root.join(place), folder.path().join("link-to-log")).unwrap();
         let wal_dir = folder.path().join(name);
-        let places = Places::with_wal_dir(&root, Some(&wal_dir));
-        let was = original(&places.member(), None);
+        let layout = Layout::with_wal_dir(&root, Some(&wal_dir));
+        let was = original(&layout.member(), None);
         let n_segments = OsDisk.list(&wal_dir).unwrap().len();
-        settle(&places, &options(Arc::new(OsDisk))).unwrap();
-        check_taken_over(&places, &was);
+        migrate(&layout, &options(Arc::new(OsDisk))).unwrap();
+        check_migrated(&layout, &was);
         assert_eq!(OsDisk.list(&wal_dir).unwrap().len(), n_segments, "{name}");
-        let again = Places::with_wal_dir(&root, Some(&wal_dir));
+        let again = Layout::with_wal_dir(&root, Some(&wal_dir));
         assert_eq!(
             (again.log, again.root),
-            (places.log, root),
-            "{name}: seen alike by the next start"
+            (layout.log, root),
+            "{name}: the next start sees the same layout"
         );
     }
 }
 
-/// What a move of directories cannot replace is refused before anything is done: files of the log among others'.
+/// A WAL that shares its directory with other files cannot be swapped by a rename.
 #[test]
 fn a_log_among_other_files_is_refused() {
     for name in ["data", "data/member", "data/member/snap", "."] {
@@ -334,10 +334,10 @@ fn a_log_among_other_files_is_refused() {
         for segment in OsDisk.list(&root.join("member/wal")).unwrap() {
             std::fs::rename(&segment, wal_dir.join(segment.file_name().unwrap())).unwrap();
         }
-        let places = Places::with_wal_dir(&root, Some(&wal_dir));
+        let layout = Layout::with_wal_dir(&root, Some(&wal_dir));
         let was = original(&root, None);
-        let error = settle(&places, &options(Arc::new(OsDisk))).unwrap_err();
-        assert!(error.to_string().contains("not in a directory of its own"), "{name}: {error}");
+        let error = migrate(&layout, &options(Arc::new(OsDisk))).unwrap_err();
+        assert!(error.to_string().contains("not in a dedicated directory"), "{name}: {error}");
         assert_eq!(original(&root, None), was, "{name}");
     }
 }
