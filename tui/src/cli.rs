@@ -19,22 +19,23 @@ const TIMEOUT_DEFAULT: &str = "2s";
     name = "quorate-tui",
     version,
     about = "Dashboard for Quorate and etcd clusters",
-    long_about = "Shows a Quorate or etcd (3.4 to 3.7) cluster live: its members, their health, lag, space and \
-                  latency, and what is wrong with a reason and an advice.\n\n\
-                  It starts read-only; --write allows acts, each shown as a plan and confirmed. Members that the \
-                  endpoints name are found by themselves. Keys answer while members are down; press ? for them.",
+    long_about = "Live dashboard for a Quorate or etcd (3.4 to 3.7) cluster. Shows member health, replication lag, \
+                  space usage and latency, and reports each problem with evidence and advice.\n\n\
+                  The dashboard starts read-only. --write enables actions; each one is shown as a plan that you \
+                  confirm. The other members are discovered from the endpoints you pass. The dashboard stays \
+                  responsive while members are down. Press ? for the key bindings.",
     after_help = "Examples:\n  \
-        quorate-tui --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379\n  \
-        quorate-tui --endpoints https://db1:2379 --cacert ca.pem --cert me.pem --key me-key.pem\n  \
-        quorate-tui --once                 one picture as text, for a ticket\n  \
-        quorate-tui --output json | jq .findings\n  \
-        quorate-tui --check                one line and an exit code, for monitoring\n\n\
-        Exit codes: 0 done, 1 no endpoint answered or the dashboard failed,\n\
-        2 wrong flags, 128 + signal number after a signal.\n\
-        With --check: 0 well, 1 warning, 2 critical, 3 not known."
+                  quorate-tui --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379\n  \
+                  quorate-tui --endpoints https://db1:2379 --cacert ca.pem --cert me.pem --key me-key.pem\n  \
+                  quorate-tui --once                 print the status as text, for a ticket\n  \
+                  quorate-tui --output json | jq .findings\n  \
+                  quorate-tui --check                one line and an exit code, for monitoring\n\n\
+                  Exit codes: 0 success, 1 no endpoint responded or the dashboard failed,\n\
+                  2 invalid arguments, 128 + N after signal N.\n\
+                  With --check: 0 healthy, 1 warning, 2 critical, 3 unknown."
 )]
 pub struct Flags {
-    /// Where to ask first, separated by commas; the other members are found from there.
+    /// Comma-separated client endpoints. The other members are discovered from them.
     #[arg(
         long,
         env = "ETCDCTL_ENDPOINTS",
@@ -43,23 +44,23 @@ pub struct Flags {
     )]
     pub endpoints: Vec<String>,
 
-    /// Verify the servers' certificates with this CA bundle.
+    /// Verify server certificates with this CA bundle.
     #[arg(long, env = "ETCDCTL_CACERT", value_name = "FILE")]
     pub cacert: Option<PathBuf>,
 
-    /// Identify with this client certificate.
+    /// Authenticate with this client certificate.
     #[arg(long, env = "ETCDCTL_CERT", value_name = "FILE", requires = "key")]
     pub cert: Option<PathBuf>,
 
-    /// The key of the client certificate.
+    /// Private key of the client certificate.
     #[arg(long, env = "ETCDCTL_KEY", value_name = "FILE", requires = "cert")]
     pub key: Option<PathBuf>,
 
-    /// Accept any server certificate. For tests only: anybody may then be the server.
+    /// Skip server certificate verification. Insecure: for testing only.
     #[arg(long, env = "ETCDCTL_INSECURE_SKIP_TLS_VERIFY")]
     pub insecure_skip_tls_verify: bool,
 
-    /// User name; the password comes from --password-file or ETCDCTL_PASSWORD, never from the command line.
+    /// User name. The password comes from --password-file or ETCDCTL_PASSWORD, never from the command line.
     #[arg(long, env = "ETCDCTL_USER", value_name = "NAME", hide_env_values = true)]
     pub user: Option<String>,
 
@@ -67,72 +68,72 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
 
-    /// The cluster to show, by its name in the configuration file.
+    /// Connect to the cluster with this name in the config file.
     #[arg(long, value_name = "NAME")]
     pub profile: Option<String>,
 
-    /// The configuration file [default: ~/.config/quorate/dashboard.yaml].
+    /// Config file [default: ~/.config/quorate/dashboard.yaml].
     #[arg(long, value_name = "FILE")]
     pub config: Option<PathBuf>,
 
-    /// Time between rounds of questions.
+    /// Polling interval.
     #[arg(long, default_value = "1s", value_name = "DURATION", value_parser = duration)]
     pub refresh: Duration,
 
-    /// Limit of each question; a member that takes longer counts as down.
+    /// Timeout of each request. A member that takes longer counts as not responding.
     #[arg(long, default_value = TIMEOUT_DEFAULT, value_name = "DURATION", value_parser = duration)]
     pub timeout: Duration,
 
-    /// Keep the session's data in a new file, to be played again by --replay.
+    /// Record the session to a new file, for --replay.
     #[arg(long, value_name = "FILE")]
     pub record: Option<PathBuf>,
 
-    /// End the recording at this size; the dashboard goes on.
+    /// Stop recording at this file size. The dashboard keeps running.
     #[arg(long, value_name = "MIB", default_value_t = 500)]
     pub record_limit: u64,
 
-    /// Show the last line of this file above the hints, and follow it: for a demo or an exercise.
+    /// Follow this file and show its last line above the key hints, for demos and drills.
     #[arg(long, value_name = "FILE")]
     pub notes: Option<PathBuf>,
 
-    /// Play a record instead of asking a cluster.
+    /// Replay a recording instead of connecting to a cluster.
     #[arg(long, value_name = "FILE", conflicts_with_all = ["record", "profile", "write"])]
     pub replay: Option<PathBuf>,
 
-    /// Begin the replay at this time, for example 03:12:07.
+    /// Start the replay at this time, for example 03:12:07.
     #[arg(long, value_name = "TIME", requires = "replay")]
     pub at: Option<String>,
 
-    /// Print one picture as text and end.
+    /// Print the cluster status once as text and exit.
     #[arg(long, conflicts_with = "output")]
     pub once: bool,
 
-    /// Print one line and end with 0 for well, 1 for a warning, 2 for critical, 3 for not known.
+    /// Print one status line and exit with 0 (healthy), 1 (warning), 2 (critical) or 3 (unknown).
     #[arg(long, conflicts_with_all = ["once", "output"])]
     pub check: bool,
 
-    /// Allow acts from the start; without it `:write` does.
+    /// Start in write mode, which allows actions. Otherwise type `:write` in the dashboard.
     #[arg(long)]
     pub write: bool,
 
-    /// Colours for a dark or a light ground, or none.
+    /// Colour theme: dark, light or plain.
     #[arg(long, value_name = "NAME", value_parser = theme)]
     pub theme: Option<ThemeName>,
 
-    /// Print the picture once, in this form, and end.
-    #[arg(long, short = 'w', visible_alias = "write-out", value_name = "FORM")]
+    /// Print the cluster status once in this format and exit.
+    #[arg(long, short = 'w', visible_alias = "write-out", value_name = "FORMAT")]
     pub output: Option<Output>,
 
-    /// Use only ASCII characters, also where the locale allows more.
+    /// Use only ASCII characters, even if the locale supports UTF-8.
     #[arg(long)]
     pub ascii: bool,
 
-    /// Use no colour; the variable NO_COLOR does the same.
+    /// Disable colour, like the NO_COLOR environment variable.
     #[arg(long)]
     pub no_color: bool,
 
-    /// Write the man page and completion scripts into a folder, for packages, and end.
-    #[arg(long, hide = true, value_name = "FOLDER")]
+    /// Write the man page and shell completions to a directory and exit. Used for packaging.
+    #[arg(long, hide = true, value_name = "DIR")]
     pub generate: Option<PathBuf>,
 }
 
@@ -141,7 +142,7 @@ pub struct Flags {
 pub enum Output {
     /// One JSON object.
     Json,
-    /// The opening screen as text, like `--once`.
+    /// The overview screen as text, like `--once`.
     Text,
     /// The members as a table.
     Table,
@@ -154,11 +155,11 @@ pub enum Output {
 pub enum FlagError {
     /// A password on the command line is visible to every user of the machine.
     #[error(
-        "--user holds a password. Give only the name, and the password by --password-file or ETCDCTL_PASSWORD."
+        "--user must not contain a password. Pass only the name, and use --password-file or ETCDCTL_PASSWORD."
     )]
     PasswordInArguments,
     /// A user without a password.
-    #[error("--user {0} has no password. Give it by --password-file or in ETCDCTL_PASSWORD.")]
+    #[error("no password for --user {0}. Use --password-file or set ETCDCTL_PASSWORD.")]
     PasswordMissing(String),
     /// The file cannot be read.
     #[error("cannot read the password file {path}: {source}. Check the path and its permissions.")]
@@ -270,14 +271,14 @@ fn duration(text: &str) -> Result<Duration, String> {
         "s" | "" => 1.0,
         "m" => 60.0,
         "h" => 3600.0,
-        _ => return Err(format!("{unit:?} is no unit. Use ms, s, m or h.")),
+        _ => return Err(format!("unknown unit {unit:?}. Use ms, s, m or h.")),
     };
     let number: f64 =
-        number.parse().map_err(|_| "not a number. Write for example 500ms or 2s.".to_owned())?;
+        number.parse().map_err(|_| "not a duration. Examples: 500ms, 2s.".to_owned())?;
     let duration = Duration::try_from_secs_f64(number * seconds)
-        .map_err(|_| "too long. Use at most some hours.".to_owned())?;
+        .map_err(|_| "too long. Use a few hours at most.".to_owned())?;
     if duration < Duration::from_millis(100) {
-        return Err("shorter than 100 ms. A shorter time would load the members.".into());
+        return Err("must be at least 100 ms, to avoid overloading the members.".into());
     }
     Ok(duration)
 }

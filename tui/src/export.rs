@@ -42,7 +42,7 @@ pub fn copy_key(key: &[u8]) -> Vec<Request> {
 /// Copies a text and says so.
 pub fn copy_text(text: String) -> Vec<Request> {
     if text.trim().is_empty() {
-        return vec![Request::Say("there is nothing to copy: the clipboard is as it was".into())];
+        return vec![Request::Say("nothing to copy; the clipboard is unchanged".into())];
     }
     let said = format!("copied: {}", text.lines().next().unwrap_or_default());
     vec![Request::Do(Effect::Copy(text)), Request::Say(said)]
@@ -51,7 +51,7 @@ pub fn copy_text(text: String) -> Vec<Request> {
 /// Writes what is listed to a new file in the working folder.
 pub fn file(listing: &Listing, world: &World) -> Vec<Request> {
     if listing.rows.is_empty() {
-        return vec![Request::Say("there is nothing to export".into())];
+        return vec![Request::Say("nothing to export".into())];
     }
     let name = format!("quorate-{}-{}.csv", listing.title, stamp(world.now));
     vec![Request::Do(Effect::Write { path: name.into(), content: csv(listing).into_bytes() })]

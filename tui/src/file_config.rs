@@ -81,7 +81,7 @@ pub enum FileError {
         source: KeymapError,
     },
     /// No profile has this name.
-    #[error("there is no profile {name} in {path}. There are: {known}")]
+    #[error("no profile {name} in {path}. Available profiles: {known}")]
     NoProfile {
         /// The name asked for.
         name: String,

@@ -14,8 +14,8 @@ pub fn write_new(path: &Path, content: &[u8]) -> String {
     let shown = path.display();
     let opened = OpenOptions::new().write(true).create_new(true).owner_only().open(path);
     match opened.and_then(|mut file| file.write_all(content)) {
-        Ok(()) => format!("written: {shown}"),
-        Err(error) => format!("{shown} could not be written: {error}"),
+        Ok(()) => format!("saved {shown}"),
+        Err(error) => format!("cannot write {shown}: {error}"),
     }
 }
 

@@ -124,46 +124,46 @@ const fn control(letter: char) -> Key {
 type Default4 = (&'static str, Action, &'static [Key], &'static str);
 
 const TABLE: &[Default4] = &[
-    ("open", Action::Open, &[plain(Enter)], "open what is selected"),
-    ("back", Action::Back, &[plain(Esc)], "take back one thing"),
-    ("up", Action::Up, &[plain(Up), plain(Char('k'))], "one up"),
-    ("down", Action::Down, &[plain(Down), plain(Char('j'))], "one down"),
-    ("page-up", Action::PageUp, &[plain(PageUp)], "one page up"),
-    ("page-down", Action::PageDown, &[plain(PageDown)], "one page down"),
-    ("first", Action::First, &[plain(Char('g')), plain(Home)], "the first"),
-    ("last", Action::Last, &[plain(Char('G')), plain(End)], "the last"),
-    ("left", Action::Left, &[plain(Left), plain(Char('h'))], "close a branch; to the left"),
-    ("right", Action::Right, &[plain(Right), plain(Char('l'))], "open a branch; to the right"),
-    ("next-part", Action::NextPart, &[plain(Tab)], "the next part of the screen"),
-    ("previous-part", Action::PreviousPart, &[plain(BackTab)], "the part before"),
-    ("filter", Action::Filter, &[plain(Char('/'))], "filter: words, !word, ~fuzzy, //expression"),
-    ("sort", Action::Sort, &[plain(Char('s'))], "order by the next column"),
-    ("turn-sort", Action::TurnSort, &[plain(Char('S'))], "turn the order round"),
+    ("open", Action::Open, &[plain(Enter)], "open the selection"),
+    ("back", Action::Back, &[plain(Esc)], "go back"),
+    ("up", Action::Up, &[plain(Up), plain(Char('k'))], "move up"),
+    ("down", Action::Down, &[plain(Down), plain(Char('j'))], "move down"),
+    ("page-up", Action::PageUp, &[plain(PageUp)], "page up"),
+    ("page-down", Action::PageDown, &[plain(PageDown)], "page down"),
+    ("first", Action::First, &[plain(Char('g')), plain(Home)], "go to the top"),
+    ("last", Action::Last, &[plain(Char('G')), plain(End)], "go to the bottom"),
+    ("left", Action::Left, &[plain(Left), plain(Char('h'))], "collapse, or move left"),
+    ("right", Action::Right, &[plain(Right), plain(Char('l'))], "expand, or move right"),
+    ("next-part", Action::NextPart, &[plain(Tab)], "next pane"),
+    ("previous-part", Action::PreviousPart, &[plain(BackTab)], "previous pane"),
+    ("filter", Action::Filter, &[plain(Char('/'))], "filter: words, !exclude, ~fuzzy, //regex"),
+    ("sort", Action::Sort, &[plain(Char('s'))], "sort by the next column"),
+    ("turn-sort", Action::TurnSort, &[plain(Char('S'))], "reverse the sort order"),
     ("mark", Action::Mark, &[plain(Char(' '))], "mark the row"),
-    ("mark-all", Action::MarkAll, &[plain(Char('*'))], "mark all rows shown"),
-    ("menu", Action::Menu, &[plain(Char('a'))], "what can be done here"),
+    ("mark-all", Action::MarkAll, &[plain(Char('*'))], "mark all visible rows"),
+    ("menu", Action::Menu, &[plain(Char('a'))], "list actions for the selection"),
     ("copy", Action::Copy, &[plain(Char('c'))], "copy the name or command"),
-    ("copy-row", Action::CopyRow, &[plain(Char('C'))], "copy the row in full"),
-    ("export", Action::Export, &[plain(Char('e'))], "write what is listed to a file"),
-    ("full", Action::Full, &[plain(Char('f'))], "this part on the full screen"),
-    ("earlier", Action::Earlier, &[plain(Char('['))], "earlier: time, revision"),
-    ("later", Action::Later, &[plain(Char(']'))], "later: time, revision"),
-    ("next-point", Action::NextPoint, &[plain(Char('n'))], "the next point of interest"),
-    ("previous-point", Action::PreviousPoint, &[plain(Char('N'))], "the point of interest before"),
-    ("wider", Action::Wider, &[plain(Char('-'))], "a longer span of time"),
-    ("narrower", Action::Narrower, &[plain(Char('+')), plain(Char('='))], "a shorter span of time"),
-    ("slower", Action::Slower, &[plain(Char('<'))], "ask less often; replay slower"),
-    ("faster", Action::Faster, &[plain(Char('>'))], "ask more often; replay faster"),
-    ("freeze", Action::Freeze, &[plain(Char('p'))], "freeze the picture, or go on"),
-    ("refresh", Action::Refresh, &[plain(Char('r')), control('l')], "ask now and draw anew"),
-    ("view", Action::View, &[plain(Char('v'))], "another view of the same thing"),
+    ("copy-row", Action::CopyRow, &[plain(Char('C'))], "copy the whole row"),
+    ("export", Action::Export, &[plain(Char('e'))], "export to a file"),
+    ("full", Action::Full, &[plain(Char('f'))], "toggle full screen"),
+    ("earlier", Action::Earlier, &[plain(Char('['))], "earlier time or revision"),
+    ("later", Action::Later, &[plain(Char(']'))], "later time or revision"),
+    ("next-point", Action::NextPoint, &[plain(Char('n'))], "next event or member"),
+    ("previous-point", Action::PreviousPoint, &[plain(Char('N'))], "previous event or member"),
+    ("wider", Action::Wider, &[plain(Char('-'))], "zoom out"),
+    ("narrower", Action::Narrower, &[plain(Char('+')), plain(Char('='))], "zoom in"),
+    ("slower", Action::Slower, &[plain(Char('<'))], "poll less often, or slow down a replay"),
+    ("faster", Action::Faster, &[plain(Char('>'))], "poll more often, or speed up a replay"),
+    ("freeze", Action::Freeze, &[plain(Char('p'))], "pause or resume the display"),
+    ("refresh", Action::Refresh, &[plain(Char('r')), control('l')], "refresh now"),
+    ("view", Action::View, &[plain(Char('v'))], "switch the value's format"),
     (
         "reveal",
         Action::Reveal,
         &[plain(Char('x'))],
-        "show what is hidden, until the screen is left",
+        "reveal a hidden value until you leave the screen",
     ),
-    ("mouse", Action::Mouse, &[plain(Char('m'))], "mouse on or off"),
+    ("mouse", Action::Mouse, &[plain(Char('m'))], "toggle mouse support"),
     ("members", Action::Screen(1), &[plain(Char('1'))], "members"),
     ("findings", Action::Screen(2), &[plain(Char('2'))], "findings"),
     ("charts", Action::Screen(3), &[plain(Char('3'))], "charts"),
@@ -173,10 +173,10 @@ const TABLE: &[Default4] = &[
     ("auth", Action::Screen(7), &[plain(Char('7'))], "users and roles"),
     ("alarms", Action::Screen(8), &[plain(Char('8'))], "alarms"),
     ("events", Action::Screen(9), &[plain(Char('9'))], "events"),
-    ("palette", Action::Palette, &[plain(Char(':'))], "type a command"),
-    ("help", Action::Help, &[plain(Char('?')), plain(KeyCode::F(1))], "the keys that work here"),
+    ("palette", Action::Palette, &[plain(Char(':'))], "open the command palette"),
+    ("help", Action::Help, &[plain(Char('?')), plain(KeyCode::F(1))], "show this help"),
     ("quit", Action::Quit, &[plain(Char('q')), control('c')], "quit"),
-    ("suspend", Action::Suspend, &[control('z')], "to the shell; fg comes back"),
+    ("suspend", Action::Suspend, &[control('z')], "suspend to the shell (resume with fg)"),
 ];
 
 /// Keys that delete or kill in other programs: bound to nothing, for good.
@@ -195,18 +195,18 @@ const UNBOUND: [Key; 8] = [
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum KeymapError {
     /// No row has this name.
-    #[error("keys: {0} is no action. The names are in docs/dashboard.md.")]
+    #[error("keys: unknown action {0}. See docs/dashboard.md for the action names.")]
     UnknownAction(String),
     /// The key cannot be read.
     #[error(
-        "keys: {0:?} is no key. Write a letter, ctrl-l, f5, enter, tab, space or an arrow's name."
+        "keys: unknown key {0:?}. Use a letter, ctrl-l, f5, enter, tab, space, up, down, left or right."
     )]
     UnknownKey(String),
     /// The key is kept free.
-    #[error("keys: {0:?} deletes elsewhere and is bound to nothing here.")]
+    #[error("keys: {0:?} cannot be bound, because it deletes in other tools.")]
     Unbound(String),
     /// Two actions want one key.
-    #[error("keys: {0} and {1} have a key in common.")]
+    #[error("keys: {0} and {1} are bound to the same key.")]
     Twice(&'static str, &'static str),
 }
 

@@ -66,7 +66,7 @@ impl Start {
     fn run(&self) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
         if let Some(folder) = &flags.generate {
-            generate(folder).with_context(|| format!("cannot write into {}", folder.display()))?;
+            generate(folder).with_context(|| format!("cannot write to {}", folder.display()))?;
             return Ok(ExitCode::SUCCESS);
         }
         let usual = file_config::usual_path().unwrap_or_default();
@@ -108,12 +108,12 @@ impl Start {
         let zone = settings.zone.clone();
         let mut world = World::new(settings, look(flags, file), Timestamp::now());
         world.keymap = Keymap::with(&file.keys)?;
-        let named = || format!("cannot play {}", record.display());
+        let named = || format!("cannot replay {}", record.display());
         let mut player = Player::open(record, &mut world).with_context(named)?;
         let last = world.playing.map_or(world.now, |playing| playing.span.1);
         let at = flags.at.as_ref().map(|at| replay::moment(at, last, &zone)).transpose()?;
         if flags.check || flags.once || flags.output.is_some() {
-            let picture = player.seek(at.unwrap_or(last)).context("the record has no such time")?;
+            let picture = player.seek(at.unwrap_or(last)).context("the recording does not cover that time")?;
             world.now = picture.at;
             return print(&once::state(world, picture), flags);
         }
@@ -174,7 +174,7 @@ impl Start {
                     // A slip of the fingers must not take the login away that works.
                     match self.try_login(file, name.as_deref(), &as_user).await {
                         Ok(()) => login = Some(as_user),
-                        Err(error) => said = Some(format!("not logged in: {error:#}")),
+                        Err(error) => said = Some(format!("login failed: {error:#}")),
                     }
                 }
             }
@@ -272,7 +272,7 @@ fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
     match writeln!(std::io::stdout(), "{text}") {
         // Whoever reads has seen enough: `--once | head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
-        printed => printed.context("cannot print")?,
+        printed => printed.context("cannot write to standard output")?,
     }
     Ok(code)
 }

@@ -47,7 +47,7 @@ pub async fn choose(
             // Letters of a line that is typed for a cluster are no keys here.
             _ if is_typing => {}
             Some(Action::Palette) => {
-                said = Some("no cluster is open: Esc, choose one, then type it there");
+                said = Some("no cluster is open: press Esc and choose one before typing a command");
                 is_typing = true;
             }
             Some(Action::Quit) => return Ok(None),

@@ -168,12 +168,12 @@ pub struct Deleted {
 }
 
 /// The answer to [`Question::Lease`] about one that is not there any more.
-pub const LEASE_ENDED: &str = "the lease has run out";
+pub const LEASE_ENDED: &str = "the lease has expired";
 
 /// Why there is no answer, with the way to a part of it for users who may not read everything.
 pub fn reason(error: &str, word: &str) -> String {
     match error.contains("permission denied") {
-        true => format!("not all of it is yours: :{word} PREFIX"),
+        true => format!("permission denied; try a prefix you can read: :{word} PREFIX"),
         false => error.to_owned(),
     }
 }

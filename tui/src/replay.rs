@@ -36,10 +36,10 @@ pub enum PlayError {
     #[error(transparent)]
     Record(#[from] ReplayError),
     /// It holds no picture.
-    #[error("the record holds no picture of a cluster")]
+    #[error("the recording contains no cluster snapshot")]
     Empty,
     /// The time cannot be read.
-    #[error("{0:?} is no time. Write 03:12:07, or 2026-03-14T03:12:07Z.")]
+    #[error("invalid time {0:?}. Use 03:12:07 or 2026-03-14T03:12:07Z.")]
     Time(String),
 }
 
@@ -122,7 +122,7 @@ impl Player {
         let replies = self.replies.get(&key).map_or(&[][..], Vec::as_slice);
         let read = replies.iter().rev().find(|(read, _)| *read <= at).or(replies.first());
         read.map(|(_, reply)| reply.clone())
-            .ok_or_else(|| "this was not read in the session".into())
+            .ok_or_else(|| "not in the recording".into())
     }
 }
 

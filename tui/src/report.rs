@@ -24,7 +24,7 @@ pub fn text(world: &World) -> String {
         world.name(),
         world.now.strftime("%Y-%m-%d %H:%M:%S UTC")
     );
-    let _ = writeln!(text, "The record beside it holds names of keys; both are for you only.\n");
+    let _ = writeln!(text, "The accompanying recording contains key names. Both files are readable only by you.\n");
     let _ = writeln!(text, "STATE\n{} {}{votes}", verdict.sign, verdict.word);
     if let Some(id) = world.cluster.cluster_id.last() {
         let _ = writeln!(text, "cluster {id}");
@@ -41,10 +41,10 @@ pub fn text(world: &World) -> String {
     for not in &world.report.not_checked {
         let _ = writeln!(text, "not checked: {}: {}", not.rule, not.reason);
     }
-    let _ = writeln!(text, "\nEVENTS, the newest first, UTC");
+    let _ = writeln!(text, "\nEVENTS (newest first, UTC)");
     for event in world.chronicle.events().rev().take(EVENTS_MAX) {
         let weight = match event.weight {
-            Weight::Good => "well",
+            Weight::Good => "ok",
             Weight::Info => "info",
             Weight::Warning => "warning",
             Weight::Critical => "critical",

@@ -231,7 +231,7 @@ impl Hands<'_> {
     fn trouble(&mut self) -> Option<String> {
         let trouble = self.collector.tape().trouble().filter(|_| !self.is_trouble_told)?;
         self.is_trouble_told = true;
-        Some(format!("the recording has ended: {trouble}"))
+        Some(format!("recording stopped: {trouble}"))
     }
 
     /// Gives the terminal to a program until that has ended.
@@ -255,7 +255,7 @@ impl Hands<'_> {
     fn edit(&mut self, mut draft: Box<Draft>) -> io::Result<Result<Box<Draft>, String>> {
         let file = match files::to_edit(&draft.text) {
             Ok(file) => file,
-            Err(error) => return Ok(Err(format!("there is no place to edit it: {error}"))),
+            Err(error) => return Ok(Err(format!("cannot create a temporary file for the editor: {error}"))),
         };
         if let Err(reason) = self.screen.edit(file.path())? {
             return Ok(Err(reason));
@@ -266,7 +266,7 @@ impl Hands<'_> {
                 draft.text = text;
                 Ok(draft)
             }
-            Err(error) => Err(format!("what was edited cannot be read: {error}")),
+            Err(error) => Err(format!("cannot read the edited file: {error}")),
         })
     }
 
@@ -302,7 +302,7 @@ impl Hands<'_> {
             Effect::ForgetActs(paths) => {
                 // What stays is told again at the next start.
                 let mut failed = paths.iter().filter_map(|path| std::fs::remove_file(path).err());
-                self.said = failed.next_back().map(|error| format!("not forgotten: {error}"));
+                self.said = failed.next_back().map(|error| format!("cannot dismiss the action: {error}"));
             }
             // There is only the present.
             Effect::Seek(_) => {}
@@ -335,7 +335,7 @@ fn report(path: &Path, text: &str, tape: &Tape) -> String {
     let beside = path.with_extension("record.gz");
     match tape.last_hour() {
         Ok(record) => format!("{said}; {}", files::write_new(&beside, &record)),
-        Err(error) => format!("{said}; there is no record: {error}"),
+        Err(error) => format!("{said}; cannot save the recording: {error}"),
     }
 }
 

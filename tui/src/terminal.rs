@@ -114,10 +114,10 @@ impl Screen {
         let ended = lend(&mut command);
         let is_well = ended.as_ref().is_ok_and(std::process::ExitStatus::success);
         let ended = match ended {
-            Ok(status) => format!("{name} has ended: {status}."),
-            Err(error) => format!("{name} cannot be started: {error}."),
+            Ok(status) => format!("{name} finished ({status})."),
+            Err(error) => format!("Cannot start {name}: {error}."),
         };
-        println!("\n{ended} Enter leads back to the dashboard.");
+        println!("\n{ended} Press Enter to return to the dashboard.");
         io::stdin().read_line(&mut String::new())?;
         self.take_again()?;
         Ok(is_well)
@@ -136,10 +136,10 @@ impl Screen {
         Ok(match ended {
             Ok(status) if status.success() => Ok(()),
             Ok(status) if status.code() == Some(NOT_FOUND) => {
-                Err(format!("there is no {editor}: name your editor in EDITOR"))
+                Err(format!("editor {editor} not found: set $EDITOR"))
             }
-            Ok(status) => Err(format!("nothing was changed: {editor} has ended with {status}")),
-            Err(error) => Err(format!("{editor} cannot be started: {error}")),
+            Ok(status) => Err(format!("edit discarded: {editor} failed ({status})")),
+            Err(error) => Err(format!("cannot start {editor}: {error}")),
         })
     }
 

@@ -205,7 +205,7 @@ impl Chronicle {
         // Of a member that says nothing, nobody knows that something is over.
         for mut finding in ended.into_iter().filter(|finding| can_tell(cluster, finding)) {
             if !is_first && is_news(&finding) {
-                let text = format!("over: {}", finding.title);
+                let text = format!("resolved: {}", finding.title);
                 self.see(cluster.at, Weight::Good, text, finding.places.clone());
             }
             finding.over_since = Some(cluster.at);
@@ -220,7 +220,7 @@ impl Chronicle {
             if let Some(at) = member.started.known() {
                 let changes = member.leader_changes_seen.known().filter(|changes| **changes > 1);
                 let changes = changes.map_or_else(String::new, |changes| {
-                    format!("; it has seen {changes} leader changes since")
+                    format!("; {changes} leader changes since then")
                 });
                 self.push(Event {
                     at: *at,
@@ -236,7 +236,7 @@ impl Chronicle {
                 at,
                 source: Source::Metrics,
                 weight: Weight::Info,
-                text: "last compaction before this program looked".into(),
+                text: "last compaction before this session".into(),
                 places: Vec::new(),
             });
         }
@@ -254,12 +254,12 @@ impl Chronicle {
         };
         let present = (leader, cluster.term.known().copied().unwrap_or_default());
         let gap = last.leaderless_since.take().map_or_else(String::new, |since| {
-            format!("; without one for {}", in_words(cluster.at.duration_since(since)))
+            format!("; no leader for {}", in_words(cluster.at.duration_since(since)))
         });
         if let Some((before, term)) = last.leader.filter(|before| *before != present) {
             let name = |id| cluster.member(id).map_or_else(|| id.to_string(), |m| m.label());
             let text = match before == leader {
-                true => format!("{} leads again, term {term} → {}{gap}", name(leader), present.1),
+                true => format!("{} re-elected, term {term} → {}{gap}", name(leader), present.1),
                 false => format!(
                     "leader {} → {}, term {term} → {}{gap}",
                     name(before),
@@ -273,7 +273,7 @@ impl Chronicle {
             ];
             self.see(cluster.at, Weight::Info, text, places);
         } else if !gap.is_empty() {
-            self.see(cluster.at, Weight::Good, format!("there is a leader{gap}"), Vec::new());
+            self.see(cluster.at, Weight::Good, format!("leader available again{gap}"), Vec::new());
         }
         last.leader = Some(present);
     }
@@ -283,13 +283,13 @@ impl Chronicle {
         let text = |alarm: &Alarm| {
             let who = cluster.member(alarm.member);
             let who = who.map_or_else(|| alarm.member.to_string(), MemberSnapshot::label);
-            format!("alarm {} of {who}", alarm.kind.word())
+            format!("alarm {} on {who}", alarm.kind.word())
         };
         for alarm in alarms.iter().filter(|alarm| !last.alarms.contains(alarm)) {
             self.see(cluster.at, Weight::Critical, text(alarm), vec![Place::Alarms]);
         }
         for alarm in last.alarms.iter().filter(|alarm| !alarms.contains(alarm)) {
-            let text = format!("{} ended", text(alarm));
+            let text = format!("{} cleared", text(alarm));
             self.see(cluster.at, Weight::Good, text, vec![Place::Alarms]);
         }
         last.alarms.clone_from(alarms);
@@ -316,14 +316,14 @@ impl Chronicle {
             };
             let mut told = Vec::new();
             if known.is_learner && !member.is_learner {
-                told.push((Weight::Good, format!("{label} has its vote")));
+                told.push((Weight::Good, format!("{label} was promoted")));
             }
             let started = member.started.known().copied();
             // The figure is a float that some systems compute anew at each start of the clock.
             if let (Some(before), Some(now)) = (known.started, started)
                 && now.duration_since(before) > SignedDuration::from_secs(2)
             {
-                told.push((Weight::Info, format!("{label} was started again")));
+                told.push((Weight::Info, format!("{label} restarted")));
             }
             let is_settled =
                 !matches!(member.state, MemberState::Silent { .. } | MemberState::NotAsked);
@@ -445,7 +445,7 @@ mod tests {
     #[test]
     fn a_death_and_a_return() {
         let chronicle = story(vec![samples::healthy(), samples::one_down(), samples::healthy()]);
-        assert_eq!(seen(&chronicle), ["n3 is dead", "n3 is well again after 13s (dead)"]);
+        assert_eq!(seen(&chronicle), ["n3 is dead", "n3 recovered after 13s (was: dead)"]);
         assert!(chronicle.report().findings.is_empty());
         let over = chronicle.over().find(|finding| finding.rule == "member-up").unwrap();
         assert_eq!(over.over_since, Some(at(2)));
@@ -468,7 +468,7 @@ mod tests {
         moved.term = Value::Known(5);
         let chronicle = story(vec![samples::healthy(), moved.clone(), moved]);
         let told = seen(&chronicle);
-        assert!(told.contains(&"alarm NOSPACE of n2"), "{told:?}");
+        assert!(told.contains(&"alarm NOSPACE on n2"), "{told:?}");
         assert!(told.contains(&"leader n1 → n2, term 4 → 5"), "{told:?}");
         let leaders = told.iter().filter(|text| text.starts_with("leader")).count();
         assert_eq!(leaders, 1);

@@ -25,8 +25,7 @@ impl Draft {
     pub fn begin(was: KeyValue, world: &mut World) -> Result<Vec<Request>, String> {
         if std::str::from_utf8(&was.value).is_err() {
             return Err(
-                "this is no text, an editor would spoil it. On the key's screen, e writes it \
-                        to a file; quoratectl put KEY <FILE stores one"
+                "cannot edit a binary value. Export it with e on the key screen, and store it with quoratectl put KEY <FILE"
                     .into(),
             );
         }
@@ -59,7 +58,7 @@ impl Draft {
         }
         if self.text == self.was.value {
             world.drafts.remove(&self.was.key);
-            return vec![Request::Say("nothing was changed".into())];
+            return vec![Request::Say("no changes".into())];
         }
         let act = Act::Put {
             key: self.was.key.clone(),

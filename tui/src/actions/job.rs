@@ -113,7 +113,7 @@ impl Job {
     pub fn badge(&self) -> String {
         let (n_done, n_steps) = self.count();
         let is_for_you = |step: &JobStep| matches!(step.state, StepState::ForYou(_));
-        let waits = if self.steps.iter().any(is_for_you) { " waits for you" } else { "" };
+        let waits = if self.steps.iter().any(is_for_you) { " needs you" } else { "" };
         format!("{} {}/{n_steps}{waits}", self.word, (n_done + 1).min(n_steps))
     }
 }

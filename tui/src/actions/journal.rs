@@ -129,14 +129,14 @@ impl BrokenOff {
             fitting.map(|(_, (what, _))| what.as_str()).collect()
         };
         let (done, unknown) = (with(&["done"]), with(&["begun", "unknown"]));
-        let mut evidence = format!("by {}; done: ", self.head.by);
+        let mut evidence = format!("started by {}; done: ", self.head.by);
         evidence += &if done.is_empty() { "nothing".to_owned() } else { done.join("; ") };
         if !unknown.is_empty() {
-            evidence += &format!(". Not known whether it was done: {}", unknown.join("; "));
+            evidence += &format!(". Outcome unknown: {}", unknown.join("; "));
         }
         let left = steps().filter(|(at, _)| self.state(*at) != "done");
         let remedy = |(at, (what, line)): (usize, &(String, String))| Remedy {
-            title: format!("step {}, left: {what}", at + 1),
+            title: format!("remaining step {}: {what}", at + 1),
             act: None,
             commands: Some(line.clone()).into_iter().filter(|line| !line.is_empty()).collect(),
         };
@@ -145,9 +145,10 @@ impl BrokenOff {
             subject: self.path.display().to_string(),
             severity: Severity::Warning,
             members: Vec::new(),
-            title: format!("broken off after {} of {} steps: {}", done.len(), self.head.steps.len(), self.head.title),
+            title: format!("interrupted after {} of {} steps: {}", done.len(), self.head.steps.len(), self.head.title),
             evidence,
-            advice: "See what the cluster says now, then make a new plan for what is left, or leave it. :act forget ends this note.".into(),
+            advice: "Check the cluster's current state, then plan the remaining steps again if they are still needed. \
+             :act forget dismisses this finding.".into(),
             remedies: left.map(remedy).collect(),
             places: vec![quorate_cluster::findings::Place::Event { at: self.head.begun }],
             since: Some(self.head.begun),
@@ -190,10 +191,10 @@ mod tests {
         std::fs::write(&path, text).unwrap();
         let found = BrokenOff::all_in(&folder);
         let finding = found[0].finding();
-        assert!(finding.title.starts_with("broken off after 1 of 3 steps"), "{finding:#?}");
-        assert!(finding.evidence.contains("done: defragment n2. Not known"), "{finding:#?}");
+        assert!(finding.title.starts_with("interrupted after 1 of 3 steps"), "{finding:#?}");
+        assert!(finding.evidence.contains("done: defragment n2. Outcome unknown"), "{finding:#?}");
         let left: Vec<&str> = finding.remedies.iter().map(|remedy| &*remedy.title).collect();
-        assert_eq!(left, ["step 2, left: defragment n3", "step 3, left: defragment n1"]);
+        assert_eq!(left, ["remaining step 2: defragment n3", "remaining step 3: defragment n1"]);
         std::fs::remove_file(&path).unwrap();
         Journal::begin(&folder, &head()).unwrap().end();
         assert_eq!(BrokenOff::all_in(&folder), []);

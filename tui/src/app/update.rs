@@ -133,7 +133,7 @@ fn begin(app: &mut App, act: &Act, plan: Box<Plan>) -> Vec<Request> {
     let world = &mut app.world;
     let is_allowed = world.mode == Mode::Write || !plan.changes_cluster();
     if !is_allowed || world.jobs.running().is_some() {
-        return vec![Request::Say("nothing was done: read-only, or another act runs".into())];
+        return vec![Request::Say("not started: read-only mode, or another action is running".into())];
     }
     let id = world.jobs.add(&plan, job_word(act), world.now);
     let way_back = WayBack::of(act, world.replaced.take());
@@ -207,12 +207,12 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             None => Vec::new(),
         },
         Action::Menu if screen.list().is_some_and(|list| list.has_marks()) => {
-            let text = "an act takes one row, and several are marked: marks are for c, which copies them. Esc drops them";
+            let text = "actions apply to one row, but several are marked. Esc clears the marks";
             vec![Request::Say(text.into())]
         }
         Action::Menu => match screen.menu(world) {
             Some(menu) => vec![Request::Lay(Box::new(menu))],
-            None => vec![Request::Say("nothing can be done with this row".into())],
+            None => vec![Request::Say("no actions for this row".into())],
         },
         Action::Freeze => {
             world.freeze();
@@ -230,9 +230,9 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Mouse => {
             world.has_mouse = !world.has_mouse;
             let text = if world.has_mouse {
-                "the mouse selects here; m gives it back to the terminal"
+                "mouse on: click to select rows; m turns it off"
             } else {
-                "the mouse selects text again"
+                "mouse off: the terminal selects text again"
             };
             vec![Request::Do(Effect::SetMouse(world.has_mouse)), Request::Say(text.into())]
         }
@@ -248,7 +248,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Export => {
             screen.export(world).unwrap_or_else(|| export::file(&screen.listing(world), world))
         }
-        Action::Nothing => vec![Request::Say("no key deletes: a shows what can be done".into())],
+        Action::Nothing => vec![Request::Say("this key does nothing here; press a to list actions".into())],
         action => screen.act(action, world),
     }
 }
@@ -300,7 +300,7 @@ fn back(app: &mut App) -> Vec<Request> {
         if std::mem::replace(&mut app.is_asked_to_choose, true) {
             return vec![Request::Do(Effect::Choose)];
         }
-        let text = "Esc once more leaves this cluster; what was changed here can then not be put back by a key";
+        let text = "press Esc again to leave this cluster; this discards the undo history";
         vec![Request::Say(text.into())]
     } else {
         Vec::new()

@@ -24,7 +24,7 @@ pub fn verdict(world: &World) -> Verdict {
     let (cluster, state) = (&world.cluster, world.report.state);
     let is_asking = cluster.members.is_empty() && world.report.findings.is_empty();
     if cluster.round == 0 || is_asking {
-        return of(symbols.waiting, "asking", theme.quiet);
+        return of(symbols.waiting, "connecting", theme.quiet);
     }
     match state {
         ClusterState::Healthy => of(symbols.good, state.word(), theme.good),
@@ -41,7 +41,7 @@ pub fn verdict(world: &World) -> Verdict {
             of(symbols.critical, state.word(), theme.critical)
         }
         ClusterState::OutOfSight if cluster.refuses_us() => {
-            of(symbols.warning, "refuses us", theme.warning)
+            of(symbols.warning, "no access", theme.warning)
         }
         ClusterState::OutOfSight => of(symbols.unsure, state.word(), theme.info),
     }

@@ -222,10 +222,10 @@ impl World {
         let mut found = members.iter().filter(|member| member.id.to_string().starts_with(&lower));
         match (found.next(), found.next()) {
             (Some(member), None) if !text.is_empty() => Ok(member.id),
-            (Some(_), Some(_)) => Err(format!("{text} is the beginning of several ids")),
+            (Some(_), Some(_)) => Err(format!("{text} matches several member IDs")),
             _ => {
                 let names: Vec<String> = members.iter().map(MemberSnapshot::label).collect();
-                Err(format!("there is no member {text}; there are {}", names.join(", ")))
+                Err(format!("unknown member {text}; the members are {}", names.join(", ")))
             }
         }
     }
@@ -263,8 +263,8 @@ impl World {
     /// Why a screen reads nothing more, and how old what it still shows is.
     pub fn not_read(&self, error: &str, read: Option<Timestamp>) -> String {
         match read {
-            Some(_) => format!("not read: {error}. Below: {} ago", ago(self.age(read))),
-            None => format!("not read: {error}"),
+            Some(_) => format!("read failed: {error}. Showing data from {} ago", ago(self.age(read))),
+            None => format!("read failed: {error}"),
         }
     }
 

@@ -74,7 +74,7 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
         }
         Argument::Measure => Measure::ALL
             .iter()
-            .map(|m| (m.word().to_owned(), measure_title(*m).to_lowercase()))
+            .map(|m| (m.word().to_owned(), crate::style::heading(measure_title(*m)).to_lowercase()))
             .collect(),
         Argument::Theme => {
             ThemeName::ALL.iter().map(|name| (name.word().to_owned(), String::new())).collect()
@@ -110,10 +110,10 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "findings" => Place::Findings(match first {
             Some(number) => {
                 let number =
-                    number.parse().map_err(|_| format!("{number} is no number of a finding"))?;
+                    number.parse().map_err(|_| format!("invalid finding number: {number}"))?;
                 let n_findings = world.report.findings.len();
                 if !(1..=n_findings).contains(&number) {
-                    return Err(format!("there is no finding {number}, there are {n_findings}"));
+                    return Err(format!("no finding {number}; there are {n_findings}"));
                 }
                 Some(number)
             }
@@ -122,7 +122,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "charts" => Place::Charts(match first {
             Some(word) => Some(measure_of(word).ok_or_else(|| {
                 let words: Vec<&str> = Measure::ALL.iter().map(|measure| measure.word()).collect();
-                format!("{word} is no measure. There are: {}", words.join(", "))
+                format!("unknown metric {word}; choose from {}", words.join(", "))
             })?),
             None => None,
         }),
@@ -136,7 +136,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "backup" | "recover" => return hand_over(name, arguments, world),
         "revoke" => {
             let id = first.and_then(|id| i64::from_str_radix(id, 16).ok());
-            let lease = id.ok_or("revoke needs a lease's id, as the list shows it")?;
+            let lease = id.ok_or("revoke needs a lease ID in hex, as shown by :leases")?;
             return Ok(ReadFirst::ask(KeyChange::Revoke { lease }, world));
         }
         "put" | "edit" | "del" => return change_key(name, arguments, world),
@@ -147,7 +147,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             return Ok(vec![open_plan(member_act(name, arguments, world)?, world)]);
         }
         "login" => {
-            let user = first.ok_or("login needs a user's name: login root")?.to_owned();
+            let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
             return Ok(vec![Request::Lay(Box::new(PasswordField::new(user)))]);
         }
         "put-back" if first.is_none() => return last_change_back(world),
@@ -172,9 +172,9 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
 fn last_act(world: &World) -> Result<Vec<Request>, String> {
     let Some(id) = world.jobs.last().map(|job| job.id) else {
         return Err(match world.broken_off.is_empty() {
-            true => "nothing was done in this session".into(),
+            true => "no action has run in this session".into(),
             false => {
-                "nothing was done in this session; what was broken off is told by :findings".into()
+                "no action has run in this session; :findings lists interrupted ones".into()
             }
         });
     };
@@ -188,17 +188,17 @@ fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
     {
         let title = &later.title;
         return Err(format!(
-            "the last change was \"{title}\": quoratectl put-back FILE takes it back"
+            "use quoratectl put-back FILE to undo the last change, \"{title}\""
         ));
     }
     let plan = id.and_then(|id| put_back(id, world));
-    plan.ok_or_else(|| "no key was changed that could be put back".into())
+    plan.ok_or_else(|| "no key change to undo".into())
 }
 
 /// A key as it was at a revision.
 fn version_back(arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
     let wrong =
-        || "put-back takes a key and a revision: put-back /a/b 1234. The key's screen shows them";
+        || "put-back needs a key and a revision, for example: put-back /a/b 1234";
     let [key, revision] = arguments else { return Err(wrong().into()) };
     let revision = revision.replace([',', '_'], "").parse().ok().filter(|revision| *revision > 0);
     let (key, revision) = (key.as_bytes().to_vec(), revision.ok_or_else(wrong)?);
@@ -229,7 +229,7 @@ fn act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
         "compact" => {
             let revision = |text: &String| text.replace([',', '_'], "").parse::<i64>();
             let revision = arguments.first().map(revision).transpose();
-            Act::Compact { revision: revision.map_err(|_| "compact takes a revision, a number")? }
+            Act::Compact { revision: revision.map_err(|_| "compact needs a revision number")? }
         }
         "disarm" => {
             let member = arguments.first().map(|member| world.find_member(member)).transpose()?;
@@ -245,7 +245,7 @@ fn act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
             let (file, member) = match arguments {
                 [file] => (file, None),
                 [file, member] => (file, Some(world.find_member(member)?)),
-                _ => return Err("snapshot needs a file: snapshot etcd.db".into()),
+                _ => return Err("snapshot needs a file name, for example: snapshot etcd.db".into()),
             };
             Act::SaveSnapshot { file: self::file(file), member }
         }
@@ -296,7 +296,7 @@ fn hand_over(name: &str, arguments: &[String], world: &World) -> Result<Vec<Requ
         return Ok(vec![Request::Lay(Box::new(HandOver::recover(program)))]);
     }
     match &world.settings.backup[..] {
-        [] => Err("the profile names no backup command: see backup in docs/dashboard.md".into()),
+        [] => Err("the profile has no backup command: see backup in docs/dashboard.md".into()),
         program => {
             let program = backup_of(program, &world.cluster.access);
             Ok(vec![Request::Lay(Box::new(HandOver::backup(program)))])
@@ -311,12 +311,12 @@ fn forget_acts(world: &mut World) -> Result<Vec<Request>, String> {
     let (gone, kept): (Vec<_>, Vec<_>) = world.broken_off.drain(..).partition(is_here);
     world.broken_off = kept;
     if gone.is_empty() {
-        return Err("no act on this cluster was broken off".into());
+        return Err("no interrupted actions on this cluster".into());
     }
     let newest = Arc::clone(&world.cluster);
     world.judge(&newest);
     let paths = gone.into_iter().map(|act| act.path).collect();
-    Ok(vec![Request::Do(Effect::ForgetActs(paths)), Request::Say("forgotten".into())])
+    Ok(vec![Request::Do(Effect::ForgetActs(paths)), Request::Say("interrupted actions dismissed".into())])
 }
 
 /// Keys are read before the plan is made: it holds only as long as they are as they were.
@@ -328,10 +328,10 @@ fn change_key(name: &str, arguments: &[String], world: &mut World) -> Result<Vec
             KeyChange::Put { key: key.as_bytes().to_vec(), value: value.as_bytes().to_vec() }
         }
         ("put", [_, _, _, ..]) => {
-            return Err("put takes one value: quote it if there are spaces in it".into());
+            return Err("put takes one value: quote it if it contains spaces".into());
         }
         ("edit", _) if world.mode == Mode::ReadOnly => {
-            return Err("read-only: :write allows acts, then edit it".into());
+            return Err("read-only: type :write to enable actions, then edit the key".into());
         }
         ("edit", [key]) => KeyChange::Edit { key: key.as_bytes().to_vec() },
         ("edit", _) => return Err("edit needs a key: edit /a/b".into()),
@@ -351,8 +351,8 @@ fn unknown(name: &str) -> String {
         name.len() >= 2 && (word.name.starts_with(name) || name.starts_with(word.name))
     });
     match begun {
-        Some(word) => format!("there is no word {name}; {} is one", word.name),
-        None => format!("there is no word {name}; Tab shows the words"),
+        Some(word) => format!("unknown command {name}; did you mean {}?", word.name),
+        None => format!("unknown command {name}; press : to list the commands"),
     }
 }
 
@@ -371,8 +371,8 @@ fn write(world: &mut World) -> Vec<Request> {
         Mode::Write => Mode::ReadOnly,
     };
     let text = match world.mode {
-        Mode::Write => "acts are allowed; each is shown as a plan and confirmed. :write ends it",
-        Mode::ReadOnly => "read-only again",
+        Mode::Write => "write mode: each action shows a plan to confirm. :write returns to read-only",
+        Mode::ReadOnly => "read-only mode",
     };
     vec![Request::Say(text.into())]
 }

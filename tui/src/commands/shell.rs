@@ -61,10 +61,10 @@ fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<String, String> {
             'x' => number(0, 16, 2, letters),
             digit @ '0'..='7' => number(digit as u8 - b'0', 8, 2, letters),
             other if other.is_ascii() => other as u8,
-            other => return Err(format!("there is no escape {other}")),
+            other => return Err(format!("unknown escape sequence \\{other}")),
         });
     }
-    String::from_utf8(bytes).map_err(|_| "this key is no text: quoratectl takes it".to_owned())
+    String::from_utf8(bytes).map_err(|_| "this key is not valid UTF-8: use quoratectl for it".to_owned())
 }
 
 /// The digits that follow, as one byte.
@@ -103,7 +103,7 @@ mod tests {
         assert_eq!(words("put /a 'b c'  d\\ e \"\""), ["put", "/a", "b c", "d e", ""]);
         assert!(split("keys 'open").unwrap_err().contains("not closed"));
         assert!(split("keys $'open").unwrap_err().contains("not closed"));
-        assert!(split("key $'\\377'").unwrap_err().contains("no text"));
+        assert!(split("key $'\\377'").unwrap_err().contains("not valid UTF-8"));
         assert_eq!(words(r"a$'\x41\n\1017'b"), ["aA\nA7b"]);
         for word in [
             "",

@@ -31,9 +31,9 @@ impl HandOver {
     pub fn backup(program: Vec<String>) -> Self {
         let names_cluster = program.iter().any(|word| word.starts_with("--endpoints"));
         let text = match names_cluster {
-            true => "The backup agent takes a verified backup now. It only reads the cluster.",
+            true => "The backup agent takes a backup now and verifies it. The cluster is not changed.",
             false => {
-                "The profile's command takes a backup now, of the cluster that it is set up for."
+                "Runs the profile's backup command, which backs up the cluster it is configured for."
             }
         };
         Self::new("Plan: take a backup", text, program, false)
@@ -41,9 +41,9 @@ impl HandOver {
 
     /// Brings a cluster back that has lost its quorum for good.
     pub fn recover(program: Vec<String>) -> Self {
-        let text = "The backup agent's wizard takes the terminal. It shows what it found and what would be lost, and asks \
-                    before each step. When it ends, this screen comes back.";
-        Self::new("Plan: recover a cluster that has lost its quorum for good", text, program, true)
+        let text = "Starts the backup agent's recovery wizard in this terminal. The wizard shows what it found and what \
+         would be lost, and asks before each step. The dashboard returns when the wizard exits.";
+        Self::new("Plan: recover from permanent quorum loss", text, program, true)
     }
 
     fn new(title: &'static str, text: &'static str, program: Vec<String>, is_typed: bool) -> Self {
@@ -63,12 +63,12 @@ impl HandOver {
 /// When the last one was taken, as far as that is known.
 fn last_backup(world: &World) -> String {
     match &world.last_backup {
-        None => "When the last one was taken is not known.".into(),
-        Some(Err(reason)) => format!("When the last one was taken is not known: {reason}"),
-        Some(Ok(None)) => "There is none yet.".into(),
+        None => "The time of the last backup is unknown.".into(),
+        Some(Err(reason)) => format!("The time of the last backup is unknown: {reason}"),
+        Some(Ok(None)) => "There is no backup yet.".into(),
         Some(Ok(Some(at))) => {
             let age = ago(world.now.duration_since(*at).unsigned_abs());
-            format!("The last one is {age} old.")
+            format!("The last backup is {age} old.")
         }
     }
 }
@@ -100,7 +100,7 @@ impl Overlay for HandOver {
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
-        vec![("Esc".into(), "leave, do nothing")]
+        vec![("Esc".into(), "cancel")]
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
@@ -115,11 +115,11 @@ impl Overlay for HandOver {
         let mut footer = vec![Span::styled("[ Cancel ]   ", theme.selected)];
         if !self.is_typed {
             footer.push(Span::styled("y", theme.key));
-            footer.push(Span::styled(" do it", theme.text));
+            footer.push(Span::styled(" confirm", theme.text));
         } else if world.mode == Mode::ReadOnly {
-            footer.push(Span::styled("read-only: :write allows acts", theme.warning));
+            footer.push(Span::styled("read-only: type :write to enable actions", theme.warning));
         } else {
-            footer.push(Span::styled(format!("type {} to do it: ", world.name()), theme.text));
+            footer.push(Span::styled(format!("type {} to confirm: ", world.name()), theme.text));
             footer.push(Span::styled(self.input.text().to_owned(), theme.strong));
             footer.push(Span::styled(world.look.symbols.caret, theme.key));
         }

@@ -41,7 +41,7 @@ impl Overlay for FilterField {
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
-        vec![("Enter".into(), "keep"), ("Esc".into(), "show all")]
+        vec![("Enter".into(), "apply"), ("Esc".into(), "clear")]
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {

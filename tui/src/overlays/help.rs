@@ -40,7 +40,7 @@ impl Help {
     /// The help for a screen.
     pub fn new(screen: &dyn Screen, world: &World) -> Self {
         Self {
-            title: format!("keys of: {}", screen.crumb(world)),
+            title: format!("help: {}", screen.crumb(world)),
             own: screen.hints(world).into_iter().map(|(action, _)| action).collect(),
             scroll: Scroll::default(),
         }
@@ -58,11 +58,11 @@ impl Help {
             ]))
         };
         let heading = |text| Line::styled(text, theme.quiet);
-        let mut lines = vec![heading("HERE")];
+        let mut lines = vec![heading("THIS SCREEN")];
         lines.extend(
             keymap.bindings().iter().map(|b| b.action).filter(|a| is_here(*a)).filter_map(row),
         );
-        lines.extend([Line::default(), heading("EVERYWHERE")]);
+        lines.extend([Line::default(), heading("ALL SCREENS")]);
         lines.extend(EVERYWHERE.into_iter().filter(|action| !is_here(*action)).filter_map(row));
         lines.push(Line::from(vec![
             Span::styled(format!("{:<14}", "1 to 9"), theme.key),
@@ -71,9 +71,9 @@ impl Help {
                 theme.text,
             ),
         ]));
-        lines.extend([Line::default(), heading("SIGNS")]);
+        lines.extend([Line::default(), heading("SYMBOLS")]);
         lines.extend(signs(look));
-        lines.extend([Line::default(), heading("HEADINGS")]);
+        lines.extend([Line::default(), heading("COLUMNS")]);
         lines.extend(HEADINGS.iter().map(|(word, meaning)| {
             Line::from(vec![
                 Span::styled(format!("{word:<14}"), theme.quiet),
@@ -85,27 +85,27 @@ impl Help {
 }
 
 const HEADINGS: [(&str, &str); 5] = [
-    ("LAG", "entries applied behind the leader; a few mean nothing"),
-    ("FSYNC", "99th percentile of the log's fsync, last minute"),
-    ("COMMIT", "99th percentile of the database's commit, last minute"),
-    ("TRIP", "duration of a Status call, local to the member"),
-    ("READ", "duration of a linearizable read, needs a majority"),
+    ("LAG", "entries not yet applied, compared to the leader; a few is normal"),
+    ("FSYNC", "p99 WAL fsync latency over the last minute"),
+    ("COMMIT", "p99 backend commit latency over the last minute"),
+    ("RTT", "round-trip time of a Status request to the member"),
+    ("READ", "latency of a linearizable read, which needs a quorum"),
 ];
 
 fn signs(look: &Look) -> Vec<Line<'static>> {
     let (symbols, theme) = (&look.symbols, &look.theme);
     [
-        (symbols.good, theme.good, "answers, has a leader, reads get through"),
-        (symbols.warning, theme.warning, "answers, but something is wrong"),
-        (symbols.critical, theme.critical, "dead, hung or lost; at a finding: act now"),
-        (symbols.unsure, theme.info, "cannot be told from here"),
-        (symbols.waiting, theme.quiet, "not asked yet, or never started"),
-        (symbols.info, theme.info, "worth knowing"),
-        (symbols.stale, theme.quiet, "before a figure: as it was when it was last seen"),
-        (symbols.unknown, theme.quiet, "not known; the details say why"),
+        (symbols.good, theme.good, "healthy: responds, has a leader and serves reads"),
+        (symbols.warning, theme.warning, "responds, but has a problem"),
+        (symbols.critical, theme.critical, "dead, hung or lost member; critical finding"),
+        (symbols.unsure, theme.info, "unreachable from here"),
+        (symbols.waiting, theme.quiet, "not polled yet, or never started"),
+        (symbols.info, theme.info, "informational"),
+        (symbols.stale, theme.quiet, "stale: the last known value"),
+        (symbols.unknown, theme.quiet, "unknown; the member's details give the reason"),
         (symbols.bar_used, theme.text, "database: in use"),
-        (symbols.bar_free, theme.text, "database: taken from the disk, but free"),
-        (symbols.bar_rest, theme.quiet, "database: up to the quota"),
+        (symbols.bar_free, theme.text, "database: allocated but free"),
+        (symbols.bar_rest, theme.quiet, "database: remaining quota"),
     ]
     .into_iter()
     .map(|(sign, style, meaning)| {

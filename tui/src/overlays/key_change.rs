@@ -119,9 +119,9 @@ impl ReadFirst {
                 Ok(vec![request])
             }
             Ok(Reply::Value(Found::Compacted)) => {
-                Err(format!("revision {revision} is compacted: only a backup may have it"))
+                Err(format!("revision {revision} has been compacted; only a backup can restore it"))
             }
-            Ok(_) => Err(format!("there was no such key at revision {revision}")),
+            Ok(_) => Err(format!("the key did not exist at revision {revision}")),
             Err(error) => Err(error.clone()),
         })
     }
@@ -147,9 +147,9 @@ impl ReadFirst {
         let KeyChange::PutBack { was: Some(was), .. } = &self.change else { return None };
         let lease = was.lease;
         Some(Request::Say(match self.is_lease_alive? {
-            true => format!("its lease {lease:x} still lives: put back, the key ends with it"),
+            true => format!("its lease {lease:x} is still active: the restored key expires with it"),
             false => {
-                format!("its lease {lease:x} has ended: put back, it stays until it is deleted")
+                format!("its lease {lease:x} has expired: the key is restored without a lease")
             }
         }))
     }
@@ -166,10 +166,10 @@ impl ReadFirst {
             (KeyChange::PutBack { was: Some(was), .. }, Reply::Value(Found::Value(now)))
                 if now.value == was.value =>
             {
-                return Err("it holds that value now: there is nothing to put back".into());
+                return Err("nothing to restore: the key already has that value".into());
             }
             (KeyChange::PutBack { is_only_if_gone: true, .. }, Reply::Value(Found::Value(_))) => {
-                return Err("somebody has written the key since: nothing is put back".into());
+                return Err("not restored: the key has been written since".into());
             }
             (KeyChange::PutBack { key, was: Some(was), .. }, Reply::Value(found)) => {
                 let read_at = match found {
@@ -194,7 +194,7 @@ impl ReadFirst {
             (KeyChange::Revoke { lease }, Reply::Lease { n_keys }) => {
                 Act::RevokeLease { lease: *lease, n_keys: *n_keys }
             }
-            _ => return Err("there is no such key".into()),
+            _ => return Err("key not found".into()),
         })
     }
 }
@@ -204,7 +204,7 @@ impl Overlay for ReadFirst {
         if world.keymap.action(key) == Some(Action::Palette) {
             // The plan must not come up under the letters of the next command.
             let palette = Request::Lay(Box::new(Palette::new("")));
-            let said = Request::Say("the change before was left: nothing was done".into());
+            let said = Request::Say("the pending change was cancelled".into());
             return Some(vec![
                 Request::Do(Effect::Forget(self.ticket)),
                 Request::Close,
@@ -274,17 +274,17 @@ impl Overlay for ReadFirst {
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
-        vec![("Esc".into(), "leave, do nothing")]
+        vec![("Esc".into(), "cancel")]
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
         let line = match &self.error {
             Some(error) => Line::styled(error.clone(), theme.warning),
-            None => Line::styled("reading what is there now", theme.quiet),
+            None => Line::styled("reading the current state", theme.quiet),
         };
         let dialog = Dialog {
-            title: "checking",
+            title: "Preparing plan",
             lines: &[line],
             footer: Some(Line::styled("[ Cancel ]", theme.selected)),
             scroll: &self.scroll,

@@ -66,7 +66,7 @@ impl Overlay for PasswordField {
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
-        vec![("Enter".into(), "log in"), ("Esc".into(), "leave")]
+        vec![("Enter".into(), "log in"), ("Esc".into(), "cancel")]
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
@@ -77,7 +77,7 @@ impl Overlay for PasswordField {
             Span::styled(dots, theme.strong),
             Span::styled(symbols.caret, theme.key),
         ]);
-        let text = "It is kept in memory until the dashboard ends.";
+        let text = "The password is kept in memory until the dashboard exits.";
         let dialog = Dialog {
             title: &format!("log in as {}", self.user),
             lines: &[Line::styled(text, theme.quiet)],

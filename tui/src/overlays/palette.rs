@@ -99,7 +99,7 @@ impl Overlay for Palette {
         self.input.paste_whole(text);
         match self.input.text().len() == before && !text.trim().is_empty() {
             true => vec![Request::Say(
-                "too long to paste: put it into a file, for etcdctl put KEY <FILE".into(),
+                "too long to paste: save it to a file and run etcdctl put KEY <FILE".into(),
             )],
             false => Vec::new(),
         }
@@ -110,8 +110,8 @@ impl Overlay for Palette {
         vec![
             ("Tab".into(), "complete"),
             ("Enter".into(), "run"),
-            (arrows, "choose, history"),
-            ("Esc".into(), "leave"),
+            (arrows, "select, history"),
+            ("Esc".into(), "cancel"),
         ]
     }
 

@@ -63,14 +63,14 @@ impl PlanDialog {
             return Some(format!("BLOCKED: {}", check.found));
         }
         if world.mode == Mode::ReadOnly && self.plan.changes_cluster() {
-            return Some("read-only: :write allows acts".into());
+            return Some("read-only: type :write to enable actions".into());
         }
         if let Some(job) = world.jobs.running() {
-            return Some(format!("wait: {} still runs", job.title));
+            return Some(format!("another action is running: {}", job.title));
         }
         let is_new = |at: Timestamp| world.now.duration_since(at).unsigned_abs() < CHANGE_PAUSE;
         if self.changed.is_some_and(is_new) {
-            return Some("the plan has just changed: read it again".into());
+            return Some("the plan just changed: review it again".into());
         }
         None
     }
@@ -102,7 +102,7 @@ impl PlanDialog {
             self.plan.steps.iter().map(|step| step.command.as_str()).collect();
         let text = script(&commands);
         let Some(check) = self.plan.blocking() else { return text };
-        let why = format!("BLOCKED: {}: {}", check.wanted, check.found);
+        let why = format!("BLOCKED: {}", check.found);
         let lines = why.lines().chain(text.lines());
         lines.map(|line| format!("# {line}")).collect::<Vec<_>>().join("\n")
     }
@@ -131,7 +131,7 @@ impl PlanDialog {
                 Verdict::Warns => theme.warning,
                 Verdict::Blocks => theme.critical,
             };
-            push(label, (&word, style), &format!("{}: {}", check.wanted, check.found), style);
+            push(label, (&word, style), &check.found, style);
         }
         for (at, step) in self.plan.steps.iter().enumerate() {
             let label = if at == 0 { "STEPS" } else { "" };
@@ -139,9 +139,9 @@ impl PlanDialog {
             push("", ("   ", theme.text), &step.command, theme.text);
         }
         for (at, effect) in self.plan.effects.iter().enumerate() {
-            push(if at == 0 { "MEANS" } else { "" }, ("", theme.text), effect, theme.text);
+            push(if at == 0 { "IMPACT" } else { "" }, ("", theme.text), effect, theme.text);
         }
-        push("BACK", ("", theme.text), &self.plan.undo, theme.text);
+        push("ROLLBACK", ("", theme.text), &self.plan.undo, theme.text);
         lines
     }
 
@@ -156,10 +156,10 @@ impl PlanDialog {
             }
             (None, Confirmation::Simple) => {
                 spans.push(Span::styled("y", theme.key));
-                spans.push(Span::styled(" do it", theme.text));
+                spans.push(Span::styled(" confirm", theme.text));
             }
             (None, Confirmation::Typed) => {
-                spans.push(Span::styled(format!("type {} to do it: ", world.name()), theme.text));
+                spans.push(Span::styled(format!("type {} to confirm: ", world.name()), theme.text));
                 spans.push(Span::styled(self.input.text().to_owned(), theme.strong));
                 spans.push(Span::styled(symbols.caret, theme.key));
             }
@@ -177,7 +177,7 @@ impl Overlay for PlanDialog {
                 return Some(self.confirm(world));
             }
             (KeyCode::Enter, Confirmation::Typed) if !self.input.text().trim().is_empty() => {
-                let text = format!("nothing was done: that is not {}", world.name());
+                let text = format!("not confirmed: type {} exactly", world.name());
                 return Some(vec![Request::Say(text)]);
             }
             // Cancel has the focus.
@@ -235,13 +235,13 @@ impl Overlay for PlanDialog {
         };
         let copy = Some(world.keymap.label(Action::Copy, false)).filter(|label| !is_taken(label));
         let copy = copy.unwrap_or_else(|| world.keymap.label(Action::CopyRow, false));
-        let mut hints = vec![("Esc".into(), "leave, do nothing")];
+        let mut hints = vec![("Esc".into(), "cancel")];
         let is_free = self.input.text().is_empty() && !world.name().starts_with(&copy);
         if self.plan.confirmation == Confirmation::Simple
             || self.refusal(world).is_some()
             || is_free
         {
-            hints.push((copy, "copy the lines"));
+            hints.push((copy, "copy commands"));
         }
         hints.push((world.look.symbols.arrows.into(), "scroll"));
         hints

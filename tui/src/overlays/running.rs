@@ -48,7 +48,7 @@ impl Running {
                 StepState::Done(text) => (symbols.done, theme.good, text.clone()),
                 StepState::Failed(reason) => (symbols.critical, theme.critical, reason.clone()),
                 StepState::Unknown(reason) => {
-                    (symbols.unsure, theme.info, format!("not known whether it was done: {reason}"))
+                    (symbols.unsure, theme.info, format!("outcome unknown: {reason}"))
                 }
             };
             let text = if matches!(state, StepState::Waiting) { theme.quiet } else { theme.text };
@@ -116,15 +116,15 @@ impl Overlay for Running {
         if is_running {
             let stop = world.keymap.label(Action::Menu, false);
             let mut hints =
-                vec![("Esc".into(), "leave it running"), (stop, "stop after this step")];
+                vec![("Esc".into(), "run in background"), (stop, "stop after this step")];
             if world.jobs.get(self.id).is_some_and(|job| waiting_for_you(job).is_some()) {
-                hints.insert(0, (world.keymap.label(Action::Copy, false), "copy your line"));
+                hints.insert(0, (world.keymap.label(Action::Copy, false), "copy command"));
             }
             hints
         } else {
             let mut hints = vec![("Esc".into(), "close")];
             if world.jobs.get(self.id).is_some_and(|job| job.back().is_some()) {
-                hints.insert(0, (world.keymap.label(Action::Menu, false), "put it back"));
+                hints.insert(0, (world.keymap.label(Action::Menu, false), "undo"));
             }
             hints
         }
@@ -146,20 +146,20 @@ impl Overlay for Running {
                 if job.back().is_some() {
                     footer.push(Span::raw("   "));
                     footer.push(Span::styled(world.keymap.label(Action::Menu, false), theme.key));
-                    footer.push(Span::styled(" put it back as it was", theme.text));
+                    footer.push(Span::styled(" undo this change", theme.text));
                 }
                 Line::from(footer)
             }
             Some(_) => {
                 let is_left = job.steps.iter().any(|step| step.state == StepState::Waiting);
                 let text =
-                    if is_left { "stopped: the steps after it were not made" } else { "stopped" };
+                    if is_left { "stopped: the remaining steps were not run" } else { "stopped" };
                 Line::styled(text, theme.critical)
             }
-            None if job.is_stopping => Line::styled("stops after this step", theme.warning),
+            None if job.is_stopping => Line::styled("stopping after this step", theme.warning),
             None => {
                 let votes = votes(&world.cluster).unwrap_or_default();
-                Line::styled(format!("meanwhile: {votes}"), theme.quiet)
+                Line::styled(format!("cluster: {votes}"), theme.quiet)
             }
         };
         let dialog = Dialog {
@@ -186,7 +186,7 @@ impl Overlay for Leave {
             KeyCode::Enter | KeyCode::Esc => vec![Request::Close],
             KeyCode::Char('s') => {
                 world.is_leaving = true;
-                let said = Request::Say("leaves after this step".into());
+                let said = Request::Say("quitting after this step".into());
                 vec![Request::Do(Effect::Stop), Request::Close, said]
             }
             _ if world.keymap.action(key) == Some(Action::Palette) => {
@@ -197,23 +197,23 @@ impl Overlay for Leave {
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {
-        vec![("Enter".into(), "stay"), ("s".into(), "stop after this step, then leave")]
+        vec![("Enter".into(), "stay"), ("s".into(), "stop after this step, then quit")]
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
         let title = world.jobs.running().map_or_else(String::new, |job| job.title.clone());
         let lines = [
-            Line::styled(format!("It still runs: {title}"), theme.text),
-            Line::styled("A step that has begun cannot be called back.", theme.quiet),
+            Line::styled(format!("Still running: {title}"), theme.text),
+            Line::styled("A step that has started cannot be cancelled.", theme.quiet),
         ];
         let footer = Line::from(vec![
             Span::styled("[ Stay ]   ", theme.selected),
             Span::styled("s", theme.key),
-            Span::styled(" stop after this step, then leave", theme.text),
+            Span::styled(" stop after this step, then quit", theme.text),
         ]);
         let dialog = Dialog {
-            title: "Leave?",
+            title: "Quit?",
             lines: &lines,
             footer: Some(footer),
             scroll: &self.scroll,

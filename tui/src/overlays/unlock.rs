@@ -20,7 +20,7 @@ impl Overlay for AllowWrite {
         match key.code {
             KeyCode::Enter if self.input.text().trim() == world.name() => {
                 world.mode = Mode::Write;
-                return Some(vec![Request::Close, Request::Say("acts are allowed".into())]);
+                return Some(vec![Request::Close, Request::Say("write mode enabled".into())]);
             }
             KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
             _ => self.input.press(key),
@@ -35,15 +35,15 @@ impl Overlay for AllowWrite {
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
         let name = world.name();
-        let lines = [Line::styled("This cluster is protected. Acts change it.", theme.text)];
+        let lines = [Line::styled("This cluster is protected. Write mode allows changes to it.", theme.text)];
         let footer = Line::from(vec![
             Span::styled("[ Cancel ]   ", theme.selected),
-            Span::styled(format!("type {name} to allow them: "), theme.text),
+            Span::styled(format!("type {name} to confirm: "), theme.text),
             Span::styled(self.input.text().to_owned(), theme.strong),
             Span::styled(world.look.symbols.caret, theme.key),
         ]);
         let dialog = Dialog {
-            title: "Allow acts?",
+            title: "Enable write mode?",
             lines: &lines,
             footer: Some(footer),
             scroll: &self.scroll,

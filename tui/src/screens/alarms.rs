@@ -61,7 +61,7 @@ impl Screen for Alarms {
     fn hints(&self, world: &World) -> Vec<Hint> {
         let mut hints = vec![(Action::Back, "back")];
         if world.cluster.alarms.last().is_some_and(|alarms| !alarms.is_empty()) {
-            hints.splice(0..0, [(Action::Open, "the way out"), (Action::Menu, "act")]);
+            hints.splice(0..0, [(Action::Open, "fix"), (Action::Menu, "actions")]);
         }
         hints.extend([Action::Up, Action::Down, Action::Copy].map(|action| (action, "")));
         hints
@@ -100,11 +100,11 @@ impl Screen for Alarms {
             .map_or_else(|| alarm.member.to_string(), |member| member.label());
         let word = quoted(&name);
         let end = match alarm.kind {
-            AlarmKind::Nospace => MenuEntry::new("make room, then end it", "y", "disarm"),
-            _ => MenuEntry::new("end it", "y", format!("disarm {word}")),
+            AlarmKind::Nospace => MenuEntry::new("reclaim space and disarm", "y", "disarm"),
+            _ => MenuEntry::new("disarm", "y", format!("disarm {word}")),
         };
-        let open = MenuEntry::new("open the member", "", format!("members {word}"));
-        Some(Menu::new(format!("{} of {name}", alarm.kind.word()), vec![end, open]))
+        let open = MenuEntry::new("show member details", "", format!("members {word}"));
+        Some(Menu::new(format!("{} on {name}", alarm.kind.word()), vec![end, open]))
     }
 
     fn list(&mut self) -> Option<&mut List> {
@@ -131,14 +131,14 @@ impl Screen for Alarms {
             area.skip();
             let (sign, style, text) = match alarms {
                 Value::Unknown(reason) => {
-                    (look.symbols.unknown, theme.quiet, format!("not known: {reason}"))
+                    (look.symbols.unknown, theme.quiet, format!("unknown: {reason}"))
                 }
                 Value::Stale { age, .. } => {
-                    let text = format!("no member answers; none had an alarm {} ago", ago(*age));
+                    let text = format!("no member is responding; there were no alarms {} ago", ago(*age));
                     (look.symbols.unknown, theme.warning, text)
                 }
                 Value::Known(_) => {
-                    (look.symbols.good, theme.good, "no alarm is set on any member".into())
+                    (look.symbols.good, theme.good, "no active alarms".into())
                 }
             };
             area.cell(3, 1, Align::Left, sign, style);
@@ -148,7 +148,7 @@ impl Screen for Alarms {
         draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, 8);
         area.skip();
         if let Value::Stale { age, .. } = alarms {
-            let text = format!("   As they were {} ago, when a member last answered.", ago(*age));
+            let text = format!("   Last known state, from {} ago.", ago(*age));
             area.line(&Line::styled(text, theme.warning));
         }
         let width = area.width().saturating_sub(6);

@@ -11,7 +11,7 @@ use crate::style::{Align, Area, printable};
 use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
 /// The parts of the screen.
-const PARTS: [&str; 3] = ["who may what", "users", "roles"];
+const PARTS: [&str; 3] = ["permissions", "users", "roles"];
 
 const WHO: [Column; 4] = [
     Column::words("USER", 18, 0),
@@ -55,7 +55,7 @@ fn may(grant: &Grant) -> &'static str {
         (true, true) => "read, write",
         (true, false) => "read",
         (false, true) => "write",
-        (false, false) => "nothing",
+        (false, false) => "none",
     }
 }
 
@@ -108,7 +108,7 @@ fn who(auth: &Auth) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for user in &auth.users {
         if user.roles.is_empty() {
-            let nothing = "nothing: no role".to_owned();
+            let nothing = "none (no role)".to_owned();
             rows.push(vec![user.name.clone(), String::new(), String::new(), nothing]);
         }
         for name in &user.roles {
@@ -120,7 +120,7 @@ fn who(auth: &Auth) -> Vec<Vec<String>> {
             let role = auth.roles.iter().find(|role| role.name == *name);
             let grants = role.map_or(&[][..], |role| &role.grants);
             if grants.is_empty() {
-                let nothing = "nothing: an empty role".to_owned();
+                let nothing = "none (empty role)".to_owned();
                 rows.push(vec![user.name.clone(), name.clone(), String::new(), nothing]);
             }
             for grant in grants {
@@ -137,7 +137,7 @@ fn roles(auth: &Auth) -> Vec<Vec<String>> {
         if role.name == "root" {
             rows.push(vec![role.name.clone(), "all".into(), "read, write, admin".into()]);
         } else if role.grants.is_empty() {
-            rows.push(vec![role.name.clone(), String::new(), "nothing".into()]);
+            rows.push(vec![role.name.clone(), String::new(), "none".into()]);
         }
         for grant in &role.grants {
             rows.push(vec![role.name.clone(), keys(grant), may(grant).into()]);
@@ -159,7 +159,7 @@ impl Screen for Access {
         let mut hints = vec![
             (Action::NextPart, PARTS[(self.part + 1) % PARTS.len()]),
             (Action::Filter, "filter"),
-            (Action::Refresh, "read again"),
+            (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
         let quiet = [
@@ -237,12 +237,12 @@ impl Screen for Access {
         }
         let is_on = match (&self.error, self.auth.as_ref().map(|auth| auth.is_on)) {
             (Some(error), _) => world.not_read(error, self.read_at),
-            (None, None) => "reading".into(),
-            (None, Some(Some(true))) => "authentication is on".into(),
+            (None, None) => "loading".into(),
+            (None, Some(Some(true))) => "authentication is enabled".into(),
             (None, Some(Some(false))) => {
-                "authentication is off: everybody may do everything".into()
+                "authentication is disabled: full access for all".into()
             }
-            (None, Some(None)) => "this server does not tell whether authentication is on".into(),
+            (None, Some(None)) => "authentication status not reported by the server".into(),
         };
         let style = if self.error.is_some() { theme.warning } else { theme.quiet };
         spans.push(Span::styled(is_on, style));
@@ -251,7 +251,7 @@ impl Screen for Access {
         if rows.is_empty() {
             if self.auth.is_some() {
                 area.skip();
-                area.cell(5, 40, Align::Left, "there are none", theme.text);
+                area.cell(5, 40, Align::Left, "none defined", theme.text);
             }
             return;
         }

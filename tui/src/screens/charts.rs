@@ -13,7 +13,7 @@ use quorate_cluster::timeline::Weight;
 
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{Align, Area, Look, ago, bytes, distinct, measure_text, measure_title};
+use crate::style::{heading, Align, Area, Look, ago, bytes, distinct, measure_text, measure_title};
 use crate::widgets::{Cell, Listing, Row, Scroll};
 
 /// The spans of time that the keys step through.
@@ -145,13 +145,13 @@ impl Charts {
         }
         let name = if is_selected { theme.selected } else { theme.text };
         let note = match highest {
-            None => "no figures yet".to_owned(),
+            None => "no data yet".to_owned(),
             Some(_) => note(measure, scale, world),
         };
         area.spans(
             CHART_LEFT - 1,
             &Line::from(vec![
-                Span::styled(format!(" {:<11}", measure_title(measure)), name),
+                Span::styled(format!(" {:<11}", heading(measure_title(measure))), name),
                 Span::styled(note, theme.quiet),
             ]),
         );
@@ -332,14 +332,14 @@ impl Screen for Charts {
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
         vec![
-            (Action::Open, if self.is_full { "all" } else { "full screen" }),
+            (Action::Open, if self.is_full { "all charts" } else { "full screen" }),
             (Action::Narrower, "zoom in"),
             (Action::Wider, "zoom out"),
             (Action::Earlier, "earlier"),
             (Action::Later, "later"),
             (Action::PreviousPoint, "event"),
             (Action::NextPoint, ""),
-            (Action::Freeze, "freeze"),
+            (Action::Freeze, "pause"),
             (Action::Back, "back"),
             (Action::Full, ""),
             (Action::Up, ""),
@@ -406,16 +406,16 @@ impl Screen for Charts {
         let mut area = Area::new(buffer, rect, &world.look.symbols);
         let (span, span_name) = SPANS[self.span];
         let axis = Axis::new(world, span, area.width());
-        area.cell(1, 20, Align::Left, &format!("span {span_name}"), theme.quiet);
+        area.cell(1, 20, Align::Left, &format!("range {span_name}"), theme.quiet);
         let right = axis.right();
-        for (at, heading) in ["AT CURSOR", "NOW", "HIGHEST"].into_iter().enumerate() {
+        for (at, heading) in ["AT CURSOR", "NOW", "MAX"].into_iter().enumerate() {
             let x = right + 1 + at * (FIGURE_WIDTH + 1);
             area.cell(x, FIGURE_WIDTH, Align::Right, heading, theme.quiet);
         }
         area.skip();
         let n_members = world.cluster.members.len();
         if n_members == 0 {
-            area.cell(CHART_LEFT, 40, Align::Left, "no member has answered yet", theme.text);
+            area.cell(CHART_LEFT, 40, Align::Left, "no member has responded yet", theme.text);
             return;
         }
         // Events and times stay at the bottom.
@@ -438,7 +438,7 @@ impl Screen for Charts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::style::{Colours, ThemeName};
+    use crate::style::{heading, Colours, ThemeName};
 
     /// 0 is drawn, a gap is not; a tall chart fills from below.
     #[test]

@@ -70,7 +70,7 @@ impl Screen for Events {
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let mut hints = vec![
-            (Action::Open, "go there"),
+            (Action::Open, "open"),
             (Action::Filter, "filter"),
             (Action::CopyRow, "copy"),
             (Action::Back, "back"),
@@ -120,7 +120,7 @@ impl Screen for Events {
         let rows = rows(world);
         if rows.is_empty() {
             area.skip();
-            let text = "nothing has changed since this program was started";
+            let text = "no events since the dashboard started";
             area.cell(5, area.width().saturating_sub(6), Align::Left, text, theme.text);
             return;
         }

@@ -11,7 +11,7 @@ use quorate_cluster::plan::script;
 use super::members::{severity_sign, severity_style};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{Align, Area, ago, measure_title, printable, wrap};
+use crate::style::{heading, Align, Area, ago, measure_title, printable, wrap};
 use crate::overlays::{PlanDialog, paragraph};
 use crate::widgets::{Cell, Column, List, Listing, Row, Scroll, draw_table};
 
@@ -50,7 +50,7 @@ impl Findings {
             let since = finding.over_since.or(finding.since);
             let since = since.map(|since| world.now.duration_since(since).unsigned_abs());
             let (sign, style, title) = match finding.over_since {
-                Some(_) => (look.symbols.good, theme.good, format!("over: {}", finding.title)),
+                Some(_) => (look.symbols.good, theme.good, format!("resolved: {}", finding.title)),
                 None => {
                     let severity = finding.severity;
                     let title = finding.title.clone();
@@ -107,13 +107,13 @@ impl Findings {
         let mut starts = Vec::new();
         let mut lines = match &self.open {
             Some(finding) => told(finding, world, width),
-            None => vec![Line::styled("nothing to report", theme.text)],
+            None => vec![Line::styled("no problems found", theme.text)],
         };
         let mut heading = "";
         for (at, item) in self.items().iter().enumerate() {
             let word = match item {
-                Item::Remedy(_) => "WHAT TO DO",
-                Item::Place(_) => "WHERE TO LOOK",
+                Item::Remedy(_) => "REMEDIES",
+                Item::Place(_) => "RELATED",
             };
             if heading != word {
                 lines.extend([Line::default(), Line::styled(word, theme.quiet)]);
@@ -123,10 +123,10 @@ impl Findings {
             lines.extend(item.lines(self.is_in_detail && at == self.item.at, world, width));
         }
         lines.push(Line::default());
-        lines.push(Line::styled(format!("{} checks made", world.report.n_checked), theme.quiet));
+        lines.push(Line::styled(format!("{} checks run", world.report.n_checked), theme.quiet));
         for not in &world.report.not_checked {
             let sign = world.look.symbols.unknown;
-            let text = format!("{sign} {} not possible: {}", not.rule, not.reason);
+            let text = format!("{sign} {} check skipped: {}", not.rule, not.reason);
             lines.extend(paragraph(&text, width, theme.quiet));
         }
         (lines, starts)
@@ -149,7 +149,7 @@ impl Findings {
             Some(Item::Remedy(remedy)) => match &remedy.act {
                 Some(act) => vec![Request::Lay(Box::new(PlanDialog::new(act.clone(), world)))],
                 None if remedy.commands.is_empty() => {
-                    vec![Request::Say("this has to be done by hand".into())]
+                    vec![Request::Say("this is a manual step".into())]
                 }
                 None => crate::export::copy_text(script(&remedy.commands)),
             },
@@ -166,7 +166,7 @@ impl Item<'_> {
         let style = if is_selected { theme.selected } else { theme.text };
         let (text, how) = match self {
             Item::Remedy(remedy) if remedy.act.is_some() => (remedy.title.clone(), "plan"),
-            Item::Remedy(remedy) => (remedy.title.clone(), "by hand"),
+            Item::Remedy(remedy) => (remedy.title.clone(), "manual"),
             Item::Place(place) => (name(place, world), ""),
         };
         let room = width.saturating_sub(how.len() + 4);
@@ -187,7 +187,7 @@ impl Item<'_> {
             let first = remedy.commands.first().map(|line| wrap(line, width.saturating_sub(4)));
             lines.extend(first.into_iter().flatten().take(2).map(quiet));
             if remedy.commands.len() > 1 {
-                lines.push(quiet(format!("and {} more lines", remedy.commands.len() - 1)));
+                lines.push(quiet(format!("and {} more commands", remedy.commands.len() - 1)));
             }
         }
         lines
@@ -209,7 +209,7 @@ fn told(finding: &Finding, world: &World, width: usize) -> Vec<Line<'static>> {
     let parts = wrap(&finding.title, width.saturating_sub(2));
     let mut lines: Vec<Line<'static>> = parts.into_iter().enumerate().map(title).collect();
     let times = match (finding.over_since, finding.since) {
-        (Some(over), _) => Some((format!("over since {}", world.clock(over)), theme.good)),
+        (Some(over), _) => Some((format!("resolved at {}", world.clock(over)), theme.good)),
         (None, Some(since)) => Some((format!("since {}", world.clock(since)), theme.quiet)),
         (None, None) => None,
     };
@@ -227,9 +227,9 @@ fn name(place: &Place, world: &World) -> String {
             member.map_or_else(|| id.to_string(), |member| member.label())
         }
         Place::Charts(Some(measure)) => {
-            format!("chart: {}", measure_title(*measure).to_lowercase())
+            format!("chart: {}", heading(measure_title(*measure)).to_lowercase())
         }
-        Place::Keys(prefix) if prefix.is_empty() => "what fills the database".into(),
+        Place::Keys(prefix) if prefix.is_empty() => "space usage by prefix".into(),
         Place::Keys(prefix) => format!("keys {}", printable(prefix)),
         Place::Alarms => "alarms".into(),
         Place::Auth => "users and roles".into(),
@@ -251,12 +251,12 @@ impl Screen for Findings {
         if !self.items().is_empty() {
             hints.push((
                 Action::Open,
-                if self.is_in_detail { "do it, go there" } else { "what to do" },
+                if self.is_in_detail { "open" } else { "remedies" },
             ));
         }
         if !world.report.findings.is_empty() {
-            hints.push((Action::NextPart, if self.is_in_detail { "list" } else { "in full" }));
-            hints.push((Action::Copy, if self.is_in_detail { "copy the lines" } else { "copy" }));
+            hints.push((Action::NextPart, if self.is_in_detail { "list" } else { "details" }));
+            hints.push((Action::Copy, if self.is_in_detail { "copy commands" } else { "copy" }));
         }
         hints.extend([(Action::Filter, "filter"), (Action::Back, "back")]);
         hints.extend([Action::Up, Action::Down, Action::CopyRow].map(|action| (action, "")));
@@ -350,7 +350,7 @@ impl Screen for Findings {
             if rows.is_empty() {
                 area.skip();
                 area.cell(3, 1, Align::Left, look.symbols.good, look.theme.good);
-                area.cell(5, 40, Align::Left, "nothing to report", look.theme.text);
+                area.cell(5, 40, Align::Left, "no problems found", look.theme.text);
             } else {
                 draw_table(&COLUMNS, &rows, &self.list, !self.is_in_detail, look, &mut area, 0);
             }

@@ -79,7 +79,7 @@ fn too_small(world: &World, buffer: &mut Buffer) {
     let mut area = Area::new(buffer, rect, &world.look.symbols);
     let width = area.width();
     let (width_now, height_now) = (rect.width, rect.height);
-    let needed = format!("{MIN_WIDTH}x{MIN_HEIGHT} needed, this is {width_now}x{height_now}");
+    let needed = format!("terminal too small: {MIN_WIDTH}x{MIN_HEIGHT} needed, this is {width_now}x{height_now}");
     let verdict = verdict(world);
     let votes = votes(&world.cluster).unwrap_or_default();
     let state = format!("{} {} {votes}", verdict.sign, verdict.word);

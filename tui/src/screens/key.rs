@@ -103,7 +103,7 @@ impl KeyScreen {
         if self.is_hidden(world) {
             let key = world.keymap.label(Action::Reveal, false);
             let text = format!(
-                "hidden: {} of {}; {key} shows it until this screen is left",
+                "{} hidden ({}); press {key} to reveal it",
                 "value",
                 bytes(value.size)
             );
@@ -126,7 +126,7 @@ impl KeyScreen {
         if is_unseen && before.value != value.value {
             changes =
                 difference(&View::Stored.lines(&before.value), &View::Stored.lines(&value.value));
-            lines = wrapped("They look the same, so here they are as stored.", "", theme.text);
+            lines = wrapped("The versions differ only in invisible characters. Raw bytes:", "", theme.text);
         }
         lines.extend(changes.iter().flat_map(|change| match change {
             Change::Same(line) => wrapped(line, "  ", theme.quiet),
@@ -145,18 +145,18 @@ impl KeyScreen {
             if value.lease == 0 { "no lease".into() } else { format!("lease {:x}", value.lease) };
         let age = world.age(self.read);
         let local = match (value.is_local, self.began_at) {
-            (true, _) => ", as one member has it, may be old".to_owned(),
+            (true, _) => ", local read, may be stale".to_owned(),
             (false, 0) if self.at == 0 && age >= OLD => format!(", read {} ago", ago(age)),
             (false, 0) => String::new(),
             (false, revision) => format!(", as of revision {}", count(revision.unsigned_abs())),
         };
         let since = match self.deleted {
             Some((at, is_last)) => {
-                let doubt = if is_last { "" } else { ", or again later" };
+                let doubt = if is_last { "" } else { " or later" };
                 let at = count(at.unsigned_abs());
-                format!("DELETED at revision {at}{doubt} {dot} it held")
+                format!("DELETED at revision {at}{doubt} {dot} last value:")
             }
-            None => format!("created {}", count(value.create_revision.unsigned_abs())),
+            None => format!("created at {}", count(value.create_revision.unsigned_abs())),
         };
         let (size, view) = (bytes(value.size), self.view_of(value).word());
         let kind = kind.unwrap_or_default();
@@ -190,10 +190,10 @@ impl KeyScreen {
             area.skip();
         }
         let text = match (self.ticket, self.end) {
-            (Some(_), _) => "reading".to_owned(),
+            (Some(_), _) => "loading".to_owned(),
             (None, Some(end)) => format!("{} {end}", symbols.unknown),
             (None, None) => {
-                format!("{} reads the one before", world.keymap.label(Action::Earlier, false))
+                format!("{} loads the previous version", world.keymap.label(Action::Earlier, false))
             }
         };
         area.cell(3, area.width().saturating_sub(4), Align::Left, &text, theme.quiet);
@@ -210,15 +210,15 @@ impl Screen for KeyScreen {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let part = if self.is_difference { "value" } else { "difference" };
+        let part = if self.is_difference { "value" } else { "diff" };
         vec![
             (Action::Earlier, "earlier"),
             (Action::Later, "later"),
             (Action::NextPart, part),
             (Action::View, "view"),
             (Action::Reveal, ""),
-            (Action::Menu, "act"),
-            (Action::Refresh, "read again"),
+            (Action::Menu, "actions"),
+            (Action::Refresh, "refresh"),
             (Action::Back, "back"),
             (Action::Up, ""),
             (Action::Down, ""),
@@ -308,11 +308,11 @@ impl Screen for KeyScreen {
                     self.read = Some(world.now);
                 }
                 if value.version == 1 {
-                    self.end = Some("the key began there");
+                    self.end = Some("start of history");
                 }
                 self.versions.push(value.clone());
                 if self.versions.len() >= VERSIONS_MAX {
-                    self.end = Some("no more are kept");
+                    self.end = Some("version limit reached");
                 }
                 if !is_first && !self.is_difference {
                     self.at = self.versions.len() - 1;
@@ -325,12 +325,12 @@ impl Screen for KeyScreen {
             Ok(Reply::Deleted(Some(Deleted { value, at, is_last }))) => {
                 self.read = Some(world.now);
                 if value.version == 1 {
-                    self.end = Some("the key began there");
+                    self.end = Some("start of history");
                 }
                 (self.versions, self.deleted) = (vec![value.clone()], Some((*at, *is_last)));
             }
-            Ok(Reply::Value(Found::Nothing)) => self.end = Some("the key began there"),
-            Ok(Reply::Value(Found::Compacted)) => self.end = Some("older ones are compacted"),
+            Ok(Reply::Value(Found::Nothing)) => self.end = Some("start of history"),
+            Ok(Reply::Value(Found::Compacted)) => self.end = Some("older versions are compacted"),
             Ok(_) => {}
             Err(error) => self.error = Some(error.clone()),
         }
@@ -359,17 +359,17 @@ impl Screen for KeyScreen {
         let word = quoted(std::str::from_utf8(&self.key).ok()?);
         let asks = if self.key.starts_with(b"/registry/") { "typed" } else { "y" };
         let is_there = !self.is_gone && self.deleted.is_none();
-        let gone = || (!is_there).then(|| "there is no such key".to_owned());
+        let gone = || (!is_there).then(|| "key not found".to_owned());
         let mut entries = vec![
-            MenuEntry::new("edit the newest value", "y", format!("edit {word}")).unless(gone()),
-            MenuEntry::new("watch who changes it", "", format!("watch {word}")),
-            MenuEntry::new("delete it", asks, format!("del {word}")).unless(gone()),
+            MenuEntry::new("edit the current value", "y", format!("edit {word}")).unless(gone()),
+            MenuEntry::new("watch for changes", "", format!("watch {word}")),
+            MenuEntry::new("delete the key", asks, format!("del {word}")).unless(gone()),
         ];
         // On the newest version there is nothing to go back to.
         let is_past = self.at > 0 || self.began_at != 0 || !is_there;
         if let Some(shown) = self.versions.get(self.at).filter(|_| is_past) {
             let text = format!(
-                "put back this value, of revision {}",
+                "restore this value (revision {})",
                 count(shown.mod_revision.unsigned_abs())
             );
             let line = format!("put-back {word} {}", shown.mod_revision);
@@ -402,7 +402,7 @@ impl Screen for KeyScreen {
     fn export(&self, world: &World) -> Option<Vec<Request>> {
         let value = self.versions.get(self.at).filter(|_| !self.is_hidden(world));
         let Some(value) = value else {
-            return Some(vec![Request::Say("there is no value to write".into())]);
+            return Some(vec![Request::Say("no value to export".into())]);
         };
         let kind = match self.view_of(value) {
             View::Json => "json",
@@ -424,13 +424,13 @@ impl Screen for KeyScreen {
         ]));
         let state = match (&self.error, self.is_gone, self.versions.is_empty()) {
             (Some(error), ..) => {
-                Some((format!("{} not read: {error}", symbols.warning), theme.warning))
+                Some((format!("{} read failed: {error}", symbols.warning), theme.warning))
             }
             (None, true, _) => {
-                let text = "there is no such key, and none was found in the history that was read";
+                let text = "key not found, and no deleted version was found in the history";
                 Some((text.to_owned(), theme.text))
             }
-            (None, false, true) => Some(("reading".to_owned(), theme.quiet)),
+            (None, false, true) => Some(("loading".to_owned(), theme.quiet)),
             _ => None,
         };
         if let Some((text, style)) = state {
@@ -457,9 +457,9 @@ impl Screen for KeyScreen {
         };
         let heading = match (self.is_difference, self.versions.get(self.at + 1)) {
             (true, Some(_)) => {
-                format!("DIFFERENCE  {} {} {}", of(self.at + 1), symbols.advice, of(self.at))
+                format!("DIFF  {} {} {}", of(self.at + 1), symbols.advice, of(self.at))
             }
-            (true, None) => format!("NOTHING TO COMPARE WITH: {}", self.end.unwrap_or("reading")),
+            (true, None) => format!("NO EARLIER VERSION: {}", self.end.unwrap_or("loading")),
             (false, _) => format!("VALUE at revision {}", of(self.at)),
         };
         area.cell(1, area.width().saturating_sub(2), Align::Left, &heading, theme.quiet);

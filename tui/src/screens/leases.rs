@@ -17,7 +17,7 @@ const ROUNDS_BETWEEN: u64 = 10;
 const COLUMNS: [Column; 5] = [
     Column::words("LEASE", 16, 0),
     Column::figures("LEFT", 6, 0),
-    Column::figures("OF", 6, 3),
+    Column::figures("OF", 7, 3),
     Column::figures("KEYS", 6, 1),
     Column::growing("FIRST KEY", 20),
 ];
@@ -119,8 +119,8 @@ impl Screen for LeaseScreen {
             (Action::Open, open),
             (Action::Filter, "filter"),
             (Action::Sort, "sort"),
-            (Action::Menu, "act"),
-            (Action::Refresh, "read again"),
+            (Action::Menu, "actions"),
+            (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
         let quiet =
@@ -195,7 +195,7 @@ impl Screen for LeaseScreen {
             Some(id) => format!("{id:x}"),
             None => self.list.row(&self.rows(world))?.id.clone(),
         };
-        let entry = MenuEntry::new("revoke it: deletes its keys", "typed", format!("revoke {id}"));
+        let entry = MenuEntry::new("revoke and delete its keys", "typed", format!("revoke {id}"));
         Some(Menu::new(format!("lease {id}"), vec![entry]))
     }
 
@@ -222,13 +222,13 @@ impl Screen for LeaseScreen {
         let mut area = Area::new(buffer, rect, &look.symbols);
         let state = match (&self.leases, &self.error) {
             (_, Some(error)) => world.not_read(error, self.read_at),
-            (None, None) => "reading".into(),
+            (None, None) => "loading".into(),
             (Some(leases), None) if leases.n_total > leases.rows.len() as u64 => {
-                format!("{}, {} looked at", count(leases.n_total), count(leases.rows.len() as u64))
+                format!("{}, {} loaded", count(leases.n_total), count(leases.rows.len() as u64))
             }
             (Some(leases), None) => count(leases.n_total),
         };
-        let heading = if self.open.is_some() { " KEYS THAT GO WITH IT" } else { " LEASES  " };
+        let heading = if self.open.is_some() { " ATTACHED KEYS" } else { " LEASES  " };
         let state = if self.open.is_some() { String::new() } else { state };
         area.line(&Line::from(vec![
             Span::styled(heading, theme.quiet),
@@ -239,8 +239,8 @@ impl Screen for LeaseScreen {
             let rows = self.key_rows(world);
             if rows.is_empty() {
                 let why = match self.opened() {
-                    Some(_) => "no key goes with it",
-                    None => "this lease has ended, and its keys went with it",
+                    Some(_) => "no keys are attached to this lease",
+                    None => "this lease has expired and its keys were deleted",
                 };
                 area.cell(5, 50, Align::Left, why, theme.text);
                 return;
@@ -251,7 +251,7 @@ impl Screen for LeaseScreen {
         let rows = self.rows(world);
         if rows.is_empty() {
             if self.leases.is_some() {
-                area.cell(5, 40, Align::Left, "there is no lease", theme.text);
+                area.cell(5, 40, Align::Left, "no leases", theme.text);
             }
             return;
         }

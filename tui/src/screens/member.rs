@@ -40,7 +40,7 @@ impl MemberScreen {
     fn lines(&self, world: &World, width: usize) -> Vec<Line<'static>> {
         let (look, theme) = (&world.look, &world.look.theme);
         let Some(member) = world.cluster.member(self.id) else {
-            let text = "This member is not in the member list any more.";
+            let text = "This member is no longer in the member list.";
             return vec![Line::styled(text, theme.text)];
         };
         let (first, second) = (identity(world, member), figures(world, member));
@@ -88,10 +88,10 @@ impl MemberScreen {
 fn state(member: &MemberSnapshot) -> String {
     let state = &member.state;
     let word = match state {
-        MemberState::Well => "answers, reads get through".to_owned(),
-        MemberState::Impaired { fault } => format!("answers, but: {}", fault.word()),
+        MemberState::Well => "healthy".to_owned(),
+        MemberState::Impaired { fault } => format!("degraded: {}", fault.word()),
         MemberState::RefusesUs { refusal, reason } => {
-            format!("refuses us: {} ({reason}). {}", refusal.word(), refusal.advice())
+            format!("no access: {} ({reason}). {}", refusal.word(), refusal.advice())
         }
         state => state.word().to_owned(),
     };
@@ -105,13 +105,13 @@ fn state(member: &MemberSnapshot) -> String {
 fn addresses(member: &MemberSnapshot) -> Fields {
     let address = |address: &quorate_cluster::model::Address| {
         let origin = match address.origin {
-            Origin::Given => "given",
+            Origin::Given => "configured",
             Origin::Advertised => "advertised",
-            Origin::PeerHost => "from the peers",
+            Origin::PeerHost => "derived from peer URL",
         };
         let contact = match &address.contact {
-            Contact::Answers => "answers".to_owned(),
-            Contact::NotAsked => "not asked".to_owned(),
+            Contact::Answers => "responding".to_owned(),
+            Contact::NotAsked => "not polled".to_owned(),
             Contact::Fails { reason, .. } => reason.clone(),
         };
         ("address", format!("{} ({origin}): {contact}", address.url))
@@ -125,9 +125,9 @@ fn peers(world: &World, member: &MemberSnapshot) -> Fields {
         let peer = world.cluster.member(report.peer);
         let name = peer.map_or_else(|| report.peer.to_string(), |member| member.label());
         let says = match report.says {
-            Hearing::Hears => "hears it now".to_owned(),
-            Hearing::HasLost { since } => format!("lost it {} ago", ago(since)),
-            Hearing::CannotTell => "cannot tell".to_owned(),
+            Hearing::Hears => "in contact with this member".to_owned(),
+            Hearing::HasLost { since } => format!("lost contact {} ago", ago(since)),
+            Hearing::CannotTell => "unknown".to_owned(),
         };
         ("peer", format!("{name}: {says}"))
     };
@@ -142,7 +142,7 @@ fn identity(world: &World, member: &MemberSnapshot) -> Fields {
     fields.extend([
         ("role", shown(&member.role, |role| role.word().into())),
         ("id", member.id.to_string()),
-        ("votes", if member.is_learner { "no, a learner" } else { "yes" }.into()),
+        ("voter", if member.is_learner { "no (learner)" } else { "yes" }.into()),
         ("client URLs", joined(&member.client_urls)),
         ("peer URLs", joined(&member.peer_urls)),
         ("version", shown(&member.version, String::clone)),
@@ -159,7 +159,7 @@ fn since(world: &World, at: Timestamp) -> String {
 
 fn ends(world: &World, at: Timestamp) -> String {
     let left = ago(at.duration_since(world.now).unsigned_abs());
-    if at > world.now { format!("ends in {left}") } else { format!("ended {left} ago") }
+    if at > world.now { format!("expires in {left}") } else { format!("expired {left} ago") }
 }
 
 fn figures(world: &World, member: &MemberSnapshot) -> Fields {
@@ -167,8 +167,8 @@ fn figures(world: &World, member: &MemberSnapshot) -> Fields {
     let size = |value: &Value<u64>| shown(value, |n| bytes(*n));
     let number = |value: &Value<u64>| shown(value, |n| count(*n));
     let follows = shown(&member.leader, |leader| match leader {
-        None => "nobody".into(),
-        Some(id) if *id == member.id => "nobody, it leads".into(),
+        None => "none".into(),
+        Some(id) if *id == member.id => "this member".into(),
         Some(id) => world.cluster.member(*id).map_or_else(|| id.to_string(), |m| m.label()),
     });
     let alarms = shown(&member.alarms, |alarms| {
@@ -177,7 +177,7 @@ fn figures(world: &World, member: &MemberSnapshot) -> Fields {
     });
     vec![
         ("term", number(&member.term)),
-        ("follows", follows),
+        ("leader", follows),
         ("commit index", number(&member.commit_index)),
         ("applied index", number(&member.applied_index)),
         ("lag", shown(&member.lag, |n| behind(*n))),
@@ -186,7 +186,7 @@ fn figures(world: &World, member: &MemberSnapshot) -> Fields {
         ("database file", size(&member.db_size)),
         ("quota", size(&member.db_quota)),
         ("alarms", alarms),
-        ("log fsync p99", time(&member.fsync_p99)),
+        ("WAL fsync p99", time(&member.fsync_p99)),
         ("commit p99", time(&member.commit_p99)),
         ("writes", shown(&member.puts_per_second, |n| format!("{} puts/s", rate(*n)))),
         ("memory", size(&member.memory)),
@@ -196,7 +196,7 @@ fn figures(world: &World, member: &MemberSnapshot) -> Fields {
         ),
         ("slow applies", number(&member.slow_applies)),
         ("round trip", time(&member.round_trip)),
-        ("majority read", time(&member.linearizable_read)),
+        ("linearizable read", time(&member.linearizable_read)),
     ]
 }
 
@@ -214,7 +214,7 @@ fn shown<T>(value: &Value<T>, text: impl Fn(&T) -> String) -> String {
     match value {
         Value::Known(known) => text(known),
         Value::Stale { value, age } => format!("{}  ({} ago)", text(value), ago(*age)),
-        Value::Unknown(reason) => format!("not known: {reason}"),
+        Value::Unknown(reason) => format!("unknown: {reason}"),
     }
 }
 
@@ -236,10 +236,10 @@ impl Screen for MemberScreen {
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let quiet = [Action::Up, Action::Down, Action::PageUp, Action::PageDown, Action::Copy];
         let mut hints = vec![
-            (Action::Menu, "act"),
+            (Action::Menu, "actions"),
             (Action::NextPoint, "next member"),
             (Action::PreviousPoint, ""),
-            (Action::Screen(3), "its charts"),
+            (Action::Screen(3), "charts"),
             (Action::Back, "back"),
         ];
         hints.extend(quiet.map(|action| (action, "")));

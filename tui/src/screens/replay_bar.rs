@@ -42,7 +42,7 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
     area.cell(10 + column(world.now), 1, Align::Left, symbols.cursor, theme.key);
     area.skip();
     let key = |action| world.keymap.label(action, false);
-    let state = if playing.is_running { "plays" } else { "stands" };
+    let state = if playing.is_running { "playing" } else { "paused" };
     let hints = [
         (key(Action::Earlier), "earlier"),
         (key(Action::Later), "later"),

@@ -104,7 +104,7 @@ impl Watch {
                 cells: vec![
                     Cell::text(count(from.unsigned_abs()), theme.quiet),
                     Cell::text("missed", theme.warning),
-                    Cell::text("compacted before it was seen", theme.text),
+                    Cell::text("compacted before it could be read", theme.text),
                     Cell::text("", theme.quiet),
                     Cell::text("", theme.quiet),
                 ],
@@ -143,8 +143,8 @@ impl Screen for Watch {
         let mut hints = vec![
             (Action::Open, "value"),
             (Action::Filter, "filter"),
-            (Action::Freeze, "freeze"),
-            (Action::Menu, "act"),
+            (Action::Freeze, "pause"),
+            (Action::Menu, "actions"),
             (Action::Back, "back"),
         ];
         let quiet =
@@ -242,7 +242,7 @@ impl Screen for Watch {
         let change = self.selected(world)?;
         let word = quoted(std::str::from_utf8(&change.key).ok()?);
         let entries = vec![
-            MenuEntry::new("open the key: value and history", "", format!("key {word}")),
+            MenuEntry::new("show value and history", "", format!("key {word}")),
             MenuEntry::new("watch only this key", "", format!("watch {word}")),
         ];
         Some(Menu::new(printable(&change.key), entries))
@@ -266,16 +266,16 @@ impl Screen for Watch {
             if self.prefix.is_empty() { "all keys".to_owned() } else { printable(&self.prefix) };
         let state = match (&self.error, self.is_running) {
             (Some(error), _) => format!(
-                "   ended: {}. {} begins anew",
+                "   stopped: {}. Press {} to restart",
                 reason(error, "watch"),
                 world.keymap.label(Action::Refresh, false)
             ),
-            (None, false) => "   not connected: what changes is shown when a member answers".into(),
+            (None, false) => "   disconnected: resumes when a member responds".into(),
             (None, true) if self.behind.is_empty() => {
                 format!("   {} seen", several(self.n_seen, "change"))
             }
             (None, true) => format!(
-                "   {} seen, {} while frozen",
+                "   {} seen, {} while paused",
                 several(self.n_seen, "change"),
                 count(self.behind.len() as u64)
             ),
@@ -291,8 +291,8 @@ impl Screen for Watch {
         if rows.is_empty() {
             area.skip();
             let text = match is_blind {
-                true => "nobody has told yet what changes",
-                false => "nothing has changed since this screen was opened",
+                true => "waiting for the watch to connect",
+                false => "no changes since this screen was opened",
             };
             area.cell(5, 60, Align::Left, text, theme.text);
             return;

@@ -1,6 +1,7 @@
 //! How things look: colours by meaning, symbols by terminal, figures by kind.
 
 mod draw;
+mod heading;
 mod measure;
 mod names;
 mod quantity;
@@ -11,6 +12,7 @@ mod theme;
 pub use quorate_cluster::text::{is_drawn, printable};
 
 pub use draw::{Align, Area, clip, wrap};
+pub use heading::heading;
 pub use measure::{measure_of, measure_text, measure_title};
 pub use names::distinct;
 pub use quantity::{ago, bytes, count, milliseconds, percent, rate, several};

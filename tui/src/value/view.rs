@@ -29,7 +29,7 @@ impl View {
             Self::Json => "JSON",
             Self::Text => "text",
             Self::Hex => "hex",
-            Self::Stored => "as stored",
+            Self::Stored => "raw",
         }
     }
 
@@ -58,7 +58,7 @@ impl View {
             return vec!["(empty)".into()];
         }
         if shown.len() < value.len() && !matches!(self, Self::Object | Self::Json) {
-            lines.push(format!("(cut: {} more bytes)", value.len() - shown.len()));
+            lines.push(format!("(truncated: {} more bytes)", value.len() - shown.len()));
         }
         lines
     }

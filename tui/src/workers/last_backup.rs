@@ -142,7 +142,7 @@ async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
     system::set_apart(&mut command);
     let output = tokio::time::timeout(LIMIT, command.output()).await;
-    let output = output.map_err(|_| format!("{program} did not answer in time"))?;
+    let output = output.map_err(|_| format!("{program} timed out"))?;
     let output = output.map_err(|error| format!("{program}: {error}"))?;
     if output.status.code() == Some(NO_BACKUP) {
         return Ok(None);
@@ -155,7 +155,7 @@ async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
         Err(_) => {
             let errors = String::from_utf8_lossy(&output.stderr);
             let last = errors.lines().rfind(|line| !line.trim().is_empty());
-            Err(last.unwrap_or("the agent says nothing").to_owned())
+            Err(last.unwrap_or("the backup agent printed no output").to_owned())
         }
     }
 }

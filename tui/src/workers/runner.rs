@@ -32,7 +32,7 @@ impl Drop for Runner {
     fn drop(&mut self) {
         let line = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(line) = line {
-            let error = Some("the dashboard was left before the answer came".to_owned());
+            let error = Some("the dashboard exited before the response arrived".to_owned());
             // There is nobody left to tell.
             let _ = self.audit.write(&AuditLine {
                 time: Timestamp::now(),

@@ -30,7 +30,7 @@ pub enum ReadError {
 impl From<ReadError> for String {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::Compacted => "that revision is compacted".into(),
+            ReadError::Compacted => "that revision has been compacted".into(),
             ReadError::Failed(text) => text,
         }
     }
@@ -46,7 +46,7 @@ impl Source {
     /// A member that answers: for many questions in a row.
     pub async fn best(&mut self) -> Result<Client, ReadError> {
         self.first(|member| async move { member.maintenance().status().await }).await?;
-        self.members.first().cloned().ok_or_else(|| ReadError::Failed("no member is known".into()))
+        self.members.first().cloned().ok_or_else(|| ReadError::Failed("no known members".into()))
     }
 
     /// Reads a range from whoever answers first.
@@ -98,7 +98,7 @@ impl Source {
                     }
                 }
                 None => {
-                    let text = failure.map_or_else(|| "no member is known".into(), |e| e.message());
+                    let text = failure.map_or_else(|| "no known members".into(), |e| e.message());
                     return Err(ReadError::Failed(text));
                 }
             }

@@ -98,7 +98,7 @@ fn items_are_opened_at_once() {
     let effects = run(&mut app, "keys /registry/");
     assert!(matches!(&effects[..], [Effect::Ask { .. }]), "{effects:?}");
     run(&mut app, "members n9");
-    assert!(app.notice.as_ref().is_some_and(|text| text.contains("there are n1, n2, n3")));
+    assert!(app.notice.as_ref().is_some_and(|text| text.contains("the members are n1, n2, n3")));
 }
 
 /// Over a slow line Esc and the next key arrive as one with Alt: both are done, in their order.
@@ -226,7 +226,7 @@ fn the_palette_does_not_guess() {
     let mut app = app();
     run(&mut app, "member-re");
     assert!(app.overlays.is_empty());
-    assert!(app.notice.as_ref().unwrap().contains("no word member-re"));
+    assert!(app.notice.as_ref().unwrap().contains("unknown command member-re"));
     letter(&mut app, ':');
     for one in "ev".chars() {
         letter(&mut app, one);
@@ -245,7 +245,7 @@ fn no_key_deletes() {
     let mut app = app();
     for code in [KeyCode::Char('d'), KeyCode::Char('X'), KeyCode::Delete, KeyCode::Backspace] {
         assert_eq!(press(&mut app, code), []);
-        assert!(app.notice.as_ref().unwrap().contains("no key deletes"));
+        assert!(app.notice.as_ref().unwrap().contains("this key does nothing here"));
     }
 }
 
@@ -432,7 +432,7 @@ fn a_plan_misleads_nobody() {
     letter(&mut app, 'x');
     press(&mut app, KeyCode::Enter);
     let said = app.notice.clone().unwrap_or_default();
-    assert!(said.starts_with("nothing was done") && !app.overlays.is_empty(), "{said}");
+    assert!(said.starts_with("not confirmed") && !app.overlays.is_empty(), "{said}");
 
     // Behind a picture that stands still a member has died.
     let mut app = app_of(samples::healthy());

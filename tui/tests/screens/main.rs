@@ -144,7 +144,7 @@ fn a_finding_says_when_it_is_over() {
         quorate_tui::app::Message::Picture(std::sync::Arc::new(well)),
     );
     let screen: Vec<String> = rows(&draw(&story.app, 120, 40)).collect();
-    assert!(screen.iter().any(|row| row.contains("over since 03:12:08")), "{screen:#?}");
+    assert!(screen.iter().any(|row| row.contains("resolved at 03:12:08")), "{screen:#?}");
     assert!(screen[0].contains("healthy"), "{screen:#?}");
 }
 

@@ -77,7 +77,7 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Story)> {
             Progress::Waits { step: 2, text },
         ])
     };
-    let stopped = Progress::Stopped { step: 1, reason: "no answer within 5.0 s".into() };
+    let stopped = Progress::Stopped { step: 1, reason: "no response within 5.0 s".into() };
     let mut protected = Story::of(samples::healthy(), width, height);
     protected.app.world.settings.is_protected = true;
     let mut broken_off = Story::new(samples::healthy(), width, height);
@@ -111,7 +111,7 @@ fn left_behind() -> BrokenOff {
     BrokenOff {
         path: "1773458527118-4711.jsonl".into(),
         head: Head {
-            title: "defragment 3 members, one after the other".into(),
+            title: "defragment 3 members, one at a time".into(),
             cluster: samples::healthy()
                 .cluster_id
                 .last()

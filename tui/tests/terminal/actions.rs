@@ -38,8 +38,8 @@ pub fn quit(terminal: &Terminal) {
 
 /// Types the name that a plan asks for.
 pub fn type_the_name(terminal: &Terminal) {
-    let screen = terminal.wait_for(" to do it: ");
-    let (before, _) = screen.split_once(" to do it: ").expect("just seen");
+    let screen = terminal.wait_for(" to confirm: ");
+    let (before, _) = screen.split_once(" to confirm: ").expect("just seen");
     let name = before.rsplit(' ').next().unwrap_or_default().to_owned();
     terminal.type_line(&name);
 }
@@ -71,7 +71,7 @@ fn a_dead_member_is_replaced() {
         let peer = format!("http://127.0.0.1:{}", free_port());
         terminal.type_line(&format!(":member-replace n3 n4 {peer}"));
         type_the_name(&terminal);
-        terminal.wait_for("waits for you");
+        terminal.wait_for("needs you");
         terminal.press("c");
         let line = terminal.copied("--initial-cluster=");
         let (_, initial) = line.split_once("--initial-cluster=").expect("just seen");
@@ -111,9 +111,9 @@ fn writes_are_allowed_again() {
         let terminal = open(&cluster, home.path());
         terminal.wait_for("NOSPACE");
         terminal.type_line(":disarm");
-        terminal.wait_for("y do it");
+        terminal.wait_for("y confirm");
         terminal.press("y");
-        terminal.wait_for("allow writes again: done");
+        terminal.wait_for("re-enable writes: done");
         runtime.block_on(put(&client, "/after", b"works".to_vec())).expect("writes work again");
         quit(&terminal);
     }
@@ -143,7 +143,7 @@ fn defragmentation_fails_no_write() {
         let terminal = open(&cluster, home.path());
         terminal.wait_for("3 of 3 alive");
         terminal.type_line(":defrag");
-        terminal.wait_for("y do it");
+        terminal.wait_for("y confirm");
         let before = n_written.load(Ordering::SeqCst);
         terminal.press("y");
         terminal.wait_for("3 of 3 steps");

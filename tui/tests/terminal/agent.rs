@@ -32,9 +32,9 @@ fn the_agent_gets_the_terminal_and_gives_it_back() {
     terminal.wait_for("1 of 1 alive");
     terminal.wait_for("BACKUP");
     terminal.type_line(":backup");
-    terminal.wait_for("There is none yet.");
+    terminal.wait_for("There is no backup yet.");
     terminal.press("y");
-    terminal.wait_for("has ended: exit status: 0. Enter leads back");
+    terminal.wait_for("finished (exit status: 0). Press Enter to return");
     terminal.press("Enter");
     terminal.wait_until("the age of the backup", |screen| {
         screen.contains("1 of 1 alive") && screen.contains("s old")
@@ -43,20 +43,20 @@ fn the_agent_gets_the_terminal_and_gives_it_back() {
     terminal.press("9");
     terminal.wait_for("trial › events");
     terminal.type_line(":recover --work-dir recovery");
-    terminal.wait_for("type trial to do it");
+    terminal.wait_for("type trial to confirm");
     terminal.type_line("trial");
     terminal.wait_for("Data directory of a survivor");
     terminal.press("Enter");
     let screen = terminal.wait_for("Data directory to make for n1");
     assert!(screen.contains(" backup 20"), "the wizard does not know the store:\n{screen}");
     terminal.press("C-c");
-    terminal.wait_for("Enter leads back");
+    terminal.wait_for("Press Enter to return");
     terminal.press("Enter");
     let screen = terminal.wait_for("trial › events");
     assert!(screen.contains("WRITE") && screen.contains("1 of 1 alive"), "{screen}");
     // Keys are read by nobody else, and figures go on.
     terminal.press("?");
-    terminal.wait_for("keys of: events");
+    terminal.wait_for("help: events");
     terminal.press("Escape");
     terminal.press("1");
     terminal.wait_for("s old");

@@ -43,9 +43,9 @@ fn the_recipe_for_corrupt_data() {
     terminal.press("8");
     terminal.wait_for("› alarms");
     terminal.press("Enter");
-    terminal.wait_for("Plan: replace n3, whose data differ");
+    terminal.wait_for("Plan: replace corrupt member n3");
     type_the_name(&terminal);
-    terminal.wait_for("waits for you");
+    terminal.wait_for("needs you");
     terminal.press("c");
     let line = terminal.copied("--initial-cluster=");
     let value = |flag: &str| {
@@ -57,9 +57,9 @@ fn the_recipe_for_corrupt_data() {
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.folder().join("n3")).expect("the old data");
     cluster.join(&server, "n3", &peer, &initial);
-    terminal.wait_for("then end the alarm: done");
+    terminal.wait_for("and disarm the alarm: done");
     terminal.press("Escape");
-    terminal.wait_for("no alarm is set on any member");
+    terminal.wait_for("no active alarms");
     let mut command = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"));
     let command = command.args(["--endpoints", &cluster.endpoint(0), "put", "after", "works"]);
     assert!(command.output().expect("etcdctl runs").status.success(), "writes are refused");

@@ -18,7 +18,7 @@ fn the_mouse_is_taken_and_given_back() {
     assert!(!terminal.has_mouse(), "it is taken at the start");
     let line = screen.lines().position(|line| line.contains("● n3 ")).expect("the row of n3");
     terminal.press("m");
-    terminal.wait_for("the mouse selects here");
+    terminal.wait_for("mouse on: click to select rows");
     assert!(terminal.has_mouse());
     terminal.click(8, line);
     terminal.wait_until("n3 selected", |screen| {
@@ -28,11 +28,11 @@ fn the_mouse_is_taken_and_given_back() {
     terminal.wait_for("› n3");
     terminal.press("Escape");
     terminal.press("m");
-    terminal.wait_for("the mouse selects text again");
+    terminal.wait_for("mouse off: the terminal selects text again");
     assert!(!terminal.has_mouse());
     // Whoever leaves with the mouse in hand gets it back as well.
     terminal.press("m");
-    terminal.wait_for("the mouse selects here");
+    terminal.wait_for("mouse on: click to select rows");
     terminal.press("q");
     terminal.wait_for("ended-with=0");
     terminal.assert_clean(&settings);
@@ -63,12 +63,12 @@ fn a_cluster_is_chosen() {
     terminal.wait_for("1 of 1 alive");
     terminal.wait_for("works › members");
     terminal.type_line(":write");
-    terminal.wait_for("type works to allow them");
+    terminal.wait_for("type works to confirm");
     terminal.type_line("works");
     terminal.wait_for("WRITE");
     // Another cluster ends it. One Esc may be one too many.
     terminal.press("Escape");
-    terminal.wait_for("Esc once more");
+    terminal.wait_for("press Esc again");
     terminal.press("Escape");
     terminal.wait_for("ENDPOINTS");
     // What is typed for the cluster that was left is no key here.
@@ -100,7 +100,7 @@ fn a_login_by_password() {
     }
     let terminal = Terminal::open(120, 40);
     start_in(&terminal, home.path(), &format!("--endpoints {endpoint}"));
-    terminal.wait_for("login needed");
+    terminal.wait_for("authentication required");
     terminal.type_line(":login root");
     terminal.wait_for("log in as root");
     terminal.type_text("wrong");

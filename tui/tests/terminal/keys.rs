@@ -20,9 +20,9 @@ fn etcdctl(endpoint: &str, words: &[&str]) -> String {
 /// Types a command whose plan takes a `y`, and makes it.
 fn make(terminal: &Terminal, line: &str) {
     terminal.type_line(line);
-    terminal.wait_for("y do it");
+    terminal.wait_for("y confirm");
     terminal.press("y");
-    terminal.wait_for("put it back as it was");
+    terminal.wait_for("undo this change");
 }
 
 /// What a put or a deletion replaced is put back from the window that says that it is done, by a plan like any other, and only if
@@ -42,7 +42,7 @@ fn a_value_is_put_back() {
         terminal.press("a");
         terminal.wait_for("Plan: write /limit, 3 bytes");
         terminal.press("y");
-        terminal.wait_for("put it back as it was");
+        terminal.wait_for("undo this change");
         assert_eq!(read(), "100\n");
         terminal.press("Escape");
         make(&terminal, ":del /limit");
@@ -52,7 +52,7 @@ fn a_value_is_put_back() {
         terminal.type_line(":put-back");
         terminal.wait_for("Plan: create /limit, 3 bytes");
         terminal.press("y");
-        terminal.wait_for("put it back as it was");
+        terminal.wait_for("undo this change");
         assert_eq!(read(), "100\n");
         terminal.press("Escape");
         make(&terminal, ":put /limit 300");
@@ -60,7 +60,7 @@ fn a_value_is_put_back() {
         terminal.press("a");
         terminal.wait_for("Plan: write /limit");
         terminal.press("y");
-        terminal.wait_for("somebody has changed it since");
+        terminal.wait_for("another client changed the data since");
         assert_eq!(read(), "somebody's\n");
         quit(&terminal);
     }
@@ -85,11 +85,11 @@ fn what_others_have_done_is_put_back() {
         terminal.type_line(":key /host");
         terminal.wait_for("DELETED at revision 24");
         terminal.press("a");
-        terminal.wait_for("put back this value, of revision 3");
+        terminal.wait_for("restore this value (revision 3)");
         terminal.press("Enter");
         terminal.wait_for("Plan: create /host, 6 bytes");
         terminal.press("y");
-        terminal.wait_for("put it back as it was");
+        terminal.wait_for("undo this change");
         assert_eq!(read(), "second\n");
         terminal.press("Escape");
         etcdctl(&endpoint, &["put", "/host", "wrong"]);
@@ -101,7 +101,7 @@ fn what_others_have_done_is_put_back() {
         terminal.press("Enter");
         terminal.wait_for("Plan: write /host, 6 bytes");
         terminal.press("y");
-        terminal.wait_for("put it back as it was");
+        terminal.wait_for("undo this change");
         assert_eq!(read(), "second\n");
         quit(&terminal);
     }
@@ -115,7 +115,7 @@ fn a_watch_leaves_a_silent_member() {
     let terminal = open(&cluster, home.path());
     terminal.wait_for("3 of 3 alive");
     terminal.type_line(":watch /app/");
-    terminal.wait_for("nothing has changed");
+    terminal.wait_for("no changes since");
     for silent in 0..3 {
         cluster.pause(silent);
         let key = format!("/app/without-{silent}");
@@ -150,7 +150,7 @@ fn a_value_is_edited() {
     start_in(&terminal, home.path(), &format!("--endpoints {endpoint}"));
     terminal.wait_for("1 of 1 alive");
     terminal.type_line(":edit /config");
-    terminal.wait_for("read-only: :write allows acts");
+    terminal.wait_for("read-only: type :write to enable actions");
     terminal.type_line(":write");
     terminal.wait_for("WRITE");
     terminal.type_line(":edit /config");
@@ -160,7 +160,7 @@ fn a_value_is_edited() {
     terminal.type_line(":edit /config");
     terminal.wait_for("Plan: write /config, 31 bytes");
     terminal.press("y");
-    terminal.wait_for("put it back as it was");
+    terminal.wait_for("undo this change");
     let stored = etcdctl(&endpoint, &["get", "--print-value-only", "/config"]);
     assert_eq!(stored, format!("{}\n", value.replace("100", "250")));
     quit(&terminal);
@@ -191,17 +191,17 @@ fn the_last_life_of_a_key_counts() {
         let terminal = open(&cluster, home.path());
         terminal.wait_for("1 of 1 alive");
         terminal.type_line(":key /twice");
-        let screen = terminal.wait_for("it held");
-        assert!(screen.contains("newer") && !screen.contains("or again later"), "{screen}");
+        let screen = terminal.wait_for("last value:");
+        assert!(screen.contains("newer") && !screen.contains("or later"), "{screen}");
         let revision = etcdctl(&endpoint, &["get", "/twice", "-w", "fields"]);
         assert!(!revision.contains("\"Value\""), "{revision}");
         terminal.press("a");
-        terminal.wait_for("put back this value");
+        terminal.wait_for("restore this value");
         terminal.press("Enter");
         terminal.wait_for("Plan: create /twice, 5 bytes");
-        terminal.wait_for("has ended: put back, it stays");
+        terminal.wait_for("has expired: the key is restored without a lease");
         terminal.press("y");
-        terminal.wait_for("put it back as it was");
+        terminal.wait_for("undo this change");
         assert_eq!(etcdctl(&endpoint, &["get", "--print-value-only", "/twice"]), "newer\n");
         terminal.press("Escape");
         quit(&terminal);
@@ -244,9 +244,9 @@ fn break_off(is_killed: bool) {
     let peer = TcpListener::bind("127.0.0.1:0").expect("a port");
     let peer_url = format!("http://{}", peer.local_addr().expect("it is bound"));
     terminal.type_line(&format!(":member-add n2 {peer_url}"));
-    terminal.wait_for("y do it");
+    terminal.wait_for("y confirm");
     terminal.press("y");
-    terminal.wait_for("waits for you");
+    terminal.wait_for("needs you");
     if is_killed {
         let pid = Pid::from_raw(terminal.child()).expect("a process id");
         kill_process(pid, Signal::KILL).expect("the process is ours");
@@ -260,21 +260,21 @@ fn break_off(is_killed: bool) {
     let terminal = Terminal::open(140, 44);
     let arguments = format!("--endpoints {}", cluster.endpoint(0));
     start_in(&terminal, home.path(), &arguments);
-    terminal.wait_for("broken off after 1 of 4 steps");
+    terminal.wait_for("interrupted after 1 of 4 steps");
     terminal.press("2");
     terminal.press("/");
-    terminal.type_line("broken");
-    let screen = terminal.wait_for("step 4, left: ");
+    terminal.type_line("interrupted");
+    let screen = terminal.wait_for("remaining step 4: ");
     assert!(screen.contains("done: add a learner"), "{screen}");
-    assert!(screen.contains("step 2, left: "), "{screen}");
+    assert!(screen.contains("remaining step 2: "), "{screen}");
     terminal.type_line(":act forget");
     // It is being read, so it stays until something else is selected.
-    terminal.wait_for("over since");
+    terminal.wait_for("resolved at");
     terminal.press("q");
     terminal.wait_for("ended-with=0");
     start_in(&terminal, home.path(), &arguments);
     let screen = terminal.wait_for("1 of 1 alive");
-    assert!(!screen.contains("broken off"), "{screen}");
+    assert!(!screen.contains("interrupted"), "{screen}");
     terminal.press("q");
     terminal.wait_for("ended-with=0");
 }

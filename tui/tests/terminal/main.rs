@@ -61,7 +61,7 @@ fn a_member_dies_while_we_watch() {
     terminal.wait_for("2 of 3 alive, can lose 0");
     terminal.wait_for("n3 is dead");
     terminal.press("?");
-    terminal.wait_for("keys of: members");
+    terminal.wait_for("help: members");
     terminal.press("Escape");
     terminal.resize(40, 10);
     terminal.wait_for("60x14 needed");
@@ -136,13 +136,13 @@ fn move_the_leader(cluster: &Cluster) {
     let other = old % 3 + 1;
     terminal.type_line(&format!(":move-leader n{other}"));
     terminal.wait_for("Plan: ");
-    terminal.wait_for("read-only: :write allows acts");
+    terminal.wait_for("read-only: type :write to enable actions");
     terminal.press("y");
     terminal.press("Escape");
     terminal.type_line(":write");
     terminal.wait_for("WRITE");
     terminal.type_line(&format!(":move-leader n{other}"));
-    terminal.wait_for("y do it");
+    terminal.wait_for("y confirm");
     terminal.press("y");
     terminal.wait_until("the new leader", |screen| leader(screen) == Some(other));
     terminal.press("Escape");
@@ -191,7 +191,7 @@ fn keys_answer_while_the_cluster_hangs() {
     terminal.wait_for("1 of 1 alive");
     cluster.pause(0);
     terminal.wait_for("unreachable");
-    for (key, text) in [("?", "keys of: members"), ("Escape", "FINDINGS"), ("p", "PAUSED")] {
+    for (key, text) in [("?", "help: members"), ("Escape", "FINDINGS"), ("p", "PAUSED")] {
         let pressed = Instant::now();
         terminal.press(key);
         terminal.wait_for(text);
@@ -199,7 +199,7 @@ fn keys_answer_while_the_cluster_hangs() {
         assert!(pressed.elapsed() < QUESTION_LIMIT / 2, "{key} took {:?}", pressed.elapsed());
     }
     terminal.press("4");
-    terminal.wait_for("reading");
+    terminal.wait_for("loading");
     terminal.press("q");
     terminal.wait_for("ended-with=0");
     cluster.resume(0);
@@ -216,9 +216,9 @@ fn every_key_answers_while_frozen() {
     terminal.wait_for("PAUSED");
     for _ in 0..5 {
         terminal.press("?");
-        terminal.wait_for("keys of: members");
+        terminal.wait_for("help: members");
         terminal.press("Escape");
-        terminal.wait_until("no dialog", |screen| !screen.contains("keys of: members"));
+        terminal.wait_until("no dialog", |screen| !screen.contains("help: members"));
     }
     terminal.press("p");
     terminal.wait_until("going on", |screen| !screen.contains("PAUSED"));
@@ -289,7 +289,7 @@ fn suspend_and_continue() {
     terminal.type_line("clear; fg");
     terminal.wait_for("1 of 1 alive");
     terminal.press("?");
-    terminal.wait_for("keys of: members");
+    terminal.wait_for("help: members");
     terminal.press("q");
     // What followed the command on its line is gone with the stop.
     terminal.wait_until("the shell", |screen| screen.trim_end().ends_with("shell-is-ready:"));
@@ -383,6 +383,6 @@ fn one_picture() {
     drop(held);
     let (code, text) = run(&["--once", "--endpoints", &nobody]);
     assert_eq!(code, Some(1));
-    assert!(text.contains("out of sight"), "{text}");
+    assert!(text.contains("no contact"), "{text}");
     assert_eq!(run(&["--check", "--endpoints", &nobody]).0, Some(3));
 }

@@ -41,20 +41,20 @@ fn ends_soon(
     let first = members.iter().map(|(_, ends)| *ends).min().unwrap_or(snapshot.at);
     let left = Duration::try_from(first.duration_since(snapshot.at)).unwrap_or_default();
     let when = match left.as_secs() / 3600 {
-        _ if first <= snapshot.at => "has ended".to_owned(),
-        hours @ 0..48 => format!("ends in {hours}h"),
-        hours => format!("ends in {}d", hours / 24),
+        _ if first <= snapshot.at => "has expired".to_owned(),
+        hours @ 0..48 => format!("expires in {hours}h"),
+        hours => format!("expires in {}d", hours / 24),
     };
     let title = match &names[..] {
         [only] => format!("certificate of {only} {when}"),
-        all => format!("certificates of {}: the first {when}", all.join(", ")),
+        all => format!("certificates of {}: the earliest {when}", all.join(", ")),
     };
     let each = members.iter().map(|(member, ends)| format!("{}: {ends}", member.label()));
     Finding::new("certificate", severity, title)
         .about(members.iter().map(|(member, _)| member.id))
         .subject(severity.word())
         .evidence(each.collect::<Vec<_>>().join(", "))
-        .advice("Renew it: clients and members refuse each other from that moment on. Servers read the new file by themselves.")
+        .advice("Renew the certificate: once it expires, clients and peers cannot connect. Servers reload the file without a restart.")
 }
 
 /// The members' clocks agree with ours.
@@ -69,11 +69,11 @@ pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         }
         let side = if ahead > 0 { "ahead of" } else { "behind" };
         let seconds = ahead.unsigned_abs();
-        let title = format!("the clock of {} is {seconds}s {side} ours", member.label());
+        let title = format!("clock of {} is {seconds}s {side} this host", member.label());
         let finding = Finding::new("clock", Severity::Info, title)
             .about([member.id])
-            .evidence("by the date in its answers, exact to a second")
-            .advice("Look at its time service, and at this machine's: certificates and logs go by the clock.");
+            .evidence("based on the Date header of its responses, accurate to one second")
+            .advice("Check NTP on the member and on this host. Certificate validity and log timestamps depend on the clock.");
         Some(finding)
     });
     Verdict::Checked(findings.collect())
@@ -89,11 +89,11 @@ pub(super) fn files(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         if open as f64 / limit.max(1) as f64 <= thresholds.files_share {
             return None;
         }
-        let title = format!("{} has nearly used up its open files", member.label());
+        let title = format!("{} is close to its open file limit", member.label());
         let finding = Finding::new("files", Severity::Warning, title)
             .about([member.id])
-            .evidence(format!("{open} of {limit}; then it takes no more connections"))
-            .advice("Raise the limit (LimitNOFILE of its unit), and look for clients that open connections and keep them.")
+            .evidence(format!("{open} of {limit} file descriptors in use; at the limit it stops accepting connections"))
+            .advice("Raise LimitNOFILE in its systemd unit, and check for clients that leak connections.")
             .chart(Measure::OpenFiles);
         Some(finding)
     });

@@ -29,8 +29,8 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         warning: thresholds.fsync_warning,
         critical: thresholds.fsync_critical,
     };
-    let advice = "Give the member a disk of its own (SSD), and look for neighbours that write: every write waits for this.";
-    percentile(snapshot, "fsync", "log fsync", |m| &m.fsync_p99, &limits, advice, Measure::Fsync)
+    let advice = "Every write waits for this fsync. Give the member a dedicated SSD, and check for other processes writing to its disk.";
+    percentile(snapshot, "fsync", "WAL fsync", |m| &m.fsync_p99, &limits, advice, Measure::Fsync)
 }
 
 /// The engine commits quickly.
@@ -40,11 +40,11 @@ pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ver
         warning: thresholds.commit_warning,
         critical: Duration::MAX,
     };
-    let advice = "The disk is slow or busy; large values and many keys per commit make it worse.";
+    let advice = "The disk is slow or busy. Large values and many keys per commit make it worse.";
     percentile(
         snapshot,
         "commit",
-        "engine commit",
+        "backend commit",
         |m| &m.commit_p99,
         &limits,
         advice,
@@ -107,7 +107,7 @@ fn together(slow: &[Slow<'_>], telling: &Telling<'_>) -> Vec<Finding> {
             alike.iter().map(|slow| format!("{} {}", slow.member.label(), ms(slow.took))).collect();
         let title = format!("{} on {}", telling.title, names.join(", "));
         let evidence = format!(
-            "{}: {}; up to {} is good",
+            "{}: {}; should be at most {}",
             telling.measure,
             times.join(", "),
             ms(telling.good)
@@ -141,9 +141,10 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
     let telling = Telling {
         rule: "read-latency",
         title: "slow linearizable reads".into(),
-        measure: "the last read",
+        measure: "latest read",
         good: limit,
-        advice: "Usual for a moment while a leader is elected. If it stays: a read needs the leader and a majority, so look at the network between the members and at the leader's disk.",
+        advice: "This is normal during a leader election. If it persists, check the network between the members and the \
+         leader's disk: a linearizable read needs the leader and a quorum.",
         chart: Measure::Read,
     };
     Verdict::Checked(together(&slow.collect::<Vec<_>>(), &telling))

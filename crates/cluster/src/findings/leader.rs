@@ -6,15 +6,16 @@ use crate::model::{ClusterSnapshot, Fault, Measure, MemberState};
 /// The members that answer know a leader.
 pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match snapshot.leader.known() {
-        None => Verdict::NotKnown("no member answers".into()),
+        None => Verdict::NotKnown("no member is responding".into()),
         // The cause is named by the rule about the quorum; its consequence would only be noise.
         Some(None) if snapshot.is_quorum_lost() => Verdict::fine(),
         Some(Some(_)) => Verdict::fine(),
         Some(None) => {
             let term = snapshot.term.last().map_or_else(|| "unknown".into(), u64::to_string);
             let finding = Finding::new("leader", Severity::Critical, "no leader")
-                .evidence(format!("none of the members that answer knows one, term {term}"))
-                .advice("With a majority up, an election takes about a second; if none comes, check the peer URLs, the peer certificates and the network between the members.");
+                .evidence(format!("no responding member has a leader (term {term})"))
+                .advice("With a quorum, an election takes about a second. If none succeeds, check the peer URLs, the \
+                 peer certificates and the network between the members.");
             Verdict::Checked(vec![finding])
         }
     }
@@ -24,7 +25,7 @@ pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict 
 pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match (snapshot.is_serving.known(), snapshot.leader.known()) {
         (None, _) => Verdict::NotKnown(
-            snapshot.is_serving.reason().unwrap_or("no linearizable read was tried").into(),
+            snapshot.is_serving.reason().unwrap_or("no linearizable read attempted").into(),
         ),
         (Some(false), Some(Some(leader))) => {
             let why = snapshot.members.iter().find_map(|member| match &member.state {
@@ -33,12 +34,12 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
                 }
                 _ => None,
             });
-            let title = "a leader is known, but no linearizable read gets through";
+            let title = "linearizable reads fail although there is a leader";
             let finding = Finding::new("serving", Severity::Critical, title)
                 .about([*leader])
                 .subject("")
                 .evidence(why.unwrap_or_else(|| "every linearizable read failed".into()))
-                .advice("The leader has probably lost its majority or its disk hangs; look at fsync and at the members' logs.")
+                .advice("The leader has probably lost quorum, or its disk has stalled. Check fsync latency and the members' logs.")
                 .chart(Measure::Fsync);
             Verdict::Checked(vec![finding])
         }
@@ -49,21 +50,21 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 /// All members that answer follow the same leader.
 pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(Some(leader)) = snapshot.leader.known() else {
-        return Verdict::NotKnown("there is no leader to agree on".into());
+        return Verdict::NotKnown("there is no leader".into());
     };
     let name = snapshot.member(*leader).map_or_else(|| leader.to_string(), |m| m.label());
     let findings = snapshot.members.iter().filter_map(|member| {
         let sees = match member.leader.known()? {
             Some(other) if other == leader => return None,
             Some(other) => format!("follows {other}"),
-            None => "knows no leader".into(),
+            None => "has no leader".into(),
         };
         let term = member.term.last().map_or_else(|| "unknown".into(), u64::to_string);
         let title = format!("{} does not follow the leader", member.label());
         let finding = Finding::new("leader-agreement", Severity::Warning, title)
             .about([member.id])
-            .evidence(format!("it {sees} in term {term}, the others follow {name}"))
-            .advice("It is probably cut off from the others: check the network and the peer URLs between them.");
+            .evidence(format!("it {sees} in term {term}; the other members follow {name}"))
+            .advice("The member is probably partitioned. Check its peer URLs and the network to the other members.");
         Some(finding)
     });
     Verdict::Checked(findings.collect())
@@ -76,10 +77,10 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
         return Verdict::fine();
     }
     let minutes = changes.window.as_secs().div_ceil(60).max(1);
-    let title = "the leader changes too often";
+    let title = "frequent leader changes";
     let finding = Finding::new("leader-changes", Severity::Warning, title)
         .evidence(format!("{} changes in {minutes} min", changes.count))
-        .advice("Slow disks or a slow network make followers lose patience: look at fsync, or raise the heartbeat interval and the election timeout.")
+        .advice("A slow disk or network makes followers time out. Check fsync latency, or raise the heartbeat interval and the election timeout.")
         .chart(Measure::Fsync)
         .chart(Measure::RoundTrip);
     Verdict::Checked(vec![finding])

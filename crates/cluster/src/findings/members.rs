@@ -6,7 +6,7 @@ use crate::model::{
 };
 use crate::plan::Act;
 
-const NO_LIST: &str = "the member list is not known";
+const NO_LIST: &str = "member list unknown";
 
 fn each(snapshot: &ClusterSnapshot, judge: impl Fn(&MemberSnapshot) -> Option<Finding>) -> Verdict {
     if snapshot.members.is_empty() {
@@ -23,33 +23,33 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let (severity, title, advice) = match &member.state {
             MemberState::Dead { .. } if is_quorum_lost => (
                 Severity::Warning,
-                format!("{name} is dead: its machine refuses the connection"),
-                "Start it again with its data directory. Without a quorum no member can be removed or replaced.",
+                format!("{name} is dead: connection refused"),
+                "Restart it with its existing data directory. Members cannot be removed or replaced without quorum.",
             ),
             MemberState::Dead { .. } => (
                 Severity::Warning,
-                format!("{name} is dead: its machine refuses the connection"),
-                "Start it again with its data directory. Is the disk gone? Replace it.",
+                format!("{name} is dead: connection refused"),
+                "Restart it with its existing data directory. If the disk is lost, replace the member.",
             ),
             MemberState::Hung { .. } => (
                 Severity::Warning,
-                format!("{name} hangs: it takes connections and answers nothing"),
-                "Look at its process and its disk, then restart it.",
+                format!("{name} is hung: it accepts connections but does not respond"),
+                "Check its process and its disk, then restart it.",
             ),
             MemberState::Lost { .. } => (
                 Severity::Warning,
-                format!("{name} is lost: neither we nor the other members reach it"),
-                "Look at its machine: is it off, or cut off? Replace the member only if the machine is gone for good.",
+                format!("{name} is lost: unreachable from here and from the other members"),
+                "Check whether its host is down or partitioned. Replace the member only if the host is permanently gone.",
             ),
             MemberState::Unreachable { is_heard: true, .. } => (
                 Severity::Info,
-                format!("{name} cannot be reached from here, and is well"),
-                "Look at the way from here: VPN, firewall, tunnel. The member needs nothing.",
+                format!("{name} is unreachable from here, but its peers can reach it"),
+                "Check the network path from this host (VPN, firewall, tunnel). The member itself needs no action.",
             ),
             MemberState::Unreachable { .. } => (
                 Severity::Warning,
-                format!("{name} cannot be reached from here, and nobody can tell whether it lives"),
-                "Look at the way from here first: VPN, firewall, tunnel.",
+                format!("{name} is unreachable from here, and its state is unknown"),
+                "Check the network path from this host first (VPN, firewall, tunnel).",
             ),
             _ => return None,
         };
@@ -60,12 +60,12 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if !member.state.may_be_given_up() {
             return Some(finding);
         }
-        let restart = Remedy::by_hand("start it again with its data directory", &[]);
+        let restart = Remedy::by_hand("restart it with its existing data directory", &[]);
         if is_quorum_lost {
             return Some(finding.remedy(restart));
         }
         let act = Act::Replace { member: member.id, name: None, peer_urls: Vec::new() };
-        let replace = Remedy::by_plan(snapshot, "the disk is gone: replace it", act);
+        let replace = Remedy::by_plan(snapshot, "replace the member (if its disk is lost)", act);
         Some(finding.remedy(restart).remedy(replace))
     })
 }
@@ -75,7 +75,7 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
     let mut parts: Vec<String> = Vec::new();
     for address in &member.addresses {
         if let Contact::Fails { reason, .. } = &address.contact {
-            let given = if address.origin == Origin::Given { " (given)" } else { "" };
+            let given = if address.origin == Origin::Given { " (configured)" } else { "" };
             parts.push(format!("{}{given}: {reason}", address.url));
         }
     }
@@ -87,10 +87,10 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
     let hears = who(|says| *says == Hearing::Hears);
     let lost = who(|says| matches!(says, Hearing::HasLost { .. }));
     if !hears.is_empty() {
-        parts.push(format!("heard by {hears}"));
+        parts.push(format!("reachable from {hears}"));
     }
     if !lost.is_empty() {
-        parts.push(format!("lost by {lost}"));
+        parts.push(format!("unreachable from {lost}"));
     }
     parts.join("; ")
 }
@@ -99,7 +99,7 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
 pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     each(snapshot, |member| {
         let MemberState::RefusesUs { refusal, reason } = &member.state else { return None };
-        let title = format!("{} answers, but not to us: {}", member.label(), refusal.word());
+        let title = format!("cannot access {}: {}", member.label(), refusal.word());
         let finding = Finding::new("member-access", Severity::Warning, title).about([member.id]);
         Some(finding.evidence(reason.clone()).advice(refusal.advice()))
     })
@@ -115,16 +115,16 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let voice = if member.is_learner {
             ""
         } else {
-            " A voter counts against the quorum from the moment it is added."
+            " A voter counts toward the quorum size as soon as it is added."
         };
-        let remove = Remedy::by_plan(snapshot, "remove it", Act::Remove { member: member.id });
+        let remove = Remedy::by_plan(snapshot, "remove the member", Act::Remove { member: member.id });
         let finding = Finding::new("member-started", Severity::Warning, title)
             .about([member.id])
             .evidence(format!(
-                "peer URLs {}, no client URL: it publishes one when it starts",
+                "peer URLs {}, no client URL (a member publishes it on first start)",
                 member.peer_urls.join(", ")
             ))
-            .advice(format!("Start it, or remove it if nobody will.{voice}"))
+            .advice(format!("Start the member, or remove it if it is not needed.{voice}"))
             .remedy(Remedy::by_hand("start it with --initial-cluster-state=existing", &[]))
             .remedy(remove);
         Some(finding)
@@ -147,13 +147,13 @@ pub(super) fn lag(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
         };
         let (what, advice) = if own > thresholds.lag_entries {
             (
-                "applies too slowly",
-                "Its disk or CPU is too slow, or a defragmentation or compaction runs.",
+                "is slow to apply entries",
+                "Its disk or CPU is too slow, or a defragmentation or compaction is running.",
             )
         } else {
             (
                 "lags behind the leader",
-                "Look at its disk (fsync) and at the network to the leader; while it lags it is no safety margin.",
+                "Check its fsync latency and the network to the leader. A lagging member adds no fault tolerance.",
             )
         };
         let title = format!("{} {what}", member.label());
@@ -177,10 +177,10 @@ pub(super) fn lists_agree(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
     if snapshot.dissenting_member_lists.is_empty() {
         return Verdict::fine();
     }
-    let title = "the members disagree on who belongs";
+    let title = "members disagree on the member list";
     let finding = Finding::new("member-lists", Severity::Warning, title)
-        .evidence(format!("another list from {}", snapshot.dissenting_member_lists.join(", ")))
-        .advice("Normal for a moment during a membership change. If it stays, that member is cut off or was removed.");
+        .evidence(format!("a different list is reported by {}", snapshot.dissenting_member_lists.join(", ")))
+        .advice("This is normal during a membership change. If it persists, that member is partitioned or was removed.");
     Verdict::Checked(vec![finding])
 }
 
@@ -194,19 +194,19 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let applied = member.applied_index.known().copied();
         // etcd promotes from 90 % of the leader's index.
         let progress = applied.zip(leader_index).map(|(own, leader)| own * 100 / leader.max(1));
-        let title = format!("{} is a learner and has no vote", member.label());
+        let title = format!("{} is a learner (non-voting member)", member.label());
         let finding = Finding::new("learner", Severity::Info, title).about([member.id]);
         let promote =
-            || Remedy::by_plan(snapshot, "give it its vote", Act::Promote { member: member.id });
+            || Remedy::by_plan(snapshot, "promote the learner", Act::Promote { member: member.id });
         Some(match progress {
             Some(share) if share >= 90 => finding
                 .evidence(format!("it has {share} % of the leader's log"))
-                .advice(format!("It is in sync: etcdctl member promote {}", member.id))
+                .advice(format!("It has caught up. Promote it: etcdctl member promote {}", member.id))
                 .remedy(promote()),
             Some(share) => finding
-                .evidence(format!("it has {share} % of the leader's log, promotion needs 90 %"))
+                .evidence(format!("it has {share} % of the leader's log; promotion needs 90 %"))
                 .advice("Wait until it has caught up, then promote it."),
-            None => finding.evidence("its progress is not known").advice("Make sure that it runs."),
+            None => finding.evidence("its replication progress is unknown").advice("Check that it is running."),
         })
     })
 }

@@ -27,19 +27,19 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let severity = |is_all: bool| if is_all { Severity::Critical } else { Severity::Warning };
     if !silent.is_empty() {
         let is_all = is_blind && refusing.is_empty();
-        let title = if is_all { "no endpoint answers" } else { "an endpoint does not answer" };
+        let title = if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
         let advice = match is_all {
             true => {
-                "Look at the way from here (VPN, firewall, tunnel) and at --endpoints. Whether the cluster works cannot be told from here."
+                "Check --endpoints and the network path from this host (VPN, firewall, tunnel). The cluster itself may be healthy."
             }
-            false => "Look at the way from here (VPN, firewall, tunnel) and at --endpoints.",
+            false => "Check --endpoints and the network path from this host (VPN, firewall, tunnel).",
         };
         let finding = Finding::new("reachable", severity(is_all), title).subject("silent");
         findings.push(finding.evidence(silent.join(", ")).advice(advice));
     }
     for (refusal, lines) in refusing {
-        let title = format!("the servers answer, but not to us: {}", refusal.word());
-        let finding = Finding::new("reachable", severity(is_blind), title).subject(refusal.word());
+        let title = format!("cannot access the cluster: {}", refusal.word());
+        let finding = Finding::new("reachable", severity(is_blind), title).subject(refusal.subject());
         findings.push(finding.evidence(lines.join(", ")).advice(refusal.advice()));
     }
     Verdict::Checked(findings)
@@ -48,7 +48,7 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 /// Enough voters are alive, and one more may fail.
 pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(quorum) = snapshot.quorum.last().copied() else {
-        let reason = snapshot.quorum.reason().unwrap_or("the member list is not known");
+        let reason = snapshot.quorum.reason().unwrap_or("member list unknown");
         return Verdict::NotKnown(reason.into());
     };
     let is_serving = snapshot.is_serving.known() == Some(&true);
@@ -61,38 +61,40 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let found = match quorum.margin() {
         None if is_serving => finding(
             Severity::Warning,
-            "most voters cannot be reached from here",
-            "The cluster still serves, so they reach each other. Look at the way from here to them.",
+            "most voters are unreachable from here",
+            "The cluster is still serving, so the members can reach each other. Check the network path from this host.",
         ),
         None if snapshot.is_majority_gone() => finding(
             Severity::Critical,
-            "quorum is lost: no writes, no linearizable reads",
-            "Start the members that are down. Only if their disks are gone for good, restore from a backup or recover from one survivor.",
+            "quorum lost: writes and linearizable reads fail",
+            "Start the members that are down. Only if their disks are permanently lost, restore a backup or \
+             recover from a surviving member.",
         )
         .remedy(Remedy::by_hand("start the members that are down", &[]))
         .remedy(Remedy::by_hand(
-            "their disks are gone: restore a backup, or recover from one survivor",
+            "if their disks are lost: restore a backup, or recover from a surviving member",
             &["quorate-backup-agent recover --help"],
         )),
         None => finding(
             Severity::Critical,
-            "no leader in sight: the other voters do not answer from here",
-            "They may serve without the members reached and without us. Look at the network between here and there before anything else.",
+            "no leader visible: the other voters are unreachable from here",
+            "The unreachable members may still have quorum and be serving. Check the network between this host \
+             and them before doing anything else.",
         ),
         Some(0) if quorum.voters == 1 => finding(
             Severity::Info,
-            "one voter: the cluster survives no failure",
-            "Add members until there are three; keep backups until then.",
+            "no fault tolerance: the cluster has a single voter",
+            "Grow the cluster to three members. Until then, take regular backups.",
         ),
         Some(0) if quorum.up == quorum.voters => finding(
             Severity::Warning,
-            "two voters survive no failure",
-            "Add a third member: two are more fragile than one.",
+            "no fault tolerance: the cluster has only two voters",
+            "Add a third member. Two voters are less available than one, because both must be up.",
         ),
         Some(0) => finding(
             Severity::Warning,
-            "no voter may fail any more",
-            "Bring the members that are down back first; put off maintenance of the others.",
+            "no fault tolerance: one more failure loses quorum",
+            "Bring the failed members back first, and postpone maintenance on the others.",
         ),
         Some(_) => return Verdict::Checked(even(quorum)),
     };
@@ -106,7 +108,7 @@ fn even(quorum: Quorum) -> Vec<Finding> {
     let title =
         format!("{} voters tolerate no more failures than {}", quorum.voters, quorum.voters - 1);
     let finding = Finding::new("quorum", Severity::Info, title)
-        .evidence(format!("{} voters need {} up", quorum.voters, quorum.needed()))
+        .evidence(format!("{} voters need a quorum of {}", quorum.voters, quorum.needed()))
         .advice("Use an odd number of voters.");
     vec![finding]
 }
@@ -114,7 +116,7 @@ fn even(quorum: Quorum) -> Vec<Finding> {
 /// All endpoints belong to one cluster.
 pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(cluster_id) = snapshot.cluster_id.last() else {
-        return Verdict::NotKnown("no endpoint answered".into());
+        return Verdict::NotKnown("no endpoint has responded".into());
     };
     let findings = snapshot.strangers.iter().filter_map(|stranger| {
         let (severity, title, evidence, advice) = match &stranger.state {
@@ -122,14 +124,15 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
             StrangerState::OtherCluster { cluster_id: other } => (
                 Severity::Critical,
                 format!("{} belongs to another cluster", stranger.endpoint),
-                format!("cluster id {other}, the others answer {cluster_id}"),
-                "If it should be one cluster, it is split: stop the stray member before clients write to it. Otherwise correct --endpoints.",
+                format!("its cluster ID is {other}; the other endpoints report {cluster_id}"),
+                "If this should be one cluster, it has split: stop the stray member before clients write to it. \
+                 Otherwise fix --endpoints.",
             ),
             StrangerState::NotListed { member_id } => (
                 Severity::Warning,
                 format!("{} is not in the member list", stranger.endpoint),
-                format!("it answers as member {member_id}"),
-                "It was probably removed: stop it and delete its data directory.",
+                format!("it identifies as member {member_id}"),
+                "It was probably removed. Stop it and delete its data directory.",
             ),
         };
         let finding = Finding::new("one-cluster", severity, title).subject(&*stranger.endpoint);

@@ -144,8 +144,8 @@ impl ClusterState {
             Self::Healthy => "healthy",
             Self::Degraded => "degraded",
             Self::NoQuorum => "no quorum",
-            Self::NoLeaderInSight => "no leader in sight",
-            Self::OutOfSight => "out of sight",
+            Self::NoLeaderInSight => "no leader visible",
+            Self::OutOfSight => "no contact",
         }
     }
 
@@ -269,5 +269,5 @@ pub(super) fn all_unknown<'a, T: 'a>(values: impl Iterator<Item = &'a Value<T>>)
             None => return None,
         }
     }
-    Some(first.unwrap_or_else(|| "no member is known".into()))
+    Some(first.unwrap_or_else(|| "no known members".into()))
 }

@@ -7,7 +7,7 @@ use crate::plan::{Act, ROOM_SHARE, room_to_win};
 /// No alarm is set.
 pub(super) fn alarm(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
-        return Verdict::NotKnown("no member answers".into());
+        return Verdict::NotKnown("no member is responding".into());
     };
     Verdict::Checked(alarms.iter().map(|alarm| of_alarm(snapshot, alarm)).collect())
 }
@@ -24,7 +24,7 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
         AlarmKind::Nospace => {
             let finding = finding
                 .evidence(format!(
-                    "the database passed the quota; all members refuse writes{}",
+                    "the database exceeded its quota, so all members reject writes{}",
                     member.map_or_else(String::new, sizes)
                 ))
                 .chart(Measure::DbSize)
@@ -35,15 +35,15 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
             let cure =
                 Act::CureCorruption { member: alarm.member, name: None, peer_urls: Vec::new() };
             let cure =
-                Remedy::by_plan(snapshot, "prove it, replace the member, end the alarm", cure);
+                Remedy::by_plan(snapshot, "confirm the corruption, replace the member, disarm the alarm", cure);
             finding
-                .evidence("its data differ from the other members'")
-                .advice("Do not restart everything. Compare the contents, replace the odd member from the others, then disarm.")
+                .evidence("its data differs from the other members' data")
+                .advice("Do not restart the whole cluster. Compare the members' hashes, replace the member that differs, then disarm the alarm.")
                 .remedy(cure)
         }
         AlarmKind::Other(_) => finding
-            .evidence("an alarm that this program does not know")
-            .advice("Look it up in the server's documentation."),
+            .evidence("unknown alarm type")
+            .advice("See the server's documentation."),
     }
 }
 
@@ -51,7 +51,7 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
 fn sizes(member: &MemberSnapshot) -> String {
     match (member.db_size.last(), member.db_in_use.last(), member.db_quota.last()) {
         (Some(size), Some(in_use), Some(quota)) => {
-            format!(": file {} of {} MiB, {} of it in use", mib(*size), mib(*quota), mib(*in_use))
+            format!(" (database {} MiB, quota {} MiB, {} MiB in use)", mib(*size), mib(*quota), mib(*in_use))
         }
         _ => String::new(),
     }
@@ -59,13 +59,14 @@ fn sizes(member: &MemberSnapshot) -> String {
 
 /// Compacting helps only where there is history or free space; with live data only it changes nothing.
 fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
-    let title = "make room, then allow writes again";
+    let title = "reclaim space and re-enable writes";
     match live_data(snapshot) {
-        Some(live) => live.told(snapshot, finding, ", then disarm"),
+        Some(live) => live.told(snapshot, finding, ", then disarm the alarm"),
         None => finding
-            .advice("In this order: compact to a recent revision, defragment every member, then etcdctl alarm disarm. Raising the quota alone does not clear it.")
+            .advice("Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the \
+             quota alone does not clear the alarm.")
             .remedy(Remedy::by_plan(snapshot, title, Act::MakeRoom))
-            .remedy(raise_the_quota(", then disarm")),
+            .remedy(raise_the_quota(", then disarm the alarm")),
     }
 }
 
@@ -92,7 +93,7 @@ fn live_data(snapshot: &ClusterSnapshot) -> Option<LiveData> {
         let (live, quota) = (*member.live_size.last()?, *member.db_quota.last()?);
         let is_full = live as f64 >= ROOM_SHARE * quota as f64;
         let label = member.label();
-        is_full.then(|| LiveData::Left(format!("{label} with {} of {} MiB", mib(live), mib(quota))))
+        is_full.then(|| LiveData::Left(format!("{label} at {} of {} MiB", mib(live), mib(quota))))
     })
 }
 
@@ -100,17 +101,18 @@ impl LiveData {
     /// What helps. The recipe comes last: it has been tried, and helps again only after keys were deleted.
     fn told(&self, snapshot: &ClusterSnapshot, finding: Finding, then: &str) -> Finding {
         let finding = finding
-            .remedy(Remedy::by_hand("delete keys that nobody needs", &[]))
+            .remedy(Remedy::by_hand("delete unneeded keys", &[]))
             .remedy(raise_the_quota(then));
         match self {
             Self::NothingElse => finding.advice(format!(
-                "Live data fill the quota: compacting and defragmenting change nothing. Delete keys or raise the quota{then}."
+                "Live data fills the quota, so compaction and defragmentation will not help. Delete keys or raise the quota{then}."
             )),
             Self::Left(what) => finding
                 .advice(format!(
-                    "Live data fill the quota: the last defragmentation left {what}, and another one will do no better. Delete keys that nobody needs, then make room; or raise the quota{then}."
+                    "Live data fills the quota: the last defragmentation left {what}, and repeating it will not \
+                     help. Delete keys and then reclaim the space, or raise the quota{then}."
                 ))
-                .remedy(Remedy::by_plan(snapshot, "keys were deleted: make room", Act::MakeRoom)),
+                .remedy(Remedy::by_plan(snapshot, "reclaim space (after deleting keys)", Act::MakeRoom)),
         }
     }
 }
@@ -162,14 +164,14 @@ fn nearly_full(
     let finding = Finding::new("quota", severity, title)
         .about(full.iter().map(|(member, ..)| member.id))
         .subject(severity.word())
-        .evidence(format!("{}; at 100 % all writes are refused", sizes.join(", ")))
+        .evidence(format!("{}; at 100 % all writes are rejected", sizes.join(", ")))
         .chart(Measure::DbSize)
         .place(Place::Keys { prefix: String::new() });
     match live_data(snapshot) {
         Some(live) => live.told(snapshot, finding, ""),
         None => finding
             .advice("Compact old revisions and defragment, or raise --quota-backend-bytes on every member.")
-            .remedy(Remedy::by_plan(snapshot, "make room", Act::MakeRoom)),
+            .remedy(Remedy::by_plan(snapshot, "reclaim space", Act::MakeRoom)),
     }
 }
 
@@ -193,8 +195,8 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
         let finding = Finding::new("fragmentation", Severity::Info, title)
             .about([member.id])
             .evidence(format!("{} of {} MiB in use", mib(in_use), mib(size)))
-            .advice("Defragment one member after the other, the leader last; each is blocked meanwhile.")
-            .remedy(Remedy::by_plan(snapshot, "defragment it", act))
+            .advice("Defragment one member at a time, the leader last. An etcd member blocks requests while it is defragmented.")
+            .remedy(Remedy::by_plan(snapshot, "defragment the member", act))
             .chart(Measure::DbSize);
         Some(finding)
     });

@@ -90,7 +90,7 @@ fn nobody_lets_us_in() {
         }
     });
     assert_eq!(report.findings.len(), 1);
-    assert!(report.findings[0].title.contains("not to us"), "{:?}", report.findings[0]);
+    assert!(report.findings[0].title.contains("cannot access the cluster"), "{:?}", report.findings[0]);
     assert!(report.findings[0].advice.contains("--user"));
 }
 
@@ -167,10 +167,10 @@ fn what_did_not_help_is_not_repeated() {
             });
             report.findings[0].clone()
         };
-        let first = advice(Value::unknown("no defragmentation was seen"));
+        let first = advice(Value::unknown("no defragmentation observed"));
         assert_eq!(first.remedies[0].act, Some(Act::MakeRoom), "{first:#?}");
         let second = advice(Value::Known(2039 << 20));
-        assert!(second.advice.contains("Live data fill the quota"), "{second:#?}");
+        assert!(second.advice.contains("Live data fills the quota"), "{second:#?}");
         assert!(second.advice.contains("Delete keys") && second.advice.contains("raise the quota"));
         let acts: Vec<_> = second.remedies.iter().map(|remedy| remedy.act.clone()).collect();
         assert_eq!(acts, [None, None, Some(Act::MakeRoom)], "{second:#?}");
@@ -220,7 +220,7 @@ fn slow_members_are_told_together() {
         s.members[2].fsync_p99 = Value::Known(Duration::from_millis(30));
     });
     let titles: Vec<_> = report.findings.iter().map(|f| &*f.title).collect();
-    assert_eq!(titles, ["slow log fsync on n1", "slow log fsync on n2, n3"]);
+    assert_eq!(titles, ["slow WAL fsync on n1", "slow WAL fsync on n2, n3"]);
     assert!(report.findings[1].evidence.contains("n2 20 ms, n3 30 ms"));
 }
 
@@ -331,7 +331,7 @@ fn silence_is_no_lost_quorum() {
     }
     let report = evaluate(&cluster, &Thresholds::default());
     assert_eq!(report.state, ClusterState::NoLeaderInSight);
-    assert!(report.findings[0].title.starts_with("no leader in sight"), "{report:?}");
+    assert!(report.findings[0].title.starts_with("no leader visible"), "{report:?}");
     assert!(report.findings[0].remedies.is_empty());
     let lost = evaluate(&samples::no_quorum(), &Thresholds::default());
     assert_eq!(lost.state, ClusterState::NoQuorum);

@@ -30,14 +30,14 @@ pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let (severity, title, advice) = if is_wide {
         (
             Severity::Warning,
-            "the members' versions are more than one minor release apart",
-            "etcd supports one minor release of difference, and only during an upgrade: upgrade step by step.",
+            "member versions are more than one minor release apart",
+            "etcd supports a skew of one minor release, and only during an upgrade. Upgrade one minor release at a time.",
         )
     } else {
         (
             Severity::Info,
-            "the members run different versions",
-            "Fine during a rolling upgrade; finish it before anything else.",
+            "members run different versions",
+            "This is normal during a rolling upgrade. Finish the upgrade before making other changes.",
         )
     };
     let finding = Finding::new("versions", severity, title).evidence(evidence).advice(advice);

@@ -224,7 +224,7 @@ fn is_serving(ours: &[&EndpointMemory], moment: Moment) -> Value<bool> {
         }
         reason = Some(error.reason.clone());
     }
-    Value::Unknown(reason.unwrap_or_else(|| "no linearizable read tried yet".into()))
+    Value::Unknown(reason.unwrap_or_else(|| "no linearizable read attempted yet".into()))
 }
 
 fn rate(
@@ -233,15 +233,15 @@ fn rate(
     per_second: impl Fn(&EndpointMemory) -> Option<Result<f64, String>>,
 ) -> Value<f64> {
     let Some(endpoint) = leading else {
-        return Value::unknown("the leader is not known");
+        return Value::unknown("leader unknown");
     };
     if endpoint.status.value(moment).known().is_none() {
-        return Value::unknown("the leader does not answer");
+        return Value::unknown("leader not responding");
     }
     match per_second(endpoint) {
         Some(Ok(rate)) => Value::Known(rate),
         Some(Err(reason)) => Value::unknown(reason),
-        None => Value::unknown("the leader's metrics are not readable"),
+        None => Value::unknown("cannot read the leader's metrics"),
     }
 }
 

@@ -171,7 +171,7 @@ mod tests {
     #[test]
     fn words_do_not_flicker() {
         let own = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::ConnectionRefused)];
-        assert_eq!(state(&own, &[Answered::NotYet], 1).word(), "silent");
+        assert_eq!(state(&own, &[Answered::NotYet], 1).word(), "no response");
         assert_eq!(state(&own, &[HEARINGS[2]], 1).word(), "dead");
         assert_eq!(state(&own, &[Answered::NotYet, HEARINGS[2]], 1).word(), "dead");
         assert_eq!(state(&own, &[Answered::NotYet], 9).word(), "dead");

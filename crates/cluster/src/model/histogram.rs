@@ -107,10 +107,10 @@ impl HistogramWindow {
             return Err("not in the member's metrics".into());
         };
         if self.readings.len() < 2 {
-            return Err("measuring, needs two readings".into());
+            return Err("waiting for a second sample".into());
         }
         let delta = last.since(first).ok_or("the counter was reset")?;
-        let seconds = delta.quantile(q).ok_or("nothing counted in the last minute")?;
+        let seconds = delta.quantile(q).ok_or("no observations in the last minute")?;
         Duration::try_from_secs_f64(seconds).map_err(|_| "not a duration".into())
     }
 }
@@ -170,6 +170,6 @@ mod tests {
         let start = Duration::ZERO;
         window.push(start, reading([5.0, 5.0, 5.0, 5.0]), Duration::from_secs(60));
         window.push(start, reading([1.0, 1.0, 1.0, 1.0]), Duration::from_secs(60));
-        assert_eq!(window.quantile(0.99), Err("measuring, needs two readings".into()));
+        assert_eq!(window.quantile(0.99), Err("waiting for a second sample".into()));
     }
 }

@@ -56,7 +56,7 @@ pub(super) fn member_snapshot(
         db_quota: quota(asked, &status, frame),
         live_size: asked
             .live_size
-            .map_or_else(|| Value::unknown("no defragmentation was seen"), Value::Known),
+            .map_or_else(|| Value::unknown("no defragmentation observed"), Value::Known),
         alarms: frame.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
         fsync_p99: measured(asked.fsync.quantile(0.99)),
         commit_p99: measured(asked.commit.quantile(0.99)),
@@ -72,7 +72,7 @@ pub(super) fn member_snapshot(
         is_defragmenting: figures.figure(|s| s.defragmenting).map(|value| value > 0.0),
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
         clock_ahead_seconds: metrics
-            .try_map(|scrape| scrape.clock_ahead.ok_or_else(|| "no date in its answers".into())),
+            .try_map(|scrape| scrape.clock_ahead.ok_or_else(|| "no Date header in its responses".into())),
         round_trip: full.map(|(_, took)| *took),
         linearizable_read: asked.read.value(frame.moment).map(|took| *took),
     }
@@ -93,15 +93,15 @@ struct Figures<'a>(Value<&'a Scrape>);
 
 impl Figures<'_> {
     fn figure(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<f64> {
-        let missing = || "the member does not report it".to_owned();
+        let missing = || "not reported by the member".to_owned();
         self.0.clone().try_map(|scrape| pick(scrape).ok_or_else(missing))
     }
 
     /// A moment; servers say 0 for "never".
     fn time(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<Timestamp> {
         self.figure(pick).try_map(|seconds| {
-            let at = Timestamp::from_second(seconds as i64).map_err(|_| "no time".to_owned())?;
-            if at == Timestamp::UNIX_EPOCH { Err("not since its start".into()) } else { Ok(at) }
+            let at = Timestamp::from_second(seconds as i64).map_err(|_| "invalid timestamp".to_owned())?;
+            if at == Timestamp::UNIX_EPOCH { Err("none since the member started".into()) } else { Ok(at) }
         })
     }
 }
@@ -120,7 +120,7 @@ fn lag(status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
     let (Some(status), Some(leader)) = (status.known(), frame.leader_commit_index) else {
         return match status.reason() {
             Some(reason) => Value::unknown(reason),
-            None => Value::unknown("the member does not answer"),
+            None => Value::unknown("member not responding"),
         };
     };
     Value::Known(leader.saturating_sub(status.applied_index.unwrap_or(status.commit_index)))
@@ -140,7 +140,7 @@ fn quota(
             endpoint.metrics.value(frame.moment).try_map(|scrape| match scrape.quota {
                 Some(bytes) if bytes > 0.0 => Ok(bytes as u64),
                 Some(_) => Err("the member has no quota".into()),
-                None => Err("neither Status nor the metrics tell".to_owned()),
+                None => Err("not reported by Status or in the metrics".to_owned()),
             });
         match (status.last(), by_metrics) {
             (Some(status), Value::Unknown(reason)) => Value::unknown(format!(
@@ -153,5 +153,5 @@ fn quota(
 }
 
 fn not_reported(what: &str, since: &str, status: &StatusAnswer) -> String {
-    format!("etcd reports the {what} since {since}, this is {}", status.version)
+    format!("reporting the {what} needs etcd {since}; this is {}", status.version)
 }

@@ -109,7 +109,7 @@ pub(super) fn health(state: &MemberState, addresses: &[Address]) -> Health {
             Contact::Fails { reason, .. } => Some(reason.clone()),
             Contact::NotAsked | Contact::Answers => None,
         });
-        failures.next().unwrap_or_else(|| "no answer".into())
+        failures.next().unwrap_or_else(|| "no response".into())
     };
     match state {
         MemberState::NotAsked => Health::Checking,

@@ -83,7 +83,7 @@ impl Probe {
         let pages = self.pages.as_ref().map_err(|error| Trouble::Page(error.clone()))?;
         let page = pages.get("/metrics", self.timeout).await?;
         if page.status != 200 {
-            let reason = format!("GET /metrics answers {}", page.status);
+            let reason = format!("GET /metrics returned HTTP {}", page.status);
             return Err(Trouble::Page(ProbeError { failure: OTHER, reason }));
         }
         let mut scrape = Scrape::parse(&page.text());
@@ -96,7 +96,7 @@ impl Probe {
 
     /// No answer in time: is there a machine that takes connections?
     async fn late(&self, question: Question) -> ProbeError {
-        let reason = format!("no answer within {:.1} s", self.timeout.as_secs_f64());
+        let reason = format!("no response within {:.1} s", self.timeout.as_secs_f64());
         let is_taken = question != Question::Status
             || knock(&self.config, &self.endpoint, KNOCK_LIMIT).await.is_ok();
         let failure = if is_taken { Failure::NoAnswer } else { Failure::NoConnection };

@@ -298,7 +298,7 @@ impl Reel {
         let Some(output) = &mut self.file else { return };
         let total = output.written_bytes + part.len() as u64;
         let result = if total > output.limit_bytes {
-            Err(io::Error::other(format!("the record has reached {} bytes", output.limit_bytes)))
+            Err(io::Error::other(format!("size limit of {} bytes reached", output.limit_bytes)))
         } else {
             output.file.write_all(part)
         };

@@ -24,11 +24,11 @@ pub enum ReplayError {
     #[error("{0}")]
     Unreadable(#[from] std::io::Error),
     /// It is no record.
-    #[error("this is no record of quorate-tui: {0}")]
+    #[error("not a quorate-tui recording: {0}")]
     NotARecord(String),
     /// A later release wrote it.
     #[error(
-        "the record has version {found}, this program reads up to {RECORD_VERSION}: use a newer release"
+        "the recording has format version {found}, but this release reads only up to {RECORD_VERSION}: upgrade quorate-tui"
     )]
     TooNew {
         /// Its version.
@@ -84,13 +84,13 @@ impl Replay {
         let version: Json =
             serde_json::from_str(line).map_err(|error| no_record(error.to_string()))?;
         if version["format"] != FORMAT {
-            return Err(no_record("its first line names no format".into()));
+            return Err(no_record("the header has no valid format field".into()));
         }
         let found = version["version"].as_u64().and_then(|found| u32::try_from(found).ok());
         match found {
             Some(found) if found > RECORD_VERSION => return Err(ReplayError::TooNew { found }),
             Some(_) => {}
-            None => return Err(no_record("its first line names no version".into())),
+            None => return Err(no_record("the header has no version field".into())),
         }
         let header: RecordHeader =
             serde_json::from_value(version).map_err(|error| no_record(error.to_string()))?;

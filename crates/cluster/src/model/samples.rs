@@ -80,7 +80,7 @@ pub fn member(at: usize) -> MemberSnapshot {
         db_size: Value::Known(412 * MIB),
         db_in_use: Value::Known(298 * MIB),
         db_quota: Value::Known(2048 * MIB),
-        live_size: Value::unknown("no defragmentation was seen"),
+        live_size: Value::unknown("no defragmentation observed"),
         alarms: Value::Known(Vec::new()),
         fsync_p99: Value::Known(Duration::from_micros(1_900 + at as u64 * 2_300)),
         commit_p99: Value::Known(Duration::from_micros(7_400)),
@@ -149,7 +149,7 @@ pub fn take_down(member: &mut MemberSnapshot, age: Duration) {
     stale(&mut member.is_defragmenting, age);
     stale(&mut member.certificate_ends, age);
     stale(&mut member.clock_ahead_seconds, age);
-    member.lag = Value::unknown("the member does not answer");
+    member.lag = Value::unknown("member not responding");
 }
 
 /// [`healthy`], but `n3` has been down for 12 s.
@@ -165,7 +165,7 @@ pub fn unreachable() -> ClusterSnapshot {
     let mut snapshot = healthy();
     let (age, member) = (Duration::from_secs(12), &mut snapshot.members[2]);
     take_down(member, age);
-    let reason = "no answer within 2.0 s";
+    let reason = "no response within 2.0 s";
     member.health = Health::Down { reason: reason.into(), since: age };
     member.state = MemberState::Unreachable { since: age, is_heard: true };
     for address in &mut member.addresses {
@@ -200,13 +200,13 @@ pub fn no_quorum() -> ClusterSnapshot {
     survivor.role = Value::Known(Role::Leaderless);
     survivor.leader = Value::Known(None);
     survivor.term = Value::Known(9);
-    survivor.linearizable_read = Value::unknown("no answer within 2.0 s");
+    survivor.linearizable_read = Value::unknown("no response within 2.0 s");
     snapshot.leader = Value::Known(None);
     snapshot.term = Value::Known(9);
     snapshot.quorum = Value::Known(Quorum { voters: 3, up: 1 });
     snapshot.is_serving = Value::Known(false);
-    snapshot.puts_per_second = Value::unknown("the leader is not known");
-    snapshot.revisions_per_second = Value::unknown("the leader is not known");
+    snapshot.puts_per_second = Value::unknown("leader unknown");
+    snapshot.revisions_per_second = Value::unknown("leader unknown");
     snapshot
 }
 
@@ -229,12 +229,12 @@ pub fn etcd_3_4() -> ClusterSnapshot {
     let mut snapshot = healthy();
     snapshot.members.truncate(1);
     let member = &mut snapshot.members[0];
-    let no_metrics = || "GET /metrics answers 404".to_owned();
+    let no_metrics = || "GET /metrics returned HTTP 404".to_owned();
     member.name = "default".into();
     member.version = Value::Known("3.4.23".into());
     member.storage_version =
-        Value::unknown("etcd reports the storage version since 3.6, this is 3.4.23");
-    member.db_quota = Value::unknown("etcd reports the quota since 3.6, this is 3.4.23");
+        Value::unknown("reporting the storage version needs etcd 3.6; this is 3.4.23");
+    member.db_quota = Value::unknown("reporting the quota needs etcd 3.6; this is 3.4.23");
     member.fsync_p99 = Value::Unknown(no_metrics());
     member.commit_p99 = Value::Unknown(no_metrics());
     member.puts_per_second = Value::Unknown(no_metrics());
@@ -250,7 +250,7 @@ pub fn etcd_3_4() -> ClusterSnapshot {
     member.certificate_ends = Value::Unknown(no_metrics());
     member.clock_ahead_seconds = Value::Unknown(no_metrics());
     snapshot.quorum = Value::Known(Quorum { voters: 1, up: 1 });
-    snapshot.puts_per_second = Value::unknown("the leader's metrics are not readable");
+    snapshot.puts_per_second = Value::unknown("cannot read the leader's metrics");
     snapshot
 }
 

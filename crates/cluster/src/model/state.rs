@@ -69,12 +69,12 @@ impl MemberState {
     /// The word shown. A member that is well shows its role instead.
     pub fn word(&self) -> &str {
         match self {
-            Self::NotAsked => "not asked",
+            Self::NotAsked => "not polled",
             Self::NeverStarted => "never started",
             Self::Well => "up",
             Self::Impaired { fault } => fault.word(),
-            Self::RefusesUs { .. } => "refuses us",
-            Self::Silent { .. } => "silent",
+            Self::RefusesUs { .. } => "no access",
+            Self::Silent { .. } => "no response",
             Self::Dead { .. } => "dead",
             Self::Hung { .. } => "hung",
             Self::Lost { .. } => "lost",
@@ -178,8 +178,8 @@ pub enum Refusal {
 }
 
 impl Refusal {
-    /// The word shown behind `refuses us:`.
-    pub fn word(self) -> &'static str {
+    /// The `subject` of a finding in JSON output. Scripts match these values, so they must not change.
+    pub(crate) fn subject(self) -> &'static str {
         match self {
             Self::CertificateExpired => "its certificate has expired",
             Self::CertificateUntrusted => "its certificate is not trusted",
@@ -197,32 +197,51 @@ impl Refusal {
         }
     }
 
+/// A short description for display.
+pub fn word(self) -> &'static str {
+match self {
+Self::CertificateExpired => "server certificate has expired",
+Self::CertificateUntrusted => "server certificate is not trusted",
+Self::CertificateName => "server certificate does not match the host name",
+Self::OurCertificateExpired => "client certificate has expired",
+Self::OurCertificateRefused => "client certificate is missing or rejected",
+Self::SpeaksTls => "server requires TLS",
+Self::SpeaksPlain => "server does not use TLS",
+Self::WrongPassword => "wrong user or password",
+Self::LoginNeeded => "authentication required",
+Self::NotAllowed => "permission denied",
+Self::PeerPort => "endpoint is a peer port",
+Self::NotEtcd => "not an etcd server",
+Self::Other => "server error",
+}
+}
+
     /// What mends it, a sentence.
     pub fn advice(self) -> &'static str {
         match self {
             Self::CertificateExpired => {
-                "Renew the server's certificate. --insecure-skip-tls-verify looks past it meanwhile."
+                "Renew the server certificate. Until then, --insecure-skip-tls-verify skips the check."
             }
             Self::CertificateUntrusted => {
-                "Name the authority that signed it with --cacert. Was it renewed? Then take the new file."
+                "Pass the CA that signed it with --cacert. If the CA was rotated, use the new file."
             }
-            Self::CertificateName => "Use an endpoint with a name that stands in the certificate.",
-            Self::OurCertificateExpired => "Renew the client certificate given with --cert.",
+            Self::CertificateName => "Use an endpoint whose host name is listed in the certificate.",
+            Self::OurCertificateExpired => "Renew the client certificate passed with --cert.",
             Self::OurCertificateRefused => {
-                "Give a client certificate of the cluster's own authority with --cert and --key."
+                "Pass a client certificate signed by the cluster's CA with --cert and --key."
             }
             Self::SpeaksTls => {
-                "Write https:// before the endpoint, and name the authority with --cacert."
+                "Use https:// in the endpoint, and pass the CA with --cacert."
             }
-            Self::SpeaksPlain => "Write http:// before the endpoint.",
-            Self::WrongPassword => "Give the right --user and password.",
+            Self::SpeaksPlain => "Use http:// in the endpoint.",
+            Self::WrongPassword => "Check --user and the password.",
             Self::LoginNeeded => {
-                "Authentication is on: give --user with a password file, or a client certificate."
+                "Authentication is enabled. Pass --user with a password, or a client certificate."
             }
-            Self::NotAllowed => "Give a --user whose roles allow it; root may do everything.",
-            Self::PeerPort => "Give the port for clients: usually 2379, where this is 2380.",
-            Self::NotEtcd => "Look at --endpoints: another program listens there.",
-            Self::Other => "Look at the member's log.",
+            Self::NotAllowed => "Pass a --user whose roles allow this request. The root user has all permissions.",
+            Self::PeerPort => "Use the client port (usually 2379) instead of the peer port (usually 2380).",
+            Self::NotEtcd => "Check --endpoints: another program is listening on that port.",
+            Self::Other => "Check the member's log.",
         }
     }
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::SerializeMap};
 
 /// The reason of a value that nobody was asked for yet.
-pub(super) const NO_ANSWER_YET: &str = "no answer yet";
+pub(super) const NO_ANSWER_YET: &str = "no response yet";
 
 /// What is known about one figure of the cluster.
 ///
@@ -144,7 +144,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Value<T> {
             }
             Form { value: Some(value), .. } => Ok(Self::Known(value)),
             Form { unknown: Some(reason), .. } => Ok(Self::Unknown(reason)),
-            _ => Err(D::Error::custom("neither a value nor a reason")),
+            _ => Err(D::Error::custom("expected a `value` or an `unknown` field")),
         }
     }
 }

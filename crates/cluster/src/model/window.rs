@@ -32,7 +32,7 @@ impl RateWindow {
         };
         let seconds = to.saturating_sub(*from).as_secs_f64();
         if seconds <= 0.0 {
-            return Err("measuring, needs two readings".into());
+            return Err("waiting for a second sample".into());
         }
         Ok((last - first) / seconds)
     }

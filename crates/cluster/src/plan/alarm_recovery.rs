@@ -14,12 +14,12 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
     let members = defragment::in_turn(cluster.members.iter().collect());
     let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Nospace);
     let has_alarm = !alarms.is_empty();
-    let found = if has_alarm { "it is" } else { "it is not: this only gives back free space" };
+    let found = if has_alarm { "" } else { "no NOSPACE alarm is active: this only reclaims free space" };
     let checks = vec![
         serving(cluster),
         all_healthy(cluster, true),
         none_defragmenting(cluster),
-        Check::new("the alarm NOSPACE is set", found, has_alarm, Verdict::Warns),
+        Check::new("NOSPACE alarm is active", found, has_alarm, Verdict::Warns),
         room_to_win(cluster),
     ];
     let mut steps = Vec::new();
@@ -30,14 +30,14 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
     steps.extend(defragment::steps(cluster, &members));
     // Only now: etcd gives the pages of a compaction back at a later write, and none is taken before the disarm.
     steps.push(Step {
-        what: "see that every file is below 90% of its quota".into(),
+        what: "verify that every database is below 90% of its quota".into(),
         command: expect_room(cluster, &etcdctl),
         action: Action::ExpectRoom,
     });
     steps.extend(disarm_steps(cluster, &alarms));
     let grant = etcdctl.line(&["lease", "grant", "10"]);
     steps.push(Step {
-        what: "prove that writes are taken: grant and revoke a lease, touch no key".into(),
+        what: "verify that writes succeed: grant and revoke a lease (no key is changed)".into(),
         command: format!(
             "{} \"$({grant} | awk '/granted/ {{print $2}}')\"",
             etcdctl.line(&["lease", "revoke"])
@@ -45,13 +45,13 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
         action: Action::ProveWrite,
     });
     let mut effects = defragment::effects(cluster, &members);
-    effects.push("Every key stays with its present value; older values are gone.".into());
+    effects.push("Every key keeps its current value. Older revisions are discarded.".into());
     Plan {
-        title: "make room, then allow writes again".into(),
+        title: "reclaim space and re-enable writes".into(),
         checks,
         steps,
         effects,
-        undo: "Nothing has to be undone. History that was dropped is in backups only.".into(),
+        undo: "None needed. Compacted history can only be restored from a backup.".into(),
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
@@ -79,30 +79,30 @@ fn history(cluster: &ClusterSnapshot) -> Option<i64> {
 
 /// Whether compaction and defragmentation can help at all. With live data only they cannot.
 pub(crate) fn room_to_win(cluster: &ClusterSnapshot) -> Check {
-    let wanted = "there is room to win";
+    let wanted = "space can be reclaimed";
     let share = |member: &MemberSnapshot| {
         let quota = (*member.db_quota.last()?).max(1) as f64;
         Some((member.label(), *member.db_in_use.last()? as f64 / quota))
     };
     let fullest = cluster.members.iter().filter_map(share).max_by(|a, b| a.1.total_cmp(&b.1));
     let Some((who, share)) = fullest else {
-        return Check::new(wanted, "sizes and quotas are not known", false, Verdict::Warns);
+        return Check::new(wanted, "database sizes and quotas are unknown", false, Verdict::Warns);
     };
     let percent = share * 100.0;
     if share < ROOM_SHARE {
-        let found = format!("{percent:.0}% of the quota is in use at most ({who})");
+        let found = format!("space can be reclaimed: at most {percent:.0}% of the quota is in use ({who})");
         return Check::new(wanted, found, true, Verdict::Blocks);
     }
     match history(cluster) {
         Some(0) => {
             let found = format!(
-                "nothing to win: live data takes {percent:.0}% of the quota of {who}. Delete keys or raise the quota"
+                "no space to reclaim: live data uses {percent:.0}% of the quota on {who}. Delete keys or raise the quota"
             );
             Check::new(wanted, found, false, Verdict::Blocks)
         }
         _ => {
             let found = format!(
-                "{percent:.0}% of the quota of {who} is in use; how much of it is history shows after the compaction"
+                "{percent:.0}% of the quota on {who} is in use; compaction may not free enough"
             );
             Check::new(wanted, found, false, Verdict::Warns)
         }
@@ -124,12 +124,12 @@ pub(super) fn cure_corruption(
     plan.steps.extend(disarm_steps(cluster, &alarms));
     let n_voters = cluster.members.iter().filter(|member| !member.is_learner).count();
     let found = match n_voters >= 3 {
-        true => format!("{n_voters} voters can tell"),
-        false => "two members that differ cannot tell who is right: restore a backup".into(),
+        true => format!("{n_voters} voters are enough to identify the corrupt member"),
+        false => "fewer than three voters cannot identify the corrupt member: restore a backup".into(),
     };
-    plan.checks.push(Check::new("a majority can agree", found, n_voters >= 3, Verdict::Blocks));
+    plan.checks.push(Check::new("enough voters to identify the corrupt member", found, n_voters >= 3, Verdict::Blocks));
     let label = cluster.member(odd).map_or_else(|| odd.to_string(), MemberSnapshot::label);
-    plan.title = format!("replace {label}, whose data differ, then end the alarm");
-    plan.effects.push("Until the alarm ends, writes are refused.".into());
+    plan.title = format!("replace corrupt member {label} and disarm the alarm");
+    plan.effects.push("Writes are rejected until the alarm is disarmed.".into());
     plan
 }

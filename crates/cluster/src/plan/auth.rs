@@ -35,20 +35,20 @@ pub(super) fn title(change: &AccountChange) -> String {
     match change {
         C::AddUser { user, password: Some(_) } => format!("add user {user}"),
         C::AddUser { user, password: None } => {
-            format!("add user {user}, who logs in by certificate only")
+            format!("add user {user} without a password (certificate authentication only)")
         }
         C::ChangePassword { user, .. } => format!("change the password of {user}"),
         C::RemoveUser { user } => format!("delete user {user}"),
-        C::GrantRole { user, role } => format!("give role {role} to {user}"),
-        C::RevokeRole { user, role } => format!("take role {role} from {user}"),
+        C::GrantRole { user, role } => format!("grant role {role} to {user}"),
+        C::RevokeRole { user, role } => format!("revoke role {role} from {user}"),
         C::AddRole { role } => format!("add role {role}"),
         C::RemoveRole { role } => format!("delete role {role}"),
-        C::Grant { role, permission } => format!("let {role} {}", may(permission)),
+        C::Grant { role, permission } => format!("allow role {role} to {}", may(permission)),
         C::Revoke { role, permission } => {
-            format!("take from {role} what it may with {}", keys(permission))
+            format!("revoke the permission of role {role} on {}", keys(permission))
         }
-        C::EnableLogin => "turn authentication on".into(),
-        C::DisableLogin => "turn authentication off".into(),
+        C::EnableLogin => "enable authentication".into(),
+        C::DisableLogin => "disable authentication".into(),
     }
 }
 
@@ -69,7 +69,7 @@ fn keys(permission: &Permission) -> String {
     let key = String::from_utf8_lossy(&permission.key).escape_debug().to_string();
     match permission.reach {
         Reach::One => key,
-        Reach::Prefix => format!("all under {key:?}"),
+        Reach::Prefix => format!("all keys with prefix {key:?}"),
     }
 }
 
@@ -109,28 +109,28 @@ fn words(change: &AccountChange) -> Vec<String> {
 fn meaning(change: &AccountChange) -> (&'static str, &'static str) {
     use AccountChange as C;
     match change {
-        C::AddUser { .. } => ("It may do nothing until it has a role.", "Delete the user."),
+        C::AddUser { .. } => ("The user has no permissions until a role is granted.", "Delete the user."),
         C::ChangePassword { .. } => {
-            ("Programs with the old password are refused at their next login.", "Set the old one.")
+            ("Clients that use the old password fail the next time they authenticate.", "Set the old password again.")
         }
         C::RemoveUser { .. } => (
-            "Programs that log in as this user are refused at once.",
-            "Add it again, with its roles.",
+            "Clients that authenticate as this user are rejected immediately.",
+            "Add the user again and grant its roles.",
         ),
-        C::GrantRole { .. } => ("It holds from the next call on.", "Take the role away."),
-        C::RevokeRole { .. } => ("It holds from the next call on.", "Give the role again."),
-        C::AddRole { .. } => ("It allows nothing until it has a permission.", "Delete the role."),
+        C::GrantRole { .. } => ("Takes effect with the next request.", "Revoke the role."),
+        C::RevokeRole { .. } => ("Takes effect with the next request.", "Grant the role again."),
+        C::AddRole { .. } => ("The role allows nothing until a permission is granted.", "Delete the role."),
         C::RemoveRole { .. } => {
-            ("All users with this role lose what it allows.", "Add it again, with its permissions.")
+            ("All users with this role lose its permissions.", "Add the role again and grant its permissions.")
         }
         C::Grant { .. } => {
-            ("All users with this role may do it at once.", "Revoke the permission.")
+            ("All users with this role gain the permission immediately.", "Revoke the permission.")
         }
-        C::Revoke { .. } => ("All users with this role lose it at once.", "Grant it again."),
+        C::Revoke { .. } => ("All users with this role lose the permission immediately.", "Grant the permission again."),
         C::EnableLogin => (
-            "Every program that does not log in is refused from then on. User root with role root has to exist.",
-            "Turn it off again as root.",
+            "Unauthenticated clients are rejected from now on. The root user must exist and have the root role.",
+            "Disable authentication as root.",
         ),
-        C::DisableLogin => ("Everybody may do everything from then on.", "Turn it on again."),
+        C::DisableLogin => ("Every client has full access from now on.", "Enable authentication again."),
     }
 }

@@ -22,8 +22,8 @@ pub(super) fn quorum(cluster: &ClusterSnapshot) -> Quorum {
 /// Reads get through to a majority.
 pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
     let serves = cluster.is_serving.known() == Some(&true);
-    let found = if serves { "reads get through" } else { "no linearizable read gets through" };
-    Check::new("the cluster serves", found, serves, Verdict::Blocks)
+    let found = if serves { "" } else { "the cluster is not serving linearizable reads" };
+    Check::new("cluster is serving reads", found, serves, Verdict::Blocks)
 }
 
 /// Every member that has been started is well. One that has run out of space still serves reads and takes its turn.
@@ -36,10 +36,10 @@ pub(super) fn all_healthy(cluster: &ClusterSnapshot, with_alarm: bool) -> Check 
     let ill: Vec<String> =
         cluster.members.iter().filter(is_ill).map(MemberSnapshot::label).collect();
     let found = match ill.is_empty() {
-        true => "all are".to_owned(),
-        false => format!("not healthy: {}", ill.join(", ")),
+        true => String::new(),
+        false => format!("unhealthy members: {}", ill.join(", ")),
     };
-    Check::new("every member is healthy", found, ill.is_empty(), Verdict::Blocks)
+    Check::new("all members are healthy", found, ill.is_empty(), Verdict::Blocks)
 }
 
 /// No voter is far behind: with one out of service, the others have to carry on at once.
@@ -51,22 +51,22 @@ pub(super) fn all_close(cluster: &ClusterSnapshot) -> Check {
         })
         .collect();
     let found = match behind.is_empty() {
-        true => "none is".to_owned(),
-        false => format!("behind the leader: {}", behind.join(", ")),
+        true => String::new(),
+        false => format!("voters lag behind the leader: {}", behind.join(", ")),
     };
-    Check::new("no voter is behind", found, behind.is_empty(), Verdict::Blocks)
+    Check::new("no voter is lagging", found, behind.is_empty(), Verdict::Blocks)
 }
 
 /// Nobody else is at it.
 pub(super) fn none_defragmenting(cluster: &ClusterSnapshot) -> Check {
     let busy = cluster.members.iter().find(|m| m.is_defragmenting.known() == Some(&true));
-    let found = busy.map_or("none does".to_owned(), |m| format!("{} is at it", m.label()));
-    Check::new("no other defragmentation runs", found, busy.is_none(), Verdict::Blocks)
+    let found = busy.map(|m| format!("{} is already being defragmented", m.label())).unwrap_or_default();
+    Check::new("no other defragmentation is running", found, busy.is_none(), Verdict::Blocks)
 }
 
 pub(super) fn known(member: Option<&MemberSnapshot>, id: impl std::fmt::Display) -> Check {
-    let found = member.map_or_else(|| format!("{id} is not in the list"), |_| "it is".to_owned());
-    Check::new("the member is in the list", found, member.is_some(), Verdict::Blocks)
+    let found = member.map_or_else(|| format!("{id} is not in the member list"), |_| String::new());
+    Check::new("member is in the member list", found, member.is_some(), Verdict::Blocks)
 }
 
 /// A majority is left when the member is gone.
@@ -76,9 +76,10 @@ pub(super) fn majority_without(
 ) -> Check {
     let after = without(cluster, member);
     let found =
-        format!("{} of {} voters up afterwards, {} needed", after.up, after.voters, after.needed());
+        format!("{} of {} voters will be up, {} needed", after.up, after.voters, after.needed());
     let survives = after.voters > 0 && after.margin().is_some();
-    Check::new("a majority is left", found, survives, Verdict::Blocks)
+    let outcome = if survives { "quorum is kept" } else { "quorum would be lost" };
+    Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
 }
 
 /// The votes when the member is gone.
@@ -94,7 +95,7 @@ pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>
 
 /// A member that does not answer us is given up only if somebody has seen that it is gone.
 pub(super) fn seen_gone(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Check> {
-    let wanted = "it answers, or is seen to be gone";
+    let wanted = "member is responding or confirmed down";
     let check = |found: String, verdict| Some(Check { wanted: wanted.into(), found, verdict });
     match &member.state {
         MemberState::Unreachable { is_heard: true, .. } => {
@@ -102,16 +103,16 @@ pub(super) fn seen_gone(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> O
                 member.peer_reports.iter().find(|word| word.says == crate::model::Hearing::Hears);
             let peer = hears.and_then(|word| cluster.member(word.peer));
             let who = peer.map_or_else(|| "another member".into(), MemberSnapshot::label);
-            check(format!("{who} hears it: only the way from here is cut"), Verdict::Blocks)
+            check(format!("the member is still running: {who} can reach it, only this host cannot"), Verdict::Blocks)
         }
         MemberState::Unreachable { .. } | MemberState::Silent { .. } | MemberState::NotAsked => {
-            check("nobody can tell whether it lives".into(), Verdict::Blocks)
+            check("cannot determine whether the member is still running".into(), Verdict::Blocks)
         }
         MemberState::Lost { .. } => {
-            check("nobody saw it die: look at the machine first".into(), Verdict::Warns)
+            check("the member is unreachable but not confirmed down: check its host first".into(), Verdict::Warns)
         }
         MemberState::Dead { .. } | MemberState::Hung { .. } => {
-            check(format!("it is {}", member.state.word()), Verdict::Holds)
+            check(format!("member is confirmed down ({})", member.state.word()), Verdict::Holds)
         }
         MemberState::Well
         | MemberState::NeverStarted
@@ -127,11 +128,11 @@ pub(super) fn no_voter_down(cluster: &ClusterSnapshot) -> Check {
         .collect();
     let names: Vec<String> = down.iter().map(|member| member.label()).collect();
     let found = match down.first() {
-        None => "none is".to_owned(),
+        None => String::new(),
         Some(_) if down.iter().all(|member| member.state.may_be_given_up()) => {
-            format!("{}: remove the dead member first, then add", names.join(", "))
+            format!("voters are down ({}): remove them before adding a member", names.join(", "))
         }
-        Some(_) => format!("{}: nobody can tell whether it lives", names.join(", ")),
+        Some(_) => format!("cannot determine whether these voters are running: {}", names.join(", ")),
     };
     Check::new("no voter is down", found, down.is_empty(), Verdict::Blocks)
 }
@@ -141,23 +142,23 @@ pub(super) fn new_peer_urls(cluster: &ClusterSnapshot, peer_urls: &[String]) -> 
         |member: &&MemberSnapshot| member.peer_urls.iter().any(|url| peer_urls.contains(url));
     let taken = cluster.members.iter().find(has_one);
     let found =
-        taken.map_or("they are".to_owned(), |member| format!("{} has one of them", member.label()));
-    Check::new("the peer URLs are new", found, taken.is_none(), Verdict::Blocks)
+        taken.map(|member| format!("{} already uses one of the peer URLs", member.label())).unwrap_or_default();
+    Check::new("peer URLs are not in use", found, taken.is_none(), Verdict::Blocks)
 }
 
 pub(super) fn one_change_at_a_time(cluster: &ClusterSnapshot) -> Check {
     let waiting = cluster.members.iter().filter(|m| m.state == MemberState::NeverStarted);
     let waiting: Vec<String> = waiting.map(|member| member.id.to_string()).collect();
     let found = match waiting.is_empty() {
-        true => "nobody has yet to start".to_owned(),
-        false => format!("added and never started: {}", waiting.join(", ")),
+        true => String::new(),
+        false => format!("an added member has not started yet: {}", waiting.join(", ")),
     };
-    Check::new("one change at a time", found, waiting.is_empty(), Verdict::Blocks)
+    Check::new("no other membership change is pending", found, waiting.is_empty(), Verdict::Blocks)
 }
 
 /// All members are below the share of their quota from which the alarm would be back at once.
 pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
-    let wanted = "every file is below 90% of its quota";
+    let wanted = "every database is below 90% of its quota";
     let share = |member: &MemberSnapshot| {
         Some(*member.db_size.known()? as f64 / (*member.db_quota.last()?).max(1) as f64)
     };
@@ -169,15 +170,15 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
         .map(|(member, share)| format!("{} {:.0}%", member.label(), share * 100.0))
         .collect();
     if !full.is_empty() {
-        let found = format!("{}: delete keys or raise the quota", full.join(", "));
+        let found = format!("too close to the quota ({}): delete keys or raise the quota", full.join(", "));
         return Check::new(wanted, found, false, Verdict::Blocks);
     }
     match shares.clone().find(|(_, share)| share.is_none()) {
         Some((member, _)) => {
-            let found = format!("the size or quota of {} is not known", member.label());
+            let found = format!("database size or quota of {} is unknown", member.label());
             Check::new(wanted, found, false, Verdict::Warns)
         }
-        None => Check::new(wanted, "all are", true, Verdict::Blocks),
+        None => Check::new(wanted, "", true, Verdict::Blocks),
     }
 }
 
@@ -188,23 +189,27 @@ pub(super) fn leads(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
         && leader
             .and_then(|leader| leader.endpoint.as_deref())
             .is_some_and(|own| super::defragment::bare(own) == super::defragment::bare(endpoint));
-    let found = leader.map_or("it is not".to_owned(), MemberSnapshot::label);
-    Check::new("the leader is known", found, holds, Verdict::Blocks)
+    let found = match leader {
+    Some(leader) if holds => format!("current leader is {}", leader.label()),
+    Some(leader) => format!("leader {} is not at the planned endpoint", leader.label()),
+    None => "the leader is unknown".to_owned(),
+    };
+    Check::new("leader is known", found, holds, Verdict::Blocks)
 }
 
 /// The member can take over: it votes, answers and is not far behind.
 pub(super) fn can_lead(target: Option<&MemberSnapshot>) -> Check {
     let (found, holds) = match target {
-        Some(target) if target.is_learner => ("it has no vote", false),
-        Some(target) if !target.state.is_reached() => ("it does not", false),
+        Some(target) if target.is_learner => ("the target is a learner and cannot lead", false),
+        Some(target) if !target.state.is_reached() => ("the target is not responding", false),
         Some(target) if target.lag.known().is_some_and(|lag| *lag > CLOSE_ENOUGH) => {
-            ("it does, but is far behind: it would lead late", false)
+            ("the target is too far behind the leader", false)
         }
         Some(target) if target.role.known() == Some(&Role::Leaderless) => {
-            ("it knows no leader", false)
+            ("the target has no leader", false)
         }
-        Some(_) => ("it does", true),
-        None => ("it does not", false),
+        Some(_) => ("", true),
+        None => ("the target is not in the member list", false),
     };
-    Check::new("the target votes and answers", found, holds, Verdict::Blocks)
+    Check::new("target is a responding voter", found, holds, Verdict::Blocks)
 }

@@ -93,10 +93,10 @@ fn elsewhere(before: &[&str], start: &str, after: &[&str]) -> String {
     let quiet =
         |lines: &[&str]| lines.iter().map(|line| format!("\n#   {line}")).collect::<String>();
     let mut text = script(before);
-    text.push_str("\n# On the new member's machine:");
+    text.push_str("\n# On the new member's host:");
     text.push_str(&quiet(&[start]));
     if !after.is_empty() {
-        text.push_str("\n# When it runs:");
+        text.push_str("\n# Once it is running:");
         text.push_str(&quiet(after));
     }
     text.trim_start().to_owned()
@@ -213,7 +213,7 @@ mod tests {
         assert!(super::script(&["printf x | a --user=x"]).starts_with("(printf 'Password"));
         assert_eq!(super::script(&["a", "b"]), "a &&\nb");
         let expected =
-            "a\n# On the new member's machine:\n#   quorate-server b\n# When it runs:\n#   c";
+            "a\n# On the new member's host:\n#   quorate-server b\n# Once it is running:\n#   c";
         assert_eq!(super::script(&["a", "quorate-server b", "c"]), expected);
         assert_eq!(super::script(&["etcd b"]), "etcd b");
     }

@@ -18,14 +18,14 @@ pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result
     // A revision that every member has applied.
     let revision = cluster.members.iter().filter_map(|m| m.revision.known().copied()).min();
     let Some(revision) = revision else {
-        return Err(StepError::Refused("no member answers".into()));
+        return Err(StepError::Refused("no member is responding".into()));
     };
     let asked = cluster.members.iter().map(|member| hash(runner, member, revision));
     let answers = join_all(asked).await;
     let silent: Vec<&str> =
         answers.iter().filter(|(_, _, hash)| hash.is_none()).map(|(name, ..)| &**name).collect();
     if !silent.is_empty() {
-        let text = format!("{} did not tell its hash", silent.join(", "));
+        let text = format!("no hash received from {}", silent.join(", "));
         return Err(StepError::Refused(text));
     }
     let mut groups: BTreeMap<Hash, Vec<(&str, MemberId)>> = BTreeMap::new();
@@ -52,14 +52,14 @@ pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result
             Ok(State::Done(Made::Other(text)))
         }
         (Some(_), [_]) => Err(StepError::Refused(
-            "all members agree: nobody has to be replaced. End the alarm".into(),
+            "all members have the same data, so none needs replacing. Disarm the alarm".into(),
         )),
         _ => {
             let names = |group: &Vec<(&str, MemberId)>| {
                 group.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" and ")
             };
             let parts: Vec<String> = groups.iter().map(names).collect();
-            let text = format!("contents differ at revision {revision}: {}", parts.join(" | "));
+            let text = format!("hashes differ at revision {revision}: {}", parts.join(" | "));
             Err(StepError::Refused(text))
         }
     }

@@ -30,13 +30,13 @@ fn of_chosen(cluster: &ClusterSnapshot, chosen: Vec<&MemberSnapshot>) -> Plan {
     let steps = steps(cluster, &members);
     let title = match steps.as_slice() {
         [step] => step.what.clone(),
-        _ => format!("defragment {} members, one after the other", steps.len()),
+        _ => format!("defragment {} members, one at a time", steps.len()),
     };
     Plan {
         title,
         checks: checks(cluster, &members, n_learners),
         effects: effects(cluster, &members),
-        undo: "Nothing has to be undone: no key changes.".to_owned(),
+        undo: "None needed: no keys are changed.".to_owned(),
         steps,
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
@@ -68,7 +68,7 @@ fn step(etcdctl: &Etcdctl<'_>, member: &MemberSnapshot) -> Option<Step> {
     let role = member.role.last().map_or("unknown role", |role| role.word());
     let mut what = format!("defragment {} ({role})", member.label());
     if let Some(free) = free_share(member) {
-        what.push_str(&format!(", {:.0}% of its file is free", free * 100.0));
+        what.push_str(&format!(", {:.0}% free space", free * 100.0));
     }
     let command = etcdctl.at(&endpoint, &["defrag"]);
     Some(Step { what, command, action: Action::Defragment { endpoint } })
@@ -86,22 +86,22 @@ fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: us
         all_close(cluster),
         none_defragmenting(cluster),
         Check::new(
-            "at least one member to defragment",
-            format!("{} voting members chosen", members.len()),
+            "at least one voting member is selected",
+            format!("voting members selected: {}", members.len()),
             !members.is_empty(),
             Verdict::Blocks,
         ),
     ];
     if n_learners > 0 {
         let found = match n_learners {
-            1 => "the learner is left out: it is copied from the leader".to_owned(),
-            _ => format!("{n_learners} learners are left out: they are copied from the leader"),
+            1 => "the learner is skipped: it gets its data from the leader".to_owned(),
+            _ => format!("{n_learners} learners are skipped: they get their data from the leader"),
         };
-        checks.push(Check::new("no learner among them", found, false, Verdict::Warns));
+        checks.push(Check::new("no learner is selected", found, false, Verdict::Warns));
     }
     let is_worth_it = members.iter().any(|member| free_share(member).unwrap_or(1.0) >= WORTH_IT);
-    let found = if is_worth_it { "there is" } else { "less than 10% of each file is free" };
-    checks.push(Check::new("space to win", found, is_worth_it, Verdict::Warns));
+    let found = if is_worth_it { "" } else { "less than 10% of each database is free space" };
+    checks.push(Check::new("there is free space to reclaim", found, is_worth_it, Verdict::Warns));
     checks
 }
 
@@ -110,16 +110,16 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
     let quorum = quorum(cluster);
     let spare = quorum.up.saturating_sub(1).checked_sub(quorum.needed());
     let meanwhile = match spare {
-        Some(spare) => format!("{spare} more may be lost meanwhile"),
-        None => "writes wait meanwhile".to_owned(),
+        Some(spare) => format!("{spare} more can fail during each step"),
+        None => "writes stall during each step".to_owned(),
     };
     let go_on = |member: &&MemberSnapshot| {
         member.program.last().is_some_and(|program| program == "quorate-server")
     };
     let mut effects = match members.iter().all(go_on) {
-        true => vec!["Members of Quorate serve while they are defragmented.".to_owned()],
+        true => vec!["Quorate members keep serving while they are defragmented.".to_owned()],
         false => vec![
-            "A member of etcd answers nothing while it is defragmented; a member of Quorate goes on."
+            "An etcd member blocks all requests while it is defragmented; a Quorate member keeps serving."
                 .to_owned(),
             format!(
                 "{} of {} voters are alive, {} needed: {meanwhile}.",
@@ -131,7 +131,7 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
     };
     if members.iter().any(|member| member.role.last() == Some(&Role::Leader)) {
         effects.push(
-            "The leader comes last. If it takes longer than the election timeout, another member leads afterwards."
+            "The leader goes last. If that takes longer than the election timeout, another member becomes leader."
                 .to_owned(),
         );
     }
@@ -163,7 +163,7 @@ mod tests {
         assert!(plan.is_blocked());
         let error = plan.confirm().unwrap_err();
         assert!(error.changed_nothing());
-        let text = "this has to hold first: every member is healthy (not healthy: n3). Nothing was changed.";
+        let text = "plan blocked: unhealthy members: n3. Nothing was changed.";
         assert_eq!(error.to_string(), text);
     }
 

@@ -47,19 +47,19 @@ impl std::fmt::Display for Made {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Defragmented(Some(before), Some(after)) if before > after => {
-                write!(out, "{} MiB became {} MiB", before >> 20, after >> 20)
+                write!(out, "reduced from {} MiB to {} MiB", before >> 20, after >> 20)
             }
             Self::Defragmented(_, Some(after)) => {
-                write!(out, "{} MiB, no smaller than before: all of it is in use", after >> 20)
+                write!(out, "still {} MiB: all of it is in use", after >> 20)
             }
             Self::Defragmented(_, None) => out.write_str("defragmented"),
-            Self::LeaderMoved(_) => out.write_str("the leadership has moved"),
+            Self::LeaderMoved(_) => out.write_str("leadership transferred"),
             Self::Added(answer) => {
                 let id = answer.member.as_ref().map_or(0, |member| member.id);
                 write!(out, "added as {id:x}")
             }
             Self::Removed(_) => out.write_str("removed"),
-            Self::Promoted(_) => out.write_str("it votes"),
+            Self::Promoted(_) => out.write_str("promoted"),
             Self::Written { text, .. } | Self::Other(text) => out.write_str(text),
         }
     }
@@ -123,18 +123,18 @@ pub(super) async fn make(
         Action::PromoteMember { id } => Ok(Made::Promoted(promote(client, id.0).await?)),
         Action::UpdatePeerUrls { id, peer_urls } => {
             cluster.member_update(id.0, peer_urls.clone()).await?;
-            other("the others know the new URLs")
+            other("peer URLs updated")
         }
         Action::Compact { revision } => {
             let request = pb::CompactionRequest { revision: *revision, physical: true };
             client.with_timeout(None).kv().compact(request).await?;
-            other("history is dropped")
+            other("compacted")
         }
         Action::Disarm { member, alarm } => disarm(client, member.0, alarm).await,
         Action::ProveWrite => {
             let lease = client.lease().grant(PROOF_TTL_S, 0).await?.id;
             client.lease().revoke(lease).await?;
-            other("writes are taken")
+            other("writes succeed")
         }
         Action::SaveSnapshot { endpoint, file } => {
             files::save_snapshot(client, endpoint, file, say).await.map(Made::Other)
@@ -153,7 +153,7 @@ pub(super) async fn make(
         | Action::WaitForLog { .. }
         | Action::ExpectRoom
         | Action::CompareContents { .. } => {
-            Err(StepError::Refused("this step needs a look at the cluster".into()))
+            Err(StepError::Refused("this step needs a cluster snapshot".into()))
         }
     }
 }
@@ -162,11 +162,11 @@ pub(super) async fn make(
 async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<Made, StepError> {
     let there = client.lease().time_to_live(lease, true).await?.keys.len();
     if there as u64 > n_keys {
-        let why = format!("{there} keys hang on it by now, not {n_keys}: look again");
+        let why = format!("the lease now has {there} keys, not {n_keys}: review it again");
         return Err(StepError::Refused(format!("{why}. Nothing was deleted")));
     }
     client.lease().revoke(lease).await?;
-    Ok(Made::Other("the lease is gone".to_owned()))
+    Ok(Made::Other("lease revoked".to_owned()))
 }
 
 /// The bytes of a member's file, if it tells them at once.
@@ -180,11 +180,11 @@ async fn disarm(client: &Client, member_id: u64, alarm: &AlarmKind) -> Result<Ma
         AlarmKind::Nospace => pb::AlarmType::Nospace,
         AlarmKind::Corrupt => pb::AlarmType::Corrupt,
         AlarmKind::Other(word) => {
-            return Err(StepError::Refused(format!("{word} is no alarm that can be ended")));
+            return Err(StepError::Refused(format!("cannot disarm unknown alarm {word}")));
         }
     };
     client.maintenance().alarm_disarm(pb::AlarmMember { member_id, alarm: alarm as i32 }).await?;
-    Ok(Made::Other("the alarm is off".into()))
+    Ok(Made::Other("alarm disarmed".into()))
 }
 
 /// Long enough to be revoked by us, short enough to be forgotten without us.
@@ -320,7 +320,7 @@ async fn transact(
     if answer.succeeded {
         return Ok(answer);
     }
-    Err(StepError::Refused("somebody has changed it since it was read. Nothing was written".into()))
+    Err(StepError::Refused("another client changed the data since it was read. Nothing was written".into()))
 }
 
 async fn account(client: &Client, change: &AccountChange) -> Result<Made, StepError> {

@@ -25,7 +25,7 @@ pub(super) fn put(
     let size = several(value.len() as u64, "byte");
     let what = match read_at {
         0 => format!("create {name}, {size}"),
-        _ => format!("write {name}, {size}, if it still is of revision {read_at}"),
+        _ => format!("write {name}, {size}, if unchanged since revision {read_at}"),
     };
     // An existing key keeps its lease.
     let keep = match (read_at, lease) {
@@ -43,13 +43,13 @@ pub(super) fn put(
     let checks = vec![
         serving(cluster),
         takes_writes(cluster),
-        Check::new("the key has a name", "it has", !key.is_empty(), Verdict::Blocks),
+        Check::new("key is not empty", if key.is_empty() { "the key is empty" } else { "" }, !key.is_empty(), Verdict::Blocks),
     ];
     let undo = match read_at {
-        0 => "Deleting the key takes it back.",
-        _ => "The value replaced can be put back, and is in the history until the next compaction.",
+        0 => "Delete the key.",
+        _ => "Put the previous value back. It stays in the history until the next compaction.",
     };
-    let plan = of_one(cluster, step, checks, &["Watchers see the change at once."], undo);
+    let plan = of_one(cluster, step, checks, &["Watchers see the change immediately."], undo);
     Plan { confirmation: tier(key, 1), ..plan }
 }
 
@@ -72,7 +72,7 @@ pub(super) fn delete(
         Reach::Prefix => {
             let file = PathBuf::from(format!("deleted-{}.json", cluster.at.as_second()));
             steps.push(Step {
-                what: format!("save them to {}, which only you may read", file.display()),
+                what: format!("save the keys to {} (readable only by you)", file.display()),
                 command: format!(
                     "(umask 077; {} >{})",
                     etcdctl.line(&["get", "--prefix", "-w", "json", "--", &text]),
@@ -83,9 +83,9 @@ pub(super) fn delete(
             let keys = match (key, n_keys) {
                 (b"", 1) => "the only key".to_owned(),
                 (b"", _) => format!("ALL {n_keys} keys of the cluster"),
-                _ => format!("{} that begin with {name}", several(n_keys, "key")),
+                _ => format!("{} with prefix {name}", several(n_keys, "key")),
             };
-            let what = format!("delete {keys}, if none is newer than {read_at}");
+            let what = format!("delete {keys}, if unchanged since revision {read_at}");
             (what, delete_unchanged(&etcdctl, &text, read_at))
         }
     };
@@ -94,11 +94,11 @@ pub(super) fn delete(
         command,
         action: Action::Delete { key: key.to_vec(), reach, read_at },
     });
-    let n_found = format!("{n_keys}");
-    let mut effects = vec!["Watchers see the deletion at once.".to_owned()];
+    let n_found = format!("keys to delete: {n_keys}");
+    let mut effects = vec!["Watchers see the deletion immediately.".to_owned()];
     if reach == Reach::Prefix && !key.is_empty() && !key.ends_with(b"/") {
         effects.push(format!(
-            "{name}-more begins with {name} too: for what lies below it say {name}/"
+            "The prefix {name} also matches keys such as {name}-more. To delete only its children, use {name}/"
         ));
     }
     Plan {
@@ -110,9 +110,9 @@ pub(super) fn delete(
         steps,
         effects,
         undo: match reach {
-            Reach::One => "Put the old value back, from the history until the next compaction.",
+            Reach::One => "Put the previous value back. It stays in the history until the next compaction.",
             Reach::Prefix => {
-                "Put the old values back: `quoratectl put-back FILE` writes what the file has, where no key has come since."
+                "`quoratectl put-back FILE` restores the saved keys, except those that were recreated since."
             }
         }
         .into(),
@@ -138,13 +138,13 @@ fn delete_unchanged(etcdctl: &Etcdctl<'_>, prefix: &str, read_at: i64) -> String
 pub(super) fn revoke_lease(cluster: &ClusterSnapshot, lease: i64, n_keys: u64) -> Plan {
     let id = format!("{lease:x}");
     let step = Step {
-        what: format!("revoke lease {id}, which deletes its {}", several(n_keys, "key")),
+        what: format!("revoke lease {id} and delete its {}", several(n_keys, "key")),
         command: Etcdctl::of(cluster).line(&["lease", "revoke", &id]),
         action: Action::RevokeLease { lease, n_keys },
     };
     let undo =
-        "A lease cannot be taken back; its keys are in the history until the next compaction.";
-    let effect = "Whoever holds the lease learns it at the next renewal.";
+        "A revoked lease cannot be restored. Its keys stay in the history until the next compaction.";
+    let effect = "The lease holder finds out at its next keep-alive.";
     let plan = of_one(cluster, step, vec![serving(cluster)], &[effect], undo);
     let confirmation = if n_keys == 0 { Confirmation::Simple } else { Confirmation::Typed };
     Plan { confirmation, ..plan }
@@ -161,8 +161,8 @@ fn takes_writes(cluster: &ClusterSnapshot) -> Check {
     let alarm = cluster.alarms.last().and_then(|alarms| {
         alarms.iter().find(|a| matches!(a.kind, AlarmKind::Nospace | AlarmKind::Corrupt))
     });
-    let found = alarm.map_or("they are".into(), |alarm| format!("alarm {}", alarm.kind.word()));
-    Check::new("writes are taken", found, alarm.is_none(), Verdict::Blocks)
+    let found = alarm.map(|alarm| format!("alarm {} blocks writes", alarm.kind.word())).unwrap_or_default();
+    Check::new("cluster accepts writes", found, alarm.is_none(), Verdict::Blocks)
 }
 
 /// `--` before words that `etcdctl` would take for flags.

@@ -26,21 +26,21 @@ pub fn add(
         one_change_at_a_time(cluster),
     ];
     if !is_learner {
-        let found = "a learner catches up without a vote and is promoted afterwards";
-        checks.push(Check::new("it comes as a learner", found, false, Verdict::Warns));
+        let found = "the member votes immediately: it is safer to add a learner and promote it once it has caught up";
+        checks.push(Check::new("member joins as a learner", found, false, Verdict::Warns));
     }
     let after = Quorum { voters: before.voters + usize::from(!is_learner), up: before.up };
     if after.margin().is_none() {
         let found = format!(
-            "{} of {} voters are up until the new one starts, {} needed: have it ready to start",
+            "quorum is lost until the new member starts ({} of {} voters up, {} needed): have it ready to start",
             after.up,
             after.voters,
             after.needed()
         );
-        checks.push(Check::new("a majority while it starts", found, false, Verdict::Warns));
+        checks.push(Check::new("quorum is kept while the member starts", found, false, Verdict::Warns));
     }
     let step = add_step(cluster, name, peer_urls, is_learner);
-    of_one(cluster, step, checks, &[&majorities(before, after)], "Remove the new member by its id.")
+    of_one(cluster, step, checks, &[&majorities(before, after)], "Remove the new member by its ID.")
 }
 
 /// The step that adds a member called `name`.
@@ -68,17 +68,17 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let (before, after) = (quorum(cluster), without(cluster, member));
     let mut checks = remove_checks(cluster, id);
     if before.voters == 2 && member.is_some_and(|member| !member.is_learner) {
-        let found = "it has two: from then on one member decides alone, and nothing is left when it is lost";
-        let wanted = "the cluster has more than two voters";
+        let found = "only one voter will remain: if it is lost, so is the data";
+        let wanted = "cluster has more than two voters";
         checks.push(Check::new(wanted, found, false, Verdict::Warns));
     }
     if member.and_then(|member| member.role.last()) == Some(&Role::Leader) {
-        let found = "it is: move the leader first to spare clients an election";
-        checks.push(Check::new("it is not the leader", found, false, Verdict::Warns));
+        let found = "the member is the leader: transfer leadership first to avoid an election";
+        checks.push(Check::new("member is not the leader", found, false, Verdict::Warns));
     }
     let effects =
-        [&majorities(before, after), "The id can never come back; the member's process stops."];
-    let undo = "Add a new member, with an empty data directory.";
+        [&majorities(before, after), "The member's process exits, and its ID can never rejoin."];
+    let undo = "Add a new member with an empty data directory.";
     let plan = of_one(cluster, remove_step(cluster, id), checks, &effects, undo);
     Plan { confirmation: Confirmation::Typed, ..plan }
 }
@@ -112,14 +112,14 @@ pub(super) fn update_peer_urls(
     let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
     let is_new = member.is_some_and(|member| member.peer_urls != peer_urls);
     let taken_by = taken
-        .map_or("nobody else has them".to_owned(), |m| format!("{} has one of them", m.label()));
+        .map(|m| format!("{} already uses one of the peer URLs", m.label())).unwrap_or_default();
     let checks = vec![
         serving(cluster),
         known(member, id),
-        Check::new("the peer URLs are free", taken_by, taken.is_none(), Verdict::Blocks),
+        Check::new("peer URLs are not in use", taken_by, taken.is_none(), Verdict::Blocks),
         Check::new(
-            "they differ from the present ones",
-            if is_new { "they do" } else { "they are the present ones" },
+            "peer URLs differ from the current ones",
+            if is_new { "" } else { "the peer URLs are unchanged" },
             is_new,
             Verdict::Warns,
         ),
@@ -129,12 +129,12 @@ pub(super) fn update_peer_urls(
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
     let (id_text, flag) = (id.to_string(), format!("--peer-urls={urls}"));
     let step = Step {
-        what: format!("tell the others that {label} is found at {urls}"),
+        what: format!("set the peer URLs of {label} to {urls}"),
         command: Etcdctl::of(cluster).line(&["member", "update", &id_text, &flag]),
         action: Action::UpdatePeerUrls { id, peer_urls: peer_urls.to_vec() },
     };
-    let effect = "The others connect to the new URLs at once. The member has to listen there: restart it with them.";
-    of_one(cluster, step, checks, &[effect], &format!("Set the old ones again: {old}"))
+    let effect = "The other members connect to the new URLs immediately. Restart the member so that it listens on them.";
+    of_one(cluster, step, checks, &[effect], &format!("Set the previous peer URLs again: {old}"))
 }
 
 /// Gives a learner its vote.
@@ -149,32 +149,32 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
         serving(cluster),
         known(member, id),
         Check::new(
-            "it is a learner",
-            if is_learner { "it is" } else { "it has a vote already" },
+            "member is a learner",
+            if is_learner { "" } else { "the member is already a voter" },
             is_learner,
             Verdict::Blocks,
         ),
         Check::new(
-            "it answers",
-            if member.is_some_and(|m| m.state.is_reached()) { "it does" } else { "it does not" },
+            "learner is responding",
+            if member.is_some_and(|m| m.state.is_reached()) { "" } else { "the learner is not responding" },
             member.is_some_and(|member| member.state.is_reached()),
             Verdict::Blocks,
         ),
         Check::new(
-            "it has caught up with the leader",
-            share.map_or("its log is not known".to_owned(), |share| {
-                format!("it has {:.0}% of the leader's log, 90% needed", share * 100.0)
+            "learner has caught up with the leader",
+            share.map_or("the learner's replication progress is unknown".to_owned(), |share| {
+                format!("learner has {:.0}% of the leader's log, 90% needed", share * 100.0)
             }),
             share.is_some_and(|share| share >= READY_SHARE),
             if share.is_some() { Verdict::Blocks } else { Verdict::Warns },
         ),
     ];
     let step = Step {
-        what: format!("give learner {label} ({id}) its vote"),
+        what: format!("promote learner {label} ({id})"),
         command: Etcdctl::of(cluster).line(&["member", "promote", &id.to_string()]),
         action: Action::PromoteMember { id },
     };
-    let undo = "A vote cannot be taken back: remove the member, then add it as a learner.";
+    let undo = "A voter cannot be demoted. Remove the member, then add it again as a learner.";
     of_one(cluster, step, checks, &[&majorities(before, after)], undo)
 }
 
@@ -192,19 +192,19 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
         known(target, to),
         can_lead(target),
         Check::new(
-            "the target does not lead already",
-            if is_other { "it does not" } else { "it does" },
+            "target is not already the leader",
+            if is_other { "" } else { "the target is already the leader" },
             is_other,
             Verdict::Warns,
         ),
     ];
     let step = Step {
-        what: format!("move the leadership to {label} ({to})"),
+        what: format!("transfer leadership to {label} ({to})"),
         command: Etcdctl::of(cluster).at(&endpoint, &["move-leader", &to.to_string()]),
         action: Action::MoveLeader { endpoint, to },
     };
-    let effect = "Writes wait for some milliseconds while the leadership moves.";
-    of_one(cluster, step, checks, &[effect], "Move the leadership back.")
+    let effect = "Writes pause for a few milliseconds during the transfer.";
+    of_one(cluster, step, checks, &[effect], "Transfer leadership back.")
 }
 
 /// A plan of one step, by which it is called.
@@ -240,11 +240,11 @@ pub(super) fn ready_share(
 /// What a change of the votes means, a sentence.
 pub(super) fn majorities(before: Quorum, after: Quorum) -> String {
     let spare = |quorum: Quorum| match quorum.margin() {
-        Some(margin) => format!("{margin} more may be lost"),
-        None => "no majority".to_owned(),
+        Some(margin) => format!("can lose {margin}"),
+        None => "no quorum".to_owned(),
     };
     format!(
-        "Majority: {} of {} voters now ({}), {} of {} afterwards ({}).",
+        "Quorum: {} of {} voters now ({}), {} of {} afterwards ({}).",
         before.needed(),
         before.voters,
         spare(before),
@@ -271,7 +271,7 @@ mod tests {
         let mut cluster = samples::healthy();
         samples::take_down(&mut cluster.members[1], Duration::from_secs(9));
         let plan = add(&cluster, "n9", vec!["http://10.0.0.9:2380".to_owned()], true);
-        assert_eq!(found(&plan, Verdict::Blocks), ["n2: remove the dead member first, then add"]);
+        assert_eq!(found(&plan, Verdict::Blocks), ["voters are down (n2): remove them before adding a member"]);
         let dead = remove(&cluster, cluster.members[1].id);
         assert!(!dead.is_blocked(), "{dead:?}");
     }
@@ -285,12 +285,12 @@ mod tests {
         assert_eq!(
             learner.effects,
             [
-                "Majority: 2 of 3 voters now (1 more may be lost), 2 of 3 afterwards (1 more may be lost)."
+                "Quorum: 2 of 3 voters now (can lose 1), 2 of 3 afterwards (can lose 1)."
             ]
         );
         let voter = add(&samples::healthy(), "n9", urls(), false);
         assert_eq!(found(&voter, Verdict::Warns).len(), 1);
-        assert!(voter.effects[0].ends_with("3 of 4 afterwards (0 more may be lost)."));
+        assert!(voter.effects[0].ends_with("3 of 4 afterwards (can lose 0)."));
     }
 
     /// Taking a healthy member away from two that are left of three would end the majority.
@@ -299,7 +299,7 @@ mod tests {
         let mut cluster = samples::healthy();
         samples::take_down(&mut cluster.members[2], Duration::from_secs(9));
         let plan = remove(&cluster, cluster.members[1].id);
-        assert_eq!(found(&plan, Verdict::Blocks), ["1 of 2 voters up afterwards, 2 needed"]);
+        assert_eq!(found(&plan, Verdict::Blocks), ["quorum would be lost: 1 of 2 voters will be up, 2 needed"]);
     }
 
     /// A learner is promoted when it has nine tenths of the leader's log, and not before.
@@ -311,7 +311,7 @@ mod tests {
         cluster.members[2].commit_index = Value::Known(leader / 2);
         let id = cluster.members[2].id;
         let plan = promote(&cluster, id);
-        assert_eq!(found(&plan, Verdict::Blocks), ["it has 50% of the leader's log, 90% needed"]);
+        assert_eq!(found(&plan, Verdict::Blocks), ["learner has 50% of the leader's log, 90% needed"]);
         cluster.members[2].commit_index = Value::Known(leader - 1);
         assert!(!promote(&cluster, id).is_blocked());
     }

@@ -42,7 +42,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         }
         Action::PromoteAdded { peer_urls } => vec![
             checks::serving(cluster),
-            checks::known(added(cluster, peer_urls), "the member that was added"),
+            checks::known(added(cluster, peer_urls), "the new member"),
         ],
         Action::UpdatePeerUrls { id, .. } => {
             vec![checks::serving(cluster), checks::known(cluster.member(*id), id)]
@@ -97,6 +97,6 @@ pub(super) fn has_started(member: &MemberSnapshot) -> bool {
 fn answers_at(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
     let member = cluster.members.iter().find(|m| m.endpoint.as_deref() == Some(endpoint));
     let holds = member.is_some_and(|member| member.state.is_reached());
-    let found = if holds { "it does" } else { "nobody answers there" };
-    Check::new("the member answers", found, holds, Verdict::Blocks)
+    let found = if holds { "" } else { "the member is not responding" };
+    Check::new("member is responding", found, holds, Verdict::Blocks)
 }

@@ -23,7 +23,7 @@ pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) 
         checks,
         steps: join_steps(cluster, None, name, peer_urls),
         effects: vec![majorities(before, after)],
-        undo: "Remove the new member by its id; until it is promoted it has no vote.".into(),
+        undo: "Remove the new member by its ID. It does not vote until it is promoted.".into(),
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
@@ -48,38 +48,38 @@ pub(super) fn replace(
     checks.push(is_named(name, peer_urls));
     let lives = member.is_some_and(|member| member.state.is_alive());
     let found = match lives {
-        false => "it is",
+        false => "",
         true => {
-            "it still works: add and promote the new one first (member-add), then remove this one"
+            "the old member is still running: it is safer to add the new one first (member-add), then remove the old one"
         }
     };
-    checks.push(Check::new("the old member is gone", found, !lives, Verdict::Warns));
+    checks.push(Check::new("old member is down", found, !lives, Verdict::Warns));
     let others = cluster.members.iter().filter(|other| other.id != id);
     let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
     let found =
-        taken.map_or("they are".into(), |member| format!("{} has one of them", member.label()));
-    checks.push(Check::new("the peer URLs are free", found, taken.is_none(), Verdict::Blocks));
+        taken.map(|member| format!("{} already uses one of the peer URLs", member.label())).unwrap_or_default();
+    checks.push(Check::new("peer URLs are not in use", found, taken.is_none(), Verdict::Blocks));
     let missing = others.filter(|m| !m.is_learner && !m.state.is_alive());
     let missing: Vec<String> = missing.map(MemberSnapshot::label).collect();
     let found = match missing.is_empty() {
-        true => "they are".to_owned(),
-        false => format!("missing too: {}", missing.join(", ")),
+        true => String::new(),
+        false => format!("other voters are also down: {}", missing.join(", ")),
     };
-    checks.push(Check::new("all others are alive", found, missing.is_empty(), Verdict::Blocks));
+    checks.push(Check::new("all other voters are alive", found, missing.is_empty(), Verdict::Blocks));
     let (before, between) = (quorum(cluster), without(cluster, member));
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
     let mut steps = vec![remove_step(cluster, id)];
     steps.extend(join_steps(cluster, Some(id), name, peer_urls));
     Plan {
-        title: format!("replace {label} by {name}"),
+        title: format!("replace {label} with {name}"),
         checks,
         steps,
         effects: vec![
             majorities(before, between),
-            "The new member counts from its promotion on, when it has the log.".into(),
-            format!("{label} never comes back: its data directory is of no more use."),
+            "The new member counts toward quorum once it has caught up and is promoted.".into(),
+            format!("{label} cannot rejoin, and its data directory becomes unusable."),
         ],
-        undo: "A removed member cannot be taken back; the new one can be removed again.".into(),
+        undo: "A removed member cannot be restored. The new member can be removed again.".into(),
         confirmation: Confirmation::Typed,
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
@@ -88,8 +88,8 @@ pub(super) fn replace(
 
 fn is_named(name: &str, peer_urls: &[String]) -> Check {
     let holds = !name.is_empty() && !peer_urls.is_empty();
-    let found = if holds { "it has" } else { "one of them is missing" };
-    Check::new("the new member has a name and a peer URL", found, holds, Verdict::Blocks)
+    let found = if holds { "" } else { "the new member needs a name and a peer URL" };
+    Check::new("new member has a name and a peer URL", found, holds, Verdict::Blocks)
 }
 
 /// Add, start, catch up, promote. `gone` is the member that was removed before.
@@ -106,21 +106,21 @@ fn join_steps(
     // A member that is removed while it lives ends by itself, but may need a moment to free its port.
     let old = gone.and_then(|gone| cluster.member(gone)).filter(|old| old.state.is_alive());
     let first_stop =
-        old.map_or_else(String::new, |old| format!("see that {} has stopped, ", old.label()));
+        old.map_or_else(String::new, |old| format!("make sure {} has stopped, then ", old.label()));
     vec![
         add_step(cluster, name, urls.clone(), true),
         Step {
-            what: format!("you: {first_stop}start {name} with an empty data directory"),
+            what: format!("manual step: {first_stop}start {name} with an empty data directory"),
             command: start_line(cluster, gone, name, peer_urls),
             action: Action::WaitForStart { peer_urls: urls.clone() },
         },
         Step {
-            what: format!("wait until {name} has the log"),
+            what: format!("wait until {name} has caught up"),
             command: etcdctl.line(&["endpoint", "status", "--cluster", "-w", "table"]),
             action: Action::WaitForLog { peer_urls: urls.clone() },
         },
         Step {
-            what: format!("give {name} its vote"),
+            what: format!("promote {name}"),
             command: format!("{} {id}", etcdctl.line(&["member", "promote"])),
             action: Action::PromoteAdded { peer_urls: urls },
         },

@@ -52,7 +52,7 @@ pub enum PlanError {
         reason: String,
     },
     /// A step failed; those after it were not made.
-    #[error("step {number} ({what}) failed: {cause}. The steps after it were not made.")]
+    #[error("step {number} ({what}) failed: {cause}. The remaining steps were not run.")]
     Failed {
         /// Which step, from 1.
         number: usize,
@@ -180,7 +180,7 @@ impl Runner {
         };
         let mut result = Ok(());
         if self.is_read_only && plan.changes_cluster() {
-            let reason = "read-only: this plan changes the cluster".to_owned();
+            let reason = "this plan changes the cluster, but the session is read-only".to_owned();
             result = Err(PlanError::Blocked { reason });
         }
         for (at, step) in plan.steps.iter().enumerate() {
@@ -337,8 +337,8 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         }
         self.listener.say(Progress::Unknown { step: self.at, text: text.clone() }).await;
         match lost_response::effect(self.runner, &self.step.action).await {
-            Some(true) => (Outcome::Done, format!("{text}; it was done all the same"), failed),
-            Some(false) => (Outcome::NotDone, format!("{text}; it was not done"), failed),
+            Some(true) => (Outcome::Done, format!("{text}; the step took effect anyway"), failed),
+            Some(false) => (Outcome::NotDone, format!("{text}; the step did not take effect"), failed),
             None => (Outcome::Unknown, text, failed),
         }
     }

@@ -19,29 +19,29 @@ pub(super) fn save_snapshot(
     };
     let endpoint = source.and_then(|member| member.endpoint.clone()).unwrap_or_default();
     let answers = source.is_some_and(|member| member.state.is_reached());
-    let label = source.map_or_else(|| "nobody".to_owned(), MemberSnapshot::label);
+    let label = source.map_or_else(|| "(no member)".to_owned(), MemberSnapshot::label);
     let lag = source.and_then(|member| member.lag.known().copied());
     let is_close = lag.is_some_and(|lag| lag < 1_000);
     let how_close = match lag {
-        Some(lag) => format!("{lag} entries behind the leader"),
-        None => "how old its data are is not known".into(),
+        Some(lag) => format!("source is {lag} entries behind the leader"),
+        None => "the source's replication lag is unknown".into(),
     };
     let is_new = !file.exists();
     let path = file.display().to_string();
-    let is_absent = if is_new { "it is" } else { "a file of this name exists and stays" };
+    let is_absent = if is_new { "" } else { "the file already exists and will not be overwritten" };
     let checks = vec![
-        Check::new("a member answers", label.clone(), answers, Verdict::Blocks),
-        Check::new("its data are of now", how_close, is_close, Verdict::Warns),
-        Check::new("the file is new", is_absent, is_new, Verdict::Blocks),
+        Check::new("source is responding", if answers { String::new() } else { format!("source {label} is not responding") }, answers, Verdict::Blocks),
+        Check::new("source is up to date", how_close, is_close, Verdict::Warns),
+        Check::new("file does not exist yet", is_absent, is_new, Verdict::Blocks),
     ];
     let size = source.and_then(|member| member.db_size.last());
     let size = size.map_or_else(String::new, |size| format!(", {} MiB", size >> 20));
     let step = Step {
-        what: format!("save the database of {label} to {path}{size}"),
+        what: format!("save a snapshot of {label} to {path}{size}"),
         command: Etcdctl::of(cluster).at(&endpoint, &["snapshot", "save", &path]),
         action: Action::SaveSnapshot { endpoint, file: file.to_owned() },
     };
-    let effect = "The cluster is only read. The file appears under its name when it is whole and its checksum is right.";
+    let effect = "The cluster is not changed. The file appears only once it is complete and its checksum is verified.";
     of_one(cluster, step, checks, &[effect], "Delete the file.")
 }
 

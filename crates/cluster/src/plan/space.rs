@@ -13,22 +13,23 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
     let before = cluster.members.iter().filter_map(|m| m.compact_revision.last().copied()).max();
     let is_past = now.is_some_and(|now| (1..=now).contains(&to));
     let found = match now {
-        Some(now) => format!("the present one is {now}"),
-        None => "the present one is not known".into(),
+        Some(now) if is_past => format!("revision {to} exists (current revision: {now})"),
+        Some(now) => format!("revision {to} does not exist (current revision: {now})"),
+        None => "the current revision is unknown".into(),
     };
     let is_new = before.is_none_or(|before| to > before);
     let done = match before {
-        Some(before) if !is_new => format!("history up to {before} is gone already"),
-        Some(before) => format!("{} revisions are dropped", to - before.max(1)),
-        None => "how many revisions are dropped is not known".into(),
+        Some(before) if !is_new => format!("already compacted up to revision {before}"),
+        Some(before) => format!("{} revisions will be discarded", to - before.max(1)),
+        None => "an unknown number of revisions will be discarded".into(),
     };
     let checks = vec![
         serving(cluster),
-        Check::new("the revision exists", found, is_past, Verdict::Blocks),
-        Check::new("there is history to drop", done, is_new, Verdict::Blocks),
+        Check::new("revision exists", found, is_past, Verdict::Blocks),
+        Check::new("there is history to compact", done, is_new, Verdict::Blocks),
     ];
-    let effect = "Every key stays with its present value. Older values are gone, and a watch that wants to begin at an older revision is refused.";
-    let undo = "History that was dropped is in backups only.";
+    let effect = "Every key keeps its current value. Older revisions are discarded, and watches that start from one of them fail.";
+    let undo = "Compacted history can only be restored from a backup.";
     of_one(cluster, compact_step(cluster, to), checks, &[effect], undo)
 }
 
@@ -36,7 +37,7 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
 pub(super) fn compact_step(cluster: &ClusterSnapshot, revision: i64) -> Step {
     let words = ["compact", &revision.to_string(), "--physical"];
     Step {
-        what: format!("compact to revision {revision}; present values stay"),
+        what: format!("compact to revision {revision}, keeping current values"),
         command: Etcdctl::of(cluster).line(&words),
         action: Action::Compact { revision },
     }
@@ -46,12 +47,12 @@ pub(super) fn compact_step(cluster: &ClusterSnapshot, revision: i64) -> Step {
 pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Plan {
     let alarms = set(cluster, |alarm| member.is_none_or(|member| member == alarm.member));
     let found = match alarms.is_empty() {
-        true => "none is".to_owned(),
-        false => names(cluster, &alarms),
+        true => "no alarm is active".to_owned(),
+        false => format!("active alarms: {}", names(cluster, &alarms)),
     };
     let mut checks = vec![
         serving(cluster),
-        Check::new("an alarm is set", found, !alarms.is_empty(), Verdict::Blocks),
+        Check::new("an alarm is active", found, !alarms.is_empty(), Verdict::Blocks),
     ];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Nospace) {
         checks.push(below_quota(cluster));
@@ -62,13 +63,13 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
     }
     steps.extend(disarm_steps(cluster, &alarms));
     Plan {
-        title: "end the alarms whose reason is gone".into(),
+        title: "disarm alarms".into(),
         checks,
         steps,
         effects: vec![
-            "Writes are taken again. An alarm whose reason is still there comes back.".into(),
+            "Writes are accepted again. An alarm returns if its cause persists.".into(),
         ],
-        undo: "The servers set an alarm again by themselves.".into(),
+        undo: "None needed: the servers raise an alarm again if its cause persists.".into(),
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
@@ -93,7 +94,7 @@ fn label(cluster: &ClusterSnapshot, id: MemberId) -> String {
 /// A step for each alarm. `etcdctl` has one word for all of them.
 pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<Step> {
     let step = |alarm: &Alarm| Step {
-        what: format!("disarm {} of {}", alarm.kind.word(), label(cluster, alarm.member)),
+        what: format!("disarm {} on {}", alarm.kind.word(), label(cluster, alarm.member)),
         command: Etcdctl::of(cluster).line(&["alarm", "disarm"]),
         action: Action::Disarm { member: alarm.member, alarm: alarm.kind.clone() },
     };
@@ -104,9 +105,9 @@ pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<S
 pub(super) fn compare_step(cluster: &ClusterSnapshot, except: Option<MemberId>) -> Step {
     let what = match except {
         Some(odd) => {
-            format!("compare all contents at one revision: only {} differs", label(cluster, odd))
+            format!("compare hashes at one revision: verify that only {} differs", label(cluster, odd))
         }
-        None => "compare all contents at one revision: they agree".to_owned(),
+        None => "compare hashes at one revision: verify that all members agree".to_owned(),
     };
     let revision = cluster.revision.last().copied().unwrap_or_default().to_string();
     let words = ["endpoint", "hashkv", "--cluster", "--rev", &revision];

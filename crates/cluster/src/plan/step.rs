@@ -62,8 +62,8 @@ impl Plan {
     /// A check forbids it.
     pub fn confirm(self) -> Result<ConfirmedPlan, PlanError> {
         match self.blocking() {
-            Some(Check { wanted, found, .. }) => {
-                let reason = format!("this has to hold first: {wanted} ({found})");
+            Some(Check { found, .. }) => {
+            let reason = format!("plan blocked: {found}");
                 Err(PlanError::Blocked { reason })
             }
             None => Ok(ConfirmedPlan::new(self)),
@@ -91,7 +91,11 @@ impl Check {
         otherwise: Verdict,
     ) -> Check {
         let verdict = if holds { Verdict::Holds } else { otherwise };
-        Check { wanted: wanted.into(), found: found.into(), verdict }
+        let (wanted, mut found): (String, String) = (wanted.into(), found.into());
+        if found.is_empty() {
+        found.clone_from(&wanted);
+        }
+        Check { wanted, found, verdict }
     }
 }
 

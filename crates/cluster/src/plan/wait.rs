@@ -70,21 +70,21 @@ fn look(cluster: &ClusterSnapshot, action: &Action, waited: Duration) -> Result<
     let done = |text: &str| Ok(State::Done(Made::Other(text.to_owned())));
     match action {
         Action::WaitForStart { peer_urls } => match added(cluster, peer_urls) {
-            Some(member) if has_started(member) => done("it has started"),
+            Some(member) if has_started(member) => done("started"),
             Some(_) => Ok(State::ForPerson("start it with an empty data directory".into())),
-            None if cluster.members.is_empty() => Ok(State::Doing("nobody answers".into())),
-            None => Err(StepError::Refused("somebody has removed the new member".into())),
+            None if cluster.members.is_empty() => Ok(State::Doing("no member is responding".into())),
+            None => Err(StepError::Refused("the new member was removed by another client".into())),
         },
         Action::WaitForLog { peer_urls } => {
             let member = added(cluster, peer_urls);
             match ready_share(cluster, member) {
-                Some(share) if share >= READY_SHARE => done("it has the log"),
-                Some(share) => Ok(State::Doing(format!("{:.0}% of the log", share * 100.0))),
+                Some(share) if share >= READY_SHARE => done("caught up"),
+                Some(share) => Ok(State::Doing(format!("{:.0}% of the log replicated", share * 100.0))),
                 // Only the way from here is missing: the leader decides at the promotion.
                 None if member.is_some_and(|member: &MemberSnapshot| member.state.is_alive()) => {
-                    done("it runs; the leader tells whether it has the log")
+                    done("running; the leader checks its progress on promotion")
                 }
-                None => Ok(State::Doing("it does not answer yet".into())),
+                None => Ok(State::Doing("not responding yet".into())),
             }
         }
         _ => {
@@ -114,10 +114,10 @@ async fn promote(
     let list = client.cluster().member_list().await?;
     let is_added = |url: &String| peer_urls.contains(url);
     let Some(member) = list.members.iter().find(|m| m.peer_ur_ls.iter().any(is_added)) else {
-        return Err(StepError::Refused("somebody has removed the new member".into()));
+        return Err(StepError::Refused("the new member was removed by another client".into()));
     };
     if !member.is_learner {
-        return Ok(State::Done(Made::Other("it votes".into())));
+        return Ok(State::Done(Made::Other("promoted".into())));
     }
     match give_vote(client, member.id).await {
         Ok(answer) => Ok(State::Done(Made::Promoted(answer))),

@@ -11,18 +11,18 @@ pub(super) fn change(member: &MemberSnapshot, known: &Known, at: Timestamp) -> (
     let lasted = || in_words(at.duration_since(known.since));
     match &member.state {
         MemberState::Well if known.state == MemberState::NeverStarted => {
-            (Weight::Good, format!("{label} has started for the first time"))
+            (Weight::Good, format!("{label} started for the first time"))
         }
         MemberState::Well => {
             let was = known.state.word();
-            (Weight::Good, format!("{label} is well again after {} ({was})", lasted()))
+            (Weight::Good, format!("{label} recovered after {} (was: {was})", lasted()))
         }
         MemberState::Unreachable { is_heard: true, .. } => {
-            (Weight::Info, format!("{label} cannot be reached from here; the others hear it"))
+            (Weight::Info, format!("{label} is unreachable from here, but its peers can reach it"))
         }
         MemberState::Impaired { .. } => (Weight::Warning, format!("{label}: {word}")),
         MemberState::RefusesUs { refusal, .. } => {
-            (Weight::Warning, format!("{label} refuses us: {}", refusal.word()))
+            (Weight::Warning, format!("cannot access {label}: {}", refusal.word()))
         }
         _ => (Weight::Critical, format!("{label} is {word}")),
     }

@@ -171,7 +171,7 @@ async fn hung_member_delays_nobody() {
         "{longest:?} without fresh figures"
     );
     wait_for(&collector, "the hung member down", |picture| {
-        matches!(&named(picture, &name).health, Health::Down { reason, .. } if reason.contains("no answer within"))
+        matches!(&named(picture, &name).health, Health::Down { reason, .. } if reason.contains("no response within"))
     })
     .await;
     cluster.resume(follower);

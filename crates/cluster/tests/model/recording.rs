@@ -59,7 +59,7 @@ async fn a_session_is_played_again() {
 /// Every line of a release's recording is still understood.
 #[test]
 fn recordings_of_every_release_replay() {
-    let releases = std::fs::read_dir(testbed::repository().join("released")).expect("the releases");
+    let releases = std::fs::read_dir(testbed::repository().join("testing/released")).expect("the releases");
     let paths = releases.map(|release| release.expect("a release").path());
     let recordings = paths.map(|path| path.join("dashboard-recording.gz"));
     // The first release could not record.

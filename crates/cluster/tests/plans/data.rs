@@ -18,7 +18,7 @@ async fn nobodys_value_is_lost() {
         let first = read().await[0].clone();
         assert_eq!(first.value[..], b"one"[..]);
         let (_, refused) = run(&client, &put(value("two"), 0)).await;
-        assert!(refused.expect_err("it exists").to_string().contains("somebody has changed it"));
+        assert!(refused.expect_err("it exists").to_string().contains("another client changed the data"));
         done(&client, &put(value("two"), first.mod_revision)).await;
         let second = read().await[0].clone();
         // The same by hand: the line writes only if the key is as it was read.
@@ -65,7 +65,7 @@ async fn a_prefix_is_deleted() {
         put(&client, "app/new", vec![1]).await.expect("a write");
         let refused = recipe.clone().confirm().expect("all is well").run(&client, |_, _| {}).await;
         let error = refused.expect_err("a key is newer").to_string();
-        assert!(error.contains("somebody"), "{error}");
+        assert!(error.contains("another client changed the data"), "{error}");
         let saved = std::fs::read_to_string(&file).expect("the file is there");
         assert_eq!(saved.lines().count(), 701);
         use std::os::unix::fs::PermissionsExt as _;
@@ -96,7 +96,7 @@ async fn a_lease_is_revoked() {
         client.kv().put(request).await.expect("a write");
         // Somebody has hung a key on it since it was counted.
         let (_, refused) = run(&client, &Act::RevokeLease { lease, n_keys: 0 }).await;
-        assert!(refused.expect_err("one more").to_string().contains("hang on it by now"), "");
+        assert!(refused.expect_err("one more").to_string().contains("the lease now has 1 keys"), "");
         done(&client, &Act::RevokeLease { lease, n_keys: 1 }).await;
         assert!(client.kv().get("k").await.expect("a read").kvs.is_empty());
     }

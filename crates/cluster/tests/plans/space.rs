@@ -157,8 +157,8 @@ async fn nothing_to_win() {
             let alarm = report.findings.into_iter().find(|finding| finding.rule == "alarm");
             let Some(alarm) = alarm else { continue };
             if alarm.remedies.iter().all(|remedy| remedy.act.is_none()) {
-                let refused = plan(&picture, &Act::MakeRoom).confirm().expect_err("nothing to win");
-                assert!(refused.to_string().contains("nothing to win"), "{refused}");
+                let refused = plan(&picture, &Act::MakeRoom).confirm().expect_err("no space to reclaim");
+                assert!(refused.to_string().contains("no space to reclaim"), "{refused}");
                 break alarm;
             }
             if let (_, Err(error)) = run_on(&client, &picture, &Act::MakeRoom).await {

@@ -125,10 +125,10 @@ impl Keys {
             self.root.count().map_or_else(String::new, |n| format!("   {}", several(n, "key")));
         let filter = match self.list.filter.is_empty() {
             true => String::new(),
-            false => format!("   only {:?}", self.list.filter.text()),
+            false => format!("   filter: {:?}", self.list.filter.text()),
         };
         let old = match world.cluster.is_quorum_lost() {
-            true => "   as one member has them: may be old",
+            true => "   local read, may be stale",
             false => "",
         };
         // Rows do not change by themselves.
@@ -143,16 +143,16 @@ impl Keys {
         ]));
         if self.root.is_empty() {
             area.skip();
-            area.cell(5, 60, Align::Left, "no key begins with this prefix", theme.text);
+            area.cell(5, 60, Align::Left, "no keys with this prefix", theme.text);
             return;
         }
         let (rows, filter) = (self.rows(world), &self.list.filter);
         if !filter.is_empty() && self.list.shown(&rows).is_empty() {
             area.skip();
-            let text = format!("none of the rows that were read fits {:?}", filter.text());
+            let text = format!("no loaded row matches {:?}", filter.text());
             area.cell(5, 60, Align::Left, &text, theme.text);
             area.skip();
-            let text = "more are read as you scroll; :keys PREFIX goes there at once; Esc drops the filter";
+            let text = "scroll to load more, jump with :keys PREFIX, or Esc to clear";
             area.cell(5, 70, Align::Left, text, theme.quiet);
             return;
         }
@@ -205,9 +205,9 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
         }
         Node::Gap(gap) => {
             let text = match (&gap.error, gap.n_keys) {
-                (Some(error), _) => format!("{indent}  not read: {}", reason(error, "keys")),
+                (Some(error), _) => format!("{indent}  read failed: {}", reason(error, "keys")),
                 (None, Some(_)) => format!("{indent}  {}", symbols.cut),
-                (None, None) => format!("{indent}  reading"),
+                (None, None) => format!("{indent}  loading"),
             };
             let n_keys =
                 gap.n_keys.map_or_else(empty, |n| Cell::number(n as f64, count(n), theme.quiet));
@@ -234,11 +234,11 @@ impl Screen for Keys {
         let (open, part) = if self.is_in_space { ("measure", "tree") } else { ("open", "space") };
         let mut hints = vec![
             (Action::Open, open),
-            (Action::Menu, "act"),
+            (Action::Menu, "actions"),
             (Action::NextPart, part),
             (Action::Filter, "filter"),
             (Action::Last, "last"),
-            (Action::Refresh, "read again"),
+            (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
         let quiet =
@@ -334,19 +334,19 @@ impl Screen for Keys {
         let name = String::from_utf8(key).ok()?;
         let word = quoted(&name);
         let is_key = matches!(self.selected(world)?.node, Node::Key(_));
-        let mut entries = vec![MenuEntry::new("watch who changes it", "", format!("watch {word}"))];
-        let del = if is_key { "delete it" } else { "delete all keys below it" };
+        let mut entries = vec![MenuEntry::new("watch for changes", "", format!("watch {word}"))];
+        let del = if is_key { "delete the key" } else { "delete all keys with this prefix" };
         let line = if is_key { format!("del {word}") } else { format!("del {word} --prefix") };
         let asks = if is_key && !name.starts_with("/registry/") { "y" } else { "typed" };
         entries.push(MenuEntry::new(del, asks, line));
         if is_key {
-            let open = MenuEntry::new("open it: value and history", "", format!("key {word}"));
-            let edit = MenuEntry::new("edit it", "y", format!("edit {word}"));
+            let open = MenuEntry::new("show value and history", "", format!("key {word}"));
+            let edit = MenuEntry::new("edit the value", "y", format!("edit {word}"));
             entries.splice(0..0, [open, edit]);
         } else {
             entries.insert(
                 0,
-                MenuEntry::new("show only what lies below it", "", format!("keys {word}")),
+                MenuEntry::new("browse only this prefix", "", format!("keys {word}")),
             );
         }
         Some(Menu::new(printable(name.as_bytes()), entries))

@@ -89,13 +89,13 @@ impl Space {
     /// Where the measurement is.
     pub fn state(&self) -> String {
         if let Some(error) = &self.error {
-            return format!("not measured: {error}");
+            return format!("measurement failed: {error}");
         }
         match (&self.shares, self.sizing, self.watching) {
             (None, None, _) => {
-                "Enter measures: 20 values of each branch, then 10 s of writes".into()
+                "Enter samples 20 values per prefix and 10 s of writes".into()
             }
-            (None, ..) => "reading samples".into(),
+            (None, ..) => "sampling".into(),
             (Some(shares), _, watching) => {
                 let n: u64 = shares.iter().map(|share| share.n_sampled).sum();
                 let more = if watching.is_some() { ", counting writes for 10 s" } else { "" };

@@ -13,7 +13,7 @@ use crate::style::{Look, ago, bytes, count, milliseconds, percent};
 pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
     let state = &member.state;
     let word = match state {
-        MemberState::Well => member.role.last().map_or("answers", |role| role.word()),
+        MemberState::Well => member.role.last().map_or("up", |role| role.word()),
         MemberState::Unreachable { .. } => "unreachable",
         MemberState::NeverStarted if width < STATE_WIDTH => "not started",
         state => state.word(),

@@ -34,7 +34,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usi
         if answers && area.lines_left() > 0 {
             area.cell(3, 1, Align::Left, look.symbols.good, look.theme.good);
             let width = area.width() - INDENT;
-            area.cell(INDENT, width, Align::Left, "nothing to report", look.theme.text);
+            area.cell(INDENT, width, Align::Left, "no problems found", look.theme.text);
         }
         return;
     }
@@ -49,7 +49,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usi
         let is_selected = selected == Some(at);
         let n_hidden = findings.len() - at;
         if area.lines_left() == 1 && n_hidden > 1 && at > first {
-            let text = format!("and {n_hidden} more: Tab, then the arrow keys");
+            let text = format!("and {n_hidden} more: press Tab and scroll");
             area.cell(INDENT, width, Align::Left, &text, look.theme.quiet);
             return;
         }
@@ -91,7 +91,7 @@ fn heading(report: &Report, look: &Look, area: &mut Area<'_>) {
     let width = area.width();
     let checks = match report.not_checked.len() {
         0 => format!("{} checks", report.n_checked),
-        unknown => format!("{} checks, {unknown} not possible", report.n_checked),
+        unknown => format!("{} checks, {unknown} skipped", report.n_checked),
     };
     let x = width.saturating_sub(checks.width() + 1);
     area.cell(x, checks.width(), Align::Left, &checks, look.theme.quiet);

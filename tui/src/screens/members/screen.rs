@@ -63,7 +63,7 @@ impl Screen for Members {
         let part = if self.is_in_findings { "members" } else { "findings" };
         let mut hints = vec![(Action::Open, "open")];
         if !self.is_in_findings {
-            hints.push((Action::Menu, "act"));
+            hints.push((Action::Menu, "actions"));
         }
         if !world.report.findings.is_empty() {
             hints.push((Action::NextPart, part));
@@ -167,33 +167,33 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let id = member.id;
     let is_leader = member.role.known() == Some(&Role::Leader);
     let answers = member.state.is_reached();
-    let silent = || (!answers).then(|| "it does not answer".to_owned());
-    let voter = (!member.is_learner).then(|| "it has a vote already".to_owned());
+    let silent = || (!answers).then(|| "not responding".to_owned());
+    let voter = (!member.is_learner).then(|| "already a voter".to_owned());
     let heard = (!member.state.may_be_given_up() && !answers)
-        .then(|| "nobody can tell that it is gone".to_owned());
-    let leads = || is_leader.then(|| "it leads already".to_owned());
+        .then(|| "not confirmed down".to_owned());
+    let leads = || is_leader.then(|| "already the leader".to_owned());
     let learner = || member.is_learner.then(|| "a learner cannot lead".to_owned());
     let alarms = world.cluster.alarms.last().into_iter().flatten();
     let has_alarm = alarms.into_iter().any(|alarm| alarm.member == id);
-    let no_alarm = (!has_alarm).then(|| "it has no alarm".to_owned());
+    let no_alarm = (!has_alarm).then(|| "no active alarm".to_owned());
     let title = format!("{} {} {}", member.label(), world.look.symbols.dot, state_word(member, 40));
     let entries = vec![
-        MenuEntry::new("open it: all figures", "", format!("members {name}")),
-        MenuEntry::new("defragment it", "y", format!("defrag {name}")).unless(silent()),
-        MenuEntry::new("move the leadership here", "y", format!("move-leader {name}"))
+        MenuEntry::new("show details", "", format!("members {name}")),
+        MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(silent()),
+        MenuEntry::new("make leader", "y", format!("move-leader {name}"))
             .unless(leads().or_else(learner).or_else(silent)),
         MenuEntry::new(
-            "save its database to a file",
+            "save a snapshot",
             "y",
             format!("snapshot {}.db {name}", member.label()),
         )
         .unless(silent()),
-        MenuEntry::new("end its alarm", "y", format!("disarm {name}")).unless(no_alarm),
-        MenuEntry::new("give it a vote", "y", format!("member-promote {name}"))
+        MenuEntry::new("disarm alarm", "y", format!("disarm {name}")).unless(no_alarm),
+        MenuEntry::new("promote to voter", "y", format!("member-promote {name}"))
             .unless(voter.or_else(silent)),
-        MenuEntry::new("replace it by a new member", "typed", format!("member-replace {name}"))
+        MenuEntry::new("replace with a new member", "typed", format!("member-replace {name}"))
             .unless(heard.clone()),
-        MenuEntry::new("remove it for good", "typed", format!("member-remove {name}"))
+        MenuEntry::new("remove permanently", "typed", format!("member-remove {name}"))
             .unless(heard),
     ];
     Menu::new(title, entries)

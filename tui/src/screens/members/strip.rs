@@ -47,7 +47,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
 pub fn reason(member: &MemberSnapshot) -> Option<String> {
     match &member.state {
         MemberState::Well | MemberState::NotAsked => None,
-        MemberState::NeverStarted => Some("added, and never started".into()),
+        MemberState::NeverStarted => Some("added but never started".into()),
         MemberState::Impaired { fault } => Some(fault.word().to_owned()),
         MemberState::RefusesUs { refusal, reason } => Some(format!("{}: {reason}", refusal.word())),
         state => {

@@ -31,7 +31,8 @@ pub fn draw(
     if !members.is_empty() {
         for placed in &columns {
             let align = placed.column.align();
-            area.cell(placed.x, placed.width, align, placed.column.heading(), look.theme.quiet);
+            let heading = crate::style::heading(placed.column.heading());
+area.cell(placed.x, placed.width, align, heading, look.theme.quiet);
         }
         area.skip();
     }
@@ -63,7 +64,7 @@ pub fn draw(
     }
     screen.list.drawn.replace(drawn);
     if shown.is_empty() && !members.is_empty() {
-        let text = format!("no member fits {:?}", screen.list.filter.text());
+        let text = format!("no member matches {:?}", screen.list.filter.text());
         area.cell(LEFT, 60, Align::Left, &text, look.theme.quiet);
         area.skip();
         n_lines += 1;
@@ -73,7 +74,7 @@ pub fn draw(
         n_lines += 1;
     }
     if n_lines == 0 {
-        area.cell(LEFT, 60, Align::Left, "waiting for the first answer", look.theme.quiet);
+        area.cell(LEFT, 60, Align::Left, "waiting for the first response", look.theme.quiet);
         n_lines = 1;
     }
     super::page::below(rect, n_lines + 1)
@@ -98,10 +99,10 @@ fn stranger(stranger: &StrangerEndpoint, look: &Look, area: &mut Area<'_>) {
     let state = match &stranger.state {
         StrangerState::Silent { reason } => reason.clone(),
         StrangerState::Refused { reason, refusal } => {
-            format!("refuses us: {}: {reason}", refusal.word())
+            format!("no access: {}: {reason}", refusal.word())
         }
         StrangerState::OtherCluster { cluster_id } => format!("belongs to cluster {cluster_id}"),
-        StrangerState::NotListed { member_id } => format!("member {member_id} is not in the list"),
+        StrangerState::NotListed { member_id } => format!("member {member_id} is not in the member list"),
     };
     let width = area.width().saturating_sub(LEFT);
     area.cell(3, 1, Align::Left, look.symbols.critical, look.theme.critical);

@@ -26,7 +26,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     area.cell(1, 40, Align::Left, "TREND", look.theme.quiet);
     let right = area.width().saturating_sub(FIGURES_WIDTH + 1);
     area.cell(right, 13, Align::Right, "NOW", look.theme.quiet);
-    area.cell(right + 15, 13, Align::Right, "HIGHEST", look.theme.quiet);
+    area.cell(right + 15, 13, Align::Right, "MAX", look.theme.quiet);
     area.skip();
     row("writes", Measure::Puts, world, &mut area);
     row("read", Measure::Read, world, &mut area);
