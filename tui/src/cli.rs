@@ -1,4 +1,4 @@
-//! Flags and environment, with etcdctl's names. Ends in plain settings; connects nothing.
+//! Command-line flags and environment variables, named like etcdctl's. Produces settings without connecting.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,10 +10,9 @@ use quorate_client::{Config, Credentials, Tls};
 use crate::file_config::Profile;
 use crate::style::ThemeName;
 
-/// Questions are given up after this; a local Status takes a millisecond.
+/// Generous, since a local Status request takes about a millisecond.
 const TIMEOUT_DEFAULT: &str = "2s";
 
-/// The flags.
 #[derive(Debug, Clone, Parser)]
 #[command(
     name = "quorate-tui",
@@ -137,7 +136,7 @@ pub struct Flags {
     pub generate: Option<PathBuf>,
 }
 
-/// Forms of `--output`.
+/// The formats of `--output`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, ValueEnum)]
 pub enum Output {
     /// One JSON object.
@@ -150,7 +149,7 @@ pub enum Output {
     Csv,
 }
 
-/// Flags that cannot be used, with what to do instead.
+/// Invalid flags. Each message says what to do instead.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {
     /// A password on the command line is visible to every user of the machine.
@@ -163,15 +162,10 @@ pub enum FlagError {
     PasswordMissing(String),
     /// The file cannot be read.
     #[error("cannot read the password file {path}: {source}. Check the path and its permissions.")]
-    PasswordFile {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
+    PasswordFile { path: PathBuf, source: std::io::Error },
 }
 
-/// Writes `man/` and `completions/` into a folder.
+/// Writes `man/` and `completions/` into a directory.
 pub fn generate(folder: &Path) -> std::io::Result<()> {
     let (man, completions) = (folder.join("man"), folder.join("completions"));
     std::fs::create_dir_all(&man)?;
@@ -185,7 +179,7 @@ pub fn generate(folder: &Path) -> std::io::Result<()> {
 }
 
 impl Flags {
-    /// Takes what a profile says wherever no flag was typed.
+    /// Fills in the profile's value for every flag that was not given on the command line.
     pub fn take(&mut self, profile: &Profile, is_typed: impl Fn(&str) -> bool) {
         fn take<T: Clone>(flag: &mut Option<T>, value: &Option<T>, is_typed: bool) {
             if !is_typed {
@@ -205,10 +199,8 @@ impl Flags {
         take(&mut self.password_file, &profile.password_file, is_typed("password_file"));
     }
 
-    /// How to connect. `password` is the environment's, `is_user_from_arguments` whether `--user` was typed.
-    ///
-    /// # Errors
-    /// Flags that contradict each other or cannot be used.
+    /// Builds the connection config. `password` comes from the environment, and `is_user_from_arguments` says whether
+    /// `--user` was on the command line.
     pub fn config(
         &self,
         password: Option<String>,
@@ -242,7 +234,7 @@ impl Flags {
             if is_user_from_arguments {
                 return Err(FlagError::PasswordInArguments);
             }
-            // ETCDCTL_USER=name:password is etcdctl's own form.
+            // etcdctl also accepts ETCDCTL_USER=name:password.
             let (user, password) = (user.to_owned(), password.to_owned());
             return Ok(Some(Credentials::Password { user, password }));
         }
@@ -262,7 +254,7 @@ fn theme(text: &str) -> Result<ThemeName, &'static str> {
     ThemeName::of(&text.to_lowercase()).ok_or("the themes are dark, light and plain")
 }
 
-/// Reads `500ms`, `1s`, `2m` or a number of seconds; at least 100 ms, so that a slip does not load the cluster.
+/// Parses `500ms`, `1s`, `2m` or a number of seconds. The minimum is 100 ms, so a typo cannot overload the cluster.
 fn duration(text: &str) -> Result<Duration, String> {
     let split = text.find(|letter: char| !(letter.is_ascii_digit() || letter == '.'));
     let (number, unit) = text.split_at(split.unwrap_or(text.len()));
@@ -291,7 +283,7 @@ mod tests {
         Flags::try_parse_from(line.split(' ')).unwrap()
     }
 
-    /// The forms of a duration, and the ones that are refused with advice.
+    /// Valid durations are parsed, and invalid ones are rejected with advice.
     #[test]
     fn durations() {
         assert_eq!(duration("500ms"), Ok(Duration::from_millis(500)));
@@ -301,7 +293,7 @@ mod tests {
         assert!(duration("3 parsecs").unwrap_err().contains("Use ms"));
     }
 
-    /// A password on the command line is refused; from the environment it is taken as etcdctl takes it.
+    /// A password on the command line is rejected. One from the environment is accepted, as etcdctl does.
     #[test]
     fn passwords_never_come_from_arguments() {
         let typed = flags("quorate-tui --user root:secret");
@@ -313,7 +305,7 @@ mod tests {
         assert!(error.to_string().contains("--password-file"));
     }
 
-    /// Endpoints are a list; TLS is asked for by any of its files.
+    /// Endpoints are a list, and any TLS file enables TLS.
     #[test]
     fn endpoints_and_tls() {
         let config = flags("quorate-tui --endpoints a:1,b:2 --cacert ca.pem").config(None, false);
@@ -322,7 +314,6 @@ mod tests {
         assert!(config.tls.is_some());
     }
 
-    /// The table of flags is consistent.
     #[test]
     fn flags_are_consistent() {
         use clap::CommandFactory;

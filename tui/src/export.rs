@@ -1,4 +1,4 @@
-//! What is listed, on its way out: into the clipboard, into a file, as a table, CSV or JSON.
+//! Exports a listing to the clipboard or a file, as a table, CSV or JSON.
 
 use jiff::Timestamp;
 use quorate_cluster::plan::shell_word;
@@ -9,14 +9,14 @@ use crate::app::{Effect, Request, World};
 use crate::style::is_drawn;
 use crate::widgets::{List, Listing, Row};
 
-/// Copies the names of the marked rows, or of the selected one; or the rows in full.
+/// Copies the marked rows, or else the selected one: their names, or the whole rows if `is_row`.
 pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request> {
     let chosen = match list.filter(|list| list.has_marks()) {
         Some(list) => list.chosen(&listing.rows),
         None => listing.at.and_then(|at| listing.rows.get(at)).into_iter().collect(),
     };
     if chosen.is_empty() {
-        return vec![Request::Say("nothing is selected".into())];
+        return vec![Request::ShowMessage("nothing is selected".into())];
     }
     let text = |row: &&Row| match row.cells.first() {
         Some(name) if !is_row => name.text.clone(),
@@ -25,7 +25,7 @@ pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request
     copy_text(chosen.iter().map(text).collect::<Vec<_>>().join("\n"))
 }
 
-/// Copies keys, a line each: the text itself, or where it cannot stand on a line, what a shell takes for it.
+/// Copies keys, one per line. Unprintable keys are shell-quoted.
 pub fn copy_keys<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<Request> {
     let line = |key: &'a [u8]| match std::str::from_utf8(key) {
         Ok(text) if text.chars().all(is_drawn) => text.to_owned(),
@@ -34,35 +34,34 @@ pub fn copy_keys<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<Request> {
     copy_text(keys.map(line).collect::<Vec<_>>().join("\n"))
 }
 
-/// Copies one key.
 pub fn copy_key(key: &[u8]) -> Vec<Request> {
     copy_keys(std::iter::once(key))
 }
 
-/// Copies a text and says so.
+/// Copies text and shows a confirmation.
 pub fn copy_text(text: String) -> Vec<Request> {
     if text.trim().is_empty() {
-        return vec![Request::Say("nothing to copy; the clipboard is unchanged".into())];
+        return vec![Request::ShowMessage("nothing to copy; the clipboard is unchanged".into())];
     }
     let said = format!("copied: {}", text.lines().next().unwrap_or_default());
-    vec![Request::Do(Effect::Copy(text)), Request::Say(said)]
+    vec![Request::Do(Effect::Copy(text)), Request::ShowMessage(said)]
 }
 
-/// Writes what is listed to a new file in the working folder.
+/// Writes the listing to a new file in the working directory.
 pub fn file(listing: &Listing, world: &World) -> Vec<Request> {
     if listing.rows.is_empty() {
-        return vec![Request::Say("nothing to export".into())];
+        return vec![Request::ShowMessage("nothing to export".into())];
     }
     let name = format!("quorate-{}-{}.csv", listing.title, stamp(world.now));
     vec![Request::Do(Effect::Write { path: name.into(), content: csv(listing).into_bytes() })]
 }
 
-/// A time for a file's name, in UTC.
+/// A UTC timestamp for file names.
 pub fn stamp(at: Timestamp) -> String {
     at.strftime("%Y%m%dT%H%M%SZ").to_string()
 }
 
-/// Comma-separated values by RFC 4180.
+/// CSV according to RFC 4180.
 pub fn csv(listing: &Listing) -> String {
     let cell = |text: &str| {
         if text.contains(['"', ',', '\n', '\r']) {
@@ -100,7 +99,7 @@ pub fn table(listing: &Listing) -> String {
     text
 }
 
-/// A list of objects, by the headings.
+/// An array of objects, keyed by column heading.
 pub fn json(listing: &Listing) -> Value {
     let name = |heading: &String| heading.to_lowercase().replace(' ', "_");
     let rows = listing.rows.iter().map(|row| {
@@ -117,7 +116,7 @@ mod tests {
     use crate::widgets::{Cell, Row};
     use ratatui::style::Style;
 
-    /// Quotes, commas and line ends stay inside their cell.
+    /// Quotes, commas and newlines stay inside their cell.
     #[test]
     fn csv_keeps_cells_apart() {
         let cells = ["a,b", "say \"x\"", "plain"].map(|text| Cell::text(text, Style::new()));

@@ -1,4 +1,4 @@
-//! The configuration file: looks, keys, and a profile for each cluster. Flags win over it.
+//! The config file: appearance, key bindings and one profile per cluster. Flags override it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -9,85 +9,59 @@ use crate::keymap::{Keymap, KeymapError};
 use crate::style::ThemeName;
 use crate::system;
 
-/// The file.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct FileConfig {
     /// `dark`, `light` or `plain`.
     #[serde(deserialize_with = "theme")]
     pub theme: Option<ThemeName>,
-    /// Only ASCII characters.
+    /// Use only ASCII characters.
     pub ascii: bool,
-    /// Prefixes of keys whose values are hidden until they are asked for.
+    /// Prefixes whose values are hidden until revealed.
     pub hide: Vec<String>,
-    /// Other keys for actions, by the actions' names.
+    /// Custom key bindings, by action name.
     pub keys: BTreeMap<String, String>,
-    /// The clusters by name.
     pub profiles: BTreeMap<String, Profile>,
 }
 
-/// How to reach one cluster. The names are those of the flags.
+/// Connection settings for one cluster, named like the flags.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case", default)]
 pub struct Profile {
-    /// Where to ask first: a list, or a text with commas.
+    /// The seed endpoints, as a list or a comma-separated string.
     #[serde(deserialize_with = "endpoints")]
     pub endpoints: Vec<String>,
-    /// The CA bundle.
     pub cacert: Option<PathBuf>,
-    /// The client certificate.
     pub cert: Option<PathBuf>,
-    /// Its key.
     pub key: Option<PathBuf>,
-    /// Accept any server certificate.
     pub insecure_skip_tls_verify: bool,
-    /// The user's name.
     pub user: Option<String>,
     /// File whose first line is the password.
     pub password_file: Option<PathBuf>,
-    /// The command that takes a backup now, for `:backup`.
+    /// The command that `:backup` runs.
     pub backup: Vec<String>,
-    /// Who knows when the last backup was taken: the agent's status file, or the address of its metrics.
+    /// Where to get the time of the last backup: the agent's status file, or its metrics URL.
     pub backup_status: Option<String>,
-    /// `:write` asks for the cluster's name.
+    /// Whether `:write` requires typing the cluster's name.
     pub protected: bool,
 }
 
 /// Why the file cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum FileError {
-    /// It cannot be read.
     #[error("cannot read {path}")]
-    Unreadable {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: std::io::Error,
-    },
-    /// Its content is wrong.
+    Unreadable { path: PathBuf, source: std::io::Error },
     #[error("{path}: {reason}")]
-    Wrong {
-        /// The file.
-        path: PathBuf,
-        /// What is wrong.
-        reason: String,
-    },
-    /// Its keys cannot be used.
+    Wrong { path: PathBuf, reason: String },
+    /// The key bindings are invalid.
     #[error("{path}")]
-    Keys {
-        /// The file.
-        path: PathBuf,
-        /// Why.
-        source: KeymapError,
-    },
+    Keys { path: PathBuf, source: KeymapError },
     /// No profile has this name.
     #[error("no profile {name} in {path}. Available profiles: {known}")]
     NoProfile {
-        /// The name asked for.
         name: String,
-        /// The file.
         path: PathBuf,
-        /// The names there are.
+        /// The available profile names.
         known: String,
     },
 }
@@ -113,7 +87,7 @@ fn endpoints<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Vec<String>, 
     Ok(parts.map(|part| part.trim().to_owned()).filter(|part| !part.is_empty()).collect())
 }
 
-/// A path as a shell takes it: `~/` is the operator's home.
+/// Expands a leading `~/` to the home directory.
 pub fn from_home(path: &Path) -> PathBuf {
     match (path.strip_prefix("~"), std::env::var_os(system::HOME)) {
         (Ok(rest), Some(home)) => PathBuf::from(home).join(rest),
@@ -121,7 +95,7 @@ pub fn from_home(path: &Path) -> PathBuf {
     }
 }
 
-/// `$XDG_CONFIG_HOME/quorate/dashboard.yaml`, or below `~/.config`.
+/// `$XDG_CONFIG_HOME/quorate/dashboard.yaml`, falling back to `~/.config`.
 pub fn usual_path() -> Option<PathBuf> {
     let of = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config =
@@ -130,10 +104,7 @@ pub fn usual_path() -> Option<PathBuf> {
 }
 
 impl FileConfig {
-    /// Reads a file. Only one that was asked for has to exist.
-    ///
-    /// # Errors
-    /// It cannot be read, or what it says cannot be used.
+    /// Reads the config file. A missing file is only an error if `is_wanted`.
     pub fn read(path: &Path, is_wanted: bool) -> Result<Self, FileError> {
         let bytes = match std::fs::read(path) {
             Ok(bytes) => bytes,
@@ -154,7 +125,7 @@ impl FileConfig {
         if text.trim().is_empty() {
             return Ok(Self::default());
         }
-        // Nothing but comments is no slip.
+        // A file that holds only comments is valid.
         let read = serde_yaml_ng::from_str::<Option<Self>>(&text);
         let mut config = read.map_err(|error| error.to_string())?.unwrap_or_default();
         for profile in config.profiles.values_mut() {
@@ -166,10 +137,7 @@ impl FileConfig {
         Ok(config)
     }
 
-    /// The profile of a name.
-    ///
-    /// # Errors
-    /// There is none.
+    /// Looks up a profile by name.
     pub fn profile(&self, name: &str, path: &Path) -> Result<&Profile, FileError> {
         self.profiles.get(name).ok_or_else(|| FileError::NoProfile {
             name: name.to_owned(),
@@ -183,7 +151,7 @@ impl FileConfig {
 mod tests {
     use super::*;
 
-    /// A file as people write it: with a byte-order mark, Windows line ends, endpoints as text or list.
+    /// Accepts a byte-order mark, Windows line endings, and endpoints as a string or a list.
     #[test]
     fn a_file_is_read() {
         let text = "\u{feff}theme: Light\r\nkeys:\r\n  menu: o\r\nprofiles:\r\n  prod-eu:\r\n    endpoints: a:1, b:2\r\n    protected: true\r\n  test:\r\n    endpoints: [c:3]\r\n";
@@ -194,7 +162,7 @@ mod tests {
         assert_eq!(FileConfig::parse(b"# nothing yet\n").unwrap(), FileConfig::default());
     }
 
-    /// As Notepad saves "Unicode"; of any other encoding the line is named.
+    /// Accepts UTF-16, which Notepad calls "Unicode". For other encodings, the error names the line.
     #[test]
     fn encodings_are_told_apart() {
         let units = "\u{feff}theme: light\r\n".encode_utf16().flat_map(u16::to_le_bytes);
@@ -204,9 +172,9 @@ mod tests {
         assert!(error.contains("line 2"), "{error}");
     }
 
-    /// A slip is named, not passed over.
+    /// Typos are reported, not ignored.
     #[test]
-    fn slips_are_named() {
+    fn typos_are_reported() {
         let error = |text: &str| FileConfig::parse(text.as_bytes()).unwrap_err();
         assert!(error("colour: dark").contains("colour"));
         assert!(error("theme: pink").contains("dark, light and plain"));

@@ -1,4 +1,4 @@
-//! Files that the dashboard writes for its operator: new ones that only their owner can read. And the one that it follows.
+//! File I/O for the operator: new owner-only files, temporary files for the editor, and the `--notes` file.
 
 use std::fs::{File, OpenOptions};
 use std::io::{self, Read, Seek, SeekFrom, Write};
@@ -9,7 +9,7 @@ use tempfile::NamedTempFile;
 
 use crate::style::printable;
 
-/// Writes a new file and says where it is, or why it could not be written. An existing file is never replaced.
+/// Writes a new file and returns a status message. Never overwrites an existing file.
 pub fn write_new(path: &Path, content: &[u8]) -> String {
     let shown = path.display();
     let opened = OpenOptions::new().write(true).create_new(true).owner_only().open(path);
@@ -19,14 +19,12 @@ pub fn write_new(path: &Path, content: &[u8]) -> String {
     }
 }
 
-/// A file for an editor, which only its owner can read: in memory where the system offers that. It ends with the value given.
-///
-/// # Errors
-/// It cannot be written.
+/// Creates an owner-only temporary file for the editor, in memory if possible. It is deleted when the result is
+/// dropped.
 pub fn to_edit(content: &[u8]) -> io::Result<NamedTempFile> {
     let folder = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     let folder = folder.filter(|folder| folder.is_dir()).unwrap_or_else(std::env::temp_dir);
-    // By the ending an editor knows what it colours.
+    // The extension selects the editor's syntax highlighting.
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(content).is_ok();
     let mut builder = tempfile::Builder::new();
     builder.prefix("quorate-edit-").suffix(if is_json { ".json" } else { ".txt" });
@@ -35,10 +33,10 @@ pub fn to_edit(content: &[u8]) -> io::Result<NamedTempFile> {
     Ok(file)
 }
 
-/// A line that is followed is taken from this much of the file's end.
+/// How much of the end of a followed file is read.
 const TAIL_BYTES: u64 = 4096;
 
-/// The last line of a file that says something; none where there is none, or no file.
+/// The last non-blank line of a file. `None` if there is none or the file is missing.
 pub fn last_line(path: &Path) -> Option<String> {
     let mut file = File::open(path).ok()?;
     let length = file.metadata().ok()?.len();
@@ -53,7 +51,7 @@ pub fn last_line(path: &Path) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// The newest line counts, and nothing in it can move the cursor.
+    /// The last line is used, with escape sequences neutralised.
     #[test]
     fn the_last_line_is_followed() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,110 +1,82 @@
-//! Keys as data: one table for all screens, in which a key has one meaning or none. Help, hints and menus are made from
-//! it, so they cannot lie; a configuration file may bind other keys.
+//! The key bindings: one table for all screens, in which each key has at most one meaning. Help, hints and menus are
+//! generated from it, so they are always accurate. The config file can rebind keys.
 
 use std::collections::BTreeMap;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-/// What a key asks for. The meaning is the same on every screen; a screen that has no use for it leaves it out.
+/// What a key does. The meaning is the same on every screen, and screens ignore the ones they do not use.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Action {
-    /// One line up.
     Up,
-    /// One line down.
     Down,
-    /// A page up.
     PageUp,
-    /// A page down.
     PageDown,
-    /// The first line.
     First,
-    /// The last line.
     Last,
-    /// Sideways: close a branch, columns to the left.
+    /// Collapse a branch, or move left.
     Left,
-    /// Sideways: open a branch, columns to the right.
+    /// Expand a branch, or move right.
     Right,
-    /// Open what is selected.
     Open,
-    /// Take back one thing.
     Back,
-    /// The next part of the screen.
+    /// Focus the next pane.
     NextPart,
-    /// The part before.
     PreviousPart,
-    /// Type a filter.
     Filter,
-    /// Order by the next column.
     Sort,
-    /// Turn the order round.
-    TurnSort,
-    /// Mark the row.
+    /// Reverse the sort order.
+    ReverseSort,
     Mark,
-    /// Mark all rows shown.
     MarkAll,
-    /// What can be done with the row.
     Menu,
     /// Copy the name or command.
     Copy,
-    /// Copy the row in full.
     CopyRow,
-    /// Write what is listed to a file.
     Export,
-    /// This part on the full screen.
+    /// Toggle full screen.
     Full,
-    /// Earlier: a chart's cursor, a replay's moment, a value's revision.
+    /// Move the chart cursor, replay position or value revision back.
     Earlier,
-    /// Later.
     Later,
-    /// The next point of interest.
+    /// Jump to the next event or member.
     NextPoint,
-    /// The point of interest before.
+    /// Jump to the previous event or member.
     PreviousPoint,
-    /// A longer span of time.
     Wider,
-    /// A shorter span of time.
     Narrower,
-    /// Ask less often; replay slower.
+    /// Poll less often, or slow down a replay.
     Slower,
-    /// Ask more often; replay faster.
+    /// Poll more often, or speed up a replay.
     Faster,
-    /// Freeze the picture, or go on.
+    /// Pause or resume the display.
     Freeze,
-    /// Ask now and draw anew.
     Refresh,
-    /// Another view of the same thing.
+    /// Switch the value's format.
     View,
-    /// Show what is hidden.
     Reveal,
-    /// Mouse on or off.
     Mouse,
-    /// One of the screens, by its number.
+    /// Go to a screen by its number.
     Screen(u8),
-    /// Type a command.
     Palette,
-    /// The keys that work here.
     Help,
-    /// Leave the program.
     Quit,
-    /// Leave it to the shell's job control.
+    /// Suspend to the shell.
     Suspend,
-    /// A key that deletes or kills elsewhere. It does nothing here and says so.
+    /// A key that deletes or kills in other tools. Here it only shows a message.
     Nothing,
 }
 
-/// A key with or without Ctrl. Shift is part of the letter.
+/// A key code and whether Ctrl is held. Shift is part of the character.
 pub type Key = (KeyCode, bool);
 
-/// One row of the table.
 #[derive(Debug, Clone)]
 pub struct Binding {
     /// The name in the configuration file.
     pub name: &'static str,
-    /// What the keys ask for.
     pub action: Action,
-    /// The keys, any of which will do.
+    /// Any of these keys triggers the action.
     pub keys: Vec<Key>,
-    /// What they do, as shown in help.
     pub help: &'static str,
 }
 
@@ -121,9 +93,9 @@ const fn control(letter: char) -> Key {
     (Char(letter), true)
 }
 
-type Default4 = (&'static str, Action, &'static [Key], &'static str);
+type DefaultBinding = (&'static str, Action, &'static [Key], &'static str);
 
-const TABLE: &[Default4] = &[
+const TABLE: &[DefaultBinding] = &[
     ("open", Action::Open, &[plain(Enter)], "open the selection"),
     ("back", Action::Back, &[plain(Esc)], "go back"),
     ("up", Action::Up, &[plain(Up), plain(Char('k'))], "move up"),
@@ -138,7 +110,7 @@ const TABLE: &[Default4] = &[
     ("previous-part", Action::PreviousPart, &[plain(BackTab)], "previous pane"),
     ("filter", Action::Filter, &[plain(Char('/'))], "filter: words, !exclude, ~fuzzy, //regex"),
     ("sort", Action::Sort, &[plain(Char('s'))], "sort by the next column"),
-    ("turn-sort", Action::TurnSort, &[plain(Char('S'))], "reverse the sort order"),
+    ("turn-sort", Action::ReverseSort, &[plain(Char('S'))], "reverse the sort order"),
     ("mark", Action::Mark, &[plain(Char(' '))], "mark the row"),
     ("mark-all", Action::MarkAll, &[plain(Char('*'))], "mark all visible rows"),
     ("menu", Action::Menu, &[plain(Char('a'))], "list actions for the selection"),
@@ -179,7 +151,7 @@ const TABLE: &[Default4] = &[
     ("suspend", Action::Suspend, &[control('z')], "suspend to the shell (resume with fg)"),
 ];
 
-/// Keys that delete or kill in other programs: bound to nothing, for good.
+/// Keys that delete or kill in other tools. They can never be bound.
 const UNBOUND: [Key; 8] = [
     plain(Char('d')),
     plain(Char('D')),
@@ -191,26 +163,23 @@ const UNBOUND: [Key; 8] = [
     control('x'),
 ];
 
-/// Why a file's bindings cannot be used.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum KeymapError {
-    /// No row has this name.
+    /// No action has this name.
     #[error("keys: unknown action {0}. See docs/dashboard.md for the action names.")]
     UnknownAction(String),
-    /// The key cannot be read.
+    /// The key name cannot be parsed.
     #[error(
         "keys: unknown key {0:?}. Use a letter, ctrl-l, f5, enter, tab, space, up, down, left or right."
     )]
     UnknownKey(String),
-    /// The key is kept free.
     #[error("keys: {0:?} cannot be bound, because it deletes in other tools.")]
     Unbound(String),
-    /// Two actions want one key.
+    /// Two actions share a key.
     #[error("keys: {0} and {1} are bound to the same key.")]
     Twice(&'static str, &'static str),
 }
 
-/// The table in use.
 #[derive(Debug, Clone)]
 pub struct Keymap {
     bindings: Vec<Binding>,
@@ -218,7 +187,7 @@ pub struct Keymap {
 
 impl Default for Keymap {
     fn default() -> Self {
-        let binding = |&(name, action, keys, help): &Default4| Binding {
+        let binding = |&(name, action, keys, help): &DefaultBinding| Binding {
             name,
             action,
             keys: keys.to_vec(),
@@ -229,10 +198,10 @@ impl Default for Keymap {
 }
 
 impl Keymap {
-    /// The table with other keys for some actions. Ctrl-C always quits.
+    /// The default table with some actions rebound. Ctrl-C always quits.
     ///
     /// # Errors
-    /// A name or key that does not exist, or a key with two meanings.
+    /// An unknown action or key, or a key that is bound twice.
     pub fn with(changes: &BTreeMap<String, String>) -> Result<Self, KeymapError> {
         let mut keymap = Self::default();
         for (name, keys) in changes {
@@ -252,7 +221,6 @@ impl Keymap {
         Ok(keymap)
     }
 
-    /// What a key means.
     pub fn action(&self, key: KeyEvent) -> Option<Action> {
         let key = (key.code, key.modifiers.contains(KeyModifiers::CONTROL));
         let found = self.bindings.iter().find(|binding| binding.keys.contains(&key));
@@ -260,12 +228,12 @@ impl Keymap {
         found.map(|binding| binding.action).or_else(nothing)
     }
 
-    /// All rows, in the order of the help.
+    /// All bindings, in help order.
     pub fn bindings(&self) -> &[Binding] {
         &self.bindings
     }
 
-    /// The keys of an action as shown: the first, or all.
+    /// The display name of an action's first key, or of all its keys if `is_complete`.
     pub fn label(&self, action: Action, is_complete: bool) -> String {
         let found = self.bindings.iter().find(|binding| binding.action == action);
         let keys = found.map_or(&[][..], |binding| &binding.keys);
@@ -333,9 +301,9 @@ mod tests {
         KeyEvent::new(Char(letter), KeyModifiers::NONE)
     }
 
-    /// A key has one meaning, and the keys that delete elsewhere have none.
+    /// Each key has one meaning, and keys that delete in other tools have none.
     #[test]
-    fn one_meaning_or_none() {
+    fn each_key_has_one_meaning() {
         let keymap = Keymap::default();
         let mut seen: Vec<Key> = UNBOUND.to_vec();
         for key in keymap.bindings().iter().flat_map(|binding| &binding.keys) {
@@ -348,7 +316,7 @@ mod tests {
         }
     }
 
-    /// A file binds other keys, but none twice, and never one that deletes elsewhere.
+    /// The config file can rebind keys, but not to a key that is already used or reserved.
     #[test]
     fn a_file_binds_other_keys() {
         let with = |name: &str, keys: &str| Keymap::with(&[(name.into(), keys.into())].into());
@@ -360,6 +328,6 @@ mod tests {
         assert_eq!(with("menu", "d").unwrap_err(), KeymapError::Unbound("d".into()));
         assert_eq!(with("fly", "f").unwrap_err(), KeymapError::UnknownAction("fly".into()));
         let quit = with("quit", "Q").unwrap();
-        assert_eq!(quit.label(Action::Quit, true), "Q Ctrl-C", "there is always a way out");
+        assert_eq!(quit.label(Action::Quit, true), "Q Ctrl-C", "Ctrl-C always quits");
     }
 }

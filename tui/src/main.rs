@@ -1,4 +1,4 @@
-//! Program entry: flags, then the dashboard or one picture. Errors become one line and an exit code here.
+//! Entry point: parses the flags, then runs the dashboard or prints the status once. Maps errors to exit codes.
 
 use std::io::{IsTerminal, Write};
 use std::path::Path;
@@ -12,22 +12,22 @@ use jiff::tz::TimeZone;
 use quorate_client::{Client, Credentials, EtcdError};
 use quorate_cluster::model::CollectorOptions;
 use quorate_tui::app::{App, Mode, Settings, World};
-use quorate_tui::profile_picker::choose;
 use quorate_tui::cli::{Flags, Output, generate};
 use quorate_tui::file_config::{self, FileConfig};
 use quorate_tui::keymap::Keymap;
-use quorate_tui::style::{Colours, Look, ThemeName};
 use quorate_tui::overlays::Login;
+use quorate_tui::profile_picker::choose;
 use quorate_tui::replay::{self, Player};
 use quorate_tui::run::{End, Session};
+use quorate_tui::style::{Colours, Look, ThemeName};
 use quorate_tui::terminal::Screen;
 use quorate_tui::workers::BackupSource;
 use quorate_tui::{export, once, run};
 
-/// Columns of `--once` where there is no terminal.
+/// The output width of `--once` without a terminal.
 const TEXT_WIDTH: u16 = 120;
 
-/// What `--check` ends with where nobody has looked at the cluster: to a monitor 1 and 2 are states of it.
+/// The exit code of `--check` if the cluster was not checked. Monitoring reads 1 and 2 as cluster states.
 const NOT_KNOWN: u8 = 3;
 
 fn main() -> ExitCode {
@@ -45,14 +45,14 @@ fn main() -> ExitCode {
     match start.run() {
         Ok(code) => code,
         Err(error) => {
-            // Standard error may be gone with the terminal.
+            // Standard error may have closed along with the terminal.
             let _ = writeln!(std::io::stderr(), "quorate-tui: {error:#}");
             if is_check { ExitCode::from(NOT_KNOWN) } else { ExitCode::FAILURE }
         }
     }
 }
 
-/// The program's flags, and which of them were typed.
+/// The parsed flags, and where each value came from.
 struct Start {
     matches: ArgMatches,
     flags: Flags,
@@ -75,7 +75,7 @@ impl Start {
         if let Some(name) = &flags.profile {
             file.profile(name, path)?;
         }
-        // Few tasks, little work: two threads keep the dashboard's own load low.
+        // There is little work, so two threads suffice and keep the dashboard's own load low.
         let runtime = tokio::runtime::Builder::new_multi_thread()
             .worker_threads(2)
             .enable_all()
@@ -91,12 +91,12 @@ impl Start {
             }
             self.show(&file).await
         });
-        // A call that hangs in the resolver must not hold the program.
+        // A hung DNS lookup must not delay the exit.
         runtime.shutdown_background();
         code
     }
 
-    /// Plays a record on the screen, or prints its picture.
+    /// Replays a recording interactively, or prints one snapshot from it.
     async fn play(&self, record: &Path, file: &FileConfig) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
         let settings = Settings {
@@ -113,9 +113,11 @@ impl Start {
         let last = world.playing.map_or(world.now, |playing| playing.span.1);
         let at = flags.at.as_ref().map(|at| replay::moment(at, last, &zone)).transpose()?;
         if flags.check || flags.once || flags.output.is_some() {
-            let picture = player.seek(at.unwrap_or(last)).context("the recording does not cover that time")?;
-            world.now = picture.at;
-            return print(&once::state(world, picture), flags);
+            let snapshot = player
+                .seek(at.unwrap_or(last))
+                .context("the recording does not cover that time")?;
+            world.now = snapshot.at;
+            return print(&once::state(world, snapshot), flags);
         }
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
@@ -125,7 +127,7 @@ impl Start {
         }
     }
 
-    /// Shows one cluster after the other, as the operator chooses.
+    /// Runs the dashboard, switching clusters as the operator chooses.
     async fn show(&self, file: &FileConfig) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
         let has_endpoints = !matches!(
@@ -135,7 +137,7 @@ impl Start {
         let (mut said, mut login, mut kept) = (None, None::<Login>, None::<Box<run::Kept>>);
         let mut name = flags.profile.clone();
         let mut is_choosing = name.is_none() && !has_endpoints && !file.profiles.is_empty();
-        // Refuses unusable endpoints and TLS files before the screen is taken.
+        // Report invalid endpoints and TLS files before switching to the alternate screen.
         let mut first = match is_choosing {
             true => None,
             false => Some(self.connect(file, name.as_deref(), None).await?),
@@ -171,7 +173,7 @@ impl Start {
                 End::Choose => (login, is_choosing) = (None, true),
                 End::Login(as_user, seen) => {
                     (kept, is_choosing) = (Some(seen), false);
-                    // A slip of the fingers must not take the login away that works.
+                    // A mistyped password must not replace working credentials.
                     match self.try_login(file, name.as_deref(), &as_user).await {
                         Ok(()) => login = Some(as_user),
                         Err(error) => said = Some(format!("login failed: {error:#}")),
@@ -181,7 +183,7 @@ impl Start {
         }
     }
 
-    /// Whether the cluster takes this password.
+    /// Checks that the cluster accepts these credentials.
     async fn try_login(
         &self,
         file: &FileConfig,
@@ -243,10 +245,10 @@ impl Start {
 }
 
 async fn print_once(session: Session, flags: &Flags) -> anyhow::Result<ExitCode> {
-    let picture = once::picture(session.options).await.map_err(anyhow::Error::msg)?;
+    let snapshot = once::snapshot(session.options).await.map_err(anyhow::Error::msg)?;
     let mut world = session.world;
     world.now = Timestamp::now();
-    print(&once::state(world, picture), flags)
+    print(&once::state(world, snapshot), flags)
 }
 
 fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
@@ -270,7 +272,7 @@ fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
         }
     };
     match writeln!(std::io::stdout(), "{text}") {
-        // Whoever reads has seen enough: `--once | head`.
+        // The reader has seen enough, as in `--once | head`.
         Err(error) if error.kind() == std::io::ErrorKind::BrokenPipe => {}
         printed => printed.context("cannot write to standard output")?,
     }
@@ -284,7 +286,7 @@ fn look(flags: &Flags, file: &FileConfig) -> Look {
     let name = match flags.theme.or(file.theme) {
         _ if is_plain => ThemeName::Plain,
         Some(name) => name,
-        // `15;0`: the last number is the ground; 7 and 9 to 15 are light.
+        // In `15;0` the last number is the background. 7 and 9 to 15 are light colours.
         None => match of("COLORFGBG").rsplit(';').next().and_then(|ground| ground.parse().ok()) {
             Some(7 | 9..=15) => ThemeName::Light,
             _ => ThemeName::Dark,
@@ -295,7 +297,7 @@ fn look(flags: &Flags, file: &FileConfig) -> Look {
     Look::new(name, colours, !flags.ascii && !file.ascii && is_utf8())
 }
 
-/// Whether the locale says UTF-8; no locale at all counts as yes, as in most containers.
+/// Whether the locale is UTF-8. An unset locale counts as UTF-8, as in most containers.
 fn is_utf8() -> bool {
     let set = ["LC_ALL", "LC_CTYPE", "LANG"].into_iter().filter_map(std::env::var_os);
     let locale = set.map(|value| value.to_string_lossy().to_lowercase()).find(|v| !v.is_empty());

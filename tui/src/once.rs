@@ -1,4 +1,4 @@
-//! One picture without a terminal: as text for people, as JSON for programs.
+//! Non-interactive output of one snapshot, as text or JSON.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,45 +10,43 @@ use ratatui::layout::Rect;
 use serde::Serialize;
 
 use crate::app::{App, Message, Place, World, update, verdict, votes};
-use crate::widgets::Listing;
 use crate::screens;
+use crate::widgets::Listing;
 
-/// Rates and percentiles need two readings.
+/// Rates and percentiles need two samples.
 const ROUNDS: u64 = 2;
 
-/// Tall enough for the largest cluster with every finding spelled out; empty lines are cut off.
+/// Tall enough for the largest cluster with every finding expanded. Trailing blank lines are trimmed.
 const HEIGHT: u16 = 400;
 
-/// Waits until the cluster was asked often enough to know its rates, or a little longer than members may take.
-///
-/// # Errors
-/// The collector ended, which it never does by itself.
-pub async fn picture(options: CollectorOptions) -> Result<Arc<ClusterSnapshot>, &'static str> {
+/// Polls until rates are known, or for slightly longer than the members' timeout. Fails only if the collector stops,
+/// which should never happen.
+pub async fn snapshot(options: CollectorOptions) -> Result<Arc<ClusterSnapshot>, &'static str> {
     let limit = options.interval * 2 + options.timeout * 2 + Duration::from_secs(1);
     let collector = Collector::start(options);
-    let mut pictures = collector.snapshots();
-    let enough = pictures.wait_for(|picture| {
-        let mut members = picture.members.iter();
+    let mut snapshots = collector.snapshots();
+    let enough = snapshots.wait_for(|snapshot| {
+        let mut members = snapshot.members.iter();
         let is_open = |state: &MemberState| {
             matches!(state, MemberState::NotAsked | MemberState::Silent { .. })
         };
-        picture.round > ROUNDS && !members.any(|member| is_open(&member.state))
+        snapshot.round > ROUNDS && !members.any(|member| is_open(&member.state))
     });
     let result = tokio::time::timeout(limit, enough).await.map(|found| found.map(|_| ()));
     match result {
-        Ok(Ok(())) | Err(_) => Ok(pictures.borrow().clone()),
+        Ok(Ok(())) | Err(_) => Ok(snapshots.borrow().clone()),
         Ok(Err(_)) => Err("the collector has stopped"),
     }
 }
 
-/// The state that knows this picture and nothing else.
-pub fn state(world: World, picture: Arc<ClusterSnapshot>) -> App {
+/// An app whose state holds only this snapshot.
+pub fn state(world: World, snapshot: Arc<ClusterSnapshot>) -> App {
     let mut app = App::new(world);
-    update(&mut app, Message::Picture(picture));
+    update(&mut app, Message::Snapshot(snapshot));
     app
 }
 
-/// The opening screen as lines of text.
+/// Renders the overview as text.
 pub fn text(app: &App, width: u16) -> String {
     let mut buffer = Buffer::empty(Rect::new(0, 0, width.max(screens::MIN_WIDTH), HEIGHT));
     screens::draw_once(app, &mut buffer);
@@ -76,20 +74,17 @@ struct Document<'a> {
     report: &'a Report,
 }
 
-/// The picture and the findings as one JSON object.
-///
-/// # Errors
-/// A figure that JSON cannot hold; there is none today.
+/// The snapshot and the findings as one JSON object.
 pub fn json(world: &World) -> serde_json::Result<String> {
     serde_json::to_string_pretty(&Document { cluster: &world.cluster, report: &world.report })
 }
 
-/// The members as the screen lists them.
+/// The member table, as the overview shows it.
 pub fn members(world: &World) -> Listing {
     screens::create(&Place::Members).listing(world)
 }
 
-/// One line for monitoring, and its exit code: 0 well, 1 warning, 2 critical, 3 not known.
+/// One status line for monitoring, and its exit code: 0 healthy, 1 warning, 2 critical, 3 unknown.
 pub fn check(world: &World) -> (String, u8) {
     let code = match world.report.findings.iter().map(|finding| finding.severity).min() {
         _ if world.cluster.cluster_id.last().is_none() => 3,

@@ -1,4 +1,4 @@
-//! The list of profiles, before any cluster is asked.
+//! The profile picker, shown before connecting to a cluster.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -11,16 +11,13 @@ use ratatui::text::{Line, Span};
 use crate::file_config::Profile;
 use crate::keymap::{Action, Keymap};
 use crate::style::{Align, Area, Look};
-use crate::widgets::{Cell, Column, List, Row, draw_table};
 use crate::terminal::Screen;
+use crate::widgets::{Cell, Column, List, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
     [Column::words("CLUSTER", 24, 0), Column::growing("ENDPOINTS", 24), Column::words("", 10, 1)];
 
-/// Lets the operator choose; `None` if the program is to end. `said` is why the last choice did not work.
-///
-/// # Errors
-/// The terminal is gone.
+/// Lets the operator pick a profile, or returns `None` to quit. `said` is the error from the previous choice.
 pub async fn choose(
     screen: &mut Screen,
     profiles: &BTreeMap<String, Profile>,
@@ -44,7 +41,7 @@ pub async fn choose(
         match keymap.action(key) {
             _ if is_interrupt => return Ok(None),
             Some(Action::Back | Action::Open) if is_typing => (said, is_typing) = (None, false),
-            // Letters of a line that is typed for a cluster are no keys here.
+            // Ignore the rest of a command that was meant for a cluster.
             _ if is_typing => {}
             Some(Action::Palette) => {
                 said = Some("no cluster is open: press Esc and choose one before typing a command");
@@ -77,7 +74,6 @@ fn rows(profiles: &BTreeMap<String, Profile>, look: &Look) -> Vec<Row> {
     profiles.iter().map(row).collect()
 }
 
-/// Draws the list.
 pub fn draw(
     profiles: &BTreeMap<String, Profile>,
     list: &List,

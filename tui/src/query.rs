@@ -1,112 +1,94 @@
-//! What the screens read from a cluster, as data: questions and their replies. The workers answer them; a record keeps
-//! them, and a replay answers from it.
+//! The queries that screens send to a cluster, and their replies. Workers answer them live, and a replay answers them
+//! from the recording.
 
 use serde::{Deserialize, Serialize};
 
-/// A question. The same question gets the same kind of reply, from a cluster or from a record.
+/// A read request. It gets the same kind of reply from a cluster as from a recording.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum Question {
-    /// What lies directly below a prefix, between two keys.
+pub enum Query {
+    /// The direct children of a prefix, within a key range.
     Folder {
-        /// The prefix.
         prefix: Vec<u8>,
-        /// The first key.
+        /// The inclusive start of the range.
         from: Vec<u8>,
-        /// The key after the last one; a zero byte for the end of all keys.
+        /// The exclusive end of the range. A zero byte means no upper bound.
         to: Vec<u8>,
-        /// Whether to begin with the last keys.
+        /// Whether to read from the end of the range.
         is_from_end: bool,
     },
-    /// One key, as it was at a revision; 0 for now.
+    /// One key at a revision. Revision 0 means the current one.
     Value {
-        /// The key.
         key: Vec<u8>,
-        /// The revision.
         revision: i64,
     },
-    /// What a key that is not there held last.
+    /// The last value of a deleted key.
     Deleted {
-        /// The key.
         key: Vec<u8>,
     },
-    /// How much the keys below a prefix hold, by samples.
+    /// A sampled estimate of the space used under a prefix.
     Space {
-        /// The prefix.
         prefix: Vec<u8>,
     },
-    /// Changes below a prefix, until nobody waits for them.
+    /// Streams changes under a prefix until it is cancelled.
     Watch {
-        /// The prefix.
         prefix: Vec<u8>,
-        /// The first revision wanted; 0 for from now on.
+        /// The start revision. 0 means from now on.
         from: i64,
     },
-    /// How many keys begin with a prefix.
+    /// The number of keys with a prefix.
     Count {
-        /// The prefix.
         prefix: Vec<u8>,
     },
-    /// The leases.
     Leases,
-    /// How many keys go with a lease.
+    /// The number of keys attached to a lease.
     Lease {
-        /// Its id.
         id: i64,
     },
     /// Users, roles, and whether authentication is on.
     Auth,
 }
 
-/// A reply.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// To [`Question::Folder`].
+    /// To [`Query::Folder`].
     Folder(Vec<Entry>),
-    /// To [`Question::Value`].
+    /// To [`Query::Value`].
     Value(Found),
-    /// To [`Question::Deleted`]; `None` if the history that is left does not tell.
+    /// To [`Query::Deleted`]. `None` if the remaining history has no trace of the key.
     Deleted(Option<Deleted>),
-    /// To [`Question::Space`].
+    /// To [`Query::Space`].
     Space(Vec<Share>),
-    /// To [`Question::Watch`]; there are many.
-    Watch(News),
-    /// To [`Question::Count`].
+    /// To [`Query::Watch`], which gets many replies.
+    Watch(WatchUpdate),
+    /// To [`Query::Count`].
     Count {
-        /// How many.
         n_keys: u64,
         /// The store's revision when they were counted.
         revision: i64,
     },
-    /// To [`Question::Leases`].
+    /// To [`Query::Leases`].
     Leases(Leases),
-    /// To [`Question::Lease`].
-    Lease {
-        /// How many.
-        n_keys: u64,
-    },
-    /// To [`Question::Auth`].
+    /// To [`Query::Lease`].
+    Lease { n_keys: u64 },
+    /// To [`Query::Auth`].
     Auth(Auth),
 }
 
-/// One thing directly below a prefix. Between them they cover all keys asked for.
+/// A direct child of a prefix. Together, the entries of a reply cover the whole requested range.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Entry {
-    /// Keys that have more in common than the prefix.
+    /// A group of keys that share a longer prefix.
     Folder {
-        /// What they have in common.
         prefix: Vec<u8>,
-        /// How many there are.
         n_keys: u64,
     },
-    /// A key.
     Key(KeyRow),
-    /// Keys that were not read.
+    /// A range of keys that has not been read.
     Gap {
-        /// The first one, or a place before it.
+        /// The inclusive start, at or before the first key.
         from: Vec<u8>,
-        /// The key after the last one.
+        /// The exclusive end.
         to: Vec<u8>,
-        /// How many there are.
         n_keys: u64,
     },
 }
@@ -114,9 +96,7 @@ pub enum Entry {
 /// A key without its value.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyRow {
-    /// The key.
     pub key: Vec<u8>,
-    /// Changes since its creation.
     pub version: i64,
     /// Revision of the last change.
     pub mod_revision: i64,
@@ -124,53 +104,49 @@ pub struct KeyRow {
     pub lease: i64,
 }
 
-/// What a key held at a revision.
+/// A key's state at a revision.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Found {
-    /// It was there.
     Value(KeyValue),
-    /// It was not there.
     Nothing,
-    /// The revision is compacted.
     Compacted,
 }
 
 /// A key with its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyValue {
-    /// The key.
     pub key: Vec<u8>,
-    /// The value; left out of records.
+    /// Omitted from recordings.
     pub value: Vec<u8>,
-    /// Bytes of the value.
+    /// The value's size in bytes.
     pub size: u64,
     /// Revision that created the key.
     pub create_revision: i64,
     /// Revision of the last change.
     pub mod_revision: i64,
-    /// Changes since its creation.
     pub version: i64,
     /// The lease it is attached to; 0 for none.
     pub lease: i64,
-    /// Whether one member said so by itself, without a majority.
+    /// Whether it came from a serializable read without quorum, so it may be stale.
     pub is_local: bool,
 }
 
 /// A key that was deleted.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Deleted {
-    /// What it held last.
+    /// The key's last value.
     pub value: KeyValue,
     /// The revision that deleted it.
     pub at: i64,
-    /// Whether it surely was not there again after that: the newest history is read whole, older one only here and there.
+    /// Whether this is certainly the last deletion. Recent history is scanned in full, but older history is only
+    /// sampled.
     pub is_last: bool,
 }
 
-/// The answer to [`Question::Lease`] about one that is not there any more.
+/// The error of [`Query::Lease`] for a lease that no longer exists.
 pub const LEASE_ENDED: &str = "the lease has expired";
 
-/// Why there is no answer, with the way to a part of it for users who may not read everything.
+/// Rewrites a permission error into a hint to use a narrower prefix.
 pub fn reason(error: &str, word: &str) -> String {
     match error.contains("permission denied") {
         true => format!("permission denied; try a prefix you can read: :{word} PREFIX"),
@@ -178,7 +154,7 @@ pub fn reason(error: &str, word: &str) -> String {
     }
 }
 
-/// What the keys below one prefix hold.
+/// The space used by the keys under one prefix.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Share {
     /// The prefix, or a single key.
@@ -187,34 +163,30 @@ pub struct Share {
     pub n_keys: u64,
     /// Bytes of keys and values, estimated from the samples.
     pub bytes: u64,
-    /// How many of them were read.
+    /// The number of keys sampled.
     pub n_sampled: u64,
 }
 
-/// What a watch tells.
+/// An update from a watch.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub enum News {
-    /// It has begun, or goes on after a break.
+pub enum WatchUpdate {
+    /// The watch has started or resumed.
     Begun,
-    /// Nothing is heard: changes come when a member answers again.
+    /// The member is not responding. Changes arrive once one responds again.
     Silent,
-    /// Everything before this revision was told.
+    /// All changes before this revision have been delivered.
     Reached(i64),
-    /// Keys have changed.
     Changes(Vec<Change>),
-    /// Changes up to this revision are compacted and were not seen.
+    /// Changes up to this revision were compacted before they could be read.
     Missed {
-        /// The oldest revision that is left.
+        /// The oldest remaining revision.
         from: i64,
     },
 }
 
-/// One change.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Change {
-    /// Its revision.
     pub revision: i64,
-    /// The key.
     pub key: Vec<u8>,
     /// Whether the key was deleted.
     pub is_delete: bool,
@@ -224,32 +196,27 @@ pub struct Change {
     pub version: i64,
 }
 
-/// The leases.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Leases {
-    /// How many there are.
     pub n_total: u64,
-    /// The ones looked at.
+    /// The leases that were loaded, which may be fewer.
     pub rows: Vec<Lease>,
 }
 
-/// One lease.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Lease {
-    /// Its id.
     pub id: i64,
-    /// Seconds left.
+    /// The remaining TTL in seconds.
     pub left: i64,
-    /// Seconds granted.
+    /// The granted TTL in seconds.
     pub granted: i64,
-    /// The keys that go with it.
+    /// The attached keys.
     pub keys: Vec<Vec<u8>>,
 }
 
-/// Users and roles.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Auth {
-    /// Whether authentication is on; servers before 3.5 do not tell.
+    /// Whether authentication is enabled. Servers before 3.5 do not report it.
     pub is_on: Option<bool>,
     /// The users with their roles.
     pub users: Vec<User>,
@@ -257,33 +224,23 @@ pub struct Auth {
     pub roles: Vec<Role>,
 }
 
-/// One user.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct User {
-    /// The name.
     pub name: String,
-    /// Names of its roles.
     pub roles: Vec<String>,
 }
 
-/// One role.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Role {
-    /// The name.
     pub name: String,
-    /// What it permits.
     pub grants: Vec<Grant>,
 }
 
-/// One permission.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// The first key.
     pub key: Vec<u8>,
-    /// The key after the last one; empty for a single key, a zero byte for the end of all keys.
+    /// The exclusive end of the range. Empty for a single key, and a zero byte for no upper bound.
     pub end: Vec<u8>,
-    /// Whether it permits reading.
     pub may_read: bool,
-    /// Whether it permits writing.
     pub may_write: bool,
 }

@@ -1,5 +1,5 @@
-//! Plays a record: all screens, no cluster. The whole record is read once for events and charts; the picture of a moment is
-//! found again when it is wanted.
+//! Runs the dashboard on a recording. The whole file is read once for events and charts, and individual snapshots are
+//! rebuilt on demand.
 
 use std::collections::HashMap;
 use std::io;
@@ -17,46 +17,42 @@ use quorate_cluster::model::{ClusterSnapshot, Played, Replay, ReplayError};
 use tokio::sync::mpsc;
 
 use crate::app::{App, Effect, Message, Playing, World, update};
-use crate::query::{Question, Reply};
 use crate::files;
+use crate::query::{Query, Reply};
 use crate::run::{End, message_of};
 use crate::screens;
 use crate::terminal::Screen;
 
-/// The name under which replies are kept on the tape.
+/// The note name under which query replies are recorded.
 pub const NOTE: &str = "reply";
 
-/// Time between two pictures while it plays.
+/// The time between frames during playback.
 const TICK: Duration = Duration::from_millis(500);
 
-/// Why nothing can be played.
+/// Why a replay cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum PlayError {
-    /// The file cannot be read, or is no record.
+    /// The file is unreadable or not a recording.
     #[error(transparent)]
     Record(#[from] ReplayError),
-    /// It holds no picture.
     #[error("the recording contains no cluster snapshot")]
     Empty,
-    /// The time cannot be read.
+    /// The `--at` time cannot be parsed.
     #[error("invalid time {0:?}. Use 03:12:07 or 2026-03-14T03:12:07Z.")]
     Time(String),
 }
 
-/// A record with a place in it.
+/// A recording and the current position in it.
 pub struct Player {
     replay: Replay,
-    /// The moments of all pictures.
+    /// The timestamps of all snapshots.
     moments: Vec<Timestamp>,
     at: usize,
     replies: HashMap<String, Vec<(Timestamp, Reply)>>,
 }
 
 impl Player {
-    /// Reads a record, and tells the world all that happened in it.
-    ///
-    /// # Errors
-    /// It cannot be played.
+    /// Reads a recording and loads its whole timeline into `world`.
     pub fn open(path: &Path, world: &mut World) -> Result<Self, PlayError> {
         let file = std::fs::read(path).map_err(ReplayError::from)?;
         let mut replay = Replay::new(file)?;
@@ -64,13 +60,13 @@ impl Player {
         let mut replies: HashMap<String, Vec<(Timestamp, Reply)>> = HashMap::new();
         for played in replay.by_ref() {
             match played {
-                Played::Picture(picture) => {
-                    moments.push(picture.at);
-                    if picture.round > 0 {
-                        world.chronicle.note(&picture);
+                Played::Snapshot(snapshot) => {
+                    moments.push(snapshot.at);
+                    if snapshot.round > 0 {
+                        world.timeline.note(&snapshot);
                     }
                 }
-                Played::Act(act) => world.chronicle.note_act(&act),
+                Played::Act(act) => world.timeline.note_act(&act),
                 Played::Note { at, name, note } if name == NOTE => {
                     let (Some(question), reply) = (note.get("question"), note.get("reply")) else {
                         continue;
@@ -92,44 +88,40 @@ impl Player {
         Ok(Self { replay, moments, at, replies })
     }
 
-    /// The picture of the moment nearest before `at`.
+    /// Seeks to the last snapshot at or before `at`.
     pub fn seek(&mut self, at: Timestamp) -> Option<Arc<ClusterSnapshot>> {
         let after = self.moments.partition_point(|moment| *moment <= at);
         self.at = after.saturating_sub(1);
-        self.picture()
+        self.snapshot()
     }
 
-    /// The picture of the present place.
-    pub fn picture(&mut self) -> Option<Arc<ClusterSnapshot>> {
+    /// The snapshot at the current position.
+    pub fn snapshot(&mut self) -> Option<Arc<ClusterSnapshot>> {
         let wanted = *self.moments.get(self.at)?;
-        // Two minutes earlier: rates and percentiles need a past.
+        // Start over a minute earlier, because rates and percentiles need history.
         self.replay.seek(wanted.saturating_sub(SignedDuration::from_secs(70)).unwrap_or(wanted));
         let mut found = None;
         for played in self.replay.by_ref() {
-            if let Played::Picture(picture) = played {
-                if picture.at > wanted {
+            if let Played::Snapshot(snapshot) = played {
+                if snapshot.at > wanted {
                     break;
                 }
-                found = Some(picture);
+                found = Some(snapshot);
             }
         }
         found
     }
 
-    fn reply(&self, question: &Question) -> Result<Reply, String> {
+    fn reply(&self, question: &Query) -> Result<Reply, String> {
         let at = self.moments.get(self.at).copied().unwrap_or_default();
         let key = serde_json::to_value(question).map(|key| key.to_string()).unwrap_or_default();
         let replies = self.replies.get(&key).map_or(&[][..], Vec::as_slice);
         let read = replies.iter().rev().find(|(read, _)| *read <= at).or(replies.first());
-        read.map(|(_, reply)| reply.clone())
-            .ok_or_else(|| "not in the recording".into())
+        read.map(|(_, reply)| reply.clone()).ok_or_else(|| "not in the recording".into())
     }
 }
 
-/// Reads a moment: a full time, or a time of day on the record's last day.
-///
-/// # Errors
-/// It is neither.
+/// Parses a full timestamp, or a time of day on the recording's last day.
 pub fn moment(text: &str, last: Timestamp, zone: &TimeZone) -> Result<Timestamp, PlayError> {
     if let Ok(at) = text.parse() {
         return Ok(at);
@@ -138,15 +130,12 @@ pub fn moment(text: &str, last: Timestamp, zone: &TimeZone) -> Result<Timestamp,
     let time: Time = text.parse().map_err(|_| wrong())?;
     let day = last.to_zoned(zone.clone()).date();
     let at = day.to_datetime(time).to_zoned(zone.clone()).map_err(|_| wrong())?.timestamp();
-    // Before midnight, on the day before.
+    // A time after the end of the recording refers to the previous day.
     let day_earlier = || at.checked_sub(SignedDuration::from_hours(24)).unwrap_or(at);
     Ok(if at > last { day_earlier() } else { at })
 }
 
-/// Shows a record until the operator ends it.
-///
-/// # Errors
-/// The terminal is gone.
+/// Runs the replay until the operator quits.
 pub async fn run(
     mut player: Player,
     world: World,
@@ -159,15 +148,15 @@ pub async fn run(
     update(&mut app, Message::Resized(width, height));
     let first = match at {
         Some(at) => player.seek(at),
-        None => player.picture(),
+        None => player.snapshot(),
     };
-    let mut waiting: Vec<Message> = first.map(Message::Picture).into_iter().collect();
+    let mut waiting: Vec<Message> = first.map(Message::Snapshot).into_iter().collect();
     let mut input = EventStream::new();
     let mut tick = tokio::time::interval(TICK);
     loop {
         while let Some(message) = waiting.pop() {
-            if let Message::Picture(picture) = &message {
-                app.world.now = picture.at;
+            if let Message::Snapshot(snapshot) = &message {
+                app.world.now = snapshot.at;
             }
             for effect in update(&mut app, message) {
                 match effect {
@@ -186,10 +175,10 @@ pub async fn run(
                     Effect::Ask { ticket, question, .. } => {
                         waiting.push(Message::Answer { ticket, reply: player.reply(&question) });
                     }
-                    Effect::Seek(at) => waiting.extend(player.seek(at).map(Message::Picture)),
-                    // There is no cluster.
+                    Effect::Seek(at) => waiting.extend(player.seek(at).map(Message::Snapshot)),
+                    // These effects need a live cluster.
                     Effect::Refresh
-                    | Effect::HandOver(_)
+                    | Effect::RunExternal(_)
                     | Effect::Edit(_)
                     | Effect::Login(_)
                     | Effect::SetInterval(_)
@@ -212,7 +201,7 @@ pub async fn run(
                 if let Some(playing) = app.world.playing.filter(|playing| playing.is_running) {
                     let step = SignedDuration::from_millis(TICK.as_millis() as i64 * playing.speed);
                     let at = app.world.now.checked_add(step).unwrap_or(playing.span.1);
-                    waiting.extend(player.seek(at).map(Message::Picture));
+                    waiting.extend(player.seek(at).map(Message::Snapshot));
                 }
             }
         }
@@ -223,9 +212,9 @@ pub async fn run(
 mod tests {
     use super::*;
 
-    /// A time of day is taken on the record's last day, or the day before where it would lie behind the end.
+    /// A time of day refers to the recording's last day, or to the day before if it would be past the end.
     #[test]
-    fn moments_are_read() {
+    fn times_are_parsed() {
         let last: Timestamp = "2026-03-14T03:40:00Z".parse().unwrap();
         let at = |text| moment(text, last, &TimeZone::UTC).unwrap().to_string();
         assert_eq!(at("03:12:07"), "2026-03-14T03:12:07Z");

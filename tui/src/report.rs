@@ -1,4 +1,4 @@
-//! The incident report: what a colleague needs who was not there, as text for a ticket.
+//! The incident report: a plain-text summary for a ticket or a colleague.
 
 use std::fmt::Write as _;
 
@@ -9,22 +9,24 @@ use crate::app::{Place, World, verdict, votes};
 use crate::export;
 use crate::screens;
 
-/// Events told; the record beside the report has all.
+/// The maximum number of events listed. The accompanying recording has all of them.
 const EVENTS_MAX: usize = 200;
 
-/// The report.
 pub fn text(world: &World) -> String {
     let mut text = String::new();
     let verdict = verdict(world);
     let votes = votes(&world.cluster).map_or_else(String::new, |votes| format!(", {votes}"));
-    // Writing into a text cannot fail.
+    // Writing to a `String` cannot fail.
     let _ = writeln!(
         text,
         "Report on {}, {}",
         world.name(),
         world.now.strftime("%Y-%m-%d %H:%M:%S UTC")
     );
-    let _ = writeln!(text, "The accompanying recording contains key names. Both files are readable only by you.\n");
+    let _ = writeln!(
+        text,
+        "The accompanying recording contains key names. Both files are readable only by you.\n"
+    );
     let _ = writeln!(text, "STATE\n{} {}{votes}", verdict.sign, verdict.word);
     if let Some(id) = world.cluster.cluster_id.last() {
         let _ = writeln!(text, "cluster {id}");
@@ -42,7 +44,7 @@ pub fn text(world: &World) -> String {
         let _ = writeln!(text, "not checked: {}: {}", not.rule, not.reason);
     }
     let _ = writeln!(text, "\nEVENTS (newest first, UTC)");
-    for event in world.chronicle.events().rev().take(EVENTS_MAX) {
+    for event in world.timeline.events().rev().take(EVENTS_MAX) {
         let weight = match event.weight {
             Weight::Good => "ok",
             Weight::Info => "info",

@@ -1,7 +1,6 @@
-//! Takes the terminal and always gives it back: at the end, on errors, on a panic of any thread, on signals.
+//! Sets up the terminal and always restores it: on exit, on errors, on a panic in any thread, and on signals.
 //!
-//! The mouse is taken only while the operator wants it, because that takes text selection away. Pastes are bracketed, so
-//! that no pasted letter counts as a key.
+//! Mouse capture is opt-in, because it disables text selection. Bracketed paste keeps pasted text from acting as keys.
 
 use std::io::{self, IsTerminal, Write};
 use std::path::Path;
@@ -20,29 +19,26 @@ use ratatui::backend::CrosstermBackend;
 
 use crate::system;
 
-/// Whether the terminal is ours now. The one global: a panic hook has nobody to ask.
+/// Whether the terminal is in dashboard mode. Global, because the panic hook has no other way to know.
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
 
-/// Whether another program has the terminal, and with it the keys that send signals.
+/// Whether an external program has the terminal, and therefore the keys that send signals.
 static IS_LENT: AtomicBool = AtomicBool::new(false);
 
 /// The exit code of a Rust program that panicked.
 const PANIC_EXIT_CODE: i32 = 101;
 
-/// What a shell ends with where there is no such program.
+/// The shell's exit code for "command not found".
 const NOT_FOUND: i32 = 127;
 
-/// The terminal while it is ours. Dropping it gives it back.
+/// The terminal in dashboard mode. Dropping it restores the terminal.
 pub struct Screen {
     terminal: Terminal<CrosstermBackend<io::Stdout>>,
     has_mouse: bool,
 }
 
 impl Screen {
-    /// Takes the terminal: raw mode, alternate screen, no cursor.
-    ///
-    /// # Errors
-    /// Standard input or output is no terminal, or it cannot be set up.
+    /// Enables raw mode and the alternate screen, and hides the cursor. Fails if stdin or stdout is not a terminal.
     pub fn take() -> io::Result<Self> {
         if !io::stdin().is_terminal() || !io::stdout().is_terminal() {
             return Err(io::Error::other(
@@ -52,33 +48,25 @@ impl Screen {
         restore_on_panic();
         enter()?;
         let terminal = Terminal::new(CrosstermBackend::new(io::stdout()));
-        terminal.map(|terminal| Self { terminal, has_mouse: false }).inspect_err(|_| give_back())
+        terminal
+            .map(|terminal| Self { terminal, has_mouse: false })
+            .inspect_err(|_| restore_terminal())
     }
 
-    /// Draws a frame.
-    ///
-    /// # Errors
-    /// The terminal is gone.
     pub fn draw(&mut self, draw: impl FnOnce(&mut ratatui::buffer::Buffer)) -> io::Result<()> {
         self.terminal.draw(|frame| draw(frame.buffer_mut()))?;
         Ok(())
     }
 
-    /// Draws everything anew with the next frame, also what another program has written over.
-    ///
-    /// # Errors
-    /// The terminal is gone.
+    /// Forces a full redraw on the next frame, which also repairs output from other programs.
     pub fn redraw(&mut self) -> io::Result<()> {
-        // `Terminal::clear` would ask the terminal where the cursor is.
+        // `Terminal::clear` would query the cursor position.
         execute!(io::stdout(), terminal::Clear(terminal::ClearType::All))?;
         self.terminal = Terminal::new(CrosstermBackend::new(io::stdout()))?;
         Ok(())
     }
 
-    /// Takes the mouse, or leaves it to the terminal.
-    ///
-    /// # Errors
-    /// The terminal is gone.
+    /// Enables or disables mouse capture.
     pub fn set_mouse(&mut self, is_ours: bool) -> io::Result<()> {
         self.has_mouse = is_ours;
         if is_ours {
@@ -88,11 +76,8 @@ impl Screen {
         }
     }
 
-    /// Puts a text into the clipboard of the machine that the terminal runs on (OSC 52), also through ssh. tmux takes that from no
-    /// program unless told to, but from itself.
-    ///
-    /// # Errors
-    /// The terminal is gone.
+    /// Copies text to the clipboard of the terminal's machine with OSC 52, which also works over ssh. By default tmux
+    /// ignores OSC 52 from programs, so tmux's own command is tried first.
     pub fn copy(&mut self, text: &str) -> io::Result<()> {
         if std::env::var_os("TMUX").is_some() && tmux_copies(text).is_ok_and(|is_done| is_done) {
             return Ok(());
@@ -100,19 +85,16 @@ impl Screen {
         execute!(io::stdout(), CopyToClipboard::to_clipboard_from(text))
     }
 
-    /// Gives the terminal to another program and takes it again when that has ended and its last words were read. Gives
-    /// whether it did what it was to do. It finds the password of our login in its environment, where no other user sees it.
-    ///
-    /// # Errors
-    /// The terminal is gone.
-    pub fn hand_over(&mut self, program: &[String], password: Option<&str>) -> io::Result<bool> {
+    /// Runs an external program in the terminal, then waits for Enter so that its output can be read. Returns whether
+    /// it succeeded. The password is passed in the environment, where other users cannot see it.
+    pub fn run_external(&mut self, program: &[String], password: Option<&str>) -> io::Result<bool> {
         let Some((name, arguments)) = program.split_first() else { return Ok(false) };
         let mut command = Command::new(name);
         command
             .args(arguments)
             .envs(password.map(|password| ("QUORATE_BACKUP_PASSWORD", password)));
         let ended = lend(&mut command);
-        let is_well = ended.as_ref().is_ok_and(std::process::ExitStatus::success);
+        let succeeded = ended.as_ref().is_ok_and(std::process::ExitStatus::success);
         let ended = match ended {
             Ok(status) => format!("{name} finished ({status})."),
             Err(error) => format!("Cannot start {name}: {error}."),
@@ -120,13 +102,10 @@ impl Screen {
         println!("\n{ended} Press Enter to return to the dashboard.");
         io::stdin().read_line(&mut String::new())?;
         self.take_again()?;
-        Ok(is_well)
+        Ok(succeeded)
     }
 
-    /// Has the operator's editor change a file. Gives why it did not.
-    ///
-    /// # Errors
-    /// The terminal is gone.
+    /// Opens a file in the operator's editor. The inner error says why editing failed.
     pub fn edit(&mut self, path: &Path) -> io::Result<Result<(), String>> {
         let of = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
         let editor = of("VISUAL").or_else(|| of("EDITOR"));
@@ -152,25 +131,22 @@ impl Screen {
         self.redraw()
     }
 
-    /// Gives the terminal to the shell until it continues us, then takes it again.
-    ///
-    /// # Errors
-    /// The terminal is gone.
+    /// Restores the terminal and suspends, then re-enters dashboard mode on resume.
     pub fn suspend(&mut self) -> io::Result<()> {
-        give_back();
-        system::stop_ourselves()?;
-        // Here again after `fg`.
+        restore_terminal();
+        system::suspend_self()?;
+        // Execution continues here after `fg`.
         self.take_again()
     }
 }
 
 impl Drop for Screen {
     fn drop(&mut self) {
-        give_back();
+        restore_terminal();
     }
 }
 
-/// Has tmux keep a text for its own paste key, and pass it on to the terminal.
+/// Loads text into tmux's paste buffer, which tmux forwards to the terminal.
 fn tmux_copies(text: &str) -> io::Result<bool> {
     let mut command = Command::new("tmux");
     command.args(["load-buffer", "-w", "-"]).stdin(Stdio::piped());
@@ -181,9 +157,9 @@ fn tmux_copies(text: &str) -> io::Result<bool> {
     tmux.wait().map(|status| status.success())
 }
 
-/// Runs a program that has the terminal until it ends.
+/// Runs a program in the restored terminal and waits for it.
 fn lend(command: &mut Command) -> io::Result<ExitStatus> {
-    give_back();
+    restore_terminal();
     IS_LENT.store(true, Ordering::SeqCst);
     command.status()
 }
@@ -191,24 +167,24 @@ fn lend(command: &mut Command) -> io::Result<ExitStatus> {
 fn enter() -> io::Result<()> {
     IS_TAKEN.store(true, Ordering::SeqCst);
     let taken = terminal::enable_raw_mode().and_then(|()| {
-        // Where there is no other screen (the Linux console), old text would stand between the figures.
+        // Without an alternate screen (the Linux console), old text would show through.
         let clear = terminal::Clear(terminal::ClearType::All);
         execute!(io::stdout(), EnterAlternateScreen, clear, EnableBracketedPaste, cursor::Hide)
     });
-    taken.inspect_err(|_| give_back())
+    taken.inspect_err(|_| restore_terminal())
 }
 
-/// Whether another program has the terminal.
+/// Whether an external program has the terminal.
 pub fn is_lent() -> bool {
     IS_LENT.load(Ordering::SeqCst)
 }
 
-/// Gives the terminal back if it is ours. Safe to call from anywhere, any number of times.
-pub fn give_back() {
+/// Restores the terminal if necessary. Safe to call from anywhere, any number of times.
+pub fn restore_terminal() {
     if !IS_TAKEN.swap(false, Ordering::SeqCst) {
         return;
     }
-    // The terminal may be gone already; there is nobody left to tell.
+    // The terminal may already be gone, and errors could not be shown anyway.
     let _ = terminal::disable_raw_mode();
     let _ = execute!(
         io::stdout(),
@@ -222,21 +198,21 @@ pub fn give_back() {
     let _ = io::stdout().flush();
 }
 
-/// Gives raw mode back without writing, for a terminal that takes no output any more.
-pub fn give_back_without_output() {
+/// Leaves raw mode without writing, for a terminal that no longer accepts output.
+pub fn restore_terminal_without_output() {
     if IS_TAKEN.swap(false, Ordering::SeqCst) {
         let _ = terminal::disable_raw_mode();
     }
 }
 
-/// A panic anywhere ends the program with a usable terminal and a readable message: a dashboard whose worker is dead
-/// would show old figures as if they were new.
+/// Makes a panic in any thread restore the terminal, print its message and exit. A dashboard with a dead worker would
+/// otherwise show old data as current.
 fn restore_on_panic() {
     static INSTALL: Once = Once::new();
     INSTALL.call_once(|| {
         let print = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |panic| {
-            give_back();
+            restore_terminal();
             print(panic);
             std::process::exit(PANIC_EXIT_CODE);
         }));

@@ -1,23 +1,24 @@
-//! What a cluster looks like from outside: observations, findings, plans. Shared by the three tools.
+//! Observes a cluster from the outside, diagnoses it and plans changes. Shared by the dashboard, CLI and backup agent.
 //!
 //! ```text
-//! Collector ──► ClusterSnapshot ──► Chronicle ──► Report (findings with remedies and places)
-//!  (network)      (plain data)  │     (pure)      Event (what changed, when), Series (figures over time)
+//! Collector ──► ClusterSnapshot ──► Timeline ──► Report (findings with remedies and links)
+//!  (network)      (plain data)  │     (pure)     Event (what changed, when), Series (metrics over time)
 //!                               └──► plan(Act) ──► Plan ──confirm──► ConfirmedPlan ──Runner──► the cluster
 //! ```
-//! How a screen uses it:
-//! 1. [`model::Collector::start`] asks every member once a round; `snapshots()` gives a [`model::ClusterSnapshot`] after each.
-//! 2. Each snapshot goes into one [`timeline::Chronicle`], live or replayed. It holds the [`findings::Report`] with the time since
-//!    when each finding is known, what is [over](timeline::Chronicle::over), the events and the series.
-//! 3. A member's row begins with [`model::MemberState`]: its `word()`, and whether it `is_alive()`. Addresses tried and the other
-//!    peers' reports stand beside it. Nothing may say "dead" or propose a removal but by that state.
-//! 4. Everything that changes a cluster is a [`plan::Act`]. Menus, typed words and [`findings::Remedy::act`] all go through
-//!    [`plan::plan`], whose [`plan::Plan`] tells checks, steps, effects, the way back and the
-//!    [`confirmation`](plan::Plan::confirmation) that it takes.
-//! 5. `plan.confirm()?` and [`plan::Runner::run`] make it, telling [`plan::Progress`] and leaving a [`plan::ActRecord`], which
-//!    [`timeline::Chronicle::note_act`] takes. In read-only mode use [`plan::Runner::read_only`].
 //!
-//! Ready-made pictures for tests are in `model::samples` (feature `samples`). No terminal code, no printing.
+//! Typical use:
+//! 1. [`model::Collector::start`] polls every member. `snapshots()` yields a [`model::ClusterSnapshot`] per round.
+//! 2. Feed each snapshot, live or replayed, into a [`timeline::Timeline`]. It keeps the [`findings::Report`] with the
+//!    start time of each finding, the [resolved](timeline::Timeline::over) findings, the events and the time series.
+//! 3. [`model::MemberState`] is the only source of truth for liveness. Nothing may call a member dead or propose its
+//!    removal on any other basis. The addresses tried and the peers' reports are the supporting evidence.
+//! 4. Every change to a cluster is a [`plan::Act`]. Menus, typed commands and [`findings::Remedy::act`] all go through
+//!    [`plan::plan`]. The resulting [`plan::Plan`] lists the checks, steps, impact, rollback and required
+//!    [`confirmation`](plan::Plan::confirmation).
+//! 5. `plan.confirm()?` and [`plan::Runner::run`] execute the plan. The runner reports [`plan::Progress`] and returns a
+//!    [`plan::ActRecord`] for [`timeline::Timeline::note_act`]. In read-only mode use [`plan::Runner::read_only`].
+//!
+//! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
 pub mod findings;
 pub mod model;

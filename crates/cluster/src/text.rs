@@ -1,13 +1,13 @@
-//! Text from a cluster on its way to the terminal: data, never commands to it.
+//! Escapes text from a cluster so that a terminal displays it instead of interpreting it.
 
-/// A key, name or prefix on one line: letters as they are, everything else escaped, so that no byte reaches the terminal raw and no two
-/// keys look the same.
+/// Renders a key, name or prefix on one line. Everything unprintable is escaped, so no raw byte reaches the terminal
+/// and no two keys look the same.
 pub fn printable(bytes: &[u8]) -> String {
     let mut shown = String::new();
     for chunk in bytes.utf8_chunks() {
         for letter in chunk.valid().chars() {
             match letter {
-                // Else it would be taken for the beginning of an escape.
+                // Otherwise it would look like the start of an escape sequence.
                 '\\' => shown.push_str("\\\\"),
                 _ if is_drawn(letter) => shown.push(letter),
                 _ if letter.is_ascii() => {
@@ -21,7 +21,7 @@ pub fn printable(bytes: &[u8]) -> String {
     shown
 }
 
-/// Whether a character only draws itself: no control character, and none that turns the direction of what follows.
+/// Whether a character is safe to print: not a control, zero-width or text direction character.
 pub fn is_drawn(letter: char) -> bool {
     !letter.is_control()
         && !matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
@@ -31,7 +31,7 @@ pub fn is_drawn(letter: char) -> bool {
 mod tests {
     use super::*;
 
-    /// No escape sequence and no change of direction survives.
+    /// Escape sequences and text direction overrides are neutralised.
     #[test]
     fn bytes_are_escaped() {
         assert_eq!(printable("/größe".as_bytes()), "/größe");

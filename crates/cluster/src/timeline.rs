@@ -1,7 +1,8 @@
-//! What changed and when: leaders, members, alarms, findings, acts. Fed with one picture after the other, live or replayed.
+//! The event timeline: changes of leaders, members, alarms and findings, and the actions run. It is derived from
+//! consecutive snapshots, live or replayed.
 //!
-//! The servers' metrics also tell a little of the time before the first picture; such events are marked, as only their order
-//! is sure. Memory is bounded: the oldest events go first.
+//! The servers' metrics also reveal a few events from before the first snapshot. Those are marked, because only their
+//! order is reliable. Memory is bounded by dropping the oldest events.
 
 mod labels;
 
@@ -15,61 +16,54 @@ use crate::model::{
     Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
 };
 use crate::plan::ActRecord;
-use labels::{change, in_words};
+use labels::{change, format_duration};
 
-/// Events kept.
 const EVENTS_MAX: usize = 2_000;
 
-/// Findings that are over and still told.
+/// How many resolved findings are kept.
 const OVER_MAX: usize = 50;
 
-/// Findings that have an event of their own kind already.
-const TOLD_OTHERWISE: [&str; 5] = ["member-up", "member-started", "alarm", "leader", "quorum"];
+/// Rules whose findings already have a dedicated event.
+const RULES_WITH_OWN_EVENT: [&str; 5] =
+    ["member-up", "member-started", "alarm", "leader", "quorum"];
 
-/// Something that changed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
-    /// When.
     pub at: Timestamp,
-    /// How it is known.
     pub source: Source,
-    /// How much it matters.
     pub weight: Weight,
-    /// What changed, a lower-case fragment.
+    /// A lower-case description.
     pub text: String,
-    /// Where to look.
+    /// Related screens.
     pub places: Vec<Place>,
 }
 
-/// How an event is known.
+/// Where an event came from.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Source {
-    /// This program saw it.
+    /// Observed in this session.
     Seen,
-    /// The servers' metrics tell it: from before this program looked. The time is that of the servers' clocks.
+    /// Derived from the servers' metrics, from before this session. The time is by the servers' clocks.
     Metrics,
-    /// This program did it.
+    /// An action run by this session.
     Here,
 }
 
-/// How much an event matters.
+/// The severity of an event.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Weight {
-    /// Something ended that was bad.
+    /// A problem was resolved.
     Good,
-    /// Worth knowing.
     Info,
-    /// A warning began.
     Warning,
-    /// Something critical began.
     Critical,
 }
 
-/// The story of one cluster, as far as it was watched.
+/// The observed history of one cluster.
 #[derive(Debug, Clone)]
-pub struct Chronicle {
+pub struct Timeline {
     thresholds: Thresholds,
     events: VecDeque<Event>,
     series: Series,
@@ -78,7 +72,7 @@ pub struct Chronicle {
     last: Option<Last>,
 }
 
-/// What the next picture is compared with.
+/// The state that the next snapshot is compared with.
 #[derive(Debug, Clone)]
 struct Last {
     leader: Option<(MemberId, u64)>,
@@ -92,21 +86,20 @@ struct Last {
 struct Known {
     label: String,
     is_learner: bool,
-    /// The last state that says something.
+    /// The last conclusive state.
     state: MemberState,
     since: Timestamp,
     started: Option<Timestamp>,
 }
 
-impl Chronicle {
-    /// An empty story.
+impl Timeline {
     pub fn new(thresholds: Thresholds) -> Self {
         let report = evaluate(&ClusterSnapshot::empty(), &thresholds);
         let (events, over) = (VecDeque::new(), VecDeque::new());
         Self { thresholds, events, series: Series::default(), report, over, last: None }
     }
 
-    /// Takes in the next picture.
+    /// Updates the timeline with the next snapshot.
     pub fn note(&mut self, cluster: &ClusterSnapshot) {
         self.series.note(cluster);
         self.judge(cluster);
@@ -114,17 +107,17 @@ impl Chronicle {
             return;
         }
         let mut last = self.last.take().unwrap_or_else(|| {
-            self.tell_before(cluster);
+            self.record_earlier_events(cluster);
             Last::of(cluster)
         });
-        self.tell_leader(cluster, &mut last);
-        self.tell_alarms(cluster, &mut last);
-        self.tell_members(cluster, &mut last);
-        self.tell_compaction(cluster, &mut last);
+        self.record_leader(cluster, &mut last);
+        self.record_alarms(cluster, &mut last);
+        self.record_members(cluster, &mut last);
+        self.record_compaction(cluster, &mut last);
         self.last = Some(last);
     }
 
-    /// Takes in what this program did.
+    /// Records an action run by this session.
     pub fn note_act(&mut self, act: &ActRecord) {
         let (weight, end) = match act.is_complete {
             true => (Weight::Info, "done".to_owned()),
@@ -142,28 +135,27 @@ impl Chronicle {
         });
     }
 
-    /// The findings of the newest picture, with the time since when each is known.
+    /// The findings of the latest snapshot, each with its start time.
     pub fn report(&self) -> &Report {
         &self.report
     }
 
-    /// Findings that ended lately, the newest first.
+    /// Recently resolved findings, newest first.
     pub fn over(&self) -> impl Iterator<Item = &Finding> {
         self.over.iter()
     }
 
-    /// What changed, the oldest first.
+    /// All events, oldest first.
     pub fn events(&self) -> impl DoubleEndedIterator<Item = &Event> + ExactSizeIterator {
         self.events.iter()
     }
 
-    /// The figures over time.
     pub fn series(&self) -> &Series {
         &self.series
     }
 
     fn push(&mut self, event: Event) {
-        // Nearly always the newest; what metrics tell of earlier comes first.
+        // Usually appends. Only events derived from metrics belong earlier.
         let place = self.events.iter().rposition(|known| known.at <= event.at);
         self.events.insert(place.map_or(0, |at| at + 1), event);
         if self.events.len() > EVENTS_MAX {
@@ -175,7 +167,7 @@ impl Chronicle {
         self.push(Event { at, source: Source::Seen, weight, text, places });
     }
 
-    /// Judges the picture anew; findings that go on keep their beginning.
+    /// Re-evaluates the rules. Ongoing findings keep their start time.
     fn judge(&mut self, cluster: &ClusterSnapshot) {
         let before = std::mem::replace(&mut self.report, evaluate(cluster, &self.thresholds));
         let mut begun = Vec::new();
@@ -189,7 +181,7 @@ impl Chronicle {
         }
         let is_over = |known: &Finding| !self.report.findings.iter().any(|now| now.is_same(known));
         let ended: Vec<Finding> = before.findings.into_iter().filter(is_over).collect();
-        // Where nobody was reached before, a first look finds everything at once: no news.
+        // The findings of the first successful snapshot are not changes, so they create no events.
         let is_first = self.last.is_none();
         for finding in begun {
             self.over.retain(|over| !over.is_same(&finding));
@@ -202,7 +194,7 @@ impl Chronicle {
                 self.see(cluster.at, weight, finding.title, finding.places);
             }
         }
-        // Of a member that says nothing, nobody knows that something is over.
+        // A finding about an unresponsive member cannot be considered resolved.
         for mut finding in ended.into_iter().filter(|finding| can_tell(cluster, finding)) {
             if !is_first && is_news(&finding) {
                 let text = format!("resolved: {}", finding.title);
@@ -214,8 +206,8 @@ impl Chronicle {
         }
     }
 
-    /// What the metrics know of the time before the first picture.
-    fn tell_before(&mut self, cluster: &ClusterSnapshot) {
+    /// Adds the events that the metrics reveal from before the first snapshot.
+    fn record_earlier_events(&mut self, cluster: &ClusterSnapshot) {
         for member in &cluster.members {
             if let Some(at) = member.started.known() {
                 let changes = member.leader_changes_seen.known().filter(|changes| **changes > 1);
@@ -242,7 +234,7 @@ impl Chronicle {
         }
     }
 
-    fn tell_leader(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_leader(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         let Value::Known(leader) = cluster.leader else { return };
         let Some(leader) = leader else {
             if last.leaderless_since.is_none() {
@@ -254,7 +246,7 @@ impl Chronicle {
         };
         let present = (leader, cluster.term.known().copied().unwrap_or_default());
         let gap = last.leaderless_since.take().map_or_else(String::new, |since| {
-            format!("; no leader for {}", in_words(cluster.at.duration_since(since)))
+            format!("; no leader for {}", format_duration(cluster.at.duration_since(since)))
         });
         if let Some((before, term)) = last.leader.filter(|before| *before != present) {
             let name = |id| cluster.member(id).map_or_else(|| id.to_string(), |m| m.label());
@@ -278,7 +270,7 @@ impl Chronicle {
         last.leader = Some(present);
     }
 
-    fn tell_alarms(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_alarms(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         let Some(alarms) = cluster.alarms.known() else { return };
         let text = |alarm: &Alarm| {
             let who = cluster.member(alarm.member);
@@ -295,7 +287,7 @@ impl Chronicle {
         last.alarms.clone_from(alarms);
     }
 
-    fn tell_members(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_members(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         let gone: Vec<MemberId> =
             last.members.keys().filter(|id| cluster.member(**id).is_none()).copied().collect();
         for id in gone {
@@ -319,7 +311,7 @@ impl Chronicle {
                 told.push((Weight::Good, format!("{label} was promoted")));
             }
             let started = member.started.known().copied();
-            // The figure is a float that some systems compute anew at each start of the clock.
+            // Allow for jitter: the start time is a float that some systems recompute from the clock.
             if let (Some(before), Some(now)) = (known.started, started)
                 && now.duration_since(before) > SignedDuration::from_secs(2)
             {
@@ -344,7 +336,7 @@ impl Chronicle {
         }
     }
 
-    fn tell_compaction(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_compaction(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         let now = compacted(cluster);
         if let Some(now) = now
             && last.compacted.is_none_or(|before| now > before)
@@ -373,7 +365,7 @@ impl Last {
 
 impl Known {
     fn of(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Self {
-        // What is wrong at the first look is told once, as a change from well.
+        // A problem in the first snapshot is reported once, as a change from healthy.
         let state = match &member.state {
             MemberState::NeverStarted => MemberState::NeverStarted,
             _ => MemberState::Well,
@@ -389,10 +381,10 @@ impl Known {
 }
 
 fn is_news(finding: &Finding) -> bool {
-    !TOLD_OTHERWISE.contains(&finding.rule)
+    !RULES_WITH_OWN_EVENT.contains(&finding.rule)
 }
 
-/// Whether one of those that a finding is about answers, or is not there any more.
+/// Whether a member that the finding is about responds or has been removed.
 fn can_tell(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
     let answers = |member: &MemberSnapshot| {
         matches!(member.state, MemberState::Well | MemberState::Impaired { .. })
@@ -403,7 +395,7 @@ fn can_tell(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
     }
 }
 
-/// When a finding began: with the member's silence, if that is what it is about.
+/// When a finding began. For an unresponsive member, that is when it stopped responding.
 fn beginning(cluster: &ClusterSnapshot, finding: &Finding) -> Timestamp {
     let member = match finding.members[..] {
         [only] if finding.rule == "member-up" => cluster.member(only),
@@ -427,47 +419,47 @@ mod tests {
         Timestamp::from_second(1_700_000_000 + second).unwrap()
     }
 
-    fn story(pictures: Vec<ClusterSnapshot>) -> Chronicle {
-        let mut chronicle = Chronicle::new(Thresholds::default());
-        for (second, mut picture) in pictures.into_iter().enumerate() {
-            picture.at = at(second as i64);
-            chronicle.note(&picture);
+    fn story(snapshots: Vec<ClusterSnapshot>) -> Timeline {
+        let mut timeline = Timeline::new(Thresholds::default());
+        for (second, mut snapshot) in snapshots.into_iter().enumerate() {
+            snapshot.at = at(second as i64);
+            timeline.note(&snapshot);
         }
-        chronicle
+        timeline
     }
 
-    fn seen(chronicle: &Chronicle) -> Vec<&str> {
-        let seen = chronicle.events().filter(|event| event.source == Source::Seen);
+    fn seen(timeline: &Timeline) -> Vec<&str> {
+        let seen = timeline.events().filter(|event| event.source == Source::Seen);
         seen.map(|event| &*event.text).collect()
     }
 
-    /// A member that dies and comes back makes two events, and its finding is over and still told.
+    /// A member that dies and recovers creates two events, and its finding is kept as resolved.
     #[test]
-    fn a_death_and_a_return() {
-        let chronicle = story(vec![samples::healthy(), samples::one_down(), samples::healthy()]);
-        assert_eq!(seen(&chronicle), ["n3 is dead", "n3 recovered after 13s (was: dead)"]);
-        assert!(chronicle.report().findings.is_empty());
-        let over = chronicle.over().find(|finding| finding.rule == "member-up").unwrap();
+    fn member_failure_and_recovery() {
+        let timeline = story(vec![samples::healthy(), samples::one_down(), samples::healthy()]);
+        assert_eq!(seen(&timeline), ["n3 is dead", "n3 recovered after 13s (was: dead)"]);
+        assert!(timeline.report().findings.is_empty());
+        let over = timeline.over().find(|finding| finding.rule == "member-up").unwrap();
         assert_eq!(over.over_since, Some(at(2)));
         assert_eq!(over.since, at(1).checked_sub(Duration::from_secs(12)).ok());
     }
 
-    /// A quiet cluster has no news, whatever the metrics told of the time before.
+    /// A stable cluster creates no events, apart from those derived from its metrics.
     #[test]
-    fn no_news_of_a_quiet_cluster() {
-        let chronicle = story(vec![samples::healthy(), samples::healthy(), samples::healthy()]);
-        assert_eq!(seen(&chronicle), Vec::<&str>::new());
-        assert_eq!(chronicle.events().filter(|e| e.source == Source::Metrics).count(), 4);
+    fn stable_cluster_has_no_events() {
+        let timeline = story(vec![samples::healthy(), samples::healthy(), samples::healthy()]);
+        assert_eq!(seen(&timeline), Vec::<&str>::new());
+        assert_eq!(timeline.events().filter(|e| e.source == Source::Metrics).count(), 4);
     }
 
-    /// Alarms and leaders are told once, with what they were before.
+    /// Alarms and leader changes are each reported once, including the previous state.
     #[test]
     fn alarms_and_leaders() {
         let mut moved = samples::nospace();
         moved.leader = Value::Known(Some(samples::IDS[1]));
         moved.term = Value::Known(5);
-        let chronicle = story(vec![samples::healthy(), moved.clone(), moved]);
-        let told = seen(&chronicle);
+        let timeline = story(vec![samples::healthy(), moved.clone(), moved]);
+        let told = seen(&timeline);
         assert!(told.contains(&"alarm NOSPACE on n2"), "{told:?}");
         assert!(told.contains(&"leader n1 → n2, term 4 → 5"), "{told:?}");
         let leaders = told.iter().filter(|text| text.starts_with("leader")).count();

@@ -1,4 +1,4 @@
-//! The audit file: a line before and one after each step, in the operator's own state folder.
+//! The audit log, in the operator's state directory. It gets one line before and one after each step.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
@@ -9,38 +9,35 @@ use serde::Serialize;
 
 use crate::system;
 
-/// One line. The names are stable.
+/// One line of the audit log. The field names are stable.
 #[derive(Debug, Clone, Serialize)]
 pub struct AuditLine {
     /// When, in UTC.
     pub time: jiff::Timestamp,
-    /// The act's number in this session.
+    /// The action's number within this session.
     pub act: u64,
     /// For example `1/3`.
     pub step: String,
     /// `begun`, `done`, `failed` or `unknown`.
     pub state: &'static str,
-    /// How long it took.
+    /// The step's duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ms: Option<u64>,
-    /// Who, on which machine.
+    /// The operator, as `user@host`.
     pub by: String,
-    /// The cluster's user, if there is one.
+    /// The etcd user, if any.
     #[serde(rename = "as")]
     pub as_user: Option<String>,
-    /// The cluster's id.
     pub cluster: String,
-    /// Its name here.
+    /// The cluster's name in the dashboard.
     pub name: String,
-    /// What was to be done.
+    /// The step's description.
     pub what: String,
-    /// The `etcdctl` line that does the same.
+    /// The equivalent `etcdctl` command.
     pub line: String,
-    /// Why it failed.
     pub error: Option<String>,
 }
 
-/// The file.
 #[derive(Debug, Clone)]
 pub struct Audit {
     path: Option<PathBuf>,
@@ -48,7 +45,7 @@ pub struct Audit {
 }
 
 impl Audit {
-    /// `$XDG_STATE_HOME/quorate/audit.jsonl`, or below `~/.local/state`.
+    /// Uses `$XDG_STATE_HOME/quorate/audit.jsonl`, falling back to `~/.local/state`.
     pub fn of_environment() -> Self {
         let of = |name: &str| {
             std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
@@ -57,30 +54,24 @@ impl Audit {
             of("XDG_STATE_HOME").or_else(|| of(system::HOME).map(|home| home.join(".local/state")));
         let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
         let user = user.or_else(|_| std::env::var("USERNAME"));
-        let by =
-            format!("{}@{}", user.unwrap_or_else(|_| "unknown".into()), system::machine_name());
+        let by = format!("{}@{}", user.unwrap_or_else(|_| "unknown".into()), system::host_name());
         Self { path: state.map(|state| state.join("quorate/audit.jsonl")), by }
     }
 
-    /// Who acts.
     pub fn by(&self) -> &str {
         &self.by
     }
 
-    /// Where the lines go.
     pub fn path(&self) -> Option<&Path> {
         self.path.as_deref()
     }
 
-    /// Where the files of running acts lie.
+    /// The directory for the journals of running actions.
     pub fn acts_folder(&self) -> Option<PathBuf> {
         self.path.as_ref().map(|path| path.with_file_name("acts"))
     }
 
-    /// Appends a line.
-    ///
-    /// # Errors
-    /// The file cannot be written. An act goes on all the same: a full disk here must not stop a repair there.
+    /// Appends a line. Callers continue after an error, because a full local disk must not block a cluster repair.
     pub fn write(&self, line: &AuditLine) -> io::Result<()> {
         let path = self
             .path
@@ -92,7 +83,7 @@ impl Audit {
         let mut file = OpenOptions::new().append(true).create(true).owner_only().open(path)?;
         let mut text = serde_json::to_string(line)?;
         text.push('\n');
-        // One write: lines of two sessions do not mix.
+        // A single write keeps the lines of concurrent sessions from interleaving.
         file.write_all(text.as_bytes())?;
         file.sync_data()
     }

@@ -1,27 +1,24 @@
-//! A value in the operator's editor. What was typed is kept until the cluster has it.
+//! A value being edited in the operator's editor. The draft is kept until it has been stored in the cluster.
 
 use quorate_cluster::plan::Act;
 
 use super::Replaced;
 use crate::app::{Effect, Request, World};
-use crate::query::KeyValue;
 use crate::export;
 use crate::overlays::PlanDialog;
+use crate::query::KeyValue;
 
-/// A value that is edited.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Draft {
     /// The key as it was read.
     pub was: KeyValue,
-    /// What the editor shows first, then what it has left.
+    /// The editor's input, and afterwards its output.
     pub text: Vec<u8>,
 }
 
 impl Draft {
-    /// Opens the editor with the value, or with what was typed into it before and never stored.
-    ///
-    /// # Errors
-    /// An editor would spoil the value.
+    /// Opens the editor on the value, or on an earlier unsaved draft of it. Fails for binary values, which an editor
+    /// would corrupt.
     pub fn begin(was: KeyValue, world: &mut World) -> Result<Vec<Request>, String> {
         if std::str::from_utf8(&was.value).is_err() {
             return Err(
@@ -35,10 +32,10 @@ impl Draft {
         if let Some(old) = world.drafts.remove(&was.key).filter(is_open) {
             if old.was.mod_revision == was.mod_revision {
                 text.clone_from(&old.text);
-                // The editor may be left without saving.
+                // Keep the draft, in case the editor exits without saving.
                 world.drafts.insert(was.key.clone(), old);
             } else {
-                // Somebody else has written meanwhile: theirs is edited, ours lies beside it.
+                // The key has changed since. Edit the new value, and save the old draft to a file.
                 let path = format!("quorate-edit-{}.txt", export::stamp(world.now)).into();
                 requests.push(Request::Do(Effect::Write { path, content: old.text }));
             }
@@ -47,9 +44,9 @@ impl Draft {
         Ok(requests)
     }
 
-    /// The plan that stores what the editor has left.
+    /// Opens the plan that stores the edited value.
     pub fn end(mut self, world: &mut World) -> Vec<Request> {
-        // Editors end the last line, also where the value has no line end.
+        // Editors append a final newline even if the value had none.
         if !self.was.value.ends_with(b"\n") && self.text.ends_with(b"\n") {
             self.text.pop();
             if self.text.ends_with(b"\r") && !self.was.value.ends_with(b"\r") {
@@ -58,7 +55,7 @@ impl Draft {
         }
         if self.text == self.was.value {
             world.drafts.remove(&self.was.key);
-            return vec![Request::Say("no changes".into())];
+            return vec![Request::ShowMessage("no changes".into())];
         }
         let act = Act::Put {
             key: self.was.key.clone(),
@@ -68,7 +65,7 @@ impl Draft {
         };
         world.replaced = Some(Replaced { key: self.was.key.clone(), was: Some(self.was.clone()) });
         world.drafts.insert(self.was.key.clone(), self);
-        vec![Request::Lay(Box::new(PlanDialog::new(act, world)))]
+        vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))]
     }
 }
 
@@ -89,9 +86,9 @@ mod tests {
         }
     }
 
-    /// What was typed comes back until it is stored, and beside a newer value it lies in a file.
+    /// A draft is reopened until it is stored, and is saved to a file if the key has changed.
     #[test]
-    fn what_was_typed_is_kept() {
+    fn draft_is_kept_until_stored() {
         let look = Look::new(ThemeName::Plain, Colours::Sixteen, true);
         let mut world = World::new(Settings::new(Vec::new()), look, jiff::Timestamp::UNIX_EPOCH);
         let world = &mut world;
@@ -100,10 +97,13 @@ mod tests {
             draft.end(world)
         };
         for (was, text) in [("one", "one\n"), ("one", "one\r\n"), ("one\n", "one\n"), ("", "\n")] {
-            assert!(matches!(edit(was, text, world)[..], [Request::Say(_)]), "{was:?} {text:?}");
+            assert!(
+                matches!(edit(was, text, world)[..], [Request::ShowMessage(_)]),
+                "{was:?} {text:?}"
+            );
         }
-        assert!(matches!(edit("one", "two\n", world)[..], [Request::Lay(_)]));
-        // Neither another key's text nor an editor that was left without saving takes it away.
+        assert!(matches!(edit("one", "two\n", world)[..], [Request::OpenOverlay(_)]));
+        // The draft survives editing another key, and exiting the editor without saving.
         let other = KeyValue { key: b"/b".to_vec(), ..value("", 3) };
         Draft { was: other, text: b"b".to_vec() }.end(world);
         for _ in 0..2 {

@@ -1,61 +1,51 @@
-//! Acts that run or have run. They live beside the screens, so they survive every change of screen.
+//! Running and finished actions. They are stored outside the screens, so they survive navigation.
 
 use jiff::Timestamp;
 use quorate_cluster::plan::{self, Act, Plan, Progress};
 
-use super::{Replaced, WayBack};
+use super::{Replaced, Undo};
 
-/// Where a step is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum StepState {
-    /// Its turn has not come.
     Waiting,
-    /// It runs since then.
+    /// Running since the given time, with a status message.
     Running(Timestamp, String),
-    /// It waits for a person.
+    /// Waiting for the operator.
     ForYou(String),
-    /// It is done.
     Done(String),
-    /// It failed.
     Failed(String),
-    /// Nobody knows whether it was done.
+    /// The outcome is unknown.
     Unknown(String),
 }
 
-/// One step of an act.
 #[derive(Debug, Clone)]
 pub struct JobStep {
-    /// What it does.
     pub what: String,
-    /// The line that does the same; for a step that a person makes, what to type there.
+    /// The equivalent command. For a manual step, the command that the operator has to run.
     pub command: String,
-    /// Where it is.
     pub state: StepState,
 }
 
-/// One act.
+/// One execution of a plan.
 #[derive(Debug, Clone)]
 pub struct Job {
     /// Its number, from 1.
     pub id: u64,
-    /// What it is for.
     pub title: String,
-    /// One word for the first line.
+    /// A short label for the header.
     pub word: &'static str,
-    /// Its steps.
     pub steps: Vec<JobStep>,
-    /// When it was confirmed.
     pub begun: Timestamp,
-    /// When it ended, and how.
+    /// When it ended, and the outcome.
     pub ended: Option<(Timestamp, String)>,
-    /// Whether it is to stop after the present step.
+    /// Whether it should stop after the current step.
     pub is_stopping: bool,
-    /// How a change of one key is taken back.
-    pub way_back: Option<WayBack>,
+    /// How to undo it, if it changed a single key.
+    pub undo: Option<Undo>,
 }
 
 impl Job {
-    /// Takes in what the runner tells.
+    /// Applies a progress report from the runner.
     pub fn note(&mut self, now: Timestamp, progress: &Progress) {
         let (step, state) = match progress {
             Progress::Begun { step } => (*step, StepState::Running(now, String::new())),
@@ -68,8 +58,8 @@ impl Job {
             }
             Progress::Waits { step, text } => (*step, StepState::ForYou(text.clone())),
             Progress::Done { step, text, revision } => {
-                if let Some(way_back) = &mut self.way_back {
-                    way_back.revision = *revision;
+                if let Some(undo) = &mut self.undo {
+                    undo.revision = *revision;
                 }
                 (*step, StepState::Done(text.clone()))
             }
@@ -91,25 +81,25 @@ impl Job {
         }
     }
 
-    /// The act that takes this one back; only once it is done.
+    /// The action that undoes this one, once it has succeeded.
     pub fn back(&self) -> Option<(Act, Replaced)> {
         let is_done = self.ended.as_ref().is_some_and(|(_, how)| how == "done");
-        let way_back = self.way_back.as_ref().filter(|_| is_done)?;
-        Some((way_back.act()?, way_back.now()))
+        let undo = self.undo.as_ref().filter(|_| is_done)?;
+        Some((undo.act()?, undo.now()))
     }
 
-    /// The revision of what it has replaced, if that is known.
+    /// The revision of the replaced value, if known.
     pub fn replaced_revision(&self) -> Option<i64> {
-        self.way_back.as_ref()?.replaced_revision()
+        self.undo.as_ref()?.replaced_revision()
     }
 
-    /// Steps done, and all steps.
+    /// The number of finished steps, and the total.
     pub fn count(&self) -> (usize, usize) {
         let is_done = |step: &&JobStep| matches!(step.state, StepState::Done(_));
         (self.steps.iter().filter(is_done).count(), self.steps.len())
     }
 
-    /// For the first line: `defrag 2/3` while the second step runs.
+    /// The header badge, such as `defrag 2/3` while the second step runs.
     pub fn badge(&self) -> String {
         let (n_done, n_steps) = self.count();
         let is_for_you = |step: &JobStep| matches!(step.state, StepState::ForYou(_));
@@ -118,7 +108,7 @@ impl Job {
     }
 }
 
-/// One word for an act, as the palette has it.
+/// A short label for an action, matching its palette command.
 pub fn job_word(act: &Act) -> &'static str {
     match act {
         Act::Defragment { .. } => "defrag",
@@ -138,14 +128,14 @@ pub fn job_word(act: &Act) -> &'static str {
     }
 }
 
-/// All acts of this session.
+/// All actions of this session.
 #[derive(Debug, Default)]
 pub struct Jobs {
     jobs: Vec<Job>,
 }
 
 impl Jobs {
-    /// Adds one; gives its number.
+    /// Adds a job and returns its ID.
     pub fn add(&mut self, plan: &Plan, word: &'static str, now: Timestamp) -> u64 {
         let id = self.jobs.len() as u64 + 1;
         let step = |step: &plan::Step| JobStep {
@@ -161,27 +151,25 @@ impl Jobs {
             begun: now,
             ended: None,
             is_stopping: false,
-            way_back: None,
+            undo: None,
         });
         id
     }
 
-    /// The act with this number.
     pub fn get(&self, id: u64) -> Option<&Job> {
         self.jobs.iter().find(|job| job.id == id)
     }
 
-    /// The act with this number.
     pub fn get_mut(&mut self, id: u64) -> Option<&mut Job> {
         self.jobs.iter_mut().find(|job| job.id == id)
     }
 
-    /// The newest act that can be taken back.
-    pub fn last_with_way_back(&self) -> Option<u64> {
+    /// The latest action that can be undone.
+    pub fn last_undoable(&self) -> Option<u64> {
         self.jobs.iter().rfind(|job| job.back().is_some()).map(|job| job.id)
     }
 
-    /// The newest deletion that went over several keys: a file has them.
+    /// The latest prefix deletion. Its keys were saved to a file.
     pub fn last_deletion_of_many(&self) -> Option<&Job> {
         let has_deleted = |job: &&Job| {
             let is_done = |step: &JobStep| matches!(step.state, StepState::Done(_));
@@ -190,12 +178,11 @@ impl Jobs {
         self.jobs.iter().rfind(has_deleted)
     }
 
-    /// The newest act.
     pub fn last(&self) -> Option<&Job> {
         self.jobs.last()
     }
 
-    /// The act that runs; there is one at a time.
+    /// The running action. Only one runs at a time.
     pub fn running(&self) -> Option<&Job> {
         self.jobs.iter().find(|job| job.ended.is_none())
     }

@@ -1,5 +1,5 @@
-//! What an act was to do and how far it is, on disk while it runs. A file that nobody holds any more tells of an act that was
-//! broken off: the program was killed, or the machine went down, between its first step and its last.
+//! An on-disk journal of each running action. A journal that no process has locked belongs to an interrupted action:
+//! the dashboard was killed, or the host went down, between the first step and the last.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io::{self, Write};
@@ -10,34 +10,31 @@ use quorate_cluster::findings::{Finding, Remedy, Severity};
 use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
-/// Files looked at: nobody breaks off more acts than that and reads about them.
+/// At most this many journals are read.
 const FILES_MAX: usize = 50;
 
-/// The first line of a file.
+/// The first line of a journal.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Head {
-    /// What the act was for.
     pub title: String,
-    /// The cluster's id.
     pub cluster: String,
-    /// When it was confirmed.
     pub begun: Timestamp,
-    /// By whom, on which machine.
+    /// The operator, as `user@host`.
     pub by: String,
-    /// What each step does, and the `etcdctl` line that does the same, without values.
+    /// Each step's description and equivalent `etcdctl` command, without values.
     pub steps: Vec<(String, String)>,
 }
 
-/// What became of a step; the last entry of a step counts.
+/// A step's state. The last entry for a step wins.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Entry {
-    /// Which, from 0.
+    /// The step index.
     pub step: usize,
     /// `begun`, `done`, `failed` or `unknown`.
     pub state: String,
 }
 
-/// The file of an act that runs.
+/// The journal of a running action.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
@@ -46,10 +43,7 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Begins a file in this folder.
-    ///
-    /// # Errors
-    /// It cannot be written. An act goes on all the same.
+    /// Creates a journal in this directory. Callers run the action even if this fails.
     pub fn begin(folder: &Path, head: &Head) -> io::Result<Self> {
         DirBuilder::new().recursive(true).owner_only().create(folder)?;
         let name = format!("{}-{}.jsonl", head.begun.as_millisecond(), std::process::id());
@@ -68,34 +62,28 @@ impl Journal {
         self.file.sync_data()
     }
 
-    /// Notes how far it is.
-    ///
-    /// # Errors
-    /// It cannot be written.
+    /// Appends a step's new state.
     pub fn note(&mut self, step: usize, state: &str) -> io::Result<()> {
         self.write(&Entry { step, state: state.to_owned() })
     }
 
-    /// The act has ended, and whoever confirmed it was told how.
+    /// Deletes the journal once the action has ended and the operator has seen the outcome.
     pub fn end(self) {
-        // What cannot be removed is told as a finding once more, which harms nobody.
+        // A leftover journal only causes one more finding, which is harmless.
         let _ = std::fs::remove_file(&self.path);
     }
 }
 
-/// An act without an end.
+/// An action that never finished.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct BrokenOff {
-    /// Its file.
+pub struct Interrupted {
     pub path: PathBuf,
-    /// What it was.
     pub head: Head,
-    /// How far it came.
     pub entries: Vec<Entry>,
 }
 
-impl BrokenOff {
-    /// All in a folder that no program holds any more, the oldest first.
+impl Interrupted {
+    /// All unlocked journals in a directory, oldest first.
     pub fn all_in(folder: &Path) -> Vec<Self> {
         let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
         let mut paths: Vec<PathBuf> = files.map(|file| file.path()).collect();
@@ -105,23 +93,22 @@ impl BrokenOff {
 
     fn read(path: &Path) -> Option<Self> {
         let file = File::open(path).ok()?;
-        // Another dashboard is at it.
+        // A locked journal belongs to another running dashboard.
         file.try_lock().ok()?;
         let text = io::read_to_string(file).ok()?;
         let mut lines = text.lines();
         let head = serde_json::from_str(lines.next()?).ok()?;
-        // The last line may be cut.
+        // The last line may be truncated.
         let entries = lines.map_while(|line| serde_json::from_str(line).ok()).collect();
         Some(Self { path: path.to_owned(), head, entries })
     }
 
-    /// What became of a step: its last entry.
     fn state(&self, step: usize) -> &str {
         let last = self.entries.iter().rfind(|entry| entry.step == step);
         last.map_or("", |entry| &entry.state)
     }
 
-    /// What was done, what nobody knows, and what is left, as a finding.
+    /// A finding that lists the finished, uncertain and remaining steps.
     pub fn finding(&self) -> Finding {
         let steps = || self.head.steps.iter().enumerate();
         let with = |wanted: &[&str]| -> Vec<&str> {
@@ -172,24 +159,24 @@ mod tests {
         }
     }
 
-    /// While somebody holds the file, or after a proper end, there is nothing to tell; after a kill it says how far it came.
+    /// A locked or finished journal is not reported. After a kill, the finding says how far the action got.
     #[test]
-    fn only_what_was_broken_off_is_told() {
+    fn only_interrupted_actions_are_reported() {
         let folder = tempfile::tempdir().unwrap();
         let folder = folder.path().join("acts");
-        assert_eq!(BrokenOff::all_in(&folder), []);
+        assert_eq!(Interrupted::all_in(&folder), []);
         let mut journal = Journal::begin(&folder, &head()).unwrap();
         for (step, state) in [(0, "begun"), (0, "done"), (1, "begun")] {
             journal.note(step, state).unwrap();
         }
-        assert_eq!(BrokenOff::all_in(&folder), [], "it still runs");
+        assert_eq!(Interrupted::all_in(&folder), [], "it still runs");
         let path = journal.path.clone();
         drop(journal);
-        // A line that was cut by the end of the machine.
+        // A line truncated by a host crash.
         let mut text = std::fs::read_to_string(&path).unwrap();
         text.push_str("{\"step\":1,\"st");
         std::fs::write(&path, text).unwrap();
-        let found = BrokenOff::all_in(&folder);
+        let found = Interrupted::all_in(&folder);
         let finding = found[0].finding();
         assert!(finding.title.starts_with("interrupted after 1 of 3 steps"), "{finding:#?}");
         assert!(finding.evidence.contains("done: defragment n2. Outcome unknown"), "{finding:#?}");
@@ -197,6 +184,6 @@ mod tests {
         assert_eq!(left, ["remaining step 2: defragment n3", "remaining step 3: defragment n1"]);
         std::fs::remove_file(&path).unwrap();
         Journal::begin(&folder, &head()).unwrap().end();
-        assert_eq!(BrokenOff::all_in(&folder), []);
+        assert_eq!(Interrupted::all_in(&folder), []);
     }
 }

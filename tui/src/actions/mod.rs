@@ -1,5 +1,5 @@
-//! Acts that run or have run, how they are taken back, the audit file with a line before and after each of their steps, and the
-//! journal that tells of an act that was broken off. What can be done, and its plans, are in the cluster crate.
+//! Tracks running and finished actions: undo, the audit log, and the journal that detects interrupted actions. The
+//! actions and their plans are defined in the cluster crate.
 
 mod audit;
 mod draft;
@@ -10,5 +10,5 @@ mod undo;
 pub use audit::{Audit, AuditLine};
 pub use draft::Draft;
 pub use job::{Job, JobStep, Jobs, StepState, job_word};
-pub use journal::{BrokenOff, Entry, Head, Journal};
-pub use undo::{Replaced, WayBack};
+pub use journal::{Entry, Head, Interrupted, Journal};
+pub use undo::{Replaced, Undo};

@@ -1,30 +1,29 @@
-//! The way back from a put or a deletion of one key: what it replaced is kept in memory for as long as the session lasts.
+//! Undo for a put or delete of a single key. The replaced value stays in memory for the rest of the session.
 
 use quorate_cluster::plan::{Act, Reach};
 
 use crate::query::KeyValue;
 
-/// What was there before a change.
+/// A key's state before a change.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Replaced {
-    /// The key.
     pub key: Vec<u8>,
-    /// What it held; `None` if there was no such key.
+    /// `None` if the key did not exist.
     pub was: Option<KeyValue>,
 }
 
-/// A change that can be taken back.
+/// A change that can be undone.
 #[derive(Debug, Clone)]
-pub struct WayBack {
+pub struct Undo {
     replaced: Replaced,
     /// What was written; `None` if the key was deleted.
     written: Option<Vec<u8>>,
-    /// The revision that the change has made; not known before it is done.
+    /// The revision created by the change, once it has finished.
     pub revision: Option<i64>,
 }
 
-impl WayBack {
-    /// The way back from an act, if it changes the one key that was read before.
+impl Undo {
+    /// Returns `None` unless the action changes exactly the key in `replaced`.
     pub fn of(act: &Act, replaced: Option<Replaced>) -> Option<Self> {
         let (changed, written) = match act {
             Act::Put { key, value, .. } => (key, Some(value.clone())),
@@ -35,7 +34,7 @@ impl WayBack {
         Some(Self { replaced, written, revision: None })
     }
 
-    /// The act that puts the old state back, only if the key still is as we have left it.
+    /// The action that restores the old state, on condition that the key has not changed again.
     pub fn act(&self) -> Option<Act> {
         let (revision, key) = (self.revision?, self.replaced.key.clone());
         match (&self.replaced.was, &self.written) {
@@ -52,13 +51,13 @@ impl WayBack {
         }
     }
 
-    /// The revision of what was there before; not known of what was put back itself.
+    /// The revision of the replaced value. Unknown if that value was itself restored by an undo.
     pub fn replaced_revision(&self) -> Option<i64> {
         let revision = self.replaced.was.as_ref()?.mod_revision;
         (revision > 0).then_some(revision)
     }
 
-    /// What that act would replace in its turn.
+    /// The state that the undo would replace in turn.
     pub fn now(&self) -> Replaced {
         let lease = self.replaced.was.as_ref().map_or(0, |was| was.lease);
         let key = self.replaced.key.clone();
@@ -82,9 +81,9 @@ mod tests {
         Some(Replaced { key: b"k".to_vec(), was: was.map(value) })
     }
 
-    /// Each way back compares with what we have left: our revision, or no key.
+    /// Each undo is conditional on the state that the change left: its revision, or an absent key.
     #[test]
-    fn ways_back() {
+    fn undo_is_conditional() {
         let put = |value: &str, read_at| Act::Put {
             key: b"k".to_vec(),
             value: value.into(),
@@ -92,7 +91,7 @@ mod tests {
             lease: 0,
         };
         let back = |act: &Act, was| {
-            let mut way = WayBack::of(act, replaced(was)).unwrap();
+            let mut way = Undo::of(act, replaced(was)).unwrap();
             assert_eq!(way.act(), None, "it is not done yet");
             way.revision = Some(12);
             way.act().unwrap()
@@ -108,9 +107,9 @@ mod tests {
         assert_eq!(back(&put("new", 5), Some("old")), written("old", 12));
         assert_eq!(back(&put("new", 0), None), delete(12));
         assert_eq!(back(&delete(5), Some("old")), written("old", 0));
-        assert!(WayBack::of(&put("new", 5), None).is_none());
+        assert!(Undo::of(&put("new", 5), None).is_none());
         let prefix =
             Act::Delete { key: b"k".to_vec(), reach: Reach::Prefix, read_at: 5, n_keys: 2 };
-        assert!(WayBack::of(&prefix, replaced(Some("old"))).is_none(), "they are in a file");
+        assert!(Undo::of(&prefix, replaced(Some("old"))).is_none(), "they are in a file");
     }
 }

@@ -1,4 +1,4 @@
-//! What can happen to the dashboard, what its parts ask of it, and what it asks the outside to do.
+//! The messages that update the dashboard, the requests that its components make, and the effects it asks for.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -11,144 +11,121 @@ use quorate_cluster::plan::{Act, ActRecord, Plan, Progress};
 
 use super::{Overlay, Place};
 use crate::actions::Draft;
-use crate::query::{Question, Reply};
 use crate::overlays::Login;
+use crate::query::{Query, Reply};
 
-/// Something happened.
+/// An input to the dashboard.
 #[derive(Debug)]
 pub enum Message {
-    /// A key was pressed.
     Key(KeyEvent),
-    /// The mouse was clicked: column and line.
+    /// A mouse click at (column, row).
     Click(u16, u16),
-    /// The wheel was turned, up or down.
     Wheel {
-        /// Whether it went up.
         is_up: bool,
     },
-    /// Text was pasted.
     Paste(String),
-    /// The terminal has another size: columns, lines.
+    /// The terminal was resized to (columns, rows).
     Resized(u16, u16),
-    /// A new picture of the cluster.
-    Picture(Arc<ClusterSnapshot>),
-    /// An answer to a question, or the reason why there is none.
+    /// A new cluster snapshot.
+    Snapshot(Arc<ClusterSnapshot>),
+    /// The reply to a query, or the error.
     Answer {
-        /// The question's ticket.
         ticket: u64,
-        /// What was read.
         reply: Result<Reply, String>,
     },
-    /// An act goes on.
+    /// Progress of a running action.
     Act {
-        /// Its number.
         id: u64,
-        /// What happened.
         progress: Progress,
     },
-    /// An act has ended; this is what remains of it.
+    /// The record of a finished action.
     ActEnded(Box<ActRecord>),
-    /// A file was written, or the reason why not: a line to show.
+    /// A status message to show, such as the result of writing a file.
     Said(String),
-    /// When the last backup was taken, or why that is not known.
+    /// The time of the last backup, or why it is unknown.
     Backup(Result<Option<Timestamp>, String>),
-    /// A program that had the terminal has ended, well or not.
-    HandedBack {
-        /// What ran.
+    /// An external program has exited and returned the terminal.
+    ExternalExited {
         program: Vec<String>,
-        /// Whether it did what it was to do.
-        is_well: bool,
+        /// Whether it exited successfully.
+        succeeded: bool,
     },
-    /// The operator's editor has ended, with the value as it was saved, or why there is none.
+    /// The editor has exited, with the saved value or an error.
     Edited(Result<Box<Draft>, String>),
 }
 
-/// What a screen or an overlay asks of the dashboard.
+/// A request from a screen or overlay to the dashboard.
 #[derive(Debug)]
 pub enum Request {
-    /// Go to a place.
     Go(Place),
-    /// Leave this screen.
     Leave,
-    /// Lay something over the screen.
-    Lay(Box<dyn Overlay>),
-    /// Close the overlay on top.
+    OpenOverlay(Box<dyn Overlay>),
     Close,
-    /// Filter the list of the screen.
+    /// Set the filter of the screen's list.
     Filter(String),
-    /// Run a line of the palette.
+    /// Run a palette command.
     Run(String),
-    /// Do what a key does.
+    /// Simulate a key press.
     Press(crate::keymap::Action),
-    /// Show a line until the next key.
-    Say(String),
-    /// Begin an act by the plan that the operator has confirmed.
+    /// Show a message until the next key press.
+    ShowMessage(String),
+    /// Start an action with its confirmed plan.
     Begin(Act, Box<Plan>),
-    /// Have the outside do something.
     Do(Effect),
 }
 
-/// Something the outside shall do. None of them is waited for.
+/// A side effect for the main loop to perform. The dashboard never waits for one.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {
-    /// End the program.
     Quit,
-    /// Connect anew as another user.
+    /// Reconnect as another user.
     Login(Login),
-    /// Go back to the list of clusters.
+    /// Return to the profile picker.
     Choose,
-    /// Give the terminal back until the shell continues us.
+    /// Suspend to the shell until it resumes us.
     Suspend,
-    /// Give the terminal to another program until it ends.
-    HandOver(Vec<String>),
-    /// Open the operator's editor with a value.
+    /// Run an external program in the terminal.
+    RunExternal(Vec<String>),
     Edit(Box<Draft>),
-    /// Draw the whole screen anew.
+    /// Redraw the whole screen.
     Redraw,
-    /// Ask all members now.
     Refresh,
-    /// Ask at another interval.
+    /// Change the polling interval.
     SetInterval(Duration),
-    /// Take the mouse, or leave it to the terminal.
+    /// Enable or disable mouse capture.
     SetMouse(bool),
-    /// Put a text into the clipboard of the operator's own machine.
+    /// Copy text to the clipboard of the operator's own machine.
     Copy(String),
     /// Write a new file that only its owner can read.
     Write {
-        /// Where; an existing file is never replaced.
+        /// An existing file is never overwritten.
         path: PathBuf,
-        /// What.
         content: Vec<u8>,
     },
-    /// Write an incident report, and the record of the last hour beside it.
+    /// Write an incident report, plus a recording of the last hour.
     Report {
-        /// Where.
         path: PathBuf,
-        /// The report.
         text: String,
     },
-    /// Go to another moment of the record that is played.
+    /// Seek to another time in the replay.
     Seek(Timestamp),
-    /// Read something from the cluster.
+    /// Run a query against the cluster.
     Ask {
-        /// Told back with the answer, so that a late one is recognised.
+        /// Returned with the reply, so that outdated replies can be recognised.
         ticket: u64,
-        /// What.
-        question: Question,
-        /// Whom to ask, the best first.
+        question: Query,
+        /// The endpoints to try, best first.
         endpoints: Vec<String>,
     },
-    /// Make the steps of a confirmed plan.
+    /// Execute a confirmed plan.
     Begin {
-        /// The act's number.
         id: u64,
-        /// The plan.
         plan: Box<Plan>,
     },
-    /// Make no further step of the act that runs.
+    /// Stop the running action after its current step.
     Stop,
-    /// Remove the files of acts that were broken off.
+    /// Delete the journals of interrupted actions.
     ForgetActs(Vec<PathBuf>),
-    /// Stop reading: nobody waits for the answer any more.
+    /// Cancel a query.
     Forget(u64),
 }

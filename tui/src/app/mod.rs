@@ -1,8 +1,8 @@
-//! The dashboard's state and how it changes. Pure: messages in, effects out; no terminal, no network, no clock.
+//! The dashboard's state and update logic. It is pure: messages in, effects out, with no terminal, network or clock.
 //!
 //! ```text
 //! Message ─► update ─► overlay on top, else the screen on top ─► Request ─► another screen, an overlay, or an Effect
-//!                └───► World: the facts that all screens share
+//!                └───► World: the state that all screens share
 //! ```
 
 mod message;

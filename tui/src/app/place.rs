@@ -1,44 +1,38 @@
-//! Where one can go. Palette, findings, events and menus all speak of places in these words.
+//! Navigation targets, shared by the palette, findings, events and menus.
 
 use quorate_cluster::findings;
 use quorate_cluster::model::{Measure, MemberId};
 
-/// A screen, and what is to be selected on it.
+/// A screen, and what to select on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Place {
-    /// Members and the first findings; the opening screen.
+    /// The overview: members and the top findings.
     Members,
-    /// One member in full.
+    /// The details of one member.
     Member(MemberId),
-    /// The findings; a number from 1 selects one.
+    /// The findings, optionally selecting one by its number (starting at 1).
     Findings(Option<usize>),
-    /// The charts; one of them fills the screen.
+    /// The charts, optionally with one in full screen.
     Charts(Option<Measure>),
     /// The keys below a prefix.
     Keys(Vec<u8>),
-    /// One key: value, history, difference.
+    /// One key's value, history and diff.
     Key(Vec<u8>),
-    /// The same, beginning with the version that it had at a revision.
+    /// Like `Key`, but starting at the version that the key had at a revision.
     Version {
-        /// The key.
         key: Vec<u8>,
-        /// The revision.
         revision: i64,
     },
-    /// Changes below a prefix as they come.
+    /// Live changes under a prefix.
     Watch(Vec<u8>),
-    /// The leases.
     Leases,
-    /// Users and roles.
     Auth,
-    /// The alarms.
     Alarms,
-    /// What changed, and when.
     Events,
 }
 
 impl From<&findings::Place> for Place {
-    /// The screen that shows what a finding or an event speaks of.
+    /// The screen that a finding or event links to.
     fn from(place: &findings::Place) -> Self {
         match place {
             findings::Place::Member { id } => Self::Member(*id),
@@ -52,7 +46,7 @@ impl From<&findings::Place> for Place {
 }
 
 impl Place {
-    /// The screens of the digits 1 to 9.
+    /// The screen for each of the keys 1 to 9.
     pub fn of_digit(digit: u8) -> Option<Self> {
         Some(match digit {
             1 => Self::Members,

@@ -1,4 +1,4 @@
-//! What every screen and every overlay can do. Each has its own state, keys, changes and drawing.
+//! The traits of screens and overlays. Each implementation owns its state, key handling and drawing.
 
 use std::fmt::Debug;
 
@@ -7,33 +7,32 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use super::{Place, Request, World};
-use crate::query::Reply;
 use crate::keymap::Action;
 use crate::overlays::Menu;
+use crate::query::Reply;
 use crate::widgets::{List, Listing};
 
-/// A key that works here, with one word for the hint line; without a word it is only in the help.
+/// A key that works on a screen, with its footer label. With an empty label it only appears in the help.
 pub type Hint = (Action, &'static str);
 
-/// A screen. Drawing changes nothing but what is in sight.
+/// A full-screen view. Drawing may only change the scroll position.
 pub trait Screen: Debug + Send {
-    /// Where we are.
     fn place(&self) -> Place;
 
-    /// Its part of the path in the first line.
-    fn crumb(&self, world: &World) -> String;
+    /// The screen's segment of the breadcrumb in the header.
+    fn breadcrumb(&self, world: &World) -> String;
 
     /// The keys that work here, the most useful first.
     fn hints(&self, world: &World) -> Vec<Hint>;
 
-    /// Comes into sight; `place` says what is to be selected.
+    /// Called when the screen is shown. `place` says what to select.
     fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request>;
 
-    /// Takes a key that the table knows.
+    /// Handles a bound key.
     fn act(&mut self, action: Action, world: &mut World) -> Vec<Request>;
 
-    /// Takes an answer; the ticket is one of its own or somebody else's.
-    fn hear(
+    /// Handles a query reply. The ticket may belong to another screen.
+    fn on_reply(
         &mut self,
         _ticket: u64,
         _reply: &Result<Reply, String>,
@@ -42,62 +41,60 @@ pub trait Screen: Debug + Send {
         Vec::new()
     }
 
-    /// There is a new picture of the cluster.
-    fn look(&mut self, _world: &mut World) -> Vec<Request> {
+    /// Called for each new cluster snapshot.
+    fn on_snapshot(&mut self, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
-    /// Takes back one thing of its own, such as a full screen; `false` if there is none.
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    /// Handles Esc within the screen, such as leaving full screen. Returns `false` if there is nothing to go back from.
+    fn go_back(&mut self, _world: &mut World) -> bool {
         false
     }
 
-    /// Goes out of sight.
+    /// Called when the screen is closed.
     fn leave(&mut self) -> Vec<Request> {
         Vec::new()
     }
 
-    /// The list that filter and marks belong to.
+    /// The list that the filter and marks apply to.
     fn list(&mut self) -> Option<&mut List> {
         None
     }
 
-    /// What can be done with the selected row.
+    /// The actions for the selected row.
     fn menu(&self, _world: &World) -> Option<Menu> {
         None
     }
 
-    /// What is shown, for export, copy and programs.
+    /// The displayed data as a table, for export and copy.
     fn listing(&self, _world: &World) -> Listing {
         Listing::default()
     }
 
-    /// Writes what is shown to a file, where that is another thing than the listing.
+    /// A custom export, for screens that do not export their listing.
     fn export(&self, _world: &World) -> Option<Vec<Request>> {
         None
     }
 
-    /// Draws it.
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect);
 }
 
-/// What lies over a screen and has the keyboard: a dialog, a menu, a text field.
+/// A dialog, menu or text field that covers a screen and has the keyboard focus.
 pub trait Overlay: Debug + Send {
-    /// Takes a key; `None` if it has no use for it.
+    /// Handles a key. Returns `None` if the overlay does not use it.
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>>;
 
-    /// Takes pasted text. Only text fields do.
+    /// Handles pasted text. Only text fields accept it.
     fn paste(&mut self, _text: &str, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
-    /// There is a new picture of the cluster.
-    fn look(&mut self, _world: &mut World) -> Vec<Request> {
+    /// Called for each new cluster snapshot.
+    fn on_snapshot(&mut self, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
-    /// Takes an answer.
-    fn hear(
+    fn on_reply(
         &mut self,
         _ticket: u64,
         _reply: &Result<Reply, String>,
@@ -106,9 +103,8 @@ pub trait Overlay: Debug + Send {
         Vec::new()
     }
 
-    /// The keys that work, as shown, with a word each.
+    /// The footer hints, as (key, label) pairs.
     fn hints(&self, world: &World) -> Vec<(String, &'static str)>;
 
-    /// Draws it over the whole screen.
     fn draw(&self, world: &World, buffer: &mut Buffer);
 }

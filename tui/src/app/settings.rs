@@ -1,4 +1,4 @@
-//! What does not change while one cluster is shown.
+//! Settings that stay fixed while one cluster is shown.
 
 use std::time::Duration;
 
@@ -7,36 +7,32 @@ use quorate_cluster::model::Thresholds;
 
 use crate::workers::BackupSource;
 
-/// Values below these prefixes are hidden until they are asked for.
+/// Values under this prefix are always hidden until revealed.
 pub const HIDDEN_ALWAYS: &str = "/registry/secrets/";
 
-/// The settings.
 #[derive(Debug, Clone)]
 pub struct Settings {
-    /// The profile's name; without one the cluster is called by its id.
+    /// The profile name. Without one, the cluster is named by its ID.
     pub name: Option<String>,
-    /// The endpoints as given.
     pub endpoints: Vec<String>,
-    /// The time between rounds at the start.
+    /// The initial polling interval.
     pub interval: Duration,
-    /// The limits behind the findings.
     pub thresholds: Thresholds,
-    /// Prefixes of keys whose values are hidden, beside [`HIDDEN_ALWAYS`].
+    /// Prefixes whose values are hidden, in addition to [`HIDDEN_ALWAYS`].
     pub hide: Vec<String>,
-    /// The command that takes a backup now; empty if the profile names none.
+    /// The profile's backup command. Empty if it has none.
     pub backup: Vec<String>,
-    /// Who knows when the last backup was taken.
+    /// Where to get the time of the last backup.
     pub backup_source: Option<BackupSource>,
     /// Whether `:write` asks for the cluster's name.
     pub is_protected: bool,
-    /// Whether Esc on the opening screen leads to a list of clusters.
+    /// Whether Esc on the overview leads to the profile picker.
     pub has_profiles: bool,
-    /// The zone of the times shown.
     pub zone: TimeZone,
 }
 
 impl Settings {
-    /// Settings for these endpoints, everything else as usual.
+    /// Default settings for these endpoints.
     pub fn new(endpoints: Vec<String>) -> Self {
         Self {
             name: None,
@@ -52,7 +48,7 @@ impl Settings {
         }
     }
 
-    /// Whether the value of a key is hidden until it is asked for.
+    /// Whether the key's value is hidden until revealed.
     pub fn is_hidden(&self, key: &[u8]) -> bool {
         let mut hidden = self.hide.iter().map(String::as_str).chain([HIDDEN_ALWAYS]);
         hidden.any(|prefix| key.starts_with(prefix.as_bytes()))

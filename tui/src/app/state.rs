@@ -1,29 +1,27 @@
-//! The dashboard: the shared facts, the stack of screens, and what lies over the one on top.
+//! The dashboard's top-level state: shared data, the screen stack and the overlays.
 
 use super::{Overlay, Place, Screen, World};
 use crate::screens;
 
-/// The state.
 #[derive(Debug)]
 pub struct App {
-    /// The shared facts.
     pub world: World,
-    /// The way here; the opening screen is always the first.
+    /// The navigation stack. The overview is always at the bottom.
     pub stack: Vec<Box<dyn Screen>>,
-    /// Screens that were left; they keep their filter, order and place.
+    /// Closed screens, which keep their filter, sort order and position.
     pub(super) parked: Vec<Box<dyn Screen>>,
-    /// What lies over the screen, the topmost last.
+    /// Open overlays, topmost last.
     pub overlays: Vec<Box<dyn Overlay>>,
-    /// A line shown until the next key.
+    /// A message shown until the next key press.
     pub notice: Option<String>,
-    /// Whether the last key was Ctrl-C while an act runs.
+    /// Whether the last key was Ctrl-C while an action was running.
     pub(super) is_asked_to_leave: bool,
     /// Whether the last key was an Esc that would have left the cluster.
     pub(super) is_asked_to_choose: bool,
 }
 
 impl App {
-    /// The opening screen.
+    /// Starts on the overview.
     pub fn new(world: World) -> Self {
         Self {
             world,
@@ -36,22 +34,21 @@ impl App {
         }
     }
 
-    /// The same with a line that is shown until the first key.
+    /// Sets a message to show until the first key press.
     pub fn saying(self, notice: Option<String>) -> Self {
         Self { notice, ..self }
     }
 
-    /// The screen in sight.
     pub fn screen(&self) -> &dyn Screen {
-        // The opening screen is never left.
+        // The overview is never popped, so the stack is not empty.
         self.stack[self.stack.len() - 1].as_ref()
     }
 
-    /// The way here, for the first line.
+    /// The breadcrumb for the header.
     pub fn path(&self) -> Vec<String> {
-        let crumbs = self.stack.iter().map(|screen| screen.crumb(&self.world));
-        // The opening screen is named only where nothing follows it.
+        let breadcrumbs = self.stack.iter().map(|screen| screen.breadcrumb(&self.world));
+        // The overview is only named when it is the current screen.
         let skipped = usize::from(self.stack.len() > 1);
-        std::iter::once(self.world.name()).chain(crumbs.skip(skipped)).collect()
+        std::iter::once(self.world.name()).chain(breadcrumbs.skip(skipped)).collect()
     }
 }

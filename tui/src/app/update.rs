@@ -1,5 +1,5 @@
-//! One message changes the state and may ask for effects. The keys that mean the same everywhere are handled here;
-//! all others go to the overlay on top, else to the screen.
+//! Applies one message to the state and returns the resulting effects. Global keys are handled here. All other keys go
+//! to the top overlay or, without one, to the current screen.
 
 use std::time::Duration;
 
@@ -8,13 +8,13 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use quorate_cluster::plan::{Act, Plan, Progress};
 
 use super::{App, Effect, Message, Mode, Place, Request, Screen};
-use crate::actions::{WayBack, job_word};
+use crate::actions::{Undo, job_word};
 use crate::keymap::Action;
 use crate::overlays::{FilterField, Help, Leave, Palette, Running};
 use crate::widgets::{Clicked, Filter};
-use crate::{export, screens, commands};
+use crate::{commands, export, screens};
 
-/// The intervals that the keys step through.
+/// The polling intervals that the keys step through.
 const INTERVALS: [Duration; 7] = [
     Duration::from_millis(250),
     Duration::from_millis(500),
@@ -25,15 +25,14 @@ const INTERVALS: [Duration; 7] = [
     Duration::from_secs(30),
 ];
 
-/// The fastest replay: an hour in twelve seconds.
+/// The fastest replay speed, which plays an hour in about 14 seconds.
 const SPEED_MAX: i64 = 256;
 
-/// Takes in one message.
 pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
-    app.world.mind_the_time();
+    app.world.expire_write_mode();
     let requests = match message {
         Message::Key(key) if key.kind == KeyEventKind::Release => Vec::new(),
-        // A terminal sends Esc and a key that follows at once as one key with Alt; nothing is bound to Alt.
+        // Terminals report Esc quickly followed by a key as Alt plus that key. Nothing is bound to Alt.
         Message::Key(key @ KeyEvent { code: KeyCode::Char(_), modifiers, .. })
             if modifiers.contains(KeyModifiers::ALT) =>
         {
@@ -58,12 +57,12 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             app.world.size = (width, height);
             Vec::new()
         }
-        Message::Picture(cluster) => {
+        Message::Snapshot(cluster) => {
             app.world.take(cluster);
             let world = &mut app.world;
             let mut requests: Vec<Request> =
-                app.stack.iter_mut().flat_map(|screen| screen.look(world)).collect();
-            requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.look(world)));
+                app.stack.iter_mut().flat_map(|screen| screen.on_snapshot(world)).collect();
+            requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.on_snapshot(world)));
             requests
         }
         Message::Answer { ticket, reply } => {
@@ -71,42 +70,42 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             let mut requests: Vec<Request> = app
                 .stack
                 .iter_mut()
-                .flat_map(|screen| screen.hear(ticket, &reply, world))
+                .flat_map(|screen| screen.on_reply(ticket, &reply, world))
                 .collect();
             let overlays = app.overlays.iter_mut();
-            requests.extend(overlays.flat_map(|overlay| overlay.hear(ticket, &reply, world)));
+            requests.extend(overlays.flat_map(|overlay| overlay.on_reply(ticket, &reply, world)));
             requests
         }
         Message::Act { id, progress } => note_progress(app, id, &progress),
         Message::ActEnded(record) => {
-            app.world.chronicle.note_act(&record);
+            app.world.timeline.note_act(&record);
             Vec::new()
         }
-        Message::Said(text) => vec![Request::Say(text)],
+        Message::Said(text) => vec![Request::ShowMessage(text)],
         Message::Backup(told) => {
             app.world.note_backup(told);
             Vec::new()
         }
-        Message::HandedBack { program, is_well } => {
-            if is_well && program == app.world.settings.backup {
+        Message::ExternalExited { program, succeeded } => {
+            if succeeded && program == app.world.settings.backup {
                 app.world.note_backup(Ok(Some(app.world.now)));
             }
             vec![Request::Do(Effect::Refresh)]
         }
         Message::Edited(Ok(draft)) => draft.end(&mut app.world),
-        Message::Edited(Err(reason)) => vec![Request::Say(reason)],
+        Message::Edited(Err(reason)) => vec![Request::ShowMessage(reason)],
     };
     carry_out(app, requests)
 }
 
-/// Clicks select and open rows; over a dialog they do nothing, so none confirms.
+/// Clicks select and open rows. They are ignored while a dialog is open, so a click can never confirm a plan.
 fn click(app: &mut App, x: u16, y: u16) -> Vec<Request> {
     let Some(screen) = app.stack.last_mut().filter(|_| app.overlays.is_empty()) else {
         return Vec::new();
     };
     match screen.list().and_then(|list| list.click(x, y)) {
         Some(Clicked::Again) => act(app, Action::Open),
-        Some(Clicked::Selected) => screen.look(&mut app.world),
+        Some(Clicked::Selected) => screen.on_snapshot(&mut app.world),
         None => Vec::new(),
     }
 }
@@ -120,34 +119,36 @@ fn note_progress(app: &mut App, id: u64, progress: &Progress) -> Vec<Request> {
     if world.is_leaving {
         return vec![Request::Do(Effect::Quit)];
     }
-    let mut requests = vec![Request::Say(text), Request::Do(Effect::Refresh)];
-    // What is shown was read before.
+    let mut requests = vec![Request::ShowMessage(text), Request::Do(Effect::Refresh)];
+    // The screen still shows data from before the action.
     if let Some(screen) = app.stack.last_mut() {
         requests.extend(screen.act(Action::Refresh, &mut app.world));
     }
     requests
 }
 
-/// Begins an act. The second look at the mode: the dialog has looked as well, and the runner will.
+/// Starts an action. The dialog and the runner also check read-only mode, as defence in depth.
 fn begin(app: &mut App, act: &Act, plan: Box<Plan>) -> Vec<Request> {
     let world = &mut app.world;
     let is_allowed = world.mode == Mode::Write || !plan.changes_cluster();
     if !is_allowed || world.jobs.running().is_some() {
-        return vec![Request::Say("not started: read-only mode, or another action is running".into())];
+        return vec![Request::ShowMessage(
+            "not started: read-only mode, or another action is running".into(),
+        )];
     }
     let id = world.jobs.add(&plan, job_word(act), world.now);
-    let way_back = WayBack::of(act, world.replaced.take());
+    let undo = Undo::of(act, world.replaced.take());
     if let Some(job) = world.jobs.get_mut(id) {
-        job.way_back = way_back;
+        job.undo = undo;
     }
-    // A plan that this one was opened over was made for the cluster as it was.
+    // Any plan still open underneath was made for the cluster's previous state.
     app.overlays.clear();
-    vec![Request::Lay(Box::new(Running::new(id))), Request::Do(Effect::Begin { id, plan })]
+    vec![Request::OpenOverlay(Box::new(Running::new(id))), Request::Do(Effect::Begin { id, plan })]
 }
 
 fn quit(app: &App) -> Vec<Request> {
     match app.world.jobs.running() {
-        Some(_) => vec![Request::Lay(Box::new(Leave::default()))],
+        Some(_) => vec![Request::OpenOverlay(Box::new(Leave::default()))],
         None => vec![Request::Do(Effect::Quit)],
     }
 }
@@ -156,7 +157,7 @@ fn press(app: &mut App, key: KeyEvent) -> Vec<Request> {
     app.world.last_key = app.world.now;
     app.notice = None;
     if key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c') {
-        // The second one leaves, whatever runs.
+        // A second Ctrl-C quits even if an action is running.
         let is_second = app.world.jobs.running().is_none() || app.is_asked_to_leave;
         app.is_asked_to_leave = true;
         return if is_second { vec![Request::Do(Effect::Quit)] } else { quit(app) };
@@ -168,7 +169,7 @@ fn press(app: &mut App, key: KeyEvent) -> Vec<Request> {
         && !app.overlays.is_empty()
         && action != Some(Action::Back)
     {
-        // Nobody confirms what is not to be seen.
+        // A dialog that cannot be drawn must not be confirmed.
         return Vec::new();
     }
     if let Some(overlay) = app.overlays.last_mut() {
@@ -198,21 +199,23 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
     let Some(screen) = app.stack.last_mut() else { return Vec::new() };
     match action {
         Action::Suspend => vec![Request::Do(Effect::Suspend)],
-        Action::Help => vec![Request::Lay(Box::new(Help::new(screen.as_ref(), world)))],
-        Action::Palette => vec![Request::Lay(Box::new(Palette::new("")))],
+        Action::Help => vec![Request::OpenOverlay(Box::new(Help::new(screen.as_ref(), world)))],
+        Action::Palette => vec![Request::OpenOverlay(Box::new(Palette::new("")))],
         Action::Screen(digit) => Place::of_digit(digit).map(Request::Go).into_iter().collect(),
         Action::Back => back(app),
         Action::Filter => match screen.list() {
-            Some(list) => vec![Request::Lay(Box::new(FilterField::new(list.filter.text())))],
+            Some(list) => {
+                vec![Request::OpenOverlay(Box::new(FilterField::new(list.filter.text())))]
+            }
             None => Vec::new(),
         },
         Action::Menu if screen.list().is_some_and(|list| list.has_marks()) => {
             let text = "actions apply to one row, but several are marked. Esc clears the marks";
-            vec![Request::Say(text.into())]
+            vec![Request::ShowMessage(text.into())]
         }
         Action::Menu => match screen.menu(world) {
-            Some(menu) => vec![Request::Lay(Box::new(menu))],
-            None => vec![Request::Say("no actions for this row".into())],
+            Some(menu) => vec![Request::OpenOverlay(Box::new(menu))],
+            None => vec![Request::ShowMessage("no actions for this row".into())],
         },
         Action::Freeze => {
             world.freeze();
@@ -234,7 +237,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             } else {
                 "mouse off: the terminal selects text again"
             };
-            vec![Request::Do(Effect::SetMouse(world.has_mouse)), Request::Say(text.into())]
+            vec![Request::Do(Effect::SetMouse(world.has_mouse)), Request::ShowMessage(text.into())]
         }
         Action::Copy | Action::CopyRow => {
             let mut requests = screen.act(action, world);
@@ -248,12 +251,14 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Export => {
             screen.export(world).unwrap_or_else(|| export::file(&screen.listing(world), world))
         }
-        Action::Nothing => vec![Request::Say("this key does nothing here; press a to list actions".into())],
+        Action::Nothing => {
+            vec![Request::ShowMessage("this key does nothing here; press a to list actions".into())]
+        }
         action => screen.act(action, world),
     }
 }
 
-/// The keys that move the moment of a replay; a key's own screen keeps them for its revisions.
+/// Handles the replay controls. The key screen keeps the stepping keys for its revisions.
 fn replay(app: &mut App, action: Action) -> Option<Vec<Request>> {
     let now = app.world.now;
     let is_free = !matches!(app.screen().place(), Place::Key(_) | Place::Version { .. });
@@ -276,32 +281,32 @@ fn replay(app: &mut App, action: Action) -> Option<Vec<Request>> {
         Action::Earlier if is_free => now.checked_sub(second).ok()?,
         Action::Later if is_free => now.checked_add(second).ok()?,
         Action::NextPoint if is_free => {
-            app.world.chronicle.events().find(|event| event.at > now)?.at
+            app.world.timeline.events().find(|event| event.at > now)?.at
         }
         Action::PreviousPoint if is_free => {
-            app.world.chronicle.events().rev().find(|event| event.at < now)?.at
+            app.world.timeline.events().rev().find(|event| event.at < now)?.at
         }
         _ => return None,
     };
     Some(vec![Request::Do(Effect::Seek(to))])
 }
 
-/// Takes back one thing of the screen, else leaves it. On the opening screen it does nothing.
+/// Handles Esc: goes back within the screen if possible, otherwise closes it. The overview is never closed.
 fn back(app: &mut App) -> Vec<Request> {
     let Some(screen) = app.stack.last_mut() else { return Vec::new() };
-    let is_taken_back =
-        screen.take_back(&mut app.world) || screen.list().is_some_and(|list| list.take_back());
-    if is_taken_back {
+    let went_back =
+        screen.go_back(&mut app.world) || screen.list().is_some_and(|list| list.go_back());
+    if went_back {
         Vec::new()
     } else if app.stack.len() > 1 {
         vec![Request::Leave]
     } else if app.world.settings.has_profiles && app.world.jobs.running().is_none() {
-        // One Esc too many is easily pressed.
+        // Require a second Esc, because it is easy to press one too many.
         if std::mem::replace(&mut app.is_asked_to_choose, true) {
             return vec![Request::Do(Effect::Choose)];
         }
         let text = "press Esc again to leave this cluster; this discards the undo history";
-        vec![Request::Say(text.into())]
+        vec![Request::ShowMessage(text.into())]
     } else {
         Vec::new()
     }
@@ -313,7 +318,7 @@ fn set_interval(app: &mut App, interval: Option<&Duration>) -> Vec<Request> {
     vec![Request::Do(Effect::SetInterval(*interval))]
 }
 
-/// Carries requests out, and those that follow from them.
+/// Processes requests, including the further requests that they produce.
 fn carry_out(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
     let mut waiting: std::collections::VecDeque<Request> = requests.into();
     let mut effects = Vec::new();
@@ -321,7 +326,7 @@ fn carry_out(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
         let more = match request {
             Request::Go(place) => go(app, &place),
             Request::Leave => leave(app),
-            Request::Lay(overlay) => {
+            Request::OpenOverlay(overlay) => {
                 app.overlays.push(overlay);
                 Vec::new()
             }
@@ -338,7 +343,7 @@ fn carry_out(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
             Request::Run(line) => commands::run(&line, &mut app.world),
             Request::Press(action) => act(app, action),
             Request::Begin(act, plan) => begin(app, &act, plan),
-            Request::Say(text) => {
+            Request::ShowMessage(text) => {
                 app.notice = Some(text);
                 Vec::new()
             }
@@ -354,7 +359,7 @@ fn carry_out(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
     effects
 }
 
-/// A screen is on the stack once: going to it again cuts back to it.
+/// Each screen is on the stack at most once, so navigating to it again pops back to it.
 fn go(app: &mut App, place: &Place) -> Vec<Request> {
     app.overlays.clear();
     let is_it = |screen: &dyn Screen| screen.place().is_same_screen(place);

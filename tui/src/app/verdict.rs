@@ -1,4 +1,4 @@
-//! The verdict in the first line: one sign, one word, and how many members may still be lost.
+//! The cluster status in the header: a symbol, a label and the remaining fault tolerance.
 
 use quorate_cluster::findings::{ClusterState, Severity};
 use quorate_cluster::model::ClusterSnapshot;
@@ -6,18 +6,14 @@ use ratatui::style::Style;
 
 use super::World;
 
-/// The verdict, ready to be drawn.
+/// The cluster status, ready to draw.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
-    /// The sign.
     pub sign: &'static str,
-    /// The word.
     pub word: &'static str,
-    /// Its meaning.
     pub style: Style,
 }
 
-/// Judges the whole cluster.
 pub fn verdict(world: &World) -> Verdict {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let of = |sign, word, style| Verdict { sign, word, style };
@@ -47,7 +43,7 @@ pub fn verdict(world: &World) -> Verdict {
     }
 }
 
-/// How many voters there are, and how many more may be lost; `None` while it is not known.
+/// Describes how many voters are alive and how many more can fail. `None` while that is unknown.
 pub fn votes(cluster: &ClusterSnapshot) -> Option<String> {
     let quorum = cluster.quorum.last()?;
     let up = format!("{} of {} {}", quorum.up, quorum.voters, cluster.votes_word());

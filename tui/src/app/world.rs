@@ -1,4 +1,4 @@
-//! The facts that all screens share: the newest picture, its verdict, what it was before, and how we look at it.
+//! The state that all screens share: the latest snapshot, its findings, the history and the display settings.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,90 +7,83 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_cluster::findings::{Report, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role};
-use quorate_cluster::timeline::Chronicle;
+use quorate_cluster::timeline::Timeline;
 
 use super::{Effect, Request, Settings};
-use crate::actions::{BrokenOff, Draft, Jobs, Replaced};
-use crate::query::Question;
+use crate::actions::{Draft, Interrupted, Jobs, Replaced};
 use crate::keymap::Keymap;
+use crate::query::Query;
 use crate::style::{Look, ago};
 
-/// Without a key for so long, `WRITE` ends.
+/// Write mode ends after this long without a key press.
 const WRITE_LIMIT: Duration = Duration::from_mins(30);
 
-/// Lines kept for the palette.
+/// The length of the palette history.
 const COMMANDS_MAX: usize = 200;
 
-/// A record that is played instead of a cluster.
+/// The state of a replay.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Playing {
-    /// Its first and its last moment.
+    /// The first and last timestamps of the recording.
     pub span: (Timestamp, Timestamp),
-    /// Whether time goes on by itself.
+    /// False while paused.
     pub is_running: bool,
-    /// Seconds of the record in one of ours.
+    /// Recorded seconds per real second.
     pub speed: i64,
 }
 
-/// What the operator may do.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Mode {
-    /// Nothing changes a cluster.
+    /// Changes to the cluster are rejected.
     ReadOnly,
-    /// Confirmed plans are made.
+    /// Confirmed plans are executed.
     Write,
 }
 
-/// The facts.
 #[derive(Debug)]
 pub struct World {
-    /// What does not change.
     pub settings: Settings,
-    /// Colours and symbols.
     pub look: Look,
-    /// Which key does what.
     pub keymap: Keymap,
-    /// The time, as the loop says.
+    /// The current time, set by the main loop.
     pub now: Timestamp,
-    /// Columns and lines of the terminal.
+    /// The terminal size as (columns, rows).
     pub size: (u16, u16),
-    /// The picture shown.
+    /// The displayed snapshot.
     pub cluster: Arc<ClusterSnapshot>,
-    /// When it was taken.
+    /// When the snapshot was received.
     pub taken: Timestamp,
-    /// The verdict on it.
+    /// The findings for the snapshot.
     pub report: Report,
-    /// What changed and when, and what the figures were; it goes on while the picture is frozen.
-    pub chronicle: Chronicle,
-    /// The member selected, the same on all screens.
+    /// Events and time series. These keep updating while the display is paused.
+    pub timeline: Timeline,
+    /// The selected member, shared by all screens.
     pub member: Option<MemberId>,
-    /// The time between rounds.
+    /// The polling interval.
     pub interval: Duration,
-    /// Since when the picture stands still, and the newest one behind it.
+    /// While the display is paused: since when, and the latest snapshot received.
     pub frozen: Option<(Timestamp, Arc<ClusterSnapshot>)>,
-    /// The record, if one is played.
+    /// Set during a replay.
     pub playing: Option<Playing>,
-    /// What may be done.
     pub mode: Mode,
     /// When the last key was pressed.
     pub last_key: Timestamp,
-    /// Whether the mouse is ours.
+    /// Whether mouse capture is on.
     pub has_mouse: bool,
-    /// Acts that run or have run.
+    /// Running and finished actions.
     pub jobs: Jobs,
-    /// What was read for the change of a key whose plan is open.
+    /// The previous state of the key whose plan is open, for undo.
     pub replaced: Option<Replaced>,
-    /// What was typed into an editor and may not be stored yet, by key.
+    /// Edited values that may not have been stored yet, by key.
     pub drafts: BTreeMap<Vec<u8>, Draft>,
-    /// Acts of earlier sessions that never ended.
-    pub broken_off: Vec<BrokenOff>,
-    /// When the last backup was taken, or why it is not known; `None` before anybody was asked.
+    pub interrupted: Vec<Interrupted>,
+    /// The time of the last backup, or why it is unknown. `None` before the first lookup.
     pub last_backup: Option<Result<Option<Timestamp>, String>>,
-    /// Whether the program ends with the running act.
+    /// Whether to quit when the running action ends.
     pub is_leaving: bool,
-    /// A line that somebody wants to be read: a demo's, an exercise's.
+    /// The current line from `--notes`.
     pub note: Option<String>,
-    /// Lines typed into the palette, the newest last.
+    /// The palette history, newest last.
     pub commands: Vec<String>,
     n_tickets: u64,
 }
@@ -98,7 +91,7 @@ pub struct World {
 impl World {
     /// The state before anything is known.
     pub fn new(settings: Settings, look: Look, now: Timestamp) -> Self {
-        let chronicle = Chronicle::new(settings.thresholds.clone());
+        let timeline = Timeline::new(settings.thresholds.clone());
         Self {
             look,
             keymap: Keymap::default(),
@@ -106,8 +99,8 @@ impl World {
             size: (80, 24),
             cluster: Arc::new(ClusterSnapshot::empty()),
             taken: now,
-            report: chronicle.report().clone(),
-            chronicle,
+            report: timeline.report().clone(),
+            timeline,
             member: None,
             interval: settings.interval,
             frozen: None,
@@ -118,7 +111,7 @@ impl World {
             jobs: Jobs::default(),
             replaced: None,
             drafts: BTreeMap::new(),
-            broken_off: Vec::new(),
+            interrupted: Vec::new(),
             last_backup: None,
             is_leaving: false,
             note: None,
@@ -128,17 +121,17 @@ impl World {
         }
     }
 
-    /// Takes in a new picture; a frozen screen keeps the one it has.
+    /// Applies a new snapshot. While paused, the display keeps the old one.
     pub fn take(&mut self, cluster: Arc<ClusterSnapshot>) {
         if self.playing.is_some() {
-            // The chronicle knows the whole record already.
+            // The timeline already covers the whole recording.
             self.report = evaluate(&cluster, &self.settings.thresholds);
             (self.cluster, self.taken) = (cluster, self.now);
             return;
         }
-        // Before the first answer there is nothing to judge.
+        // There is nothing to evaluate before the first round.
         if cluster.round > 0 {
-            self.chronicle.note(&cluster);
+            self.timeline.note(&cluster);
             if self.frozen.is_none() {
                 self.judge(&cluster);
             }
@@ -149,12 +142,12 @@ impl World {
         }
     }
 
-    /// The cluster as it is now, also behind a picture that stands still: what is done is judged by it.
+    /// The latest snapshot, even while the display is paused. Plans must use this one.
     pub fn newest(&self) -> &ClusterSnapshot {
         self.frozen.as_ref().map_or(&self.cluster, |(_, newest)| newest)
     }
 
-    /// Freezes the picture, or goes on with the newest.
+    /// Pauses the display, or resumes it with the latest snapshot.
     pub fn freeze(&mut self) {
         match self.frozen.take() {
             Some((_, newest)) => {
@@ -165,16 +158,16 @@ impl World {
         }
     }
 
-    /// Takes the newest verdict, and adds what only this program knows: acts on this cluster that were broken off.
+    /// Copies the latest findings and adds the interrupted actions on this cluster, which only the dashboard knows.
     pub fn judge(&mut self, cluster: &ClusterSnapshot) {
-        self.report = self.chronicle.report().clone();
+        self.report = self.timeline.report().clone();
         let Some(cluster) = cluster.cluster_id.last().map(ToString::to_string) else { return };
-        let broken_off = self.broken_off.iter().filter(|act| act.head.cluster == cluster);
-        self.report.findings.extend(broken_off.map(BrokenOff::finding));
+        let interrupted = self.interrupted.iter().filter(|act| act.head.cluster == cluster);
+        self.report.findings.extend(interrupted.map(Interrupted::finding));
         self.report.findings.sort_by_key(|finding| finding.severity);
     }
 
-    /// Takes in when the last backup was taken. One that we have seen is not older because somebody else does not know it.
+    /// Updates the time of the last backup. A backup that we have seen is kept even if the source does not report it.
     pub fn note_backup(&mut self, told: Result<Option<Timestamp>, String>) {
         let seen = self.last_backup.take().and_then(Result::ok).flatten();
         self.last_backup = Some(match (told, seen) {
@@ -184,15 +177,15 @@ impl World {
         });
     }
 
-    /// Ends `WRITE` when nobody has pressed a key for long.
-    pub fn mind_the_time(&mut self) {
+    /// Leaves write mode after a long time without a key press.
+    pub fn expire_write_mode(&mut self) {
         let idle = self.now.duration_since(self.last_key).unsigned_abs();
         if self.mode == Mode::Write && idle > WRITE_LIMIT && self.jobs.running().is_none() {
             self.mode = Mode::ReadOnly;
         }
     }
 
-    /// The cluster's name: the profile's, else the first digits of its id, else where we look for it.
+    /// The cluster's display name: the profile name, otherwise the start of its ID, otherwise the first endpoint.
     pub fn name(&self) -> String {
         if let Some(name) = &self.settings.name {
             return name.clone();
@@ -209,10 +202,7 @@ impl World {
         by_id.or_else(|| self.cluster.members.first())
     }
 
-    /// A member by its name, or by the beginning of its id if no other begins so.
-    ///
-    /// # Errors
-    /// There is none, or more than one, as a line to show.
+    /// Finds a member by name or by a unique ID prefix. The error is a message for the operator.
     pub fn find_member(&self, text: &str) -> Result<MemberId, String> {
         let members = &self.cluster.members;
         if let Some(member) = members.iter().find(|member| member.name == text) {
@@ -236,7 +226,7 @@ impl World {
         members.iter().position(|member| Some(member.id) == self.member).unwrap_or(0)
     }
 
-    /// Keeps a line for the palette's history. A value that was put is left out.
+    /// Adds a command to the palette history. The value of a `put` is omitted.
     pub fn remember(&mut self, line: &str) {
         let kept = match line.split_whitespace().next() {
             Some("put") => line.split_whitespace().take(2).collect::<Vec<_>>().join(" "),
@@ -249,34 +239,36 @@ impl World {
         }
     }
 
-    /// A ticket that nobody has.
+    /// A new, unique query ticket.
     pub fn ticket(&mut self) -> u64 {
         self.n_tickets += 1;
         self.n_tickets
     }
 
-    /// How long ago something was read; no time for what never was.
+    /// The time since `read`, or zero if nothing was read.
     pub fn age(&self, read: Option<Timestamp>) -> Duration {
         read.map_or(Duration::ZERO, |read| self.now.duration_since(read).unsigned_abs())
     }
 
-    /// Why a screen reads nothing more, and how old what it still shows is.
+    /// The message for a failed read, including the age of the data still shown.
     pub fn not_read(&self, error: &str, read: Option<Timestamp>) -> String {
         match read {
-            Some(_) => format!("read failed: {error}. Showing data from {} ago", ago(self.age(read))),
+            Some(_) => {
+                format!("read failed: {error}. Showing data from {} ago", ago(self.age(read)))
+            }
             None => format!("read failed: {error}"),
         }
     }
 
-    /// Asks the cluster; gives the ticket that the answer will carry.
-    pub fn ask(&mut self, question: Question) -> (u64, Request) {
+    /// Builds a query request and returns the ticket that its reply will carry.
+    pub fn ask(&mut self, question: Query) -> (u64, Request) {
         let ticket = self.ticket();
         let endpoints = self.readers();
         (ticket, Request::Do(Effect::Ask { ticket, question, endpoints }))
     }
 
-    /// Where to read: healthy followers, then the leader, then everybody else who has an address. Learners serve only
-    /// some reads and come last.
+    /// The endpoints to read from: healthy followers, then the leader, then all others. Learners come last, because
+    /// they serve only some reads.
     pub fn readers(&self) -> Vec<String> {
         let rank = |member: &&MemberSnapshot| match (member.state.is_reached(), member.role.last())
         {
@@ -298,7 +290,7 @@ impl World {
         endpoints
     }
 
-    /// A time of day, with seconds.
+    /// Formats a time of day, with seconds.
     pub fn clock(&self, at: Timestamp) -> String {
         at.to_zoned(self.settings.zone.clone()).strftime("%H:%M:%S").to_string()
     }

@@ -1,4 +1,4 @@
-//! The words of the palette.
+//! The commands of the palette: their table, parsing and completion.
 
 mod parse;
 mod shell;

@@ -1,5 +1,4 @@
-//! The words of the palette: what each takes, what it does, and how a line is completed. Menus and findings speak the
-//! same words, so that everything can be typed.
+//! Parses, runs and completes palette commands. Menus and findings run the same commands, so everything can be typed.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -9,33 +8,32 @@ use quorate_cluster::plan::Act;
 
 use super::shell::{quoted, split};
 use super::table::{Argument, WORDS};
-use crate::actions::BrokenOff;
+use crate::actions::Interrupted;
 use crate::app::{Effect, Mode, Place, Request, World};
 use crate::file_config::from_home;
 use crate::keymap::Action;
-use crate::style::{ThemeName, measure_of, measure_title};
 use crate::overlays::{
-    AllowWrite, HandOver, KeyChange, PasswordField, PlanDialog, ReadFirst, Running, put_back,
+    AllowWrite, KeyChange, KeyChangeDialog, PasswordField, PlanDialog, RunExternal, Running,
+    put_back,
 };
+use crate::style::{ThemeName, measure_of, measure_title};
 use crate::workers::{agent_for, backup_of};
 use crate::{export, report};
 
-/// One way to go on with a line.
+/// One completion candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Completion {
-    /// The whole line after it was taken.
+    /// The whole line after accepting it.
     pub line: String,
-    /// The word it adds.
     pub shown: String,
-    /// What follows the word.
+    /// The argument synopsis.
     pub arguments: String,
-    /// What it is.
     pub help: String,
-    /// How it is confirmed.
+    /// The confirmation that the command needs.
     pub asks: &'static str,
 }
 
-/// The ways to go on with a line, in the order of the table.
+/// The completions for a line, in table order.
 pub fn complete(line: &str, world: &World) -> Vec<Completion> {
     let Some((name, rest)) = line.split_once(' ') else {
         let fitting = WORDS.iter().filter(|word| word.name.starts_with(line));
@@ -86,16 +84,16 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
     }
 }
 
-/// Runs a line. What cannot be run says why; nothing is guessed.
+/// Runs a command line. Invalid input produces an error message and is never guessed at.
 pub fn run(line: &str, world: &mut World) -> Vec<Request> {
     let words = match split(line.trim_start_matches(':')) {
         Ok(words) => words,
-        Err(error) => return vec![Request::Say(error)],
+        Err(error) => return vec![Request::ShowMessage(error)],
     };
     let Some((name, arguments)) = words.split_first() else { return Vec::new() };
     match find(name, arguments, world) {
         Ok(requests) => requests,
-        Err(reason) => vec![Request::Say(reason)],
+        Err(reason) => vec![Request::ShowMessage(reason)],
     }
 }
 
@@ -133,11 +131,11 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "auth" => Place::Auth,
         "alarms" => Place::Alarms,
         "events" => Place::Events,
-        "backup" | "recover" => return hand_over(name, arguments, world),
+        "backup" | "recover" => return run_external(name, arguments, world),
         "revoke" => {
             let id = first.and_then(|id| i64::from_str_radix(id, 16).ok());
             let lease = id.ok_or("revoke needs a lease ID in hex, as shown by :leases")?;
-            return Ok(ReadFirst::ask(KeyChange::Revoke { lease }, world));
+            return Ok(KeyChangeDialog::ask(KeyChange::Revoke { lease }, world));
         }
         "put" | "edit" | "del" => return change_key(name, arguments, world),
         "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
@@ -148,7 +146,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         }
         "login" => {
             let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
-            return Ok(vec![Request::Lay(Box::new(PasswordField::new(user)))]);
+            return Ok(vec![Request::OpenOverlay(Box::new(PasswordField::new(user)))]);
         }
         "put-back" if first.is_none() => return last_change_back(world),
         "put-back" => return version_back(arguments, world),
@@ -171,48 +169,43 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
 
 fn last_act(world: &World) -> Result<Vec<Request>, String> {
     let Some(id) = world.jobs.last().map(|job| job.id) else {
-        return Err(match world.broken_off.is_empty() {
+        return Err(match world.interrupted.is_empty() {
             true => "no action has run in this session".into(),
-            false => {
-                "no action has run in this session; :findings lists interrupted ones".into()
-            }
+            false => "no action has run in this session; :findings lists interrupted ones".into(),
         });
     };
-    Ok(vec![Request::Lay(Box::new(Running::new(id)))])
+    Ok(vec![Request::OpenOverlay(Box::new(Running::new(id)))])
 }
 
 fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
-    let id = world.jobs.last_with_way_back();
+    let id = world.jobs.last_undoable();
     if let Some(later) = world.jobs.last_deletion_of_many()
         && id.is_none_or(|id| id < later.id)
     {
         let title = &later.title;
-        return Err(format!(
-            "use quoratectl put-back FILE to undo the last change, \"{title}\""
-        ));
+        return Err(format!("use quoratectl put-back FILE to undo the last change, \"{title}\""));
     }
     let plan = id.and_then(|id| put_back(id, world));
     plan.ok_or_else(|| "no key change to undo".into())
 }
 
-/// A key as it was at a revision.
+/// Restores a key to its value at a revision.
 fn version_back(arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
-    let wrong =
-        || "put-back needs a key and a revision, for example: put-back /a/b 1234";
+    let wrong = || "put-back needs a key and a revision, for example: put-back /a/b 1234";
     let [key, revision] = arguments else { return Err(wrong().into()) };
     let revision = revision.replace([',', '_'], "").parse().ok().filter(|revision| *revision > 0);
     let (key, revision) = (key.as_bytes().to_vec(), revision.ok_or_else(wrong)?);
-    Ok(ReadFirst::ask(
+    Ok(KeyChangeDialog::ask(
         KeyChange::PutBack { key, revision, was: None, is_only_if_gone: false },
         world,
     ))
 }
 
 fn open_plan(act: Act, world: &World) -> Request {
-    Request::Lay(Box::new(PlanDialog::new(act, world)))
+    Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))
 }
 
-/// The one member that a word takes.
+/// Parses the single member argument of a command.
 fn only(name: &str, arguments: &[String], world: &World) -> Result<MemberId, String> {
     match arguments {
         [] => Err(format!("{name} needs a member, for example: {name} {}", example(world))),
@@ -234,7 +227,7 @@ fn act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
         "disarm" => {
             let member = arguments.first().map(|member| world.find_member(member)).transpose()?;
             let mut alarms = world.cluster.alarms.last().into_iter().flatten();
-            // An alarm of space comes back at once unless there is room.
+            // A NOSPACE alarm returns immediately unless space is reclaimed first.
             match alarms.any(|alarm| alarm.kind == AlarmKind::Nospace) {
                 true if member.is_none() => Act::MakeRoom,
                 _ => Act::Disarm { member },
@@ -285,41 +278,44 @@ fn member_act(name: &str, arguments: &[String], world: &World) -> Result<Act, St
     })
 }
 
-fn hand_over(name: &str, arguments: &[String], world: &World) -> Result<Vec<Request>, String> {
+fn run_external(name: &str, arguments: &[String], world: &World) -> Result<Vec<Request>, String> {
     if name == "recover" {
-        // The profile's agent knows the store; what is typed counts more.
+        // Reuse the store from the profile's backup command, unless the operator passed one.
         let of_profile = agent_for(&world.settings.backup, &["recover"])
             .filter(|_| !arguments.iter().any(|argument| argument.starts_with("--store")));
         let usual = || vec!["quorate-backup-agent".to_owned(), "recover".to_owned()];
         let mut program = of_profile.unwrap_or_else(usual);
         program.extend(arguments.iter().cloned());
-        return Ok(vec![Request::Lay(Box::new(HandOver::recover(program)))]);
+        return Ok(vec![Request::OpenOverlay(Box::new(RunExternal::recover(program)))]);
     }
     match &world.settings.backup[..] {
         [] => Err("the profile has no backup command: see backup in docs/dashboard.md".into()),
         program => {
             let program = backup_of(program, &world.cluster.access);
-            Ok(vec![Request::Lay(Box::new(HandOver::backup(program)))])
+            Ok(vec![Request::OpenOverlay(Box::new(RunExternal::backup(program)))])
         }
     }
 }
 
-/// Forgets the acts on this cluster that were broken off.
+/// Dismisses the interrupted actions on this cluster.
 fn forget_acts(world: &mut World) -> Result<Vec<Request>, String> {
     let cluster = world.cluster.cluster_id.last().map(ToString::to_string);
-    let is_here = |act: &BrokenOff| Some(&act.head.cluster) == cluster.as_ref();
-    let (gone, kept): (Vec<_>, Vec<_>) = world.broken_off.drain(..).partition(is_here);
-    world.broken_off = kept;
+    let is_here = |act: &Interrupted| Some(&act.head.cluster) == cluster.as_ref();
+    let (gone, kept): (Vec<_>, Vec<_>) = world.interrupted.drain(..).partition(is_here);
+    world.interrupted = kept;
     if gone.is_empty() {
         return Err("no interrupted actions on this cluster".into());
     }
     let newest = Arc::clone(&world.cluster);
     world.judge(&newest);
     let paths = gone.into_iter().map(|act| act.path).collect();
-    Ok(vec![Request::Do(Effect::ForgetActs(paths)), Request::Say("interrupted actions dismissed".into())])
+    Ok(vec![
+        Request::Do(Effect::ForgetActs(paths)),
+        Request::ShowMessage("interrupted actions dismissed".into()),
+    ])
 }
 
-/// Keys are read before the plan is made: it holds only as long as they are as they were.
+/// Reads the keys before planning, because the change is conditional on their current state.
 fn change_key(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
     let is_prefix = arguments.iter().any(|argument| argument == "--prefix");
     let words: Vec<&String> = arguments.iter().filter(|argument| *argument != "--prefix").collect();
@@ -339,7 +335,7 @@ fn change_key(name: &str, arguments: &[String], world: &mut World) -> Result<Vec
         (_, [key]) => KeyChange::Delete { key: key.as_bytes().to_vec(), is_prefix },
         _ => return Err("del needs a key: del /a/b, or del /a/ --prefix".into()),
     };
-    Ok(ReadFirst::ask(change, world))
+    Ok(KeyChangeDialog::ask(change, world))
 }
 
 fn example(world: &World) -> String {
@@ -364,21 +360,23 @@ fn theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> 
 
 fn write(world: &mut World) -> Vec<Request> {
     if world.mode == Mode::ReadOnly && world.settings.is_protected {
-        return vec![Request::Lay(Box::new(AllowWrite::default()))];
+        return vec![Request::OpenOverlay(Box::new(AllowWrite::default()))];
     }
     world.mode = match world.mode {
         Mode::ReadOnly => Mode::Write,
         Mode::Write => Mode::ReadOnly,
     };
     let text = match world.mode {
-        Mode::Write => "write mode: each action shows a plan to confirm. :write returns to read-only",
+        Mode::Write => {
+            "write mode: each action shows a plan to confirm. :write returns to read-only"
+        }
         Mode::ReadOnly => "read-only mode",
     };
-    vec![Request::Say(text.into())]
+    vec![Request::ShowMessage(text.into())]
 }
 
 fn help(word: Option<&str>) -> Result<Vec<Request>, String> {
     let Some(name) = word else { return Ok(vec![Request::Press(Action::Help)]) };
     let word = WORDS.iter().find(|word| word.name == name).ok_or_else(|| unknown(name))?;
-    Ok(vec![Request::Say(format!("{} {}: {}", word.name, word.arguments, word.help))])
+    Ok(vec![Request::ShowMessage(format!("{} {}: {}", word.name, word.arguments, word.help))])
 }

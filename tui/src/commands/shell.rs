@@ -1,10 +1,10 @@
-//! Words as a shell has them, so that what is copied here or there can be typed in both places.
+//! Shell-style word splitting and quoting, so that text can be copied between the palette and a shell.
 
 use std::iter::Peekable;
 use std::str::Chars;
 
-/// Splits a line into words. Quotes keep spaces and line ends; a backslash keeps the next character, between double quotes only where that
-/// one would mean something; `$'…'` reads escapes.
+/// Splits a line into words. Quotes preserve spaces and newlines. A backslash escapes the next character, but inside
+/// double quotes only if that character is special. `$'…'` interprets escape sequences.
 pub fn split(line: &str) -> Result<Vec<String>, String> {
     let mut words = Vec::new();
     let mut word: Option<String> = None;
@@ -40,7 +40,7 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
     Ok(words)
 }
 
-/// What stands between `$'` and the next quote.
+/// Decodes the text between `$'` and the closing quote.
 fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<String, String> {
     let mut bytes = Vec::new();
     loop {
@@ -64,10 +64,11 @@ fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<String, String> {
             other => return Err(format!("unknown escape sequence \\{other}")),
         });
     }
-    String::from_utf8(bytes).map_err(|_| "this key is not valid UTF-8: use quoratectl for it".to_owned())
+    String::from_utf8(bytes)
+        .map_err(|_| "this key is not valid UTF-8: use quoratectl for it".to_owned())
 }
 
-/// The digits that follow, as one byte.
+/// Parses the following digits as one byte.
 fn number(first: u8, radix: u8, n_max: usize, letters: &mut Peekable<Chars<'_>>) -> u8 {
     let mut value = first;
     for _ in 0..n_max {
@@ -80,7 +81,7 @@ fn number(first: u8, radix: u8, n_max: usize, letters: &mut Peekable<Chars<'_>>)
     value
 }
 
-/// A word as it has to be written so that [`split`] gives it back.
+/// Quotes a word so that [`split`] returns it unchanged.
 pub fn quoted(word: &str) -> String {
     let is_plain = |letter: char| !matches!(letter, ' ' | '\n' | '\t' | '"' | '\'' | '\\');
     if !word.is_empty() && word.chars().all(is_plain) && !word.contains("$'") {
@@ -96,7 +97,7 @@ mod tests {
 
     use super::*;
 
-    /// Words are split as in a shell, and written so that they survive it.
+    /// Lines split as in a shell, and quoted words survive a round trip.
     #[test]
     fn lines_are_split() {
         let words = |line: &str| split(line).unwrap();

@@ -1,6 +1,6 @@
-//! The words, in the order in which they are offered.
+//! The table of palette commands, in the order in which they are offered.
 
-/// What an argument is, for completion.
+/// The kind of a command's argument, for completion.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Argument {
     Nothing,
@@ -40,38 +40,14 @@ pub(super) const WORDS: &[Word] = &[
     word("auth", "", "users, roles, permissions", "", Argument::Nothing),
     word("alarms", "", "active alarms", "", Argument::Nothing),
     word("events", "", "event timeline", "", Argument::Nothing),
-    word(
-        "defrag",
-        "[MEMBER...]",
-        "defragment, one at a time",
-        "y",
-        Argument::Member,
-    ),
+    word("defrag", "[MEMBER...]", "defragment, one at a time", "y", Argument::Member),
     word("compact", "[REVISION]", "discard old revisions", "y", Argument::Free),
-    word(
-        "disarm",
-        "[MEMBER]",
-        "clear alarms, freeing space",
-        "y",
-        Argument::Member,
-    ),
+    word("disarm", "[MEMBER]", "clear alarms, freeing space", "y", Argument::Member),
     word("move-leader", "MEMBER", "transfer leadership", "y", Argument::Member),
-    word(
-        "member-add",
-        "NAME PEER_URL...",
-        "add a learner and promote it",
-        "y",
-        Argument::Free,
-    ),
+    word("member-add", "NAME PEER_URL...", "add a learner and promote it", "y", Argument::Free),
     word("member-promote", "MEMBER", "promote a learner", "y", Argument::Member),
     word("member-remove", "MEMBER", "remove a member permanently", "typed", Argument::Member),
-    word(
-        "member-replace",
-        "MEMBER [NAME URL]",
-        "replace a dead member",
-        "typed",
-        Argument::Member,
-    ),
+    word("member-replace", "MEMBER [NAME URL]", "replace a dead member", "typed", Argument::Member),
     word(
         "member-update",
         "MEMBER PEER_URL...",
@@ -86,13 +62,7 @@ pub(super) const WORDS: &[Word] = &[
     word("edit", "KEY", "edit a value in $EDITOR", "y", Argument::Free),
     word("revoke", "LEASE", "revoke a lease and its keys", "typed", Argument::Free),
     word("del", "KEY [--prefix]", "delete a key or a prefix", "typed", Argument::Free),
-    word(
-        "put-back",
-        "[KEY REVISION]",
-        "undo, or restore a revision",
-        "y",
-        Argument::Free,
-    ),
+    word("put-back", "[KEY REVISION]", "undo, or restore a revision", "y", Argument::Free),
     word("act", "[forget]", "last action; dismiss old ones", "", Argument::Free),
     word("report", "[FILE]", "save an incident report", "", Argument::Free),
     word("login", "USER", "log in with a password", "", Argument::Free),

@@ -1,4 +1,4 @@
-//! Another program that gets the terminal for a while: the backup agent, for a backup or for its recovery wizard.
+//! The confirmation dialog for running the backup agent in this terminal, for a backup or its recovery wizard.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use ratatui::buffer::Buffer;
@@ -7,16 +7,15 @@ use ratatui::text::{Line, Span};
 use super::Palette;
 use super::frame::{Dialog, paragraph, text_width};
 use crate::app::{Effect, Mode, Overlay, Request, World};
+use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::style::ago;
 use crate::widgets::{Input, Scroll};
-use crate::commands::quoted;
 
 const WIDTH: u16 = 96;
 
-/// The dialog.
 #[derive(Debug)]
-pub struct HandOver {
+pub struct RunExternal {
     title: &'static str,
     text: &'static str,
     program: Vec<String>,
@@ -26,12 +25,13 @@ pub struct HandOver {
     scroll: Scroll,
 }
 
-impl HandOver {
-    /// Takes a backup now.
+impl RunExternal {
     pub fn backup(program: Vec<String>) -> Self {
         let names_cluster = program.iter().any(|word| word.starts_with("--endpoints"));
         let text = match names_cluster {
-            true => "The backup agent takes a backup now and verifies it. The cluster is not changed.",
+            true => {
+                "The backup agent takes a backup now and verifies it. The cluster is not changed."
+            }
             false => {
                 "Runs the profile's backup command, which backs up the cluster it is configured for."
             }
@@ -39,7 +39,7 @@ impl HandOver {
         Self::new("Plan: take a backup", text, program, false)
     }
 
-    /// Brings a cluster back that has lost its quorum for good.
+    /// Recovers a cluster from permanent quorum loss.
     pub fn recover(program: Vec<String>) -> Self {
         let text = "Starts the backup agent's recovery wizard in this terminal. The wizard shows what it found and what \
          would be lost, and asks before each step. The dashboard returns when the wizard exits.";
@@ -56,11 +56,11 @@ impl HandOver {
     }
 
     fn begin(&self) -> Vec<Request> {
-        vec![Request::Close, Request::Do(Effect::HandOver(self.program.clone()))]
+        vec![Request::Close, Request::Do(Effect::RunExternal(self.program.clone()))]
     }
 }
 
-/// When the last one was taken, as far as that is known.
+/// Describes the age of the last backup.
 fn last_backup(world: &World) -> String {
     match &world.last_backup {
         None => "The time of the last backup is unknown.".into(),
@@ -73,7 +73,7 @@ fn last_backup(world: &World) -> String {
     }
 }
 
-impl Overlay for HandOver {
+impl Overlay for RunExternal {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         let is_allowed = !self.is_typed || world.mode == Mode::Write;
         let is_plain = !key.modifiers.contains(KeyModifiers::CONTROL);
@@ -93,8 +93,8 @@ impl Overlay for HandOver {
         }
         match world.keymap.action(key)? {
             Action::Copy | Action::CopyRow => Some(crate::export::copy_text(self.line())),
-            // For `:write`, which the last line speaks of; the dialog stays open below.
-            Action::Palette => Some(vec![Request::Lay(Box::new(Palette::new("")))]),
+            // Lets the operator type `:write`, as the footer suggests. The dialog stays open underneath.
+            Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
             _ => Some(Vec::new()),
         }
     }

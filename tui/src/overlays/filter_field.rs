@@ -1,4 +1,4 @@
-//! The filter being typed. The list behind follows each letter.
+//! The filter input. The list behind it updates with each key press.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
@@ -8,14 +8,13 @@ use crate::app::{Overlay, Request, World};
 use crate::style::Area;
 use crate::widgets::{Filter, Input};
 
-/// The field.
 #[derive(Debug)]
 pub struct FilterField {
     input: Input,
 }
 
 impl FilterField {
-    /// A field that goes on from the filter in use.
+    /// Starts with the current filter text.
     pub fn new(text: &str) -> Self {
         Self { input: Input::new(text) }
     }

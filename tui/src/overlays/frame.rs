@@ -1,4 +1,4 @@
-//! The frame of a dialog: where it lies, its border and title, and which of its lines are in sight.
+//! The frame of a dialog: position, border, title and scrolling.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,42 +9,40 @@ use ratatui::widgets::{Block, Clear, Widget};
 use crate::style::{Area, Look, wrap};
 use crate::widgets::Scroll;
 
-/// Wider than this, text is hard to read.
+/// Wider text is hard to read.
 const WIDTH_MAX: u16 = 118;
 
-/// Lines of the screen that stay in sight above a dialog: the first line with its rule, and the last with the hints.
+/// Rows that stay visible around a dialog: the header and its rule above, and the footer below.
 const LINES_ABOVE: u16 = 2;
 const LINES_BELOW: u16 = 1;
 
-/// The columns of text that a dialog has on this screen.
+/// The width available for a dialog's text.
 pub fn text_width(screen: Rect, wanted: u16) -> usize {
     usize::from(width(screen, wanted).saturating_sub(4))
 }
 
 fn width(screen: Rect, wanted: u16) -> u16 {
     let wanted = wanted.min(WIDTH_MAX);
-    // Slivers of the screen beside a dialog would only be clutter.
+    // Thin strips of the screen beside a dialog would only be clutter.
     if screen.width < wanted + 8 { screen.width } else { wanted }
 }
 
-/// What a dialog shows.
 pub struct Dialog<'a> {
     /// The title in its border.
     pub title: &'a str,
-    /// The text; it scrolls when there is more than fits.
+    /// The body, which scrolls if it does not fit.
     pub lines: &'a [Line<'static>],
-    /// A last line that is always in sight.
+    /// A last line that is always visible.
     pub footer: Option<Line<'static>>,
-    /// Where the text is.
     pub scroll: &'a Scroll,
-    /// A line that has to be in sight; without one the text scrolls freely.
+    /// A line that must stay visible. Without one, the body scrolls freely.
     pub selected: Option<usize>,
-    /// The wanted width.
+    /// The preferred width.
     pub width: u16,
 }
 
 impl Dialog<'_> {
-    /// Draws it in the middle and dims what lies behind.
+    /// Draws the dialog centred, and dims the screen behind it.
     pub fn draw(self, look: &Look, buffer: &mut Buffer) {
         let whole = buffer.area;
         let width = width(whole, self.width);
@@ -52,7 +50,7 @@ impl Dialog<'_> {
         let n_lines = u16::try_from(self.lines.len()).unwrap_or(u16::MAX);
         let most = whole.height.saturating_sub(LINES_ABOVE + LINES_BELOW);
         let height = n_lines.saturating_add(2 + footer_lines).min(most);
-        // A third of what is free stays above.
+        // A third of the spare rows go above the dialog.
         let top = whole.y + LINES_ABOVE + (most - height) / 3;
         let rect = Rect { x: whole.x + (whole.width - width) / 2, y: top, width, height };
         let room = usize::from(height.saturating_sub(2 + footer_lines));
@@ -68,7 +66,7 @@ impl Dialog<'_> {
         let behind = Rect { y: whole.y + LINES_ABOVE, height: most, ..whole };
         buffer.set_style(behind, look.theme.behind);
         Clear.render(rect, buffer);
-        // It lies over the border, which is dim.
+        // The title would otherwise inherit the border's dim style.
         let title = look.theme.title.remove_modifier(Modifier::DIM);
         Block::bordered()
             .border_set(look.symbols.border)
@@ -93,7 +91,6 @@ impl Dialog<'_> {
     }
 }
 
-/// A labelled figure.
 pub fn field(label: &str, value: impl Into<String>, look: &Look) -> Line<'static> {
     Line::from(vec![
         Span::styled(format!("{label:<18}"), look.theme.quiet),
@@ -101,7 +98,6 @@ pub fn field(label: &str, value: impl Into<String>, look: &Look) -> Line<'static
     ])
 }
 
-/// Running text.
 pub fn paragraph(text: &str, width: usize, style: Style) -> Vec<Line<'static>> {
     wrap(text, width).into_iter().map(|line| Line::styled(line, style)).collect()
 }

@@ -1,4 +1,4 @@
-//! The keys that work on the screen behind, and what signs and headings mean.
+//! The help dialog: the current screen's keys, and a legend of symbols and columns.
 
 use crossterm::event::KeyEvent;
 use ratatui::buffer::Buffer;
@@ -27,20 +27,18 @@ const EVERYWHERE: [Action; 11] = [
     Action::Suspend,
 ];
 
-/// The help.
 #[derive(Debug)]
 pub struct Help {
     title: String,
-    /// What works on the screen behind.
+    /// The keys of the screen underneath.
     own: Vec<Action>,
     scroll: Scroll,
 }
 
 impl Help {
-    /// The help for a screen.
     pub fn new(screen: &dyn Screen, world: &World) -> Self {
         Self {
-            title: format!("help: {}", screen.crumb(world)),
+            title: format!("help: {}", screen.breadcrumb(world)),
             own: screen.hints(world).into_iter().map(|(action, _)| action).collect(),
             scroll: Scroll::default(),
         }

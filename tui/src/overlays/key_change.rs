@@ -1,4 +1,4 @@
-//! A change of keys before its plan: what is there now is read, so that nobody's newer value is lost.
+//! Reads a key's current state before planning a change to it, so that a concurrent write is never lost.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
@@ -10,83 +10,73 @@ use super::frame::Dialog;
 use super::{Palette, PlanDialog};
 use crate::actions::{Draft, Replaced};
 use crate::app::{Effect, Overlay, Request, World};
-use crate::query::{Found, KeyValue, LEASE_ENDED, Question, Reply};
 use crate::keymap::Action;
+use crate::query::{Found, KeyValue, LEASE_ENDED, Query, Reply};
 use crate::widgets::Scroll;
 
-/// What is to be done.
+/// The requested change.
 #[derive(Debug, Clone)]
 pub enum KeyChange {
-    /// Write a key.
     Put {
-        /// The key.
         key: Vec<u8>,
-        /// The new value.
         value: Vec<u8>,
     },
-    /// Delete one key or several.
+    /// Delete a key or a prefix.
     Delete {
-        /// The key, or what they begin with.
+        /// The key or prefix.
         key: Vec<u8>,
-        /// Whether it is the beginning of several.
         is_prefix: bool,
     },
-    /// Write what a key held at a revision.
+    /// Restore a key's value from a revision.
     PutBack {
-        /// The key.
         key: Vec<u8>,
-        /// The revision.
         revision: i64,
-        /// What it held then, once that is read.
+        /// The value at that revision, once it has been read.
         was: Option<KeyValue>,
-        /// Only while the key is not there: somebody's newer value stays.
+        /// Restore only if the key is absent, so that a newer value is kept.
         is_only_if_gone: bool,
     },
-    /// Write what an editor makes of a key's value.
     Edit {
-        /// The key.
         key: Vec<u8>,
     },
-    /// End a lease.
     Revoke {
-        /// Its id.
         lease: i64,
     },
 }
 
-/// The reading.
+/// The dialog shown while the current state is being read.
 #[derive(Debug)]
-pub struct ReadFirst {
+pub struct KeyChangeDialog {
     change: KeyChange,
     ticket: u64,
-    /// Whether the lease that the key had still lives; asked for when the key comes back from nothing.
+    /// Whether the key's old lease is still active. Only queried when restoring a deleted key.
     is_lease_alive: Option<bool>,
     error: Option<String>,
     scroll: Scroll,
 }
 
-impl ReadFirst {
-    /// Reads what is there; the plan follows by itself.
+impl KeyChangeDialog {
+    /// Starts the read. The plan opens when the reply arrives.
     pub fn ask(change: KeyChange, world: &mut World) -> Vec<Request> {
         let question = match &change {
             KeyChange::Put { key, .. }
             | KeyChange::Edit { key }
             | KeyChange::Delete { key, is_prefix: false } => {
-                Question::Value { key: key.clone(), revision: 0 }
+                Query::Value { key: key.clone(), revision: 0 }
             }
             KeyChange::PutBack { key, revision, .. } => {
-                Question::Value { key: key.clone(), revision: *revision }
+                Query::Value { key: key.clone(), revision: *revision }
             }
-            KeyChange::Delete { key, .. } => Question::Count { prefix: key.clone() },
-            KeyChange::Revoke { lease } => Question::Lease { id: *lease },
+            KeyChange::Delete { key, .. } => Query::Count { prefix: key.clone() },
+            KeyChange::Revoke { lease } => Query::Lease { id: *lease },
         };
         let (ticket, request) = world.ask(question);
         let dialog =
             Self { change, ticket, is_lease_alive: None, error: None, scroll: Scroll::default() };
-        vec![Request::Lay(Box::new(dialog)), request]
+        vec![Request::OpenOverlay(Box::new(dialog)), request]
     }
 
-    /// What a change of one key replaces, for the way back.
+    /// The state that a single-key change replaces, for undo.
     fn replaced(&self, reply: &Result<Reply, String>) -> Option<Replaced> {
         let (KeyChange::Put { key, .. }
         | KeyChange::PutBack { key, .. }
@@ -101,7 +91,8 @@ impl ReadFirst {
         Some(Replaced { key: key.clone(), was })
     }
 
-    /// Takes in what a key held at the revision that it is put back to, and asks what it holds now; `None` if something else was read.
+    /// Handles the reply with the old value to restore, then queries the current value. Returns `None` for any other
+    /// reply.
     fn read_past(
         &mut self,
         reply: &Result<Reply, String>,
@@ -113,8 +104,7 @@ impl ReadFirst {
         Some(match reply {
             Ok(Reply::Value(Found::Value(value))) => {
                 *was = Some(value.clone());
-                let (ticket, request) =
-                    world.ask(Question::Value { key: key.clone(), revision: 0 });
+                let (ticket, request) = world.ask(Query::Value { key: key.clone(), revision: 0 });
                 self.ticket = ticket;
                 Ok(vec![request])
             }
@@ -126,7 +116,7 @@ impl ReadFirst {
         })
     }
 
-    /// Asks whether the lease still lives under which a key was that is to come back from nothing.
+    /// When restoring a deleted key that had a lease, queries whether that lease is still active.
     fn ask_for_lease(
         &mut self,
         reply: &Result<Reply, String>,
@@ -137,17 +127,19 @@ impl ReadFirst {
         if !is_gone || was.lease == 0 || self.is_lease_alive.is_some() {
             return None;
         }
-        let (ticket, request) = world.ask(Question::Lease { id: was.lease });
+        let (ticket, request) = world.ask(Query::Lease { id: was.lease });
         (self.ticket, self.is_lease_alive) = (ticket, Some(false));
         Some(request)
     }
 
-    /// What became of the lease that a key had.
+    /// Tells the operator what happened to the key's old lease.
     fn warning(&self) -> Option<Request> {
         let KeyChange::PutBack { was: Some(was), .. } = &self.change else { return None };
         let lease = was.lease;
-        Some(Request::Say(match self.is_lease_alive? {
-            true => format!("its lease {lease:x} is still active: the restored key expires with it"),
+        Some(Request::ShowMessage(match self.is_lease_alive? {
+            true => {
+                format!("its lease {lease:x} is still active: the restored key expires with it")
+            }
             false => {
                 format!("its lease {lease:x} has expired: the key is restored without a lease")
             }
@@ -199,12 +191,12 @@ impl ReadFirst {
     }
 }
 
-impl Overlay for ReadFirst {
+impl Overlay for KeyChangeDialog {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         if world.keymap.action(key) == Some(Action::Palette) {
-            // The plan must not come up under the letters of the next command.
-            let palette = Request::Lay(Box::new(Palette::new("")));
-            let said = Request::Say("the pending change was cancelled".into());
+            // Cancel, so that the plan cannot open and capture the keys of the next command.
+            let palette = Request::OpenOverlay(Box::new(Palette::new("")));
+            let said = Request::ShowMessage("the pending change was cancelled".into());
             return Some(vec![
                 Request::Do(Effect::Forget(self.ticket)),
                 Request::Close,
@@ -220,7 +212,7 @@ impl Overlay for ReadFirst {
         }
     }
 
-    fn hear(
+    fn on_reply(
         &mut self,
         ticket: u64,
         reply: &Result<Reply, String>,
@@ -241,7 +233,7 @@ impl Overlay for ReadFirst {
             return vec![request];
         }
         let nothing = Ok(Reply::Value(Found::Nothing));
-        // What was asked for last was the lease; that the key is not there is known.
+        // The last query was for the lease, and the key is already known to be absent.
         let reply = match (&self.change, reply) {
             (KeyChange::PutBack { .. }, Ok(Reply::Lease { .. })) => {
                 self.is_lease_alive = Some(true);
@@ -257,7 +249,7 @@ impl Overlay for ReadFirst {
             _ => reply.clone().and_then(|reply| self.act(&reply)).map(|act| {
                 world.replaced = self.replaced(reply);
                 let warning = self.warning();
-                let plan = Request::Lay(Box::new(PlanDialog::new(act, world)));
+                let plan = Request::OpenOverlay(Box::new(PlanDialog::new(act, world)));
                 std::iter::once(plan).chain(warning).collect()
             }),
         };

@@ -1,4 +1,4 @@
-//! The password for a login. It is shown as dots, kept in memory only, and never in the history.
+//! The password prompt. The password is masked, kept only in memory, and never added to the history.
 
 use std::fmt;
 
@@ -10,23 +10,20 @@ use super::frame::Dialog;
 use crate::app::{Effect, Overlay, Request, World};
 use crate::widgets::{Input, Scroll};
 
-/// A user with a password.
+/// A user name and password.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Login {
-    /// The name.
     pub user: String,
-    /// The password.
     pub password: String,
 }
 
-// Without the password.
+// Hand-written so that the password is not printed.
 impl fmt::Debug for Login {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "login of {}", self.user)
     }
 }
 
-/// The field.
 pub struct PasswordField {
     user: String,
     input: Input,
@@ -40,7 +37,6 @@ impl fmt::Debug for PasswordField {
 }
 
 impl PasswordField {
-    /// The field for a user.
     pub fn new(user: String) -> Self {
         Self { user, input: Input::default(), scroll: Scroll::default() }
     }

@@ -1,4 +1,4 @@
-//! What can be done with a row. What cannot be done stays listed, with the reason.
+//! The action menu for a row. Unavailable actions stay listed, with the reason.
 
 use crossterm::event::KeyEvent;
 use ratatui::buffer::Buffer;
@@ -12,24 +12,22 @@ use crate::widgets::Scroll;
 
 const WIDTH: u16 = 76;
 
-/// One entry.
 #[derive(Debug, Clone)]
 pub struct MenuEntry {
-    /// What it does.
     pub text: String,
-    /// How it is confirmed: `y`, `typed`, or nothing.
+    /// The confirmation that it needs: `y`, `typed`, or empty.
     pub asks: &'static str,
-    /// The line of the palette that does it, or why it cannot be done.
+    /// The palette command to run, or why the entry is unavailable.
     pub line: Result<String, String>,
 }
 
 impl MenuEntry {
-    /// An entry that runs a line of the palette.
+    /// An entry that runs a palette command.
     pub fn new(text: impl Into<String>, asks: &'static str, line: impl Into<String>) -> Self {
         Self { text: text.into(), asks, line: Ok(line.into()) }
     }
 
-    /// The same entry, unless there is a reason against it.
+    /// Disables the entry if there is a reason.
     pub fn unless(mut self, reason: Option<String>) -> Self {
         if let Some(reason) = reason {
             self.line = Err(reason);
@@ -38,7 +36,6 @@ impl MenuEntry {
     }
 }
 
-/// The menu.
 #[derive(Debug)]
 pub struct Menu {
     title: String,
@@ -47,13 +44,12 @@ pub struct Menu {
 }
 
 impl Menu {
-    /// A menu; what can be done comes first.
+    /// Sorts the available entries first.
     pub fn new(title: impl Into<String>, mut entries: Vec<MenuEntry>) -> Self {
         entries.sort_by_key(|entry| entry.line.is_err());
         Self { title: title.into(), entries, scroll: Scroll::default() }
     }
 
-    /// The entries.
     pub fn entries(&self) -> &[MenuEntry] {
         &self.entries
     }
@@ -66,7 +62,7 @@ impl Overlay for Menu {
                 let entry = self.entries.get(self.scroll.at)?;
                 Some(match &entry.line {
                     Ok(line) => vec![Request::Close, Request::Run(line.clone())],
-                    Err(reason) => vec![Request::Say(format!("{}: {reason}", entry.text))],
+                    Err(reason) => vec![Request::ShowMessage(format!("{}: {reason}", entry.text))],
                 })
             }
             Action::Menu => Some(vec![Request::Close]),

@@ -1,25 +1,25 @@
-//! What lies over a screen: help, menu, palette, text fields. One file each; `frame` draws their border.
+//! Overlays that cover a screen: help, menus, the palette and dialogs. `frame` draws their border.
 
+mod external_command;
 mod filter_field;
 mod frame;
-mod external_command;
 mod help;
+mod key_change;
 mod login;
 mod menu;
 mod palette;
 mod plan;
-mod key_change;
 mod running;
 mod unlock;
 
+pub use external_command::RunExternal;
 pub use filter_field::FilterField;
 pub use frame::{Dialog, field, paragraph};
-pub use external_command::HandOver;
 pub use help::Help;
+pub use key_change::{KeyChange, KeyChangeDialog};
 pub use login::{Login, PasswordField};
 pub use menu::{Menu, MenuEntry};
 pub use palette::Palette;
 pub use plan::PlanDialog;
-pub use key_change::{KeyChange, ReadFirst};
 pub use running::{Leave, Running, put_back};
 pub use unlock::AllowWrite;

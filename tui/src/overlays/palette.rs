@@ -1,5 +1,5 @@
-//! The palette: a line of words, completed by Tab. Enter runs what is written, or the proposal that the arrows have chosen; never a
-//! guess.
+//! The command palette, with Tab completion. Enter runs the typed text or the completion selected with the arrow keys,
+//! and never guesses.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
@@ -8,27 +8,25 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Clear, Widget};
 
 use crate::app::{Overlay, Request, World};
+use crate::commands::{self, Completion};
 use crate::style::{Align, Area};
 use crate::widgets::Input;
-use crate::commands::{self, Completion};
 
-/// Completions in sight.
+/// The maximum number of visible completions.
 const SHOWN_MAX: usize = 10;
 
-/// The palette.
 #[derive(Debug)]
 pub struct Palette {
     input: Input,
-    /// The completion that Tab takes.
+    /// The completion that Tab accepts.
     at: usize,
-    /// Whether the arrows have chosen it.
+    /// Whether it was selected with the arrow keys.
     is_chosen: bool,
-    /// How far back in the history we are.
+    /// The position in the history, counted from the end.
     back: usize,
 }
 
 impl Palette {
-    /// A palette that begins with this text.
     pub fn new(text: &str) -> Self {
         Self { input: Input::new(text), at: 0, is_chosen: false, back: 0 }
     }
@@ -40,7 +38,7 @@ impl Palette {
 
     fn choose(&mut self, world: &World, is_up: bool) {
         let commands = &world.commands;
-        // On an empty line, or one taken from it, the arrows go through the history.
+        // On an empty line, or one recalled from the history, the arrow keys browse the history.
         if self.input.text().is_empty() || self.back > 0 {
             self.back = if is_up {
                 (self.back + 1).min(commands.len())
@@ -64,7 +62,7 @@ impl Overlay for Palette {
                 let chosen = commands::complete(self.input.text(), world).into_iter().nth(self.at);
                 if let Some(chosen) = chosen.filter(|_| self.is_chosen) {
                     self.take(&chosen);
-                    // More may follow: what is there is shown first.
+                    // The command takes arguments, so let the operator add them.
                     if chosen.line.ends_with(' ') {
                         return Some(Vec::new());
                     }
@@ -98,7 +96,7 @@ impl Overlay for Palette {
         let before = self.input.text().len();
         self.input.paste_whole(text);
         match self.input.text().len() == before && !text.trim().is_empty() {
-            true => vec![Request::Say(
+            true => vec![Request::ShowMessage(
                 "too long to paste: save it to a file and run etcdctl put KEY <FILE".into(),
             )],
             false => Vec::new(),

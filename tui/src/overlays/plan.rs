@@ -1,5 +1,5 @@
-//! A plan before it is made: what was checked, what will be done, what it means, and how to go back. Nothing happens here
-//! but by `y`, or by the cluster's name typed in full; Enter and Esc leave without doing anything.
+//! The plan dialog: checks, steps, impact and rollback. Only `y` or the cluster's full name confirms a plan. Otherwise
+//! Enter and Esc cancel.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -23,10 +23,9 @@ use crate::widgets::{Input, Scroll};
 const WIDTH: u16 = 118;
 const LABEL_WIDTH: usize = 9;
 
-/// After a change of the plan the confirmation is dead for so long.
+/// Confirmation is disabled for this long after the plan changes.
 const CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
-/// The dialog.
 #[derive(Debug)]
 pub struct PlanDialog {
     act: Act,
@@ -34,12 +33,12 @@ pub struct PlanDialog {
     changed: Option<Timestamp>,
     input: Input,
     scroll: Scroll,
-    /// Whether these very steps were drawn: only what was seen is confirmed.
+    /// Whether these exact steps have been drawn. Only a plan that was displayed can be confirmed.
     is_drawn: Cell<bool>,
 }
 
 impl PlanDialog {
-    /// The plan for an act, on the cluster as it is.
+    /// Plans the action against the latest snapshot.
     pub fn new(act: Act, world: &World) -> Self {
         let plan = plan(world.newest(), &act);
         Self {
@@ -52,7 +51,6 @@ impl PlanDialog {
         }
     }
 
-    /// The plan shown.
     pub fn plan(&self) -> &Plan {
         &self.plan
     }
@@ -80,22 +78,23 @@ impl PlanDialog {
             return Vec::new();
         }
         if let Some(reason) = self.refusal(world) {
-            return vec![Request::Say(reason)];
+            return vec![Request::ShowMessage(reason)];
         }
         vec![Request::Close, Request::Begin(self.act.clone(), Box::new(self.plan.clone()))]
     }
 
-    /// Whether a letter copies the lines although a name is to be typed: before the first one, if the name begins with another.
+    /// Whether a key copies the commands instead of being typed as the name. That is so only while the input is empty
+    /// and the name starts with another character.
     fn copies(&self, letter: char, key: KeyEvent, world: &World) -> bool {
         matches!(world.keymap.action(key), Some(Action::Copy | Action::CopyRow))
             && self.input.text().is_empty()
             && !world.name().starts_with(letter)
     }
 
-    /// The lines to copy. Whoever gets those of a plan that is blocked has not seen why: they come as comments.
+    /// The commands to copy. A blocked plan's commands are commented out, since their recipient may not have seen why.
     fn commands(&self, world: &World) -> String {
         if world.newest().round == 0 {
-            // Nobody knows yet where they would go.
+            // The endpoints are not known yet.
             return String::new();
         }
         let commands: Vec<&str> =
@@ -178,7 +177,7 @@ impl Overlay for PlanDialog {
             }
             (KeyCode::Enter, Confirmation::Typed) if !self.input.text().trim().is_empty() => {
                 let text = format!("not confirmed: type {} exactly", world.name());
-                return Some(vec![Request::Say(text)]);
+                return Some(vec![Request::ShowMessage(text)]);
             }
             // Cancel has the focus.
             (KeyCode::Enter, _) => return Some(vec![Request::Close]),
@@ -199,10 +198,10 @@ impl Overlay for PlanDialog {
         }
         match world.keymap.action(key)? {
             Action::Copy | Action::CopyRow => Some(crate::export::copy_text(self.commands(world))),
-            // It leaves what is in front, not the program.
+            // Close the dialog, not the program.
             Action::Quit => Some(vec![Request::Close]),
-            // For `:write`, which the last line speaks of; the plan stays open below.
-            Action::Palette => Some(vec![Request::Lay(Box::new(Palette::new("")))]),
+            // Lets the operator type `:write`, as the footer suggests. The plan stays open underneath.
+            Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
             action => {
                 let n_lines = self.lines(world, text_width(whole(world), WIDTH)).len();
                 self.scroll.act_on_text(action, n_lines).then(Vec::new)
@@ -210,14 +209,14 @@ impl Overlay for PlanDialog {
         }
     }
 
-    fn look(&mut self, world: &mut World) -> Vec<Request> {
+    fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let mut plan = plan(world.newest(), &self.act);
         let verdicts =
             |plan: &Plan| plan.checks.iter().map(|check| check.verdict).collect::<Vec<_>>();
         let is_same = plan.steps.len() == self.plan.steps.len()
             && plan.steps.iter().zip(&self.plan.steps).all(|(a, b)| is_same(&a.action, &b.action));
         if is_same {
-            // What was read is what is made.
+            // Execute exactly the steps that the operator read.
             plan.steps.clone_from(&self.plan.steps);
         }
         if !is_same || verdicts(&plan) != verdicts(&self.plan) {
@@ -268,7 +267,8 @@ impl Overlay for PlanDialog {
     }
 }
 
-/// Whether two steps do the same. The present revision and the time in a file's name move on with every round.
+/// Whether two steps are equivalent, ignoring the current revision and the timestamp in a file name, which change every
+/// round.
 fn is_same(one: &Step, other: &Step) -> bool {
     match (one, other) {
         (Step::Compact { .. }, Step::Compact { .. })

@@ -1,4 +1,4 @@
-//! An act that runs: its steps and where they are. Esc leaves it running. Leaving the program while it runs asks first.
+//! The progress dialog of a running action, and the confirmation for quitting while it runs. Esc leaves it running.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use quorate_cluster::plan::Act;
@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
 use super::frame::{Dialog, text_width};
-use super::{KeyChange, Palette, PlanDialog, ReadFirst};
+use super::{KeyChange, KeyChangeDialog, Palette, PlanDialog};
 use crate::actions::{Job, JobStep, StepState};
 use crate::app::{Effect, Overlay, Request, World, votes};
 use crate::keymap::Action;
@@ -16,7 +16,6 @@ use crate::widgets::Scroll;
 
 const WIDTH: u16 = 100;
 
-/// The act.
 #[derive(Debug)]
 pub struct Running {
     id: u64,
@@ -24,7 +23,6 @@ pub struct Running {
 }
 
 impl Running {
-    /// The act with this number.
     pub fn new(id: u64) -> Self {
         Self { id, scroll: Scroll::default() }
     }
@@ -43,7 +41,7 @@ impl Running {
                     };
                     (symbols.selected, theme.title, more)
                 }
-                // What a person has to type there is shown while it is wanted.
+                // Show the command for as long as the operator needs to run it.
                 StepState::ForYou(_) => (symbols.selected, theme.warning, command.clone()),
                 StepState::Done(text) => (symbols.done, theme.good, text.clone()),
                 StepState::Failed(reason) => (symbols.critical, theme.critical, reason.clone()),
@@ -67,19 +65,19 @@ impl Running {
     }
 }
 
-/// The plan that takes an act back; it compares with what that act has left.
+/// Opens the plan that undoes an action, conditional on the state that the action left.
 pub fn put_back(id: u64, world: &mut World) -> Option<Vec<Request>> {
     let (act, replaced) = world.jobs.get(id)?.back()?;
     if let Act::Put { key, read_at: 0, lease: 1.., .. } = &act
         && let Some(revision) = world.jobs.get(id)?.replaced_revision()
     {
-        // Its lease may have ended since.
+        // The key's lease may have expired since.
         let change =
             KeyChange::PutBack { key: key.clone(), revision, was: None, is_only_if_gone: true };
-        return Some(ReadFirst::ask(change, world));
+        return Some(KeyChangeDialog::ask(change, world));
     }
     world.replaced = Some(replaced);
-    Some(vec![Request::Lay(Box::new(PlanDialog::new(act, world)))])
+    Some(vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))])
 }
 
 fn waiting_for_you(job: &Job) -> Option<&JobStep> {
@@ -94,8 +92,8 @@ impl Overlay for Running {
             .map_or(0, |job| self.lines(job, world, usize::from(WIDTH) - 4).len());
         match world.keymap.action(key)? {
             Action::Open => Some(vec![Request::Close]),
-            // Else the letters of the next command would be taken for keys.
-            Action::Palette => Some(vec![Request::Lay(Box::new(Palette::new("")))]),
+            // Otherwise the characters of the next command would be treated as key bindings.
+            Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
             Action::Copy | Action::CopyRow => {
                 let step = waiting_for_you(world.jobs.get(self.id)?)?;
                 Some(crate::export::copy_text(step.command.clone()))
@@ -174,7 +172,7 @@ impl Overlay for Running {
     }
 }
 
-/// Asks before the program is left while an act runs. *Stay* has the focus.
+/// Asks for confirmation before quitting while an action runs. *Stay* is the default.
 #[derive(Debug, Default)]
 pub struct Leave {
     scroll: Scroll,
@@ -186,11 +184,11 @@ impl Overlay for Leave {
             KeyCode::Enter | KeyCode::Esc => vec![Request::Close],
             KeyCode::Char('s') => {
                 world.is_leaving = true;
-                let said = Request::Say("quitting after this step".into());
+                let said = Request::ShowMessage("quitting after this step".into());
                 vec![Request::Do(Effect::Stop), Request::Close, said]
             }
             _ if world.keymap.action(key) == Some(Action::Palette) => {
-                vec![Request::Close, Request::Lay(Box::new(Palette::new("")))]
+                vec![Request::Close, Request::OpenOverlay(Box::new(Palette::new("")))]
             }
             _ => Vec::new(),
         })

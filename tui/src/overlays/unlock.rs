@@ -1,4 +1,4 @@
-//! Asks for the cluster's name before acts are allowed on a protected one.
+//! Asks for a protected cluster's name before enabling write mode.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
@@ -8,7 +8,6 @@ use super::frame::Dialog;
 use crate::app::{Mode, Overlay, Request, World};
 use crate::widgets::{Input, Scroll};
 
-/// The dialog.
 #[derive(Debug, Default)]
 pub struct AllowWrite {
     input: Input,
@@ -20,7 +19,10 @@ impl Overlay for AllowWrite {
         match key.code {
             KeyCode::Enter if self.input.text().trim() == world.name() => {
                 world.mode = Mode::Write;
-                return Some(vec![Request::Close, Request::Say("write mode enabled".into())]);
+                return Some(vec![
+                    Request::Close,
+                    Request::ShowMessage("write mode enabled".into()),
+                ]);
             }
             KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
             _ => self.input.press(key),
@@ -35,7 +37,10 @@ impl Overlay for AllowWrite {
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
         let name = world.name();
-        let lines = [Line::styled("This cluster is protected. Write mode allows changes to it.", theme.text)];
+        let lines = [Line::styled(
+            "This cluster is protected. Write mode allows changes to it.",
+            theme.text,
+        )];
         let footer = Line::from(vec![
             Span::styled("[ Cancel ]   ", theme.selected),
             Span::styled(format!("type {name} to confirm: "), theme.text),

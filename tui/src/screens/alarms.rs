@@ -1,4 +1,4 @@
-//! The alarms of the servers, and the way out of each.
+//! The alarms screen: active alarms and how to fix each.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -8,16 +8,15 @@ use quorate_cluster::findings::Finding;
 use quorate_cluster::model::{Alarm, AlarmKind, Value};
 
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::keymap::Action;
-use crate::style::{Align, Area, ago};
-use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 use crate::commands::quoted;
+use crate::keymap::Action;
+use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
+use crate::style::{Align, Area, ago};
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
     [Column::words("ALARM", 10, 0), Column::growing("MEMBER", 16), Column::words("ID", 16, 1)];
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct Alarms {
     list: List,
@@ -54,7 +53,7 @@ impl Screen for Alarms {
         Place::Alarms
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         "alarms".into()
     }
 
@@ -82,9 +81,9 @@ impl Screen for Alarms {
             let Some(at) = findings.iter().position(is_about) else {
                 return vec![Request::Go(Place::Member(member))];
             };
-            // Where the first way out is no plan, there is something to be chosen.
+            // If the first remedy is manual, show the finding so that the operator can choose.
             return match findings[at].remedies.first().and_then(|remedy| remedy.act.clone()) {
-                Some(act) => vec![Request::Lay(Box::new(PlanDialog::new(act, world)))],
+                Some(act) => vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))],
                 None => vec![Request::Go(Place::Findings(Some(at + 1)))],
             };
         }
@@ -134,12 +133,11 @@ impl Screen for Alarms {
                     (look.symbols.unknown, theme.quiet, format!("unknown: {reason}"))
                 }
                 Value::Stale { age, .. } => {
-                    let text = format!("no member is responding; there were no alarms {} ago", ago(*age));
+                    let text =
+                        format!("no member is responding; there were no alarms {} ago", ago(*age));
                     (look.symbols.unknown, theme.warning, text)
                 }
-                Value::Known(_) => {
-                    (look.symbols.good, theme.good, "no active alarms".into())
-                }
+                Value::Known(_) => (look.symbols.good, theme.good, "no active alarms".into()),
             };
             area.cell(3, 1, Align::Left, sign, style);
             area.cell(5, area.width().saturating_sub(6), Align::Left, &text, theme.text);

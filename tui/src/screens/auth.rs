@@ -1,16 +1,16 @@
-//! Users, roles, and who may what.
+//! The auth screen: users, roles and effective permissions.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::query::{Auth, Grant, Question, Reply};
 use crate::keymap::Action;
+use crate::query::{Auth, Grant, Query, Reply};
 use crate::style::{Align, Area, printable};
 use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
-/// The parts of the screen.
+/// The tabs of the screen.
 const PARTS: [&str; 3] = ["permissions", "users", "roles"];
 
 const WHO: [Column; 4] = [
@@ -23,7 +23,6 @@ const USERS: [Column; 2] = [Column::words("USER", 24, 0), Column::growing("ROLES
 const ROLES: [Column; 3] =
     [Column::words("ROLE", 24, 0), Column::growing("KEYS", 24), Column::words("MAY", 20, 0)];
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct Access {
     auth: Option<Auth>,
@@ -34,7 +33,7 @@ pub struct Access {
     lists: [List; 3],
 }
 
-/// The keys of a permission, as an operator says it.
+/// Formats a permission's key range.
 fn keys(grant: &Grant) -> String {
     let end = quorate_client::prefix_end(&grant.key);
     if grant.end.is_empty() {
@@ -64,7 +63,7 @@ impl Access {
         if self.ticket.is_some() {
             return Vec::new();
         }
-        let (ticket, request) = world.ask(Question::Auth);
+        let (ticket, request) = world.ask(Query::Auth);
         self.ticket = Some(ticket);
         vec![request]
     }
@@ -78,7 +77,8 @@ impl Access {
         let texts: Vec<Vec<String>> = match self.part {
             0 => who(auth),
             1 => {
-                let user = |user: &crate::query::User| vec![user.name.clone(), user.roles.join(", ")];
+                let user =
+                    |user: &crate::query::User| vec![user.name.clone(), user.roles.join(", ")];
                 auth.users.iter().map(user).collect()
             }
             _ => roles(auth),
@@ -151,7 +151,7 @@ impl Screen for Access {
         Place::Auth
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         "auth".into()
     }
 
@@ -166,7 +166,7 @@ impl Screen for Access {
             Action::Up,
             Action::Down,
             Action::Sort,
-            Action::TurnSort,
+            Action::ReverseSort,
             Action::Copy,
             Action::CopyRow,
         ];
@@ -191,7 +191,7 @@ impl Screen for Access {
         Vec::new()
     }
 
-    fn hear(
+    fn on_reply(
         &mut self,
         ticket: u64,
         reply: &Result<Reply, String>,
@@ -239,9 +239,7 @@ impl Screen for Access {
             (Some(error), _) => world.not_read(error, self.read_at),
             (None, None) => "loading".into(),
             (None, Some(Some(true))) => "authentication is enabled".into(),
-            (None, Some(Some(false))) => {
-                "authentication is disabled: full access for all".into()
-            }
+            (None, Some(Some(false))) => "authentication is disabled: full access for all".into(),
             (None, Some(None)) => "authentication status not reported by the server".into(),
         };
         let style = if self.error.is_some() { theme.warning } else { theme.quiet };
@@ -263,7 +261,6 @@ impl Screen for Access {
 mod tests {
     use super::*;
 
-    /// Ranges are said as an operator says them.
     #[test]
     fn ranges_in_words() {
         let of = |key: &[u8], end: &[u8]| {

@@ -1,4 +1,4 @@
-//! Figures over time: for each measure a row per member on one scale. A gap is a gap, never 0.
+//! The charts screen: one panel per metric, with a row per member on a shared scale. Missing data is a gap, never 0.
 
 use std::time::Duration;
 
@@ -13,10 +13,10 @@ use quorate_cluster::timeline::Weight;
 
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{heading, Align, Area, Look, ago, bytes, distinct, measure_text, measure_title};
+use crate::style::{Align, Area, Look, ago, bytes, distinct, heading, measure_text, measure_title};
 use crate::widgets::{Cell, Listing, Row, Scroll};
 
-/// The spans of time that the keys step through.
+/// The time ranges that zooming steps through.
 const SPANS: [(Duration, &str); 8] = [
     (Duration::from_mins(1), "1m"),
     (Duration::from_mins(5), "5m"),
@@ -28,10 +28,10 @@ const SPANS: [(Duration, &str); 8] = [
     (Duration::from_hours(24), "24h"),
 ];
 
-/// Before this much time was watched, the growth of the database is not told.
+/// Database growth is only shown after observing it for this long.
 const GROWTH_LEAST: Duration = Duration::from_mins(2);
 
-/// The measures in their order.
+/// The metrics in display order.
 const CHARTS: [Measure; 9] = [
     Measure::DbSize,
     Measure::Puts,
@@ -44,19 +44,18 @@ const CHARTS: [Measure; 9] = [
     Measure::OpenFiles,
 ];
 
-/// Columns of the figures at the right: cursor, now, highest.
+/// The width of each value column on the right: cursor, now and max.
 const FIGURE_WIDTH: usize = 11;
 const CHART_LEFT: usize = 3;
 const NAME_MAX: usize = 16;
 
-/// The screen.
 #[derive(Debug)]
 pub struct Charts {
     span: usize,
     /// Columns between the cursor and the right edge.
     cursor: usize,
     measure: Scroll,
-    /// Whether the selected measure fills the screen.
+    /// Whether the selected metric fills the screen.
     is_full: bool,
 }
 
@@ -66,7 +65,7 @@ impl Default for Charts {
     }
 }
 
-/// Where things are on this screen, and which time a column is.
+/// The chart layout, and the mapping from columns to time.
 struct Axis {
     end: Timestamp,
     span: Duration,
@@ -80,24 +79,24 @@ impl Axis {
         let name_width = names.max().unwrap_or(0).clamp(6, NAME_MAX);
         let width = width.saturating_sub(CHART_LEFT + name_width + 1 + 3 * (FIGURE_WIDTH + 1) + 1);
         let now = world.cluster.at;
-        // Whole columns: the past does not move while the newest column fills.
+        // Align to whole columns, so that older ones do not shift while the newest fills.
         let column = (span.as_millis() as i64 / width.max(1) as i64).max(1);
         let end = (now.as_millisecond() / column + 1) * column;
         let end = Timestamp::from_millisecond(end - 1).unwrap_or(now);
         Self { end, span, name_width, width }
     }
 
-    /// The events in sight, by the columns between them and the right edge.
+    /// The visible events, each with its distance in columns from the right edge.
     fn events(&self, world: &World) -> impl Iterator<Item = (usize, Weight)> {
         let column = (self.span.as_millis() as i64 / self.width.max(1) as i64).max(1);
-        world.chronicle.events().filter_map(move |event| {
+        world.timeline.events().filter_map(move |event| {
             let age = self.end.as_millisecond() - event.at.as_millisecond();
             let back = usize::try_from(age / column).ok().filter(|back| *back < self.width)?;
             (age >= 0).then_some((back, event.weight))
         })
     }
 
-    /// The first column behind the charts.
+    /// The first column to the right of the charts.
     fn right(&self) -> usize {
         CHART_LEFT + self.name_width + 1 + self.width
     }
@@ -121,10 +120,10 @@ impl Charts {
         axis: &Axis,
     ) -> Vec<Option<f64>> {
         let span = (axis.time(axis.width), axis.end);
-        world.chronicle.series().columns(measure, member.id, span, axis.width)
+        world.timeline.series().columns(measure, member.id, span, axis.width)
     }
 
-    /// One measure: its heading, then a chart per member, `height` lines each.
+    /// Draws one metric: a heading, then a chart of `height` rows per member.
     fn panel(
         &self,
         measure: Measure,
@@ -178,7 +177,7 @@ impl Charts {
         }
     }
 
-    /// One member's chart, with the cursor in it; ends on its last line.
+    /// Draws one member's chart and the cursor. Leaves `area` on the chart's last row.
     fn bars(
         &self,
         chart: &[Option<f64>],
@@ -203,7 +202,7 @@ impl Charts {
         }
     }
 
-    /// What changed in this time, each where it happened; of several in one place the worst.
+    /// Draws the event markers. If several share a column, the most severe wins.
     fn event_line(world: &World, axis: &Axis, area: &mut Area<'_>) {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         area.cell(CHART_LEFT, axis.name_width, Align::Left, "events", theme.quiet);
@@ -221,7 +220,7 @@ impl Charts {
         area.skip();
     }
 
-    /// Moves the cursor to the next event, or to the one before.
+    /// Moves the cursor to the next or previous event.
     fn go_to_event(&mut self, is_later: bool, world: &World) {
         let axis = Axis::new(world, SPANS[self.span].0, usize::from(world.size.0));
         let events = axis.events(world).map(|(back, _)| back);
@@ -253,7 +252,7 @@ fn quota(world: &World) -> Option<f64> {
     quotas.max().map(|quota| *quota as f64)
 }
 
-/// The highest figure that a chart can show: the quota, or a round number above what there is.
+/// The top of the scale: the quota, or a round number above the maximum.
 fn scale(measure: Measure, highest: Option<f64>, world: &World) -> f64 {
     match (measure, quota(world)) {
         (Measure::DbSize, Some(quota)) => quota.max(highest.unwrap_or(0.0)),
@@ -273,7 +272,7 @@ fn round_up(figure: f64) -> f64 {
         .unwrap_or(figure)
 }
 
-/// What the scale is, and for the database when it is full.
+/// Describes the scale and, for the database, the estimated time until it is full.
 fn note(measure: Measure, scale: f64, world: &World) -> String {
     let top = measure_text(measure, scale);
     if measure != Measure::DbSize {
@@ -286,7 +285,7 @@ fn note(measure: Measure, scale: f64, world: &World) -> String {
         _ => format!("scale: quota, {top}"),
     };
     let grown = world.cluster.members.iter().filter_map(|member| {
-        let slope = world.chronicle.series().growth(measure, member.id, GROWTH_LEAST)?;
+        let slope = world.timeline.series().growth(measure, member.id, GROWTH_LEAST)?;
         Some((slope, *member.db_size.last()? as f64, *member.db_quota.last()? as f64))
     });
     if let Some((slope, size, quota)) = grown.max_by(|a, b| a.0.total_cmp(&b.0)) {
@@ -302,7 +301,7 @@ fn note(measure: Measure, scale: f64, world: &World) -> String {
     note
 }
 
-/// The part of a column that lies in one of `height` lines, the lowest being 0.
+/// The block character for row `level` of a column that is `height` rows tall. Row 0 is the bottom.
 fn block(
     figure: Option<f64>,
     scale: f64,
@@ -313,7 +312,7 @@ fn block(
     let levels = &look.symbols.levels;
     let Some(figure) = figure else { return " " };
     let steps = levels.len() * height;
-    // The lowest step is there for 0 as well, so that 0 differs from a gap.
+    // Zero gets the lowest block, to distinguish it from a gap.
     let filled = ((figure / scale * steps as f64).round() as usize).clamp(1, steps);
     match filled.saturating_sub(level * levels.len()) {
         0 => " ",
@@ -326,7 +325,7 @@ impl Screen for Charts {
         Place::Charts(None)
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         if self.is_full { format!("charts {}", self.selected().word()) } else { "charts".into() }
     }
 
@@ -374,7 +373,7 @@ impl Screen for Charts {
         Vec::new()
     }
 
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self, _world: &mut World) -> bool {
         std::mem::take(&mut self.is_full) || std::mem::take(&mut self.cursor) > 0
     }
 
@@ -418,7 +417,7 @@ impl Screen for Charts {
             area.cell(CHART_LEFT, 40, Align::Left, "no member has responded yet", theme.text);
             return;
         }
-        // Events and times stay at the bottom.
+        // Reserve the bottom rows for the events and the time axis.
         let room = area.lines_left().saturating_sub(2);
         if self.is_full {
             let height = (room.saturating_sub(1) / n_members).clamp(1, 8);
@@ -438,9 +437,9 @@ impl Screen for Charts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::style::{heading, Colours, ThemeName};
+    use crate::style::{Colours, ThemeName, heading};
 
-    /// 0 is drawn, a gap is not; a tall chart fills from below.
+    /// Zero is drawn but a gap is not, and a tall chart fills from the bottom.
     #[test]
     fn blocks() {
         let look = Look::new(ThemeName::Dark, Colours::Many, true);
@@ -450,7 +449,6 @@ mod tests {
         assert_eq!([at(Some(100.0), 0), at(Some(100.0), 1)], ["█", "█"]);
     }
 
-    /// Scales are round numbers.
     #[test]
     fn scales_are_round() {
         assert_eq!([0.0, 0.9, 3.0, 19.0, 840.0].map(round_up), [1.0, 1.0, 5.0, 20.0, 1000.0]);

@@ -1,4 +1,4 @@
-//! Makes the screen of a place. A screen that was left is taken again instead, with its filter and order.
+//! Creates the screen for a place. Screens that were open before are reused instead, with their filter and sort order.
 
 use super::alarms::Alarms;
 use super::auth::Access;
@@ -13,7 +13,6 @@ use super::members::Members;
 use super::watch::Watch;
 use crate::app::{Place, Screen};
 
-/// A new screen.
 pub fn create(place: &Place) -> Box<dyn Screen> {
     match place {
         Place::Members => Box::new(Members::default()),

@@ -1,4 +1,4 @@
-//! What changed, and when, the newest first. Enter goes to the place an event speaks of.
+//! The events screen, newest first. Enter opens the screen that an event links to.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -13,7 +13,6 @@ use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 const COLUMNS: [Column; 3] =
     [Column::words("TIME", 9, 0), Column::words("FROM", 7, 1), Column::growing("EVENT", 30)];
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct Events {
     list: List,
@@ -23,7 +22,7 @@ fn id(event: &Event) -> String {
     format!("{} {}", event.at, event.text)
 }
 
-/// The time of day; how long ago for what the servers tell of earlier, where only the order is sure.
+/// The time of day. Events derived from metrics show an age instead, because only their order is reliable.
 fn time(event: &Event, world: &World) -> String {
     let age = world.now.duration_since(event.at).unsigned_abs();
     match event.source {
@@ -56,7 +55,7 @@ fn rows(world: &World) -> Vec<Row> {
             Cell::text(event.text.clone(), theme.text),
         ],
     };
-    world.chronicle.events().rev().map(row).collect()
+    world.timeline.events().rev().map(row).collect()
 }
 
 impl Screen for Events {
@@ -64,7 +63,7 @@ impl Screen for Events {
         Place::Events
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         "events".into()
     }
 
@@ -87,12 +86,12 @@ impl Screen for Events {
         let rows = rows(world);
         if action == Action::Open {
             let row = self.list.row(&rows);
-            let mut events = world.chronicle.events();
+            let mut events = world.timeline.events();
             let event = row.and_then(|row| events.find(|event| id(event) == row.id));
             let place = event.and_then(|event| event.places.first());
             return place.map(|place| Request::Go(place.into())).into_iter().collect();
         }
-        // The top of the list means "the newest", whatever comes.
+        // At the top of the list, follow new events.
         if self.list.act(action, &rows) && self.list.scroll.at == 0 {
             self.list.selected = None;
         }

@@ -1,4 +1,4 @@
-//! The findings, worst first, and the selected one in full: how it is known, the ways out, and the places it speaks of.
+//! The findings screen: a list by severity, and the selected finding's evidence, remedies and links.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -11,33 +11,32 @@ use quorate_cluster::plan::script;
 use super::members::{severity_sign, severity_style};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{heading, Align, Area, ago, measure_title, printable, wrap};
 use crate::overlays::{PlanDialog, paragraph};
+use crate::style::{Align, Area, ago, heading, measure_title, printable, wrap};
 use crate::widgets::{Cell, Column, List, Listing, Row, Scroll, draw_table};
 
-/// From here on list and finding lie side by side.
+/// From this width on, the list and the details are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
 
 const COLUMNS: [Column; 2] = [Column::growing("FINDING", 30), Column::figures("SINCE", 5, 1)];
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct Findings {
     list: List,
-    /// Whether the arrows move in the finding.
+    /// Whether the details pane has the focus.
     is_in_detail: bool,
-    /// The selected way out or place.
+    /// The selected remedy or link.
     item: Scroll,
-    /// The finding in sight; it stays when it is over, until another is selected.
+    /// The displayed finding. Once resolved, it stays until another is selected.
     open: Option<Finding>,
 }
 
-/// What stays the same while the words of a finding change.
+/// An ID that is stable while a finding's text changes.
 fn identity(finding: &Finding) -> String {
     format!("{} {}", finding.rule, finding.subject)
 }
 
-/// A row of the detail that Enter works on.
+/// A selectable row in the details pane.
 enum Item<'a> {
     Remedy(&'a Remedy),
     Place(Place),
@@ -73,7 +72,7 @@ impl Findings {
         world.report.findings.iter().chain(over).map(row).collect()
     }
 
-    /// Keeps the selected finding, so that it can say when it is over.
+    /// Tracks the selected finding, so that it can be shown as resolved.
     fn note(&mut self, world: &World) {
         let now = |id: &str| world.report.findings.iter().find(|finding| identity(finding) == id);
         let selected = self.list.row(&self.rows(world)).map(|row| row.id.clone());
@@ -81,7 +80,7 @@ impl Findings {
             && now(&open).is_none()
             && self.list.selected.as_ref().is_none_or(|selected| *selected == open)
         {
-            let over = world.chronicle.over().find(|finding| identity(finding) == open);
+            let over = world.timeline.over().find(|finding| identity(finding) == open);
             if let Some(finding) = &mut self.open {
                 let since = over.and_then(|over| over.over_since).unwrap_or(world.now);
                 finding.over_since.get_or_insert(since);
@@ -101,7 +100,7 @@ impl Findings {
         remedies.chain(finding.places.iter().map(|place| Item::Place(place.into()))).collect()
     }
 
-    /// The lines of the detail, and the first line of each item.
+    /// The lines of the details pane, and the index at which each item starts.
     fn detail(&self, world: &World, width: usize) -> (Vec<Line<'static>>, Vec<usize>) {
         let theme = &world.look.theme;
         let mut starts = Vec::new();
@@ -132,7 +131,7 @@ impl Findings {
         (lines, starts)
     }
 
-    /// Where the list and the finding go: side by side, or the one in use.
+    /// The areas of the list and the details: side by side, or only the focused one.
     fn parts(&self, rect: Rect) -> (Option<Rect>, Option<Rect>) {
         if rect.width < SIDE_BY_SIDE_WIDTH {
             return if self.is_in_detail { (None, Some(rect)) } else { (Some(rect), None) };
@@ -143,13 +142,15 @@ impl Findings {
         (Some(list), Some(detail))
     }
 
-    /// Enter on a way out or a place.
+    /// Handles Enter on a remedy or link.
     fn take(&self, world: &World) -> Vec<Request> {
         match self.items().get(self.item.at) {
             Some(Item::Remedy(remedy)) => match &remedy.act {
-                Some(act) => vec![Request::Lay(Box::new(PlanDialog::new(act.clone(), world)))],
+                Some(act) => {
+                    vec![Request::OpenOverlay(Box::new(PlanDialog::new(act.clone(), world)))]
+                }
                 None if remedy.commands.is_empty() => {
-                    vec![Request::Say("this is a manual step".into())]
+                    vec![Request::ShowMessage("this is a manual step".into())]
                 }
                 None => crate::export::copy_text(script(&remedy.commands)),
             },
@@ -160,7 +161,7 @@ impl Findings {
 }
 
 impl Item<'_> {
-    /// The item's name at the left, how it is done at the right, and below it the first of its lines.
+    /// The item's name, with "plan" or "manual" on the right and its first command below.
     fn lines(&self, is_selected: bool, world: &World, width: usize) -> Vec<Line<'static>> {
         let (look, theme) = (&world.look, &world.look.theme);
         let style = if is_selected { theme.selected } else { theme.text };
@@ -194,7 +195,7 @@ impl Item<'_> {
     }
 }
 
-/// What is wrong, since when, how it is known, and the advice.
+/// The finding's title, start time, evidence and advice.
 fn told(finding: &Finding, world: &World, width: usize) -> Vec<Line<'static>> {
     let (look, theme) = (&world.look, &world.look.theme);
     let (sign, style) = match finding.over_since {
@@ -219,7 +220,6 @@ fn told(finding: &Finding, world: &World, width: usize) -> Vec<Line<'static>> {
     lines
 }
 
-/// A place in words.
 fn name(place: &Place, world: &World) -> String {
     match place {
         Place::Member(id) => {
@@ -242,17 +242,14 @@ impl Screen for Findings {
         Place::Findings(None)
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         "findings".into()
     }
 
     fn hints(&self, world: &World) -> Vec<Hint> {
         let mut hints = Vec::new();
         if !self.items().is_empty() {
-            hints.push((
-                Action::Open,
-                if self.is_in_detail { "open" } else { "remedies" },
-            ));
+            hints.push((Action::Open, if self.is_in_detail { "open" } else { "remedies" }));
         }
         if !world.report.findings.is_empty() {
             hints.push((Action::NextPart, if self.is_in_detail { "list" } else { "details" }));
@@ -301,12 +298,12 @@ impl Screen for Findings {
         Vec::new()
     }
 
-    fn look(&mut self, world: &mut World) -> Vec<Request> {
+    fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         self.note(world);
         Vec::new()
     }
 
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self, _world: &mut World) -> bool {
         std::mem::take(&mut self.is_in_detail)
     }
 
@@ -360,7 +357,7 @@ impl Screen for Findings {
             let (lines, starts) = self.detail(world, usize::from(rect.width));
             let mut area = Area::new(buffer, rect, &look.symbols);
             let room = area.lines_left();
-            // The selected item is in sight, with the lines that follow it.
+            // Keep the selected item visible, including its continuation lines.
             let last =
                 starts.get(self.item.at + 1).copied().unwrap_or(lines.len()).saturating_sub(1);
             let first = if self.is_in_detail { (last + 1).saturating_sub(room) } else { 0 };

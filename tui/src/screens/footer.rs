@@ -1,4 +1,4 @@
-//! The hint line at the bottom: the keys that work right now, or what was just said.
+//! The footer: hints for the keys that currently work, or the latest message.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,7 +9,7 @@ use crate::app::App;
 use crate::keymap::Action;
 use crate::style::{Align, Area};
 
-/// Draws the line; hints that do not fit are left out whole, the first ones stay.
+/// Hints that do not fit are dropped whole, with the first ones taking priority.
 pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
     let (world, theme) = (&app.world, &app.world.look.theme);
     let mut area = Area::new(buffer, rect, &world.look.symbols);
@@ -34,7 +34,7 @@ pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
     let kept: usize = hints[last..].iter().map(|(key, word)| key.width() + word.width() + 4).sum();
     for (at, (key, word)) in hints.into_iter().enumerate() {
         let width = key.width() + 1 + word.width() + 3;
-        // Palette and help stay: they lead to all the others.
+        // Always keep the palette and help hints, which lead to everything else.
         let room = area.width() + 3 - if at < last { kept } else { 0 };
         if used + width > room {
             continue;

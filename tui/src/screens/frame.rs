@@ -1,5 +1,4 @@
-//! One frame: the first line and its rule, the screen, the hints below it, overlays over it; or a notice that there is
-//! no room.
+//! Draws one frame: header, screen, overlays and footer, or a notice that the terminal is too small.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,17 +8,14 @@ use crate::style::{Align, Area, Symbols, wrap};
 
 use super::{footer, header, members, note_bar, replay_bar};
 
-/// The smallest terminal that the screens are made for.
+/// The minimum supported terminal size.
 pub const MIN_WIDTH: u16 = 60;
-/// The smallest terminal that the screens are made for.
 pub const MIN_HEIGHT: u16 = 14;
 
-/// Whether there is no room for a screen in so many columns and lines.
 pub fn is_too_small((width, height): (u16, u16)) -> bool {
     width < MIN_WIDTH || height < MIN_HEIGHT
 }
 
-/// Draws everything.
 pub fn draw(app: &App, buffer: &mut Buffer) {
     let whole = buffer.area;
     if is_too_small((whole.width, whole.height)) {
@@ -27,7 +23,7 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
         return;
     }
     header::draw(app, buffer, Rect { height: 2, ..whole });
-    // Below it the hint line, and an empty one above that.
+    // Leave room for the footer and a blank row above it.
     let mut screen = Rect { y: whole.y + 2, height: whole.height - 4, ..whole };
     if let Some(playing) = app.world.playing {
         screen.height -= replay_bar::LINES;
@@ -49,7 +45,7 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
     }
 }
 
-/// Names and values may hold letters that this terminal cannot draw; signs in a text have one that looks alike.
+/// Replaces non-ASCII characters in names and values with `?`, and known symbols with an ASCII lookalike.
 fn replace_what_is_not_ascii(buffer: &mut Buffer) {
     let (from, to) = (&Symbols::UTF8, &Symbols::ASCII);
     let alike = [
@@ -66,7 +62,7 @@ fn replace_what_is_not_ascii(buffer: &mut Buffer) {
     }
 }
 
-/// Draws the opening screen for paper: no hints, nothing selected.
+/// Draws the overview for `--once`, without hints or a selection.
 pub fn draw_once(app: &App, buffer: &mut Buffer) {
     let whole = buffer.area;
     header::draw_plain(app, buffer, Rect { height: 2, ..whole });
@@ -79,7 +75,9 @@ fn too_small(world: &World, buffer: &mut Buffer) {
     let mut area = Area::new(buffer, rect, &world.look.symbols);
     let width = area.width();
     let (width_now, height_now) = (rect.width, rect.height);
-    let needed = format!("terminal too small: {MIN_WIDTH}x{MIN_HEIGHT} needed, this is {width_now}x{height_now}");
+    let needed = format!(
+        "terminal too small: {MIN_WIDTH}x{MIN_HEIGHT} needed, this is {width_now}x{height_now}"
+    );
     let verdict = verdict(world);
     let votes = votes(&world.cluster).unwrap_or_default();
     let state = format!("{} {} {votes}", verdict.sign, verdict.word);

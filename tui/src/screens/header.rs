@@ -1,5 +1,5 @@
-//! The first line, the same on every screen: where we are at the left; how the cluster is, and what we may do, at the
-//! right. Where it is narrow the path loses its middle, then the votes go; the verdict and the badge never do.
+//! The header of every screen: the breadcrumb on the left, and the cluster status and mode on the right. On narrow
+//! terminals the middle of the breadcrumb is dropped, then the voter count. The status and mode always stay.
 
 use std::time::Duration;
 
@@ -11,15 +11,15 @@ use unicode_width::UnicodeWidthStr;
 use crate::app::{App, Mode, verdict, votes};
 use crate::style::{Align, Area, ago, clip};
 
-/// The end of the path keeps at least this much, if it is so long.
+/// The minimum width reserved for the last breadcrumb segment.
 const PATH_MIN: usize = 16;
 
-/// Draws the line and the rule below it.
+/// Draws the header and the rule below it.
 pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
     draw_parts(app, buffer, rect, true);
 }
 
-/// Draws the line without what only matters on a screen.
+/// Draws the header without the interactive parts.
 pub fn draw_plain(app: &App, buffer: &mut Buffer, rect: Rect) {
     draw_parts(app, buffer, rect, false);
 }
@@ -74,7 +74,7 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_live: bool) {
     area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
 }
 
-/// The path, without its middle where there is no room for it.
+/// The breadcrumb, with its middle elided if it does not fit.
 fn shortened(path: &[String], room: usize, app: &App) -> String {
     let symbols = &app.world.look.symbols;
     let between = format!(" {} ", symbols.path);
@@ -87,7 +87,7 @@ fn shortened(path: &[String], room: usize, app: &App) -> String {
     if ends.width() <= room {
         return ends;
     }
-    // The last part says where we are.
+    // The last segment matters most, since it names the current screen.
     clip(last, room, symbols.cut)
 }
 

@@ -1,5 +1,5 @@
-//! One key: its value in the view that fits it, its history, and what each change changed. Each step back is one read at
-//! the revision before.
+//! The key screen: a key's value, history and diffs. Each step back in the history is one read at the preceding
+//! revision.
 
 use std::time::Duration;
 
@@ -9,29 +9,28 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Hint, Place, Request, Screen, World};
-use crate::query::{Deleted, Found, KeyValue, Question, Reply};
-use crate::keymap::Action;
-use crate::style::{Align, Area, ago, bytes, clip, count, printable, wrap};
-use crate::overlays::{Menu, MenuEntry};
-use crate::widgets::{Cell, Listing, Row, Scroll};
-use crate::value::{Change, View, difference, kind_of, views};
 use crate::commands::quoted;
+use crate::keymap::Action;
+use crate::overlays::{Menu, MenuEntry};
+use crate::query::{Deleted, Found, KeyValue, Query, Reply};
+use crate::style::{Align, Area, ago, bytes, clip, count, printable, wrap};
+use crate::value::{Change, View, difference, kind_of, views};
+use crate::widgets::{Cell, Listing, Row, Scroll};
 
-/// From here on the history lies beside the value.
+/// From this width on, the history and the value are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
 const HISTORY_WIDTH: u16 = 46;
-/// A value that was read so long ago may have been changed since, and says so.
+/// A value older than this shows its age, since it may have changed.
 const OLD: Duration = Duration::from_secs(5);
-/// Versions kept.
+/// The maximum number of versions loaded.
 const VERSIONS_MAX: usize = 50;
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct KeyScreen {
     key: Vec<u8>,
-    /// The newest first.
+    /// Newest first.
     versions: Vec<KeyValue>,
-    /// Why there are no older ones: the key began there, or they are compacted.
+    /// Why there are no older versions, such as creation or compaction.
     end: Option<&'static str>,
     at: usize,
     view: Option<View>,
@@ -40,13 +39,14 @@ pub struct KeyScreen {
     scroll: Scroll,
     ticket: Option<u64>,
     error: Option<String>,
-    /// The key is not there, and the history that is left does not know it either.
+    /// The key does not exist, and was not found in the remaining history.
     is_gone: bool,
-    /// The revision that deleted the key, and whether it surely was the last to do so; what it held is then the newest version here.
+    /// The revision that deleted the key, and whether that was certainly its last deletion. If set, the newest entry in
+    /// `versions` is the deleted value.
     deleted: Option<(i64, bool)>,
     /// When the newest version was read.
     read: Option<Timestamp>,
-    /// The revision that was asked for first; 0 for the newest.
+    /// The revision that the screen was opened at. 0 means the current one.
     began_at: i64,
 }
 
@@ -54,15 +54,15 @@ impl KeyScreen {
     fn read(&mut self, revision: i64, world: &mut World) -> Vec<Request> {
         let mut requests = self.stop();
         self.error = None;
-        let (ticket, request) = world.ask(Question::Value { key: self.key.clone(), revision });
+        let (ticket, request) = world.ask(Query::Value { key: self.key.clone(), revision });
         self.ticket = Some(ticket);
         requests.push(request);
         requests
     }
 
-    /// Looks for what a deleted key held.
+    /// Searches the history for a deleted key's last value.
     fn read_deleted(&mut self, world: &mut World) -> Vec<Request> {
-        let (ticket, request) = world.ask(Question::Deleted { key: self.key.clone() });
+        let (ticket, request) = world.ask(Query::Deleted { key: self.key.clone() });
         self.ticket = Some(ticket);
         vec![request]
     }
@@ -71,7 +71,7 @@ impl KeyScreen {
         self.ticket.take().map(|ticket| Request::Do(Effect::Forget(ticket))).into_iter().collect()
     }
 
-    /// The next older version: the one kept, else a read at the revision before.
+    /// Moves to the next older version, reading it if it is not loaded yet.
     fn earlier(&mut self, world: &mut World) -> Vec<Request> {
         self.scroll = Scroll::default();
         if self.at + 1 < self.versions.len() {
@@ -96,17 +96,14 @@ impl KeyScreen {
         self.view.filter(|view| fitting.contains(view)).unwrap_or(fitting[0])
     }
 
-    /// The lines of the value, or of its difference to the version before.
+    /// The lines of the value, or of its diff against the previous version.
     fn lines(&self, world: &World, width: usize) -> Vec<Line<'static>> {
         let theme = &world.look.theme;
         let Some(value) = self.versions.get(self.at) else { return Vec::new() };
         if self.is_hidden(world) {
             let key = world.keymap.label(Action::Reveal, false);
-            let text = format!(
-                "{} hidden ({}); press {key} to reveal it",
-                "value",
-                bytes(value.size)
-            );
+            let text =
+                format!("{} hidden ({}); press {key} to reveal it", "value", bytes(value.size));
             return vec![Line::styled(text, theme.quiet)];
         }
         let view = self.view_of(value);
@@ -121,12 +118,16 @@ impl KeyScreen {
         };
         let mut changes = difference(&view.lines(&before.value), &new);
         let mut lines = Vec::new();
-        // Line ends, for one: no view for people shows them.
+        // The formatted views hide some differences, such as line endings.
         let is_unseen = changes.iter().all(|change| matches!(change, Change::Same(_)));
         if is_unseen && before.value != value.value {
             changes =
                 difference(&View::Stored.lines(&before.value), &View::Stored.lines(&value.value));
-            lines = wrapped("The versions differ only in invisible characters. Raw bytes:", "", theme.text);
+            lines = wrapped(
+                "The versions differ only in invisible characters. Raw bytes:",
+                "",
+                theme.text,
+            );
         }
         lines.extend(changes.iter().flat_map(|change| match change {
             Change::Same(line) => wrapped(line, "  ", theme.quiet),
@@ -205,7 +206,7 @@ impl Screen for KeyScreen {
         Place::Key(self.key.clone())
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         printable(&self.key)
     }
 
@@ -249,7 +250,7 @@ impl Screen for KeyScreen {
             Action::NextPart | Action::PreviousPart => {
                 self.is_difference = !self.is_difference;
                 self.scroll = Scroll::default();
-                // The version before is needed to compare with.
+                // The diff needs the previous version.
                 if self.is_difference && self.at + 1 == self.versions.len() && self.end.is_none() {
                     let at = self.at;
                     let requests = self.earlier(world);
@@ -280,7 +281,7 @@ impl Screen for KeyScreen {
                         let lines = self.view_of(value).lines(&value.value);
                         crate::export::copy_text(lines.join("\n"))
                     }
-                    None => vec![Request::Say("the value is hidden".into())],
+                    None => vec![Request::ShowMessage("the value is hidden".into())],
                 };
             }
             action => {
@@ -291,7 +292,7 @@ impl Screen for KeyScreen {
         Vec::new()
     }
 
-    fn hear(
+    fn on_reply(
         &mut self,
         ticket: u64,
         reply: &Result<Reply, String>,
@@ -334,7 +335,7 @@ impl Screen for KeyScreen {
             Ok(_) => {}
             Err(error) => self.error = Some(error.clone()),
         }
-        // Asked to compare before there was anything to compare with.
+        // The diff was requested before the first version had arrived.
         if self.is_difference && self.versions.len() == 1 && self.error.is_none() {
             let at = self.at;
             let requests = self.earlier(world);
@@ -344,13 +345,13 @@ impl Screen for KeyScreen {
         Vec::new()
     }
 
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self, _world: &mut World) -> bool {
         std::mem::take(&mut self.is_difference)
     }
 
     fn leave(&mut self) -> Vec<Request> {
         self.is_revealed = false;
-        // A value is no state to keep.
+        // Do not keep values in memory after the screen is closed.
         self.versions.clear();
         self.stop()
     }
@@ -365,7 +366,7 @@ impl Screen for KeyScreen {
             MenuEntry::new("watch for changes", "", format!("watch {word}")),
             MenuEntry::new("delete the key", asks, format!("del {word}")).unless(gone()),
         ];
-        // On the newest version there is nothing to go back to.
+        // The current version has nothing to restore.
         let is_past = self.at > 0 || self.began_at != 0 || !is_there;
         if let Some(shown) = self.versions.get(self.at).filter(|_| is_past) {
             let text = format!(
@@ -398,11 +399,11 @@ impl Screen for KeyScreen {
         }
     }
 
-    /// The value as it is stored.
+    /// Exports the raw value.
     fn export(&self, world: &World) -> Option<Vec<Request>> {
         let value = self.versions.get(self.at).filter(|_| !self.is_hidden(world));
         let Some(value) = value else {
-            return Some(vec![Request::Say("no value to export".into())]);
+            return Some(vec![Request::ShowMessage("no value to export".into())]);
         };
         let kind = match self.view_of(value) {
             View::Json => "json",

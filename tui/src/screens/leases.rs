@@ -1,17 +1,17 @@
-//! Leases by the time they have left, and the keys that go with them.
+//! The leases screen: leases by remaining TTL, and their attached keys.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::query::{Lease, Leases, Question, Reply};
 use crate::keymap::Action;
-use crate::style::{Align, Area, ago, count, printable};
 use crate::overlays::{Menu, MenuEntry};
+use crate::query::{Lease, Leases, Query, Reply};
+use crate::style::{Align, Area, ago, count, printable};
 use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
-/// The list is read again after so many rounds; each lease is a question of its own.
+/// Reload only every this many rounds, because each lease takes a separate request.
 const ROUNDS_BETWEEN: u64 = 10;
 
 const COLUMNS: [Column; 5] = [
@@ -22,7 +22,6 @@ const COLUMNS: [Column; 5] = [
     Column::growing("FIRST KEY", 20),
 ];
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct LeaseScreen {
     leases: Option<Leases>,
@@ -41,12 +40,12 @@ impl LeaseScreen {
         if self.ticket.is_some() {
             return Vec::new();
         }
-        let (ticket, request) = world.ask(Question::Leases);
+        let (ticket, request) = world.ask(Query::Leases);
         (self.ticket, self.round) = (Some(ticket), world.cluster.round);
         vec![request]
     }
 
-    /// Seconds left now: the clock runs on between two readings.
+    /// The remaining TTL in seconds, counting down between reloads.
     fn left(&self, lease: &Lease, world: &World) -> i64 {
         let since = self.read_at.map_or(0, |at| world.now.duration_since(at).as_secs());
         (lease.left - since).max(0)
@@ -106,7 +105,7 @@ impl Screen for LeaseScreen {
         Place::Leases
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         match self.open {
             Some(id) => format!("lease {id:x}"),
             None => "leases".into(),
@@ -123,8 +122,14 @@ impl Screen for LeaseScreen {
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
-        let quiet =
-            [Action::Up, Action::Down, Action::First, Action::Last, Action::TurnSort, Action::Copy];
+        let quiet = [
+            Action::Up,
+            Action::Down,
+            Action::First,
+            Action::Last,
+            Action::ReverseSort,
+            Action::Copy,
+        ];
         hints.extend(quiet.map(|action| (action, "")));
         hints
     }
@@ -157,7 +162,7 @@ impl Screen for LeaseScreen {
         Vec::new()
     }
 
-    fn hear(
+    fn on_reply(
         &mut self,
         ticket: u64,
         reply: &Result<Reply, String>,
@@ -177,12 +182,12 @@ impl Screen for LeaseScreen {
         Vec::new()
     }
 
-    fn look(&mut self, world: &mut World) -> Vec<Request> {
+    fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let is_due = world.cluster.round >= self.round + ROUNDS_BETWEEN;
         if is_due && world.frozen.is_none() { self.read(world) } else { Vec::new() }
     }
 
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self, _world: &mut World) -> bool {
         self.open.take().is_some()
     }
 

@@ -1,4 +1,4 @@
-//! One member in full: every figure, and for those that are not known the reason.
+//! The member details screen: every value, or the reason why it is unknown.
 
 use std::time::Duration;
 
@@ -15,14 +15,13 @@ use quorate_cluster::model::{
 use super::members::{member_menu, severity_sign, severity_style};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap};
 use crate::overlays::{Menu, field, paragraph};
+use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap};
 use crate::widgets::{Cell, Listing, Row, Scroll};
 
-/// From here on the figures stand in two columns.
+/// From this width on, the values are shown in two columns.
 const TWO_COLUMNS_WIDTH: u16 = 116;
 
-/// The screen.
 #[derive(Debug)]
 pub struct MemberScreen {
     id: MemberId,
@@ -32,7 +31,6 @@ pub struct MemberScreen {
 type Fields = Vec<(&'static str, String)>;
 
 impl MemberScreen {
-    /// The screen of one member.
     pub fn new(id: MemberId) -> Self {
         Self { id, scroll: Scroll::default() }
     }
@@ -84,7 +82,7 @@ impl MemberScreen {
     }
 }
 
-/// What is known about its life, in words.
+/// Describes the member's liveness state.
 fn state(member: &MemberSnapshot) -> String {
     let state = &member.state;
     let word = match state {
@@ -101,7 +99,7 @@ fn state(member: &MemberSnapshot) -> String {
     }
 }
 
-/// Every address that was tried, and how it answered.
+/// Every address that was tried, and the result.
 fn addresses(member: &MemberSnapshot) -> Fields {
     let address = |address: &quorate_cluster::model::Address| {
         let origin = match address.origin {
@@ -119,7 +117,7 @@ fn addresses(member: &MemberSnapshot) -> Fields {
     member.addresses.iter().map(address).collect()
 }
 
-/// What the other members say about it; only asked when it does not answer.
+/// The peers' reports, which exist only while the member does not respond.
 fn peers(world: &World, member: &MemberSnapshot) -> Fields {
     let says = |report: &quorate_cluster::model::PeerReport| {
         let peer = world.cluster.member(report.peer);
@@ -200,7 +198,7 @@ fn figures(world: &World, member: &MemberSnapshot) -> Fields {
     ]
 }
 
-/// The lag in words; the answers it is made of are not of one instant.
+/// The lag is approximate, because members are not sampled at the same instant.
 fn behind(n_entries: u64) -> String {
     match n_entries {
         0 => "none".into(),
@@ -209,7 +207,7 @@ fn behind(n_entries: u64) -> String {
     }
 }
 
-/// A figure with its freshness in words.
+/// Formats a value, with its age if it is stale.
 fn shown<T>(value: &Value<T>, text: impl Fn(&T) -> String) -> String {
     match value {
         Value::Known(known) => text(known),
@@ -218,7 +216,7 @@ fn shown<T>(value: &Value<T>, text: impl Fn(&T) -> String) -> String {
     }
 }
 
-/// Here, unlike in the table, tenths do not disturb.
+/// Shows tenths of a millisecond, which would flicker too much in the table.
 fn exact(took: Duration) -> String {
     let ms = took.as_secs_f64() * 1e3;
     if ms < 9.95 { format!("{ms:.1} ms") } else { milliseconds(took) }
@@ -229,7 +227,7 @@ impl Screen for MemberScreen {
         Place::Member(self.id)
     }
 
-    fn crumb(&self, world: &World) -> String {
+    fn breadcrumb(&self, world: &World) -> String {
         world.cluster.member(self.id).map_or_else(|| self.id.to_string(), |member| member.label())
     }
 

@@ -1,4 +1,4 @@
-//! Two lines above the hints for what somebody outside wants to be read (`--notes`).
+//! Two rows above the footer for the message from `--notes`.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -6,10 +6,8 @@ use ratatui::layout::Rect;
 use crate::app::World;
 use crate::style::{Align, Area, wrap};
 
-/// Lines it takes.
 pub const LINES: u16 = 2;
 
-/// Draws it.
 pub fn draw(note: &str, world: &World, buffer: &mut Buffer, rect: Rect) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let mut area = Area::new(buffer, rect, symbols);

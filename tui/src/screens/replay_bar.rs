@@ -1,4 +1,4 @@
-//! The line of a replay: the whole time with its events, the present moment, and the keys that move it.
+//! The replay bar: a timeline with events, the current position and the playback keys.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -10,10 +10,8 @@ use crate::app::{Playing, World};
 use crate::keymap::Action;
 use crate::style::{Align, Area};
 
-/// Lines it takes.
 pub const LINES: u16 = 2;
 
-/// Draws it.
 pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let mut area = Area::new(buffer, rect, symbols);
@@ -27,8 +25,8 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
     area.cell(1, 8, Align::Left, &world.clock(first), theme.quiet);
     area.cell(11 + width, 8, Align::Left, &world.clock(last), theme.quiet);
     area.cell(10, width, Align::Left, &symbols.rule.repeat(width), theme.quiet);
-    // The worst of several events in one place comes last and stays.
-    let mut events: Vec<_> = world.chronicle.events().filter(|event| event.at >= first).collect();
+    // Draw the most severe events last, so that they win a shared column.
+    let mut events: Vec<_> = world.timeline.events().filter(|event| event.at >= first).collect();
     events.sort_by_key(|event| event.weight);
     for event in events {
         let (sign, style) = match event.weight {

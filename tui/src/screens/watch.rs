@@ -1,4 +1,4 @@
-//! Changes as they come, the newest first. A frozen list stands still while it goes on counting.
+//! The watch screen: live changes, newest first. While paused, the list stays still but changes are still counted.
 
 use std::collections::VecDeque;
 
@@ -7,14 +7,13 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Hint, Place, Request, Screen, World};
-use crate::query::{Change, News, Question, Reply, reason};
-use crate::keymap::Action;
-use crate::style::{Align, Area, bytes, count, printable, several};
-use crate::overlays::{Menu, MenuEntry};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 use crate::commands::quoted;
+use crate::keymap::Action;
+use crate::overlays::{Menu, MenuEntry};
+use crate::query::{Change, Query, Reply, WatchUpdate, reason};
+use crate::style::{Align, Area, bytes, count, printable, several};
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
-/// Changes kept.
 const CHANGES_MAX: usize = 2000;
 
 const COLUMNS: [Column; 5] = [
@@ -28,22 +27,21 @@ const COLUMNS: [Column; 5] = [
 #[derive(Debug, Clone)]
 enum Event {
     Change(Change),
-    /// Not seen up to this revision.
+    /// Changes up to this revision were missed.
     Missed(i64),
 }
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct Watch {
     prefix: Vec<u8>,
     ticket: Option<u64>,
     is_running: bool,
-    /// The newest first.
+    /// Newest first.
     events: VecDeque<Event>,
-    /// Came while the picture was frozen.
+    /// Events received while the display was paused.
     behind: VecDeque<Event>,
     n_seen: u64,
-    /// Where to go on after the screen was left; 0 before anything was heard.
+    /// The revision to resume from when the screen is reopened. 0 before the first update.
     next: i64,
     error: Option<String>,
     list: List,
@@ -52,7 +50,7 @@ pub struct Watch {
 impl Watch {
     fn start(&mut self, from: i64, world: &mut World) -> Vec<Request> {
         let mut requests = self.leave();
-        let (ticket, request) = world.ask(Question::Watch { prefix: self.prefix.clone(), from });
+        let (ticket, request) = world.ask(Query::Watch { prefix: self.prefix.clone(), from });
         (self.ticket, self.error, self.is_running) = (Some(ticket), None, false);
         requests.push(request);
         requests
@@ -131,7 +129,7 @@ impl Screen for Watch {
         Place::Watch(self.prefix.clone())
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         if self.prefix.is_empty() {
             "watch".into()
         } else {
@@ -160,7 +158,7 @@ impl Screen for Watch {
             *self = Self { prefix: prefix.clone(), ..Self::default() };
             return requests.into_iter().chain(self.start(0, world)).collect();
         }
-        // What has changed since this screen was left belongs to what is watched.
+        // Resume, to include the changes made while the screen was closed.
         if self.ticket.is_some() { Vec::new() } else { self.start(self.next, world) }
     }
 
@@ -169,7 +167,7 @@ impl Screen for Watch {
             Action::Open => {
                 let place = self.selected(world).map(|change| Place::Version {
                     key: change.key.clone(),
-                    // What a deletion took away is what one wants to see.
+                    // For a deletion, show the value that was deleted.
                     revision: change.revision - i64::from(change.is_delete),
                 });
                 return place.map(Request::Go).into_iter().collect();
@@ -182,7 +180,7 @@ impl Screen for Watch {
             Action::Refresh if self.error.is_some() => return self.start(self.next, world),
             action => {
                 let rows = self.rows(world);
-                // The top of the list means "the newest", whatever comes.
+                // At the top of the list, follow new changes.
                 if self.list.act(action, &rows) && self.list.scroll.at == 0 {
                     self.list.selected = None;
                 }
@@ -191,7 +189,7 @@ impl Screen for Watch {
         Vec::new()
     }
 
-    fn hear(
+    fn on_reply(
         &mut self,
         ticket: u64,
         reply: &Result<Reply, String>,
@@ -205,10 +203,10 @@ impl Screen for Watch {
             self.catch_up();
         }
         match reply {
-            Ok(Reply::Watch(News::Begun)) => self.is_running = true,
-            Ok(Reply::Watch(News::Silent)) => self.is_running = false,
-            Ok(Reply::Watch(News::Reached(next))) => self.next = self.next.max(*next),
-            Ok(Reply::Watch(News::Changes(changes))) => {
+            Ok(Reply::Watch(WatchUpdate::Begun)) => self.is_running = true,
+            Ok(Reply::Watch(WatchUpdate::Silent)) => self.is_running = false,
+            Ok(Reply::Watch(WatchUpdate::Reached(next))) => self.next = self.next.max(*next),
+            Ok(Reply::Watch(WatchUpdate::Changes(changes))) => {
                 self.is_running = true;
                 self.n_seen += changes.len() as u64;
                 for change in changes {
@@ -216,14 +214,16 @@ impl Screen for Watch {
                     self.push(Event::Change(change.clone()), is_frozen);
                 }
             }
-            Ok(Reply::Watch(News::Missed { from })) => self.push(Event::Missed(*from), is_frozen),
+            Ok(Reply::Watch(WatchUpdate::Missed { from })) => {
+                self.push(Event::Missed(*from), is_frozen)
+            }
             Ok(_) => {}
             Err(error) => (self.error, self.ticket) = (Some(error.clone()), None),
         }
         Vec::new()
     }
 
-    fn look(&mut self, world: &mut World) -> Vec<Request> {
+    fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         if world.frozen.is_none() {
             self.catch_up();
         }

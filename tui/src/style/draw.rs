@@ -1,4 +1,4 @@
-//! The few drawing moves the screens share: text in a cell, cut text, wrapped text.
+//! Drawing helpers shared by the screens: aligned cells, truncation and word wrap.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -8,12 +8,10 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
 use super::Symbols;
 
-/// Which side of its cell a text keeps to.
+/// Horizontal alignment within a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Align {
-    /// Words.
     Left,
-    /// Figures.
     Right,
 }
 
@@ -32,22 +30,19 @@ impl<'a> Area<'a> {
         Self { buffer, rect, line: 0, cut: symbols.cut }
     }
 
-    /// Columns.
     pub fn width(&self) -> usize {
         usize::from(self.rect.width)
     }
 
-    /// Lines not yet used.
     pub fn lines_left(&self) -> usize {
         usize::from(self.rect.height.saturating_sub(self.line))
     }
 
-    /// Leaves a line empty.
     pub fn skip(&mut self) {
         self.line = self.line.saturating_add(1);
     }
 
-    /// Writes a line of spans; what does not fit is cut.
+    /// Writes a line of spans, truncated to fit.
     pub fn line(&mut self, line: &Line<'_>) {
         if self.lines_left() > 0 {
             self.buffer.set_line(self.rect.x, self.rect.y + self.line, line, self.rect.width);
@@ -55,7 +50,7 @@ impl<'a> Area<'a> {
         self.skip();
     }
 
-    /// Writes text into the cell from column `x`, `width` wide, of the present line, without moving on.
+    /// Writes text into a cell of the current line, at column `x` and `width` wide. Does not advance.
     pub fn cell(&mut self, x: usize, width: usize, align: Align, text: &str, style: Style) {
         if self.lines_left() == 0 || x >= self.width() {
             return;
@@ -67,12 +62,12 @@ impl<'a> Area<'a> {
             Align::Right => width - text.width(),
         };
         let left = self.rect.x + u16::try_from(x + indent).unwrap_or(u16::MAX);
-        // What stood there leaves no style behind: a mark on a dim rule is not dim.
+        // Reset the previous style, so that a marker on a dim rule is not dim.
         let style = Style::reset().patch(style);
         self.buffer.set_stringn(left, self.rect.y + self.line, text, width, style);
     }
 
-    /// Writes spans from column `x` of the present line, without moving on.
+    /// Writes spans at column `x` of the current line. Does not advance.
     pub fn spans(&mut self, x: usize, line: &Line<'_>) {
         if self.lines_left() > 0 && x < self.width() {
             let left = self.rect.x + u16::try_from(x).unwrap_or(u16::MAX);
@@ -81,18 +76,18 @@ impl<'a> Area<'a> {
         }
     }
 
-    /// Where the present line begins on the screen.
+    /// The screen position of the start of the current line.
     pub fn position(&self) -> (u16, u16) {
         (self.rect.x, self.rect.y.saturating_add(self.line))
     }
 
-    /// What is left below the lines used.
+    /// The area below the lines used.
     pub fn rest(&self) -> Rect {
         let used = self.line.min(self.rect.height);
         Rect { y: self.rect.y + used, height: self.rect.height - used, ..self.rect }
     }
 
-    /// Lays a style over the present line.
+    /// Applies a style to the current line.
     pub fn paint(&mut self, style: Style) {
         if self.lines_left() > 0 {
             let line = Rect { y: self.rect.y + self.line, height: 1, ..self.rect };
@@ -101,7 +96,7 @@ impl<'a> Area<'a> {
     }
 }
 
-/// Cuts a text to `width` columns and marks the cut.
+/// Truncates text to `width` columns, ending it with `cut`.
 pub fn clip(text: &str, width: usize, cut: &str) -> String {
     if text.width() <= width {
         return text.to_owned();
@@ -118,8 +113,7 @@ pub fn clip(text: &str, width: usize, cut: &str) -> String {
     if width >= cut.width() { kept + cut } else { kept }
 }
 
-/// Breaks a text into lines of at most `width` columns, between words where possible. The spaces that a line of the
-/// text begins with are kept, as indented JSON needs it.
+/// Wraps text to `width` columns, between words where possible. Leading spaces are kept, for indented JSON.
 pub fn wrap(text: &str, width: usize) -> Vec<String> {
     let width = width.max(1);
     let mut lines = Vec::new();
@@ -151,7 +145,7 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// Text is cut by columns, not bytes, and says so.
+    /// Truncation counts columns rather than bytes, and is marked.
     #[test]
     fn clip_marks_the_cut() {
         assert_eq!(clip("etcd", 4, "…"), "etcd");
@@ -160,7 +154,7 @@ mod tests {
         assert_eq!(clip("etcd", 0, "…"), "");
     }
 
-    /// Words stay whole where they can, long ones are broken, and nothing is lost.
+    /// Words stay whole if they fit, long ones are broken, and nothing is lost.
     #[test]
     fn wrap_breaks_between_words() {
         assert_eq!(wrap("one two three", 8), ["one two", "three"]);

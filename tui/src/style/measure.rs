@@ -1,4 +1,4 @@
-//! The measures of the cluster model as headings and figures.
+//! Titles and value formatting for the cluster model's metrics.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use quorate_cluster::model::Measure;
 
 use super::{bytes, count, milliseconds, rate};
 
-/// The heading of its chart.
+/// The metric's title, which is also its CSV header.
 pub fn measure_title(measure: Measure) -> &'static str {
     match measure {
         Measure::DbSize => "DATABASE",
@@ -22,7 +22,6 @@ pub fn measure_title(measure: Measure) -> &'static str {
     }
 }
 
-/// A figure of it.
 pub fn measure_text(measure: Measure, figure: f64) -> String {
     match measure {
         Measure::DbSize | Measure::DbInUse | Measure::Memory => bytes(figure as u64),
@@ -34,7 +33,7 @@ pub fn measure_text(measure: Measure, figure: f64) -> String {
     }
 }
 
-/// The measure of a word, or of its beginning if no other begins so. `writes` says the same as `puts`.
+/// Finds a metric by name or unique prefix. `writes` is an alias for `puts`.
 pub fn measure_of(word: &str) -> Option<Measure> {
     if word == "writes" {
         return Some(Measure::Puts);

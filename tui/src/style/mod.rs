@@ -1,21 +1,21 @@
-//! How things look: colours by meaning, symbols by terminal, figures by kind.
+//! Presentation: semantic colours, symbols for each kind of terminal, and number formatting.
 
+mod appearance;
 mod draw;
 mod heading;
 mod measure;
 mod names;
 mod quantity;
 mod symbols;
-mod appearance;
 mod theme;
 
 pub use quorate_cluster::text::{is_drawn, printable};
 
+pub use appearance::Look;
 pub use draw::{Align, Area, clip, wrap};
 pub use heading::heading;
 pub use measure::{measure_of, measure_text, measure_title};
 pub use names::distinct;
 pub use quantity::{ago, bytes, count, milliseconds, percent, rate, several};
 pub use symbols::Symbols;
-pub use appearance::Look;
 pub use theme::{Colours, Theme, ThemeName};

@@ -1,14 +1,14 @@
-//! Names that are longer than their column, cut so that no two look the same.
+//! Shortens names to fit a column while keeping them distinct.
 
 use unicode_width::UnicodeWidthStr;
 
 use super::Symbols;
 
-/// Digits of the id that tell names apart which are the same after the cut.
+/// The number of ID digits appended to names that are identical after shortening.
 const ID_DIGITS: usize = 4;
 
-/// The names in at most `width` columns. What all of them share at the beginning and the end goes first, then the middle of
-/// each; where two still agree, the first digits of the id follow. `names` holds each name with its id.
+/// Shortens each (name, ID) pair's name to `width` columns. It first drops the prefix and suffix that all names share,
+/// then the middle of each name. If two still match, it appends the start of the ID.
 pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> Vec<String> {
     let fits = |shown: &[String]| {
         let has_twin = |(at, name): (usize, &String)| shown[..at].contains(name);
@@ -36,7 +36,7 @@ pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> 
     letters.iter().zip(names).map(with_id).collect()
 }
 
-/// The names without most of the beginning and the end that all of them have.
+/// The names without most of their common prefix and suffix.
 fn without_shared(names: &[Vec<char>], width: usize, cut: &str) -> Vec<String> {
     let Some(first) = names.first().filter(|_| names.len() > 1) else { return Vec::new() };
     let same = |from_end: bool, limit: usize| {
@@ -52,7 +52,7 @@ fn without_shared(names: &[Vec<char>], width: usize, cut: &str) -> Vec<String> {
     let shortest = names.iter().map(Vec::len).min().unwrap_or(0);
     let before = same(false, shortest);
     let after = same(true, shortest - before);
-    // As much of what is shared stays as there is room for, nearest to the difference.
+    // Keep as much of the shared text as fits, nearest to the part that differs.
     let longest = names.iter().map(Vec::len).max().unwrap_or(0) - before - after;
     let spare = width.saturating_sub(longest + 2);
     let kept_before = before.min(spare.div_ceil(2));
@@ -87,9 +87,9 @@ mod tests {
         distinct(&names, width, &Symbols::UTF8)
     }
 
-    /// Whatever the names have in common goes first; no two look the same.
+    /// Shared text is dropped first, and the results are distinct.
     #[test]
-    fn names_stay_apart() {
+    fn shortened_names_stay_distinct() {
         assert_eq!(cut(&["n1", "n2"], 16), ["n1", "n2"]);
         let racks = ["etcd-eu-rack-101-example.internal", "etcd-eu-rack-201-example.internal"];
         assert_eq!(cut(&racks, 16), ["…u-rack-101-exa…", "…u-rack-201-exa…"]);

@@ -1,4 +1,4 @@
-//! Figures as text: short, of steady width, never more exact than they are.
+//! Number formatting: short, of steady width, and without false precision.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ pub fn bytes(number: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut value = number as f64;
     let mut unit = 0;
-    // 999.5 would print as 1000: change the unit before.
+    // Switch units at 999.5, which would round to 1000.
     while value >= 999.5 && unit + 1 < UNITS.len() {
         value /= 1024.0;
         unit += 1;
@@ -58,13 +58,13 @@ pub fn ago(duration: Duration) -> String {
     }
 }
 
-/// A share without decimals; what is not zero never shows as `0%`.
+/// A percentage without decimals. A non-zero value never shows as `0%`.
 pub fn percent(share: f64) -> String {
     let percent = share * 100.0;
     if percent > 0.0 && percent < 1.0 { "<1%".into() } else { format!("{percent:.0}%") }
 }
 
-/// A rate per second: exact when small, separated when large.
+/// A rate per second: one decimal when small, thousands separators when large.
 pub fn rate(per_second: f64) -> String {
     if per_second > 0.0 && per_second < 9.95 {
         format!("{per_second:.1}")
@@ -79,7 +79,7 @@ mod tests {
 
     /// The units change before a fourth digit appears.
     #[test]
-    fn figures_stay_short() {
+    fn numbers_stay_short() {
         assert_eq!(
             [0, 999, 1000, 20 << 10, 999 << 10, 1023 << 10, 2 << 30, 150 << 30].map(bytes),
             ["0 B", "999 B", "1.0 KiB", "20 KiB", "999 KiB", "1.0 MiB", "2.0 GiB", "150 GiB"]

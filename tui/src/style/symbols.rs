@@ -3,62 +3,50 @@
 use ratatui::symbols::border;
 use ratatui::widgets::BorderType;
 
-/// The symbols of one kind of terminal. Each is one column wide, except where said.
+/// The symbols for one kind of terminal. Most are one column wide.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Symbols {
     /// Whether the terminal draws more than ASCII.
     pub is_utf8: bool,
-    /// Well.
     pub good: &'static str,
-    /// Warning or impaired.
     pub warning: &'static str,
-    /// Critical or down.
     pub critical: &'static str,
-    /// Worth knowing.
     pub info: &'static str,
-    /// Not known yet, or never begun.
+    /// Not polled yet, or never started.
     pub waiting: &'static str,
-    /// Cannot be told from here.
+    /// Unreachable, or outcome unknown.
     pub unsure: &'static str,
-    /// Done.
     pub done: &'static str,
-    /// A marked row.
     pub marked: &'static str,
-    /// Between the parts of a path.
+    /// Separates breadcrumb segments.
     pub path: &'static str,
-    /// A branch that is open.
     pub open: &'static str,
-    /// A branch that is closed.
     pub closed: &'static str,
-    /// Where typed text goes on.
+    /// The text input cursor.
     pub caret: &'static str,
     /// The cursor of a chart.
     pub cursor: &'static str,
-    /// The selected row.
     pub selected: &'static str,
-    /// A figure that is not known.
+    /// An unknown value.
     pub unknown: &'static str,
-    /// Before a figure that is not fresh.
+    /// Marks a stale value.
     pub stale: &'static str,
-    /// Before advice.
     pub advice: &'static str,
-    /// Where text was cut.
+    /// Marks truncated text.
     pub cut: &'static str,
-    /// A horizontal rule.
     pub rule: &'static str,
-    /// Between items of a line.
+    /// Separates items on a line.
     pub dot: &'static str,
-    /// Part of a bar: in use.
+    /// Database bar: in use.
     pub bar_used: &'static str,
-    /// Part of a bar: taken from the disk but free.
+    /// Database bar: allocated but free.
     pub bar_free: &'static str,
-    /// Part of a bar: not taken.
+    /// Database bar: remaining quota.
     pub bar_rest: &'static str,
-    /// Levels of a chart, from nothing to the highest.
+    /// Chart levels, lowest first.
     pub levels: [&'static str; 8],
     /// Names of the arrow keys.
     pub arrows: &'static str,
-    /// The border of popups.
     pub border: border::Set<'static>,
 }
 
@@ -74,7 +62,7 @@ const ASCII_BORDER: border::Set<'static> = border::Set {
 };
 
 impl Symbols {
-    /// For terminals with UTF-8. Only characters that fonts have and that are one column wide everywhere.
+    /// Only characters that common fonts include and that are one column wide everywhere.
     pub const UTF8: Self = Self {
         is_utf8: true,
         good: "●",
@@ -105,7 +93,6 @@ impl Symbols {
         border: BorderType::Rounded.to_border_set(),
     };
 
-    /// For terminals without.
     pub const ASCII: Self = Self {
         is_utf8: false,
         good: "*",

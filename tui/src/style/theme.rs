@@ -1,24 +1,22 @@
-//! Styles by meaning. A screen never names a colour, and no meaning rests on colour alone: a word or symbol
-//! always says the same.
+//! Semantic styles. Screens never name a colour, and colour is never the only cue: a word or symbol always accompanies
+//! it.
 
 use ratatui::style::{Color, Modifier, Style};
 
-/// The themes by name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ThemeName {
-    /// For terminals with a dark ground.
+    /// For a dark background.
     Dark,
-    /// For terminals with a light ground.
+    /// For a light background.
     Light,
     /// No colour, only bold and dim.
     Plain,
 }
 
 impl ThemeName {
-    /// All of them.
     pub const ALL: [Self; 3] = [Self::Dark, Self::Light, Self::Plain];
 
-    /// The word for `:theme`.
+    /// The name used by `:theme`.
     pub fn word(self) -> &'static str {
         match self {
             Self::Dark => "dark",
@@ -27,7 +25,6 @@ impl ThemeName {
         }
     }
 
-    /// The theme of this name.
     pub fn of(word: &str) -> Option<Self> {
         Self::ALL.into_iter().find(|name| name.word() == word)
     }
@@ -38,40 +35,34 @@ impl ThemeName {
 pub enum Colours {
     /// The sixteen that every terminal has.
     Sixteen,
-    /// 256, whose shades do not depend on the terminal's settings.
+    /// 256 colours, which do not depend on the terminal's palette.
     Many,
 }
 
-/// A style per meaning.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Theme {
-    /// Running text and figures.
+    /// Body text and values.
     pub text: Style,
-    /// Labels, units, rules: there when looked for.
+    /// Labels, units and rules.
     pub quiet: Style,
-    /// The path in the first line, and titles.
+    /// The breadcrumb and titles.
     pub title: Style,
-    /// Figures that matter most.
+    /// The most important values.
     pub strong: Style,
-    /// Well.
     pub good: Style,
-    /// One step from trouble.
     pub warning: Style,
-    /// Trouble.
     pub critical: Style,
-    /// Worth knowing, or not sure.
+    /// Informational or uncertain.
     pub info: Style,
-    /// The selected row.
     pub selected: Style,
-    /// Keys in hints.
     pub key: Style,
     /// The badges `WRITE` and `REPLAY`, and nothing else.
     pub badge: Style,
-    /// Added lines of a difference.
+    /// Added lines of a diff.
     pub added: Style,
-    /// Removed lines of a difference.
+    /// Removed lines of a diff.
     pub removed: Style,
-    /// What lies behind a dialog.
+    /// The screen behind a dialog.
     pub behind: Style,
 }
 
@@ -89,7 +80,7 @@ const fn shades(numbers: [u8; 5]) -> Shades {
     ]
 }
 
-// Contrast of at least 4.5 to black, and to white.
+// These have a contrast ratio of at least 4.5 against black and white respectively.
 const DARK: Shades = shades([80, 114, 221, 203, 111]);
 const LIGHT: Shades = shades([24, 28, 130, 160, 25]);
 const DARK_SIXTEEN: Shades =
@@ -97,7 +88,6 @@ const DARK_SIXTEEN: Shades =
 const LIGHT_SIXTEEN: Shades = [Color::Blue, Color::Green, Color::Magenta, Color::Red, Color::Blue];
 
 impl Theme {
-    /// The theme of a name, in the colours the terminal has.
     pub fn new(name: ThemeName, colours: Colours) -> Self {
         match (name, colours) {
             (ThemeName::Dark, Colours::Many) => Self::coloured(DARK),
@@ -123,12 +113,12 @@ impl Theme {
         }
     }
 
-    /// Only modifiers: under `NO_COLOR` crossterm 0.29 turns every colour into a full reset, which would take the
-    /// modifiers away again.
+    /// Uses only modifiers. Under `NO_COLOR`, crossterm 0.29 turns every colour into a full reset, which would also
+    /// clear the modifiers.
     fn plain() -> Self {
         let base = Style::new();
         let bold = base.add_modifier(Modifier::BOLD);
-        // Not the colour "bright black", which some palettes make the same as the ground.
+        // Not "bright black", which some palettes make identical to the background.
         let dim = base.add_modifier(Modifier::DIM);
         Self {
             text: base,

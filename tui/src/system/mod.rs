@@ -1,4 +1,4 @@
-//! What Linux, macOS and Windows do differently for a program that has the terminal.
+//! Platform-specific process and terminal handling for Linux, macOS and Windows.
 
 mod shutdown;
 #[cfg(unix)]
@@ -6,8 +6,8 @@ mod unix;
 #[cfg(windows)]
 mod windows;
 
-pub use shutdown::Asked;
+pub use shutdown::ShutdownSignal;
 #[cfg(unix)]
-pub use unix::{EDITOR, HOME, Signals, editor, machine_name, set_apart, stop_ourselves};
+pub use unix::{EDITOR, HOME, Signals, detach_process_group, editor, host_name, suspend_self};
 #[cfg(windows)]
-pub use windows::{EDITOR, HOME, Signals, editor, machine_name, set_apart, stop_ourselves};
+pub use windows::{EDITOR, HOME, Signals, detach_process_group, editor, host_name, suspend_self};

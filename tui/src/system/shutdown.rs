@@ -1,16 +1,15 @@
-//! Who wants the program to end, and with which code it does.
+//! Shutdown signals and their exit codes.
 
-/// Who has asked the program to end.
+/// A request for the program to exit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Asked {
-    /// Ctrl-C in the terminal.
+pub enum ShutdownSignal {
     Interrupt,
-    /// The system, or the terminal that goes away; the number is the signal's.
+    /// A termination or hang-up signal, by number.
     End(i32),
 }
 
-impl Asked {
-    /// What the program ends with, as shells say it.
+impl ShutdownSignal {
+    /// The exit code by shell convention: 128 plus the signal number.
     pub fn exit_code(self) -> i32 {
         match self {
             Self::Interrupt => 128 + 2,

@@ -1,4 +1,4 @@
-//! Signals, stopping and editors of Linux and macOS; Windows has `windows.rs`.
+//! Signals, job control and editors on Linux and macOS. See `windows.rs` for Windows.
 
 use std::io;
 use std::path::Path;
@@ -7,18 +7,18 @@ use std::time::Duration;
 
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
-use super::shutdown::Asked;
+use super::shutdown::ShutdownSignal;
 
-/// The variable that names the user's folder.
+/// The environment variable that holds the home directory.
 pub const HOME: &str = "HOME";
 
-/// The editor of those who name none.
+/// The default editor.
 pub const EDITOR: &str = "vi";
 
 /// How long a stop signal may take to reach all threads.
 const STOP_GRACE: Duration = Duration::from_millis(50);
 
-/// The signals that ask a program to end.
+/// The signals that request an exit.
 pub struct Signals {
     terminate: Signal,
     interrupt: Signal,
@@ -26,10 +26,7 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on they end nothing by themselves.
-    ///
-    /// # Errors
-    /// The system does not tell of signals.
+    /// Installs the handlers, so these signals no longer terminate the process.
     pub fn new() -> io::Result<Self> {
         Ok(Self {
             terminate: signal(SignalKind::terminate())?,
@@ -38,39 +35,34 @@ impl Signals {
         })
     }
 
-    /// The next one.
-    pub async fn next(&mut self) -> Asked {
+    pub async fn next(&mut self) -> ShutdownSignal {
         tokio::select! {
-            _ = self.terminate.recv() => Asked::End(SignalKind::terminate().as_raw_value()),
-            _ = self.hang_up.recv() => Asked::End(SignalKind::hangup().as_raw_value()),
-            _ = self.interrupt.recv() => Asked::Interrupt,
+            _ = self.terminate.recv() => ShutdownSignal::End(SignalKind::terminate().as_raw_value()),
+            _ = self.hang_up.recv() => ShutdownSignal::End(SignalKind::hangup().as_raw_value()),
+            _ = self.interrupt.recv() => ShutdownSignal::Interrupt,
         }
     }
 }
 
-/// Stands still until the shell continues us.
-///
-/// # Errors
-/// The system does not let us.
-pub fn stop_ourselves() -> io::Result<()> {
+/// Suspends the process until the shell resumes it.
+pub fn suspend_self() -> io::Result<()> {
     let ourselves = rustix::process::getpid();
     rustix::process::kill_process(ourselves, rustix::process::Signal::TSTP)?;
-    // The signal may reach another thread first; until all stand still the terminal must not be touched.
+    // The signal may reach another thread first. The terminal must not be touched until all threads have stopped.
     std::thread::sleep(STOP_GRACE);
     Ok(())
 }
 
-/// Gives a program a group of its own: Ctrl-C in another that has the terminal is not meant for it.
-pub fn set_apart(command: &mut tokio::process::Command) {
+/// Runs a command in its own process group, so it does not get a Ctrl-C meant for a foreground program.
+pub fn detach_process_group(command: &mut tokio::process::Command) {
     command.process_group(0);
 }
 
-/// What this machine is called.
-pub fn machine_name() -> String {
+pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }
 
-/// Starts an editor as everywhere the shell reads its name: flags may follow, and quotes.
+/// Runs the editor through the shell, so its name may include flags and quotes.
 pub fn editor(name: &str, path: &Path) -> Command {
     let mut command = Command::new("sh");
     let line = format!("{name} \"$1\"");

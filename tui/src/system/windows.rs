@@ -1,4 +1,4 @@
-//! What stands on Windows for signals, stopping and editors; all others have `unix.rs`.
+//! Signals, job control and editors on Windows. See `unix.rs` for other systems.
 
 use std::io;
 use std::os::windows::process::CommandExt;
@@ -7,19 +7,19 @@ use std::process::Command;
 
 use tokio::signal::windows::{CtrlBreak, CtrlC, CtrlClose, ctrl_break, ctrl_c, ctrl_close};
 
-use super::shutdown::Asked;
+use super::shutdown::ShutdownSignal;
 
-/// The variable that names the user's folder.
+/// The environment variable that holds the home directory.
 pub const HOME: &str = "USERPROFILE";
 
-/// The editor of those who name none.
+/// The default editor.
 pub const EDITOR: &str = "notepad";
 
-/// What `SIGHUP` and `SIGTERM` are elsewhere.
+/// The Unix numbers of `SIGHUP` and `SIGTERM`.
 const HANG_UP: i32 = 1;
 const TERMINATE: i32 = 15;
 
-/// What asks a program to end.
+/// The console events that request an exit.
 pub struct Signals {
     c: CtrlC,
     stop: CtrlBreak,
@@ -27,49 +27,41 @@ pub struct Signals {
 }
 
 impl Signals {
-    /// From now on they end nothing by themselves.
-    ///
-    /// # Errors
-    /// The system does not tell of them.
+    /// Installs the handlers, so these events no longer terminate the process.
     pub fn new() -> io::Result<Self> {
         Ok(Self { c: ctrl_c()?, stop: ctrl_break()?, close: ctrl_close()? })
     }
 
-    /// The next one.
-    pub async fn next(&mut self) -> Asked {
+    pub async fn next(&mut self) -> ShutdownSignal {
         tokio::select! {
-            _ = self.stop.recv() => Asked::End(TERMINATE),
-            _ = self.close.recv() => Asked::End(HANG_UP),
-            _ = self.c.recv() => Asked::Interrupt,
+            _ = self.stop.recv() => ShutdownSignal::End(TERMINATE),
+            _ = self.close.recv() => ShutdownSignal::End(HANG_UP),
+            _ = self.c.recv() => ShutdownSignal::Interrupt,
         }
     }
 }
 
-/// Shells of Windows continue nobody, so the program goes on at once.
-///
-/// # Errors
-/// None; elsewhere there are some.
-pub fn stop_ourselves() -> io::Result<()> {
+/// Does nothing, because Windows shells have no job control.
+pub fn suspend_self() -> io::Result<()> {
     Ok(())
 }
 
 /// `CREATE_NEW_PROCESS_GROUP`.
 const NEW_GROUP: u32 = 0x200;
 
-/// Gives a program a group of its own: Ctrl-C in another that has the terminal is not meant for it.
-pub fn set_apart(command: &mut tokio::process::Command) {
+/// Runs a command in its own process group, so it does not get a Ctrl-C meant for a foreground program.
+pub fn detach_process_group(command: &mut tokio::process::Command) {
     command.creation_flags(NEW_GROUP);
 }
 
-/// What this machine is called.
-pub fn machine_name() -> String {
+pub fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_else(|_| "unknown".to_owned())
 }
 
-/// Starts an editor as the command prompt reads its name: flags may follow, and quotes.
+/// Runs the editor through `cmd`, so its name may include flags and quotes.
 pub fn editor(name: &str, path: &Path) -> Command {
     let mut command = Command::new("cmd");
-    // The prompt takes the outer quotes away and has rules of its own for the rest. A file's name holds none.
+    // `cmd` strips the outer quotes and has its own rules for the rest. File names cannot contain quotes.
     command.arg("/C").raw_arg(format!("\"{name} \"{}\"\"", path.display()));
     command
 }

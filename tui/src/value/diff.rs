@@ -1,9 +1,7 @@
-//! The difference of two texts, line by line.
+//! A line-by-line diff of two texts.
 
-/// One line of a difference.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Change {
-    /// In both.
     Same(String),
     /// Only in the older text.
     Removed(String),
@@ -11,10 +9,10 @@ pub enum Change {
     Added(String),
 }
 
-/// Texts that differ by more lines than this are shown as removed and added as a whole: the search is quadratic.
+/// The search is quadratic, so above this table size the whole middle is shown as removed and added.
 const TABLE_MAX: usize = 4_000_000;
 
-/// How `old` became `new`.
+/// The changes that turn `old` into `new`.
 pub fn difference(old: &[String], new: &[String]) -> Vec<Change> {
     let n_before = old.iter().zip(new).take_while(|(a, b)| a == b).count();
     let (old_rest, new_rest) = (&old[n_before..], &new[n_before..]);
@@ -29,7 +27,7 @@ pub fn difference(old: &[String], new: &[String]) -> Vec<Change> {
     changes
 }
 
-/// By the longest common subsequence.
+/// Diffs by longest common subsequence.
 fn middle(old: &[String], new: &[String]) -> Vec<Change> {
     let removed = |line: &String| Change::Removed(line.clone());
     let added = |line: &String| Change::Added(line.clone());
@@ -37,7 +35,7 @@ fn middle(old: &[String], new: &[String]) -> Vec<Change> {
     if (old.len() + 1).saturating_mul(width) > TABLE_MAX {
         return old.iter().map(removed).chain(new.iter().map(added)).collect();
     }
-    // The length of the best match of what is left from each pair of places on.
+    // The LCS length of the remaining lines, for each pair of positions.
     let mut best = vec![0_u32; (old.len() + 1) * width];
     for a in (0..old.len()).rev() {
         for b in (0..new.len()).rev() {
@@ -75,7 +73,7 @@ mod tests {
         lines.split(' ').map(str::to_owned).collect()
     }
 
-    /// Removed lines come before the added ones in their place; what is left gives both texts back.
+    /// Removed lines come before their replacements, and both texts can be reconstructed.
     #[test]
     fn lines_are_matched() {
         let (old, new) = (text("a b c d"), text("a x c e d"));

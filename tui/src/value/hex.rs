@@ -1,6 +1,6 @@
-//! Bytes as hexadecimal figures, with the text beside them.
+//! A hex dump with an ASCII column.
 
-/// Sixteen bytes a line, as `xxd` does it.
+/// Sixteen bytes per line, like `xxd`.
 pub fn lines(value: &[u8]) -> Vec<String> {
     let text = |byte: &u8| {
         if byte.is_ascii_graphic() || *byte == b' ' { char::from(*byte) } else { '.' }
@@ -17,7 +17,6 @@ pub fn lines(value: &[u8]) -> Vec<String> {
 mod tests {
     use super::*;
 
-    /// Offset, figures, text.
     #[test]
     fn a_line() {
         assert!(lines(b"k8s\0")[0].starts_with("000000  6b 38 73 00"));

@@ -1,15 +1,15 @@
-//! Indents JSON and changes nothing else: digits, order and repeated names stay as they are stored.
+//! Indents JSON without changing anything else: digits, key order and duplicate keys are preserved.
 
 /// Deeper nesting is not indented further.
 const DEPTH_MAX: usize = 100;
 
-/// The text with line ends and indentation; `None` if it is not JSON.
+/// The indented text, or `None` if it is not JSON.
 pub fn indented(text: &str) -> Option<String> {
     let text = text.trim();
     if !text.starts_with(['{', '[']) {
         return None;
     }
-    // Checked by a parser that ignores what it reads; what is shown is the stored text.
+    // The parser only validates. The output is built from the stored text.
     serde_json::from_str::<serde::de::IgnoredAny>(text).ok()?;
     let mut out = String::with_capacity(text.len() * 2);
     let mut depth = 0_usize;
@@ -62,7 +62,7 @@ pub fn indented(text: &str) -> Option<String> {
 mod tests {
     use super::*;
 
-    /// Large numbers, trailing zeros, repeated names and order survive.
+    /// Large numbers, trailing zeros, duplicate keys and key order are preserved.
     #[test]
     fn nothing_but_space_changes() {
         let stored = r#"{"id":18446744073709551617,"a":1.10,"a":2, "s":"x, \"y\": {"}"#;

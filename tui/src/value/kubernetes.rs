@@ -1,6 +1,6 @@
-//! Kubernetes objects as the API server stores them: `k8s`, a zero byte, and a protobuf envelope with kind and version
-//! (`k8s.io/apimachinery`, runtime.Unknown). Names are given where all objects agree (metadata) and for the kinds
-//! people look at most; other fields keep their numbers.
+//! Decodes Kubernetes objects as the API server stores them: `k8s`, a zero byte, and a protobuf envelope with kind and
+//! version (`k8s.io/apimachinery`, runtime.Unknown). Field names are known for the metadata and the most common kinds.
+//! Other fields are shown by number.
 
 use super::protobuf::{Content, Field, bytes, fields, text};
 use crate::style::is_drawn;
@@ -9,7 +9,6 @@ const MAGIC: &[u8] = b"k8s\0";
 /// Deeper messages are shown as their size.
 const DEPTH_MAX: usize = 24;
 
-/// What an object is.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Kind {
     /// For example `ConfigMap`.
@@ -18,7 +17,7 @@ pub struct Kind {
     pub version: String,
 }
 
-/// The kind of a stored object; JSON objects (custom resources) have one too.
+/// The kind of a stored object, including JSON objects (custom resources).
 pub fn kind_of(value: &[u8]) -> Option<Kind> {
     if let Some(envelope) = value.strip_prefix(MAGIC) {
         let envelope = fields(envelope)?;
@@ -36,7 +35,7 @@ pub fn kind_of(value: &[u8]) -> Option<Kind> {
     Some(Kind { kind: head.kind, version: head.api_version })
 }
 
-/// The object as indented text; `None` if it is none.
+/// The object as indented text, or `None` if the value is not one.
 pub fn object(value: &[u8]) -> Option<Vec<String>> {
     let envelope = fields(value.strip_prefix(MAGIC)?)?;
     let kind = kind_of(value)?;
@@ -46,7 +45,7 @@ pub fn object(value: &[u8]) -> Option<Vec<String>> {
     Some(lines)
 }
 
-/// Which names the numbers of a message have.
+/// Maps a message's field numbers to names.
 #[derive(Debug, Clone, Copy)]
 enum Schema<'a> {
     Object(&'a str),
@@ -138,7 +137,7 @@ fn message(all: &[Field<'_>], schema: Schema<'_>, depth: usize, lines: &mut Vec<
         };
         match inner {
             Schema::Map => {
-                // Entries of a map: 1 is the name, 2 the content.
+                // In a map entry, field 1 is the key and field 2 is the value.
                 let entry = fields(content).unwrap_or_default();
                 let key = text(&entry, 1).unwrap_or_default();
                 let value = bytes(&entry, 2).unwrap_or_default();
@@ -167,7 +166,7 @@ fn message(all: &[Field<'_>], schema: Schema<'_>, depth: usize, lines: &mut Vec<
     }
 }
 
-/// A line end is also the sign of a first field that is text: a whole message is meant then.
+/// A newline byte is also the tag of a length-delimited field 1, so such bytes may be a nested message.
 fn begins_as_message(bytes: &[u8]) -> bool {
     bytes.first() == Some(&b'\n') && fields(bytes).is_some()
 }
@@ -180,7 +179,7 @@ fn readable(bytes: &[u8]) -> Option<&str> {
         .then_some(text)
 }
 
-/// Text of one line beside its name, of several below it.
+/// Single-line text goes next to its name, and multi-line text below it.
 fn push_text(name: &str, bytes: &[u8], depth: usize, lines: &mut Vec<String>) {
     match readable(bytes) {
         None => lines.push(format!("{name}: {} bytes", bytes.len())),
@@ -211,7 +210,7 @@ mod tests {
         [MAGIC, &part(1, &meta), &part(2, &object)].concat()
     }
 
-    /// Kind, names and several lines of text are readable; what has no name keeps its number.
+    /// The kind, field names and multi-line text are readable, and unknown fields keep their number.
     #[test]
     fn a_config_map_is_readable() {
         let value = config_map();
@@ -231,7 +230,7 @@ mod tests {
         assert_eq!(object(&value).unwrap(), expected);
     }
 
-    /// Anything else is no object, and cut bytes do no harm.
+    /// Other values are not objects, and truncated input does not panic.
     #[test]
     fn other_bytes_are_none() {
         assert_eq!(object(b"plain"), None);

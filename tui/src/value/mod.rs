@@ -1,5 +1,4 @@
-//! A stored value as people read it: text, indented JSON, a Kubernetes object, hex; and the difference of two. Bytes in,
-//! lines out.
+//! Renders a stored value as text, indented JSON, a Kubernetes object or hex, and diffs two values.
 
 mod diff;
 mod hex;

@@ -1,18 +1,15 @@
-//! Reads protobuf without its schema: numbers of fields, and what their content most likely is.
+//! Parses protobuf without a schema, into field numbers and raw contents.
 
-/// One field.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Field<'a> {
     /// Its number in the schema.
     pub number: u64,
-    /// What it holds.
     pub content: Content<'a>,
 }
 
-/// The content of a field, by its wire type.
+/// A field's content, by wire type.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Content<'a> {
-    /// A number.
     Number(u64),
     /// Eight bytes.
     Fixed64([u8; 8]),
@@ -41,7 +38,7 @@ fn take<'a>(bytes: &mut &'a [u8], length: usize) -> Option<&'a [u8]> {
     Some(taken)
 }
 
-/// The fields of a message; `None` if the bytes are none.
+/// The fields of a message, or `None` if the bytes are not valid protobuf.
 pub fn fields(mut bytes: &[u8]) -> Option<Vec<Field<'_>>> {
     let mut fields = Vec::new();
     while !bytes.is_empty() {

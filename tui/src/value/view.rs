@@ -1,28 +1,24 @@
-//! The views of a value, the one that fits it best first.
+//! The display formats of a value, and which of them suit it.
 
 use super::{hex, json, kubernetes};
 use crate::style::is_drawn;
 
-/// The most of a value that is drawn; more is for a file, not for a screen.
+/// Larger values are truncated on screen. They can be exported in full.
 const SHOWN_MAX: usize = 256 * 1024;
 
-/// One way to look at a value.
+/// A display format.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum View {
-    /// A Kubernetes object.
     Object,
-    /// Indented JSON.
     Json,
-    /// Text.
     Text,
-    /// Bytes with their text beside them.
+    /// A hex dump.
     Hex,
-    /// The bytes as they are stored, with escapes for those that are no text.
+    /// The raw bytes, with non-printable ones escaped.
     Stored,
 }
 
 impl View {
-    /// Its name.
     pub fn word(self) -> &'static str {
         match self {
             Self::Object => "object",
@@ -33,11 +29,11 @@ impl View {
         }
     }
 
-    /// The value in this view.
+    /// Renders the value in this format.
     pub fn lines(self, value: &[u8]) -> Vec<String> {
         let shown = &value[..value.len().min(SHOWN_MAX)];
         let mut lines = match self {
-            // A cut object is none any more.
+            // A truncated object could not be decoded, so use the whole value.
             Self::Object => kubernetes::object(value).unwrap_or_default(),
             Self::Json => std::str::from_utf8(value)
                 .ok()
@@ -64,7 +60,7 @@ impl View {
     }
 }
 
-/// Characters that would do something to the terminal, written out.
+/// Escapes the characters that would affect the terminal.
 fn escaped(line: &str) -> String {
     if line.chars().all(is_drawn) {
         return line.to_owned();
@@ -76,7 +72,7 @@ fn escaped(line: &str) -> String {
         .collect()
 }
 
-/// The views that make sense for a value, the best first.
+/// The formats that suit a value, best first.
 pub fn views(value: &[u8]) -> Vec<View> {
     let mut views = Vec::new();
     if kubernetes::object(value).is_some() {
@@ -86,7 +82,7 @@ pub fn views(value: &[u8]) -> Vec<View> {
     if text.ok().and_then(json::indented).is_some() {
         views.push(View::Json);
     }
-    // Marks that nobody sees (a byte-order mark, joiners) are text; they are written out.
+    // Invisible characters such as a byte-order mark or joiners count as text. They are escaped for display.
     let is_text = |text: &str| text.chars().all(|c| !c.is_control() || "\n\t\r".contains(c));
     if text.is_ok_and(is_text) {
         views.push(View::Text);
@@ -99,7 +95,7 @@ pub fn views(value: &[u8]) -> Vec<View> {
 mod tests {
     use super::*;
 
-    /// Each value opens in the view that fits it.
+    /// Each value opens in its best format.
     #[test]
     fn the_best_view_comes_first() {
         assert_eq!(views(br#"{"a":1}"#), [View::Json, View::Text, View::Hex, View::Stored]);

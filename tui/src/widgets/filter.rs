@@ -1,11 +1,11 @@
-//! The filter of a list: words that all have to be found, with `!word`, `~word` and `//regular expression`.
+//! The list filter: words that must all match, with `!exclude`, `~fuzzy` and `//regex`.
 
 use regex::{Regex, RegexBuilder};
 
-/// A compiled expression may take this much memory; a slip shall not stop the screen.
+/// The size limit of a compiled regex, so that a typo cannot freeze the screen.
 const REGEX_BYTES_MAX: usize = 1 << 20;
 
-/// A filter as typed, and what it means.
+/// The filter text and its parsed form.
 #[derive(Debug, Clone, Default)]
 pub struct Filter {
     text: String,
@@ -16,8 +16,8 @@ pub struct Filter {
 enum Rule {
     Words(Vec<Word>),
     Expression(Regex),
-    /// The expression cannot be read, with the reason. Nothing is hidden.
-    Faulty(String),
+    /// An invalid regex and its error. Matches every row.
+    Invalid(String),
 }
 
 impl Default for Rule {
@@ -48,7 +48,7 @@ impl Filter {
                     Err(error) => {
                         let last = error.to_string();
                         let last = last.lines().last().unwrap_or_default().to_owned();
-                        Rule::Faulty(last.trim_start_matches("error: ").to_owned())
+                        Rule::Invalid(last.trim_start_matches("error: ").to_owned())
                     }
                 }
             }
@@ -57,20 +57,19 @@ impl Filter {
         Self { text: text.to_owned(), rule }
     }
 
-    /// As typed.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Whether it lets everything through.
+    /// Whether it matches everything.
     pub fn is_empty(&self) -> bool {
         self.text.trim().is_empty()
     }
 
-    /// Why it cannot be read.
+    /// The regex error, if any.
     pub fn fault(&self) -> Option<&str> {
         match &self.rule {
-            Rule::Faulty(reason) => Some(reason),
+            Rule::Invalid(reason) => Some(reason),
             Rule::Words(_) | Rule::Expression(_) => None,
         }
     }
@@ -78,7 +77,7 @@ impl Filter {
     /// Whether a row with this text is shown.
     pub fn fits(&self, text: &str) -> bool {
         match &self.rule {
-            Rule::Faulty(_) => true,
+            Rule::Invalid(_) => true,
             Rule::Expression(expression) => expression.is_match(text),
             Rule::Words(words) => words.iter().all(|word| match word {
                 Word::With(part) => holds(text, part),
@@ -95,11 +94,11 @@ fn word(text: &str) -> Option<Word> {
         Some(("~", rest)) => (Word::Fuzzy, rest),
         _ => (Word::With, text),
     };
-    // A lone sign is the beginning of a word being typed.
+    // A lone `!` or `~` is a word that is still being typed.
     (!rest.is_empty()).then(|| make(rest.to_owned()))
 }
 
-/// Letter case matters only if a capital was typed.
+/// Smart case: the match is case-sensitive only if the word has a capital letter.
 fn holds(text: &str, part: &str) -> bool {
     if part.chars().any(char::is_uppercase) {
         text.contains(part)
@@ -118,7 +117,7 @@ fn is_in_order(text: &str, letters: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// All words have to be found, in any order; `!` excludes, `~` is fuzzy, `//` is an expression.
+    /// All words must match, in any order. `!` excludes, `~` is fuzzy and `//` starts a regex.
     #[test]
     fn words_and_signs() {
         let fits = |filter: &str, text: &str| Filter::new(filter).fits(text);
@@ -128,10 +127,10 @@ mod tests {
         assert!(fits("~rgpk", "/registry/pods/kube-system"));
         assert!(!fits("~kr", "/registry/pods/kube"));
         assert!(fits("//pods/[a-k]", "/registry/pods/kube"));
-        assert!(fits("!", "anything"), "a word that has only begun hides nothing");
+        assert!(fits("!", "anything"), "an incomplete word hides nothing");
     }
 
-    /// An expression that is not finished says so and hides nothing.
+    /// An incomplete regex reports an error and hides nothing.
     #[test]
     fn a_faulty_expression_hides_nothing() {
         let filter = Filter::new("//pods/(");

@@ -1,33 +1,29 @@
-//! A line of text being typed. Pasted text goes here and nowhere else.
+//! A single-line text input. Pasted text only ever goes here.
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
-/// Longest text taken; a key of etcd may be long, a paste by mistake is longer.
+/// The maximum length: enough for a long etcd key, but not for an accidental paste.
 const TEXT_MAX: usize = 4096;
 
-/// The text.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Input {
     text: String,
 }
 
 impl Input {
-    /// A field that already holds text.
     pub fn new(text: impl Into<String>) -> Self {
         Self { text: text.into() }
     }
 
-    /// The text.
     pub fn text(&self) -> &str {
         &self.text
     }
 
-    /// Replaces the text.
     pub fn set(&mut self, text: impl Into<String>) {
         self.text = text.into();
     }
 
-    /// Takes a key; `false` if it edits nothing.
+    /// Handles a key. Returns `false` if it is not an editing key.
     pub fn press(&mut self, key: KeyEvent) -> bool {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
@@ -45,26 +41,26 @@ impl Input {
         true
     }
 
-    /// Takes pasted text. Line ends and other control characters are left out, so that no paste presses Enter.
+    /// Inserts pasted text without newlines or other control characters, so a paste cannot press Enter.
     pub fn paste(&mut self, text: &str) {
         for letter in text.trim_matches(['\r', '\n']).chars() {
             self.push(if letter == '\n' { ' ' } else { letter });
         }
     }
 
-    /// Takes pasted text as it is, line ends and all, where a value may be among it.
+    /// Inserts pasted text including newlines, for input that may contain a value.
     pub fn paste_whole(&mut self, text: &str) {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         if self.text.len() + text.len() <= TEXT_MAX {
             self.text.push_str(&text);
         }
-        // Within a quote a line end is part of the value.
+        // Inside quotes, a trailing newline is part of the value.
         if !self.is_quoted() {
             self.text.truncate(self.text.trim_end_matches('\n').len());
         }
     }
 
-    /// Whether a quote has begun and not ended.
+    /// Whether the text ends inside an open quote.
     fn is_quoted(&self) -> bool {
         let (mut quote, mut letters) = (None, self.text.chars());
         while let Some(letter) = letters.next() {
@@ -78,7 +74,7 @@ impl Input {
         quote.is_some()
     }
 
-    /// The text for a screen: control characters in the form of `^J`.
+    /// The text for display, with control characters in caret notation such as `^J`.
     pub fn shown(&self) -> String {
         let mut shown = String::with_capacity(self.text.len());
         for letter in self.text.chars() {
@@ -113,9 +109,9 @@ mod tests {
         assert!(input.press(KeyEvent::new(KeyCode::Char(letter), modifiers)));
     }
 
-    /// Words are taken back from the end, also the parts of a path.
+    /// Ctrl-W deletes the last word or path segment.
     #[test]
-    fn words_are_taken_back() {
+    fn ctrl_w_deletes_a_word() {
         let mut input = Input::new("keys /registry/pods/");
         press(&mut input, 'w', KeyModifiers::CONTROL);
         assert_eq!(input.text(), "keys /registry/");

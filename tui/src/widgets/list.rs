@@ -1,4 +1,4 @@
-//! The state of a list: what is selected, marked, hidden by the filter, and in which order it is shown.
+//! The state of a list: selection, marks, filter and sort order.
 
 use std::cell::RefCell;
 use std::cmp::Ordering;
@@ -8,62 +8,56 @@ use std::ops::Range;
 use super::{Filter, Row, Scroll};
 use crate::keymap::Action;
 
-/// The order of a list.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
 pub struct Order {
-    /// The column; `None` for the list's own order.
+    /// `None` keeps the natural order.
     pub column: Option<usize>,
-    /// Whether it is turned round.
-    pub is_turned: bool,
+    /// Whether the order is reversed.
+    pub is_reversed: bool,
 }
 
-/// Where a list was last drawn, for the mouse.
+/// Where a list was last drawn, for mouse clicks.
 #[derive(Debug, Clone, Default)]
 pub struct Drawn {
-    /// The line of each row in sight.
+    /// The screen row of each visible item.
     pub rows: Vec<(u16, String)>,
-    /// The line of the headings, and the columns below each.
+    /// The screen row of the headings, and each heading's horizontal range.
     pub headings: (u16, Vec<(Range<u16>, usize)>),
-    /// The columns of the whole list.
+    /// The horizontal range of the whole list.
     pub columns: Range<u16>,
 }
 
-/// What a click did.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Clicked {
-    /// Another row is selected, or another order.
+    /// The selection or sort order changed.
     Selected,
     /// The selected row was clicked again.
     Again,
 }
 
-/// The state.
 #[derive(Debug, Clone, Default)]
 pub struct List {
     /// The id of the selected row; `None` selects the first.
     pub selected: Option<String>,
-    /// What is shown.
     pub filter: Filter,
-    /// The order it is shown in.
     pub order: Order,
-    /// Marked rows, shown or not.
+    /// Marked rows, including those hidden by the filter.
     pub marks: BTreeSet<String>,
-    /// The line of the selected row.
+    /// The position of the selected row.
     pub scroll: Scroll,
-    /// Where it was drawn.
     pub drawn: RefCell<Drawn>,
 }
 
 impl List {
-    /// The rows that are shown, in their order.
+    /// The rows after filtering and sorting.
     pub fn shown<'a>(&self, rows: &'a [Row]) -> Vec<&'a Row> {
         let mut shown: Vec<&Row> =
             rows.iter().filter(|row| self.filter.is_empty() || self.fits(row)).collect();
         if let Some(column) = self.order.column {
-            // Stable: equal rows keep the list's own order.
+            // A stable sort keeps equal rows in their natural order.
             shown.sort_by(|a, b| compare(a, b, column));
         }
-        if self.order.is_turned {
+        if self.order.is_reversed {
             shown.reverse();
         }
         shown
@@ -73,7 +67,7 @@ impl List {
         self.filter.fits(&row.text())
     }
 
-    /// The selected row's place among the shown ones. When the row is gone, its neighbour is selected.
+    /// The index of the selected row in `shown`. If that row is gone, its neighbour is selected.
     pub fn at(&self, shown: &[&Row]) -> usize {
         let by_id = self
             .selected
@@ -82,18 +76,16 @@ impl List {
         by_id.unwrap_or_else(|| self.scroll.at.min(shown.len().saturating_sub(1)))
     }
 
-    /// The selected row.
     pub fn row<'a>(&self, rows: &'a [Row]) -> Option<&'a Row> {
         let shown = self.shown(rows);
         shown.get(self.at(&shown)).copied()
     }
 
-    /// Whether rows are marked.
     pub fn has_marks(&self) -> bool {
         !self.marks.is_empty()
     }
 
-    /// The marked rows that are shown, else the selected one: what is copied.
+    /// The rows to copy: the visible marked rows, or else the selected one.
     pub fn chosen<'a>(&self, rows: &'a [Row]) -> Vec<&'a Row> {
         let shown = self.shown(rows);
         let marked: Vec<&Row> =
@@ -105,7 +97,7 @@ impl List {
         }
     }
 
-    /// Takes a key; `false` if it means nothing to a list.
+    /// Handles a key. Returns `false` if lists do not use it.
     pub fn act(&mut self, action: Action, rows: &[Row]) -> bool {
         let shown = self.shown(rows);
         self.scroll.at = self.at(&shown);
@@ -129,11 +121,12 @@ impl List {
             Action::Sort => {
                 let n_columns = rows.first().map_or(0, |row| row.cells.len());
                 let next = self.order.column.map_or(0, |column| column + 1);
-                self.order = Order { column: (next < n_columns).then_some(next), is_turned: false };
+                self.order =
+                    Order { column: (next < n_columns).then_some(next), is_reversed: false };
                 return true;
             }
-            Action::TurnSort => {
-                self.order.is_turned = !self.order.is_turned;
+            Action::ReverseSort => {
+                self.order.is_reversed = !self.order.is_reversed;
                 return true;
             }
             action if self.scroll.act(action, shown.len()) => {}
@@ -143,8 +136,8 @@ impl List {
         true
     }
 
-    /// Takes back the filter, then the marks; `false` if there is neither.
-    pub fn take_back(&mut self) -> bool {
+    /// Clears the filter, or else the marks. Returns `false` if there is neither.
+    pub fn go_back(&mut self) -> bool {
         if !self.filter.text().is_empty() {
             self.filter = Filter::default();
             true
@@ -156,7 +149,7 @@ impl List {
         }
     }
 
-    /// Takes a click: the first selects, the second opens, one on a heading orders.
+    /// Handles a click: the first selects a row, the second opens it, and one on a heading sorts.
     pub fn click(&mut self, x: u16, y: u16) -> Option<Clicked> {
         let drawn = self.drawn.borrow();
         if !drawn.columns.contains(&x) {
@@ -164,8 +157,8 @@ impl List {
         }
         if drawn.headings.0 == y {
             let column = drawn.headings.1.iter().find(|(columns, _)| columns.contains(&x))?.1;
-            let is_turned = self.order.column == Some(column) && !self.order.is_turned;
-            self.order = Order { column: Some(column), is_turned };
+            let is_reversed = self.order.column == Some(column) && !self.order.is_reversed;
+            self.order = Order { column: Some(column), is_reversed };
             return Some(Clicked::Selected);
         }
         let id = drawn.rows.iter().find(|(line, _)| *line == y)?.1.clone();
@@ -186,7 +179,7 @@ fn compare(a: &Row, b: &Row, column: usize) -> Ordering {
         return Ordering::Equal;
     };
     match (a.number, b.number) {
-        // The largest first: that is what one looks for in a column of figures.
+        // Numbers sort in descending order, since the largest are usually of interest.
         (Some(a), Some(b)) => b.total_cmp(&a),
         (Some(_), None) => Ordering::Less,
         (None, Some(_)) => Ordering::Greater,
@@ -217,7 +210,7 @@ mod tests {
         list.shown(rows).iter().map(|row| row.id.as_str()).collect()
     }
 
-    /// The order goes through the columns and back to the list's own; the selection stays with its row.
+    /// Sorting cycles through the columns and back to the natural order, and the selection follows its row.
     #[test]
     fn order_and_selection() {
         let (mut list, rows) = (List::default(), rows());
@@ -228,11 +221,11 @@ mod tests {
             assert_eq!(names(&list, &rows), expected);
             assert_eq!(list.row(&rows).unwrap().id, "a");
         }
-        list.act(Action::TurnSort, &rows);
+        list.act(Action::ReverseSort, &rows);
         assert_eq!(names(&list, &rows), "cab");
     }
 
-    /// An act takes marked rows that are shown, never a hidden one.
+    /// Marked rows that the filter hides are never chosen.
     #[test]
     fn hidden_marks_are_not_chosen() {
         let (mut list, rows) = (List::default(), rows());
@@ -241,7 +234,7 @@ mod tests {
         list.filter = Filter::new("c");
         let chosen: Vec<&str> = list.chosen(&rows).iter().map(|row| row.id.as_str()).collect();
         assert_eq!(chosen, ["c"]);
-        assert!(list.take_back() && list.take_back() && !list.take_back());
+        assert!(list.go_back() && list.go_back() && !list.go_back());
     }
 
     /// When the selected row is gone, the one in its place is selected.

@@ -1,4 +1,4 @@
-//! What the screens are built from: rows, a list with selection, filter and order, a text field, scrolled text.
+//! The building blocks of screens: rows, lists, tables, text input and scrolling.
 
 mod filter;
 mod input;

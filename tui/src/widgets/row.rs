@@ -1,40 +1,34 @@
-//! The rows of a list as data, so that drawing, filter, order, copy and export say the same.
+//! List rows as data, so that drawing, filtering, sorting, copying and exporting all agree.
 
 use ratatui::style::Style;
 
 use crate::style::Align;
 
-/// One figure or word of a row.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cell {
-    /// As shown.
     pub text: String,
-    /// Its meaning.
     pub style: Style,
-    /// What it is ordered by; text is ordered as text.
+    /// The sort key. Without one, the cell sorts as text.
     pub number: Option<f64>,
 }
 
 impl Cell {
-    /// A word.
     pub fn text(text: impl Into<String>, style: Style) -> Self {
         Self { text: text.into(), style, number: None }
     }
 
-    /// A figure.
     pub fn number(number: f64, text: impl Into<String>, style: Style) -> Self {
         Self { text: text.into(), style, number: Some(number) }
     }
 }
 
-/// One row.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Row {
-    /// What the row is about; it stays selected when rows come and go.
+    /// A stable ID, which keeps the row selected as other rows come and go.
     pub id: String,
-    /// The sign before the row and its style.
+    /// The symbol before the row, and its style.
     pub sign: Option<(&'static str, Style)>,
-    /// The figures, as many as there are columns.
+    /// One cell per column.
     pub cells: Vec<Cell>,
 }
 
@@ -46,47 +40,42 @@ impl Row {
     }
 }
 
-/// One column.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Column {
-    /// Its heading.
+    /// The CSV header. [`crate::style::heading`] maps it to the on-screen heading.
     pub heading: &'static str,
-    /// Its width; a growing column has at least this.
+    /// The width, or the minimum width of a growing column.
     pub width: usize,
-    /// Words keep left, figures right.
     pub align: Align,
-    /// Whether it takes the room that is left.
+    /// Whether it expands into the remaining space.
     pub is_growing: bool,
-    /// When it is too narrow, columns with a lower rank stay.
+    /// On narrow terminals, columns with a higher rank are dropped first.
     pub rank: u8,
 }
 
 impl Column {
-    /// A column of words.
+    /// A left-aligned text column.
     pub const fn words(heading: &'static str, width: usize, rank: u8) -> Self {
         Self { heading, width, align: Align::Left, is_growing: false, rank }
     }
 
-    /// A column of figures.
+    /// A right-aligned numeric column.
     pub const fn figures(heading: &'static str, width: usize, rank: u8) -> Self {
         Self { heading, width, align: Align::Right, is_growing: false, rank }
     }
 
-    /// A column of words that takes the room that is left.
+    /// A text column that expands into the remaining space.
     pub const fn growing(heading: &'static str, width: usize) -> Self {
         Self { heading, width, align: Align::Left, is_growing: true, rank: 0 }
     }
 }
 
-/// What a screen shows, as a table for export, copy and programs.
+/// A screen's content as a table, for export and copy.
 #[derive(Debug, Clone, Default, PartialEq)]
 pub struct Listing {
-    /// What it is.
     pub title: String,
-    /// The headings.
     pub headings: Vec<String>,
-    /// The rows shown.
     pub rows: Vec<Row>,
-    /// The selected one.
+    /// The index of the selected row.
     pub at: Option<usize>,
 }

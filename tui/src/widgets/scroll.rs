@@ -1,26 +1,25 @@
-//! A position in something longer than the screen. The window follows the position, and moves as little as it can.
+//! A scroll position. The viewport follows the position and moves as little as possible.
 
 use std::cell::Cell;
 use std::ops::Range;
 
 use crate::keymap::Action;
 
-/// The position, and the part last drawn around it.
+/// The position, and the viewport last drawn around it.
 #[derive(Debug, Clone, Default)]
 pub struct Scroll {
-    /// The selected line.
     pub at: usize,
-    /// The first line drawn; drawing decides it.
+    /// The first visible line, updated during drawing.
     top: Cell<usize>,
-    /// The lines drawn; a page is one less.
+    /// The viewport height. A page is one line less.
     room: Cell<usize>,
 }
 
-/// Lines of a page before anything was drawn.
+/// The page size before the first draw.
 const PAGE_LINES: usize = 10;
 
 impl Scroll {
-    /// Moves by a key; `false` if the key does not move.
+    /// Handles a movement key. Returns `false` for any other key.
     pub fn act(&mut self, action: Action, n_lines: usize) -> bool {
         let last = n_lines.saturating_sub(1);
         let page = match self.room.get() {
@@ -39,12 +38,12 @@ impl Scroll {
         true
     }
 
-    /// The lines in sight when `room` of `n_lines` can be drawn; the selected one is among them.
+    /// The visible range of `n_lines` in a viewport of height `room`. It includes the selected line.
     pub fn window(&self, n_lines: usize, room: usize) -> Range<usize> {
         self.window_at(self.at, n_lines, room)
     }
 
-    /// The same around another line: a list's selected row may have moved since the last key.
+    /// Like `window`, but around `at`, since a list's selected row may have moved since the last key.
     pub fn window_at(&self, at: usize, n_lines: usize, room: usize) -> Range<usize> {
         let at = at.min(n_lines.saturating_sub(1));
         let room = room.max(1);
@@ -55,23 +54,23 @@ impl Scroll {
         top..(top + room).min(n_lines)
     }
 
-    /// The selected line has another number now, for lines came or went above it: it stays where it is on the screen.
+    /// Keeps the selected line in place on screen after lines were inserted or removed above it.
     pub fn follow(&mut self, before: usize, now: usize) {
         self.at = now;
         self.top.set((self.top.get() + now).saturating_sub(before));
     }
 
-    /// For text without a selected line: the position is the first line in sight.
+    /// The visible range for text without a selection, where the position is the first visible line.
     pub fn text_window(&self, n_lines: usize, room: usize) -> Range<usize> {
         self.room.set(room);
         let top = self.at.min(n_lines.saturating_sub(room));
         top..(top + room).min(n_lines)
     }
 
-    /// Moves text by a key; unlike a list, text stops when its last line is in sight.
+    /// Scrolls text. Unlike a list, text stops scrolling once its last line is visible.
     pub fn act_on_text(&mut self, action: Action, n_lines: usize) -> bool {
         let n_positions = (n_lines + 1).saturating_sub(self.room.get()).max(1);
-        // The last drawing may have had more room than the position tells.
+        // The viewport may have grown since the position was set.
         self.at = self.at.min(n_positions - 1);
         self.act(action, n_positions)
     }
@@ -81,7 +80,7 @@ impl Scroll {
 mod tests {
     use super::*;
 
-    /// The window moves only when the selection would leave it, and never past the ends.
+    /// The viewport moves only when the selection would leave it, and never past the ends.
     #[test]
     fn the_window_follows() {
         let mut scroll = Scroll::default();
@@ -89,7 +88,7 @@ mod tests {
         scroll.at = 5;
         assert_eq!(scroll.window(10, 4), 2..6);
         scroll.at = 3;
-        assert_eq!(scroll.window(10, 4), 2..6, "still in sight");
+        assert_eq!(scroll.window(10, 4), 2..6, "still visible");
         scroll.act(Action::Last, 10);
         assert_eq!(scroll.window(10, 4), 6..10);
         assert_eq!(scroll.window(2, 4), 0..2, "the list has become shorter");
@@ -97,7 +96,7 @@ mod tests {
         assert_eq!(scroll.at, 6);
     }
 
-    /// Lines that come or go above the selected one do not move it on the screen.
+    /// Inserting or removing lines above the selection does not move it on screen.
     #[test]
     fn the_window_stays_when_lines_come() {
         let mut scroll = Scroll { at: 5, ..Scroll::default() };

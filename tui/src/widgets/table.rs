@@ -1,15 +1,15 @@
-//! Draws rows as a table. Columns depend on the width alone, so that nothing moves when figures change.
+//! Draws rows as a table. The layout depends only on the width, so nothing moves when values change.
 
 use std::ops::Range;
 
 use super::{Column, Drawn, List, Row};
 use crate::style::{Align, Area, Look};
 
-/// Before the first column: a margin, the mark of the selection, the row's sign.
+/// The width before the first column: a margin, the selection marker and the row's symbol.
 const LEFT: usize = 5;
 const GAP: usize = 2;
 
-/// The columns that fit: which, its first cell, its width.
+/// The columns that fit, as (index, x, width).
 pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usize)> {
     let room = width.saturating_sub(LEFT + 1);
     let mut kept: Vec<usize> = (0..columns.len()).collect();
@@ -37,8 +37,8 @@ pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usi
         .collect()
 }
 
-/// Draws headings and rows into what is left of the area, and tells which rows are in sight. `has_focus` shows the
-/// selection; `room` keeps lines below free.
+/// Draws the headings and rows into the rest of the area, and returns the visible range. The selection is shown only if
+/// `has_focus`, and `lines_below` rows are left free.
 pub fn draw_table(
     columns: &[Column],
     rows: &[Row],
@@ -94,7 +94,6 @@ pub fn draw_table(
     window
 }
 
-/// Columns of the screen.
 fn span(left: u16, x: usize, width: usize) -> Range<u16> {
     let start = left.saturating_add(u16::try_from(x).unwrap_or(u16::MAX));
     start..start.saturating_add(u16::try_from(width).unwrap_or(u16::MAX))
@@ -104,9 +103,9 @@ fn span(left: u16, x: usize, width: usize) -> Range<u16> {
 mod tests {
     use super::*;
 
-    /// Where it is narrow whole columns give way, the ones of the highest rank first; the rest is used up.
+    /// On narrow terminals whole columns are dropped, highest rank first, and the rest fill the width.
     #[test]
-    fn columns_give_way_whole() {
+    fn narrow_tables_drop_whole_columns() {
         let columns = [
             Column::growing("KEY", 10),
             Column::figures("SIZE", 8, 1),

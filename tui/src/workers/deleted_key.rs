@@ -1,6 +1,6 @@
-//! What a deleted key held last. A server keeps old revisions, but lists none by key. The newest of them are read whole, by a watch that
-//! begins in the past; in those before, the key is looked for here and there, first closely and in ever longer steps, then at even
-//! distances.
+//! Finds the last value of a deleted key. Servers keep old revisions but cannot list them by key. So the recent history
+//! is scanned in full with a watch that starts in the past. Older history is sampled, first at exponentially growing
+//! distances and then at even intervals.
 
 use std::time::Duration;
 
@@ -13,41 +13,42 @@ use super::query_worker::held;
 use super::source::ReadError;
 use crate::query::{Deleted, KeyValue};
 
-/// Revisions that are read whole. More would cost the member much, since it reads all keys for it.
-const WHOLE: i64 = 10_000;
+/// The number of revisions scanned in full. More would be expensive, because the member reads all keys in the range.
+const FULL_SCAN_REVISIONS: i64 = 10_000;
 
-/// Pause between the two answers of a member that it has told everything: of some releases of etcd the first one is no proof.
-const CALM: Duration = Duration::from_millis(250);
+/// The delay between two progress notifications. In some etcd releases, one does not prove that the watch has caught
+/// up.
+const PROGRESS_DELAY: Duration = Duration::from_millis(250);
 
-/// What is not read whole by then is looked through.
-const WHOLE_LIMIT: Duration = Duration::from_secs(5);
+/// If the full scan takes longer than this, fall back to sampling.
+const FULL_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Looks at even distances, where the steps have passed over a key that did not live long.
-const LOOKS: i64 = 64;
+/// The number of evenly spaced samples, which catch short-lived keys that the exponential steps skipped.
+const SAMPLES: i64 = 64;
 
-/// What was seen at a revision.
+/// The key's state at a revision.
 enum Seen {
     Value(KeyValue),
     Nothing,
     Compacted,
 }
 
-/// What the key held last, as far as the history that is left tells.
+/// The key's last value, as far as the remaining history shows.
 pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<Deleted>, ReadError> {
     let request =
         pb::RangeRequest { key: key.to_vec().into(), count_only: true, ..Default::default() };
     let now = source.range(request).await?.header.map_or(0, |header| header.revision);
-    let from = (now - WHOLE).max(1);
+    let from = (now - FULL_SCAN_REVISIONS).max(1);
     let member = source.best().await?;
     let whole = newest(&member, key, from, now);
-    match tokio::time::timeout(WHOLE_LIMIT, whole).await {
+    match tokio::time::timeout(FULL_SCAN_TIMEOUT, whole).await {
         Ok(Ok(Some(found))) => Ok(Some(found)),
-        Ok(Ok(None)) => looked_for(source, key, from).await,
-        Ok(Err(_)) | Err(_) => looked_for(source, key, now).await,
+        Ok(Ok(None)) => sample_history(source, key, from).await,
+        Ok(Err(_)) | Err(_) => sample_history(source, key, now).await,
     }
 }
 
-/// The last deletion between two revisions, from everything that happened to the key there.
+/// Finds the last deletion between two revisions by replaying all of the key's events.
 async fn newest(
     member: &Client,
     key: &[u8],
@@ -81,7 +82,7 @@ async fn newest(
         } else if is_told && !message.created {
             n_calm += 1;
         }
-        tokio::time::sleep(CALM).await;
+        tokio::time::sleep(PROGRESS_DELAY).await;
         if let Some(progress) = watcher.progress() {
             progress.request();
         }
@@ -91,13 +92,13 @@ async fn newest(
     Ok(pair.map(|(at, was)| Deleted { value: held(was, false), at, is_last: true }))
 }
 
-/// Looks for a life of the key before a revision.
-async fn looked_for(
+/// Samples the history before a revision for a version of the key.
+async fn sample_history(
     source: &mut Source,
     key: &[u8],
     before: i64,
 ) -> Result<Option<Deleted>, ReadError> {
-    // The first revision that can be read, less one; and the oldest one at which the key was looked for and not found.
+    // `floor` is just below the oldest readable revision. `gone` is the oldest revision at which the key was absent.
     let (mut floor, mut gone, mut step) = (0, before, 1);
     while gone - step > floor {
         match look(source, key, gone - step).await? {
@@ -119,8 +120,8 @@ async fn looked_for(
         }
     }
     let mut above = before;
-    for n in 1..LOOKS {
-        let at = before - (before - lowest) * n / LOOKS;
+    for n in 1..SAMPLES {
+        let at = before - (before - lowest) * n / SAMPLES;
         if at < above
             && let Seen::Value(value) = look(source, key, at).await?
         {
@@ -131,7 +132,7 @@ async fn looked_for(
     Ok(None)
 }
 
-/// Between a revision that has the key and a later one that has not: the deletion, and what stood there before it.
+/// Bisects between a revision that has the key and a later one that does not, to find the deletion and last value.
 async fn boundary(
     source: &mut Source,
     key: &[u8],
@@ -144,7 +145,7 @@ async fn boundary(
         match look(source, key, middle).await? {
             Seen::Value(later) => (value, there) = (later, middle),
             Seen::Nothing => gone = middle,
-            // Only just: what was found is read no further.
+            // A compaction just ran, so keep what was found so far.
             Seen::Compacted => break,
         }
     }
@@ -153,7 +154,7 @@ async fn boundary(
 
 async fn look(source: &mut Source, key: &[u8], revision: i64) -> Result<Seen, ReadError> {
     let key = key.to_vec().into();
-    // History does not change: any member may tell it.
+    // History is immutable, so any member can serve it.
     let request = pb::RangeRequest { key, revision, serializable: true, ..Default::default() };
     match source.range(request).await {
         Ok(answer) => Ok(match answer.kvs.into_iter().next() {

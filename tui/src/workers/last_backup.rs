@@ -1,4 +1,4 @@
-//! When the last backup was taken: by the backup agent's status file, by its metrics, or by its own look into the store.
+//! Looks up the time of the last backup from the backup agent's status file, its metrics, or its `check` command.
 
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
@@ -15,31 +15,31 @@ use tokio::sync::{Notify, mpsc};
 use crate::app::Message;
 use crate::system;
 
-/// Backups are taken by the hour; a look into a store costs money.
+/// Backups are typically hourly, and each request to an object store costs money.
 const PAUSE: Duration = Duration::from_secs(60);
 
-/// Longest look. A store may be far away.
+/// Generous, because the store may be remote.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// Its name in the agent's metrics.
+/// The agent's metric for the last successful backup.
 const METRIC: &str = "quorate_backup_last_success_timestamp_seconds";
 
 /// The agent's exit code for a store without a backup.
 const NO_BACKUP: i32 = 4;
 
-/// Who knows it.
+/// Where to get the time of the last backup.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum BackupSource {
     /// The file of the agent's `--status-file`.
     File(PathBuf),
     /// The address of the agent's `--metrics-address`.
     Page(String),
-    /// A command of the agent that looks into the store.
+    /// An agent command that inspects the store.
     Agent(Vec<String>),
 }
 
 impl BackupSource {
-    /// What the profile names as `backup-status`, else the store that its `backup` command writes to.
+    /// Uses the profile's `backup-status`, or else the store that its `backup` command writes to.
     pub fn of(status: Option<&str>, backup: &[String]) -> Option<Self> {
         match status {
             Some(url) if url.contains("://") => Some(Self::Page(url.to_owned())),
@@ -51,10 +51,7 @@ impl BackupSource {
         }
     }
 
-    /// Asks once; `None` means that there is no backup.
-    ///
-    /// # Errors
-    /// It cannot be told, with the reason.
+    /// Looks up the time once. `None` means that there is no backup.
     pub async fn ask(&self) -> Result<Option<Timestamp>, String> {
         match self {
             Self::File(path) => {
@@ -74,8 +71,8 @@ impl BackupSource {
     }
 }
 
-/// Another command of the agent that takes the profile's backups, for the same store: `AGENT backup now --store X …` becomes
-/// `AGENT WORDS --store X`. `None` if the command is not the agent's.
+/// Derives another agent command for the same store from the profile's backup command: `AGENT backup now --store X …`
+/// becomes `AGENT WORDS --store X`. Returns `None` if the command is not the agent's.
 pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
     let at = backup.windows(2).position(|words| words == ["backup", "now"])?;
     let words = words.iter().map(|word| (*word).to_owned());
@@ -88,7 +85,7 @@ pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
     while let Some(flag) = flags.next() {
         if names_store(flag) {
             command.push(flag.clone());
-            // A value that stands apart.
+            // The flag's value may be a separate argument.
             let value = flags.next_if(|next| !flag.contains('=') && !next.starts_with("--"));
             command.extend(value.cloned());
         }
@@ -96,8 +93,9 @@ pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
     Some(command)
 }
 
-/// The profile's backup command, told which cluster is shown: by itself the agent backs up the one at its usual endpoint. A command
-/// that is not the agent's, runs it on another machine or names a cluster itself is left as it is.
+/// Adds the displayed cluster's endpoints to the profile's backup command, since the agent would otherwise use its
+/// default endpoint. The command is unchanged if it is not the agent, runs it on another host, or names a cluster
+/// itself.
 pub fn backup_of(backup: &[String], shown: &Access) -> Vec<String> {
     let mut command = backup.to_vec();
     let program = backup.first().and_then(|program| Path::new(program).file_name());
@@ -140,7 +138,7 @@ async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
     let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
     let mut command = Command::new(program);
     command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
-    system::set_apart(&mut command);
+    system::detach_process_group(&mut command);
     let output = tokio::time::timeout(LIMIT, command.output()).await;
     let output = output.map_err(|_| format!("{program} timed out"))?;
     let output = output.map_err(|error| format!("{program}: {error}"))?;
@@ -160,10 +158,10 @@ async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
     }
 }
 
-/// Asks now and then, and when it is told to, for as long as somebody listens.
+/// Polls periodically and whenever `wake` is notified, until the receiver is dropped.
 pub async fn follow(source: BackupSource, wake: Arc<Notify>, answers: mpsc::Sender<Message>) {
     while answers.send(Message::Backup(source.ask().await)).await.is_ok() {
-        // Either way it is time for the next look.
+        // A timeout and a notification both trigger the next lookup.
         let _ = tokio::time::timeout(PAUSE, wake.notified()).await;
     }
 }
@@ -176,9 +174,9 @@ mod tests {
         line.split(' ').map(str::to_owned).collect()
     }
 
-    /// The question asks the store that the backups go to, and takes no flag along that it does not know.
+    /// The check command targets the backup's store, and omits the flags that it does not accept.
     #[test]
-    fn the_store_is_asked() {
+    fn check_command_targets_the_backup_store() {
         let backup = "ssh b agent --config c backup now --endpoints x:1 --store s3://b/p --s3-region=eu --yes";
         let asked = "ssh b agent --config c check --output json --max-age 3650d --store s3://b/p --s3-region=eu";
         assert_eq!(BackupSource::of(None, &words(backup)), Some(BackupSource::Agent(words(asked))));
@@ -188,7 +186,7 @@ mod tests {
         assert_eq!(named("http://a:9379"), Some(BackupSource::Page("http://a:9379".into())));
     }
 
-    /// The agent backs up the cluster that is shown, with the same login, unless the command says otherwise.
+    /// The agent backs up the displayed cluster with the same credentials, unless the command overrides them.
     #[test]
     fn the_cluster_shown_is_backed_up() {
         let flags = ["--cacert=ca.pem", "--insecure-skip-tls-verify", "--user=root"];
@@ -209,9 +207,9 @@ mod tests {
         }
     }
 
-    /// The agent's own words for the time of the last good backup.
+    /// Parses the agent's status file and metrics.
     #[test]
-    fn the_agent_is_understood() {
+    fn agent_status_and_metrics_are_parsed() {
         let at = Timestamp::from_second(1_780_272_000).unwrap();
         let status =
             r#"{"state":"waiting","last_success_at":"2026-06-01T00:00:00Z","n_failures":0}"#;

@@ -9,16 +9,16 @@ use quorate_client::{Client, ClientError, Code, EtcdError};
 
 use crate::query::{Auth, Grant, Lease, Leases, Role, User};
 
-/// Leases looked at; a cluster may have many thousands.
+/// The maximum number of leases loaded. A cluster may have many thousands.
 const LEASES_MAX: usize = 2000;
-/// Questions under way at the same time.
+/// The number of concurrent requests.
 const AT_ONCE: usize = 8;
-/// Keys told of each lease.
+/// The maximum number of keys listed per lease.
 const KEYS_MAX: usize = 100;
-/// How long one question may take.
+/// The timeout of each request.
 const LIMIT: Duration = Duration::from_secs(5);
 
-/// The leases by the time they have left.
+/// The leases, sorted by remaining TTL.
 pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
     let client = client.with_timeout(Some(LIMIT));
     let list = client.lease().list().await?;
@@ -32,7 +32,7 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
     let mut rows = Vec::new();
     for answer in answers {
         let answer = answer?;
-        // It has run out since the list was made.
+        // It expired after the list was read.
         if answer.ttl < 0 {
             continue;
         }
@@ -43,7 +43,7 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
     Ok(Leases { n_total, rows })
 }
 
-/// Users and roles with what they permit.
+/// Users, roles and their permissions.
 pub async fn auth(client: &Client) -> Result<Auth, ClientError> {
     let client = client.with_timeout(Some(LIMIT));
     let calls = client.auth();
@@ -56,7 +56,7 @@ pub async fn auth(client: &Client) -> Result<Auth, ClientError> {
     for name in calls.user_list().await?.users {
         match calls.user_get(&name).await {
             Ok(user) => auth.users.push(User { name, roles: user.roles }),
-            // Deleted since the list was made.
+            // Deleted after the list was read.
             Err(error) if error.etcd() == Some(EtcdError::UserNameNotFound) => {}
             Err(error) => return Err(error),
         }

@@ -1,17 +1,17 @@
-//! Workers: they own the connections, do what effects ask for, and answer with messages.
+//! Background workers. They own the connections, perform effects and reply with messages.
 
-mod leases_and_auth;
 mod deleted_key;
-mod query_worker;
-mod prefix;
 mod last_backup;
+mod leases_and_auth;
+mod prefix;
+mod query_worker;
 mod runner;
 mod source;
 mod space;
 mod watch;
 
-pub use query_worker::Desk;
 pub use last_backup::{BackupSource, agent_for, backup_of, follow as follow_backups};
+pub use query_worker::QueryWorker;
 pub use runner::Runner;
 
 use source::Source;

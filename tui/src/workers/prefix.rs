@@ -1,7 +1,7 @@
-//! Reads what lies directly below a prefix without reading what lies deeper: the first key of each branch and a count.
+//! Lists the direct children of a prefix without reading their descendants: only each branch's first key and count.
 //!
-//! etcd counts all keys of a range whatever the limit, so the difference of two counts is the size of the branch
-//! between them. No range is sorted: etcd would load all of it.
+//! etcd counts all keys in a range regardless of the limit, so the difference of two counts is the size of the branch
+//! between them. No request uses sorting, which would make etcd load the whole range.
 
 use std::time::{Duration, Instant};
 
@@ -12,17 +12,17 @@ use super::Source;
 use super::source::ReadError;
 use crate::query::{Entry, KeyRow};
 
-/// Entries of one answer: a screenful or a few.
+/// Entries per reply: a few screens' worth.
 const ENTRIES_MAX: usize = 200;
-/// Keys read at once where keys lie side by side, and where branches do.
+/// The page sizes for runs of plain keys and for branches.
 const KEYS_MANY: i64 = 200;
 const KEYS_FEW: i64 = 4;
-/// What was not read by then becomes a gap; the screen asks again for what is in sight.
+/// Anything unread after this long becomes a gap, which the screen requests again if it is visible.
 const TIME_MAX: Duration = Duration::from_millis(700);
-/// Keys are at most this much longer than the prefix they are looked for by; etcd's own limit is the request's size.
+/// The maximum search depth, in bytes beyond the prefix. etcd itself only limits keys by the request size.
 const DEPTH_MAX: usize = 512;
 
-/// What lies directly below `prefix` from `from` up to `to`.
+/// The direct children of `prefix` in the range from `from` to `to`.
 pub async fn folder(
     source: &mut Source,
     prefix: &[u8],
@@ -38,7 +38,7 @@ pub async fn folder(
     let (n_all, first) = reader.read(from.clone(), 1).await?;
     let Some(first) = first.into_iter().next() else { return Ok(Vec::new()) };
     let mut start = reader.last_keys(prefix, first.key, n_all).await?;
-    // A branch is not cut: it is listed from its beginning.
+    // Never split a branch: list it from its start.
     let (_, first) = reader.read(start.clone(), 1).await?;
     if let Some(branch) = first.first().and_then(|first| branch_of(prefix, &first.key)) {
         start = start.min(branch);
@@ -53,8 +53,8 @@ pub async fn folder(
     Ok(entries)
 }
 
-/// The branch below `prefix` that a key lies in: up to the next slash, but a slash right after the prefix belongs to
-/// the name. `None` for a key that lies directly below.
+/// The branch under `prefix` that contains a key, up to the next slash. A slash right after the prefix is part of the
+/// name. Returns `None` for a direct child.
 pub fn branch_of(prefix: &[u8], key: &[u8]) -> Option<Vec<u8>> {
     let rest = key.get(prefix.len() + 1..)?;
     let slash = rest.iter().position(|byte| *byte == b'/')?;
@@ -64,7 +64,7 @@ pub fn branch_of(prefix: &[u8], key: &[u8]) -> Option<Vec<u8>> {
 struct Reader<'a> {
     source: &'a mut Source,
     to: Vec<u8>,
-    /// All answers are of the revision of the first, so that the counts fit together.
+    /// All reads use the revision of the first, so that the counts are consistent.
     revision: i64,
 }
 
@@ -108,7 +108,7 @@ impl Reader<'_> {
             let next = if let Some(branch) = branch_of(prefix, &first.key) {
                 limit = KEYS_FEW;
                 let end = prefix_end(&branch).to_vec();
-                // The end of all keys is a zero byte, which no key comes after.
+                // A zero byte means the end of the key space, so nothing follows.
                 if end == [0] {
                     entries.push(Entry::Folder { prefix: branch, n_keys: n_left });
                     break;
@@ -136,8 +136,8 @@ impl Reader<'_> {
         Ok(entries)
     }
 
-    /// A place with at most a screenful of keys behind it. A count costs etcd as much as there are keys behind the place, so
-    /// the search comes from the end: most of its questions are about places with few or none.
+    /// Finds a start key with at most one page of keys after it. The cost of a count grows with the number of keys
+    /// after the start key, so the search works from the end, where most counts are small.
     async fn last_keys(
         &mut self,
         prefix: &[u8],
@@ -145,11 +145,12 @@ impl Reader<'_> {
         n_all: u64,
     ) -> Result<Vec<u8>, ReadError> {
         let wanted = ENTRIES_MAX as u64;
-        // All keys looked at begin with `base`; `first` is the first of them, `n_after` lie behind them all.
+        // All remaining candidates start with `base`. `first` is the first of them, and `n_after` keys follow them
+        // all.
         let (mut base, mut first, mut n_here, mut n_after) = (prefix.to_vec(), first, n_all, 0);
         while n_here > wanted && base.len() < prefix.len() + DEPTH_MAX && first.starts_with(&base) {
             let Some(next) = first.get(base.len()).copied() else {
-                // The base is a key itself; the others follow it.
+                // The base is itself a key, and the others follow it.
                 let from = joined(&base, 0);
                 let (n_keys, keys) = self.read(from, 1).await?;
                 let Some(key) = keys.into_iter().next() else { break };
@@ -159,7 +160,7 @@ impl Reader<'_> {
             let lowest = u16::from(next) + 1;
             let n_lowest = self.count_from(&base, lowest).await?;
             if n_lowest == n_after {
-                // They all go on with the same letter.
+                // All candidates continue with the same byte.
                 base.push(next);
                 continue;
             }
@@ -177,7 +178,7 @@ impl Reader<'_> {
                 if n_few * 4 >= wanted {
                     return Ok(joined(&base, few));
                 }
-                // Too few behind it: the others lie under the letter before.
+                // Too few keys follow, so descend into the preceding byte.
                 n_after = n_few;
                 few - 1
             };
@@ -189,7 +190,7 @@ impl Reader<'_> {
         Ok(base)
     }
 
-    /// The last byte in a range behind which `holds` is true of the number of keys. It is true at the first and false at the end.
+    /// Bisects for the last byte at which `holds` is true of the key count. It must hold at `low` and not at `high`.
     async fn turning_point(
         &mut self,
         base: &[u8],
@@ -209,7 +210,7 @@ impl Reader<'_> {
 
     async fn count_from(&mut self, base: &[u8], byte: u16) -> Result<u64, ReadError> {
         if byte > 255 {
-            // Behind all keys that begin with the base.
+            // Count from just past all keys that start with the base.
             let end = prefix_end(base).to_vec();
             let is_end = end == [0] || (self.to != [0] && end >= self.to);
             return if is_end { Ok(0) } else { Ok(self.read(end, 1).await?.0) };

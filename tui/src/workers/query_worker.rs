@@ -1,4 +1,4 @@
-//! Answers questions, each in a task of its own that ends when nobody waits for it any more.
+//! Runs the UI's queries, one cancellable task per query.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb;
 use quorate_client::{Client, Config, prefix_end};
-use quorate_cluster::model::Tape;
+use quorate_cluster::model::Recorder;
 use serde_json::json;
 use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
@@ -16,39 +16,39 @@ use super::source::ReadError;
 use super::watch::watch;
 use super::{Source, leases_and_auth, prefix, space};
 use crate::app::Message;
-use crate::query::{Deleted, Found, KeyValue, LEASE_ENDED, News, Question, Reply};
+use crate::query::{Deleted, Found, KeyValue, LEASE_ENDED, Query, Reply, WatchUpdate};
 use crate::replay::NOTE;
 
-/// A linearizable read gets this long before the members are asked for what they have themselves.
+/// How long a linearizable read may take before falling back to a serializable one.
 const MAJORITY_LIMIT: Duration = Duration::from_millis(1500);
 
-/// The desk. Dropping it ends all tasks.
-pub struct Desk {
+/// Dropping the worker cancels all its tasks.
+pub struct QueryWorker {
     client: Client,
     answers: mpsc::Sender<Message>,
     tasks: JoinSet<()>,
     running: HashMap<u64, AbortHandle>,
-    tape: Tape,
+    recorder: Recorder,
 }
 
-impl Desk {
-    /// A desk that answers into `answers` and keeps what it read on the tape, without values.
-    pub fn new(client: Client, answers: mpsc::Sender<Message>, tape: Tape) -> Self {
-        Self { client, answers, tasks: JoinSet::new(), running: HashMap::new(), tape }
+impl QueryWorker {
+    /// Replies go to `answers`, and are also recorded without their values.
+    pub fn new(client: Client, answers: mpsc::Sender<Message>, recorder: Recorder) -> Self {
+        Self { client, answers, tasks: JoinSet::new(), running: HashMap::new(), recorder }
     }
 
-    /// Begins to answer. Never waits.
-    pub fn ask(&mut self, ticket: u64, question: Question, endpoints: &[String]) {
-        // Forget tasks that have ended.
+    /// Starts a query. Does not block.
+    pub fn ask(&mut self, ticket: u64, question: Query, endpoints: &[String]) {
+        // Reap finished tasks.
         while self.tasks.try_join_next().is_some() {}
         self.running.retain(|_, task| !task.is_finished());
-        let (answers, tape) = (self.answers.clone(), self.tape.clone());
+        let (answers, recorder) = (self.answers.clone(), self.recorder.clone());
         let mut source = Source::new(&self.client, endpoints);
         let config = Config { endpoints: endpoints.to_vec(), ..self.client.config().clone() };
         let task = self.tasks.spawn(async move {
             let reply = match question {
-                Question::Watch { prefix, from } => {
-                    // A client of its own, so that it goes on at any member.
+                Query::Watch { prefix, from } => {
+                    // A dedicated client lets the watch fail over to any member.
                     match Client::connect(config).await {
                         Ok(client) => return watch(&client, ticket, prefix, from, &answers).await,
                         Err(error) => Err(error.message()),
@@ -57,7 +57,7 @@ impl Desk {
                 question => {
                     let reply = answer(&mut source, question.clone()).await;
                     if let Ok(reply) = &reply {
-                        tape.note(
+                        recorder.note(
                             NOTE,
                             json!({"question": question, "reply": without_value(reply)}),
                         );
@@ -70,7 +70,7 @@ impl Desk {
         self.running.insert(ticket, task);
     }
 
-    /// Ends a task whose answer nobody waits for.
+    /// Cancels a query.
     pub fn forget(&mut self, ticket: u64) {
         if let Some(task) = self.running.remove(&ticket) {
             task.abort();
@@ -78,7 +78,7 @@ impl Desk {
     }
 }
 
-/// A reply for the record: sizes and revisions stay, values do not.
+/// Strips the values from a reply for the recording. Sizes and revisions are kept.
 fn without_value(reply: &Reply) -> Reply {
     match reply {
         Reply::Value(Found::Value(value)) => {
@@ -92,16 +92,16 @@ fn without_value(reply: &Reply) -> Reply {
     }
 }
 
-async fn answer(source: &mut Source, question: Question) -> Result<Reply, String> {
+async fn answer(source: &mut Source, question: Query) -> Result<Reply, String> {
     match question {
-        Question::Folder { prefix, from, to, is_from_end } => {
+        Query::Folder { prefix, from, to, is_from_end } => {
             let entries = prefix::folder(source, &prefix, from, to, is_from_end).await?;
             Ok(Reply::Folder(entries))
         }
-        Question::Value { key, revision } => Ok(Reply::Value(value(source, key, revision).await?)),
-        Question::Deleted { key } => Ok(Reply::Deleted(deleted(source, &key).await?)),
-        Question::Space { prefix } => Ok(Reply::Space(space::space(source, prefix).await?)),
-        Question::Count { prefix } => {
+        Query::Value { key, revision } => Ok(Reply::Value(value(source, key, revision).await?)),
+        Query::Deleted { key } => Ok(Reply::Deleted(deleted(source, &key).await?)),
+        Query::Space { prefix } => Ok(Reply::Space(space::space(source, prefix).await?)),
+        Query::Count { prefix } => {
             let request = pb::RangeRequest {
                 range_end: prefix_end(&prefix),
                 key: if prefix.is_empty() { vec![0] } else { prefix }.into(),
@@ -112,7 +112,7 @@ async fn answer(source: &mut Source, question: Question) -> Result<Reply, String
             let revision = answer.header.map_or(0, |header| header.revision);
             Ok(Reply::Count { n_keys: u64::try_from(answer.count).unwrap_or(0), revision })
         }
-        Question::Lease { id } => {
+        Query::Lease { id } => {
             let member = source.best().await?;
             let lease = member.lease().time_to_live(id, true).await;
             let lease = lease.map_err(|error| error.message())?;
@@ -121,23 +121,25 @@ async fn answer(source: &mut Source, question: Question) -> Result<Reply, String
             }
             Ok(Reply::Lease { n_keys: lease.keys.len() as u64 })
         }
-        Question::Leases => {
+        Query::Leases => {
             let member = source.best().await?;
-            Ok(Reply::Leases(leases_and_auth::leases(&member).await.map_err(|error| error.message())?))
+            Ok(Reply::Leases(
+                leases_and_auth::leases(&member).await.map_err(|error| error.message())?,
+            ))
         }
-        Question::Auth => {
+        Query::Auth => {
             let member = source.best().await?;
             Ok(Reply::Auth(leases_and_auth::auth(&member).await.map_err(|error| error.message())?))
         }
         // Answered by `watch`.
-        Question::Watch { .. } => Ok(Reply::Watch(News::Begun)),
+        Query::Watch { .. } => Ok(Reply::Watch(WatchUpdate::Begun)),
     }
 }
 
-/// A key's value by a majority; without one, as a member has it, and marked so.
+/// Reads a key linearizably. Without quorum, falls back to a serializable read and marks the result as local.
 async fn value(source: &mut Source, key: Vec<u8>, revision: i64) -> Result<Found, ReadError> {
     let mut request = pb::RangeRequest { key: key.into(), revision, ..Default::default() };
-    // History does not change: any member may tell it.
+    // History is immutable, so any member can serve it.
     request.serializable = revision != 0;
     let by_majority = tokio::time::timeout(MAJORITY_LIMIT, source.range(request.clone())).await;
     let (answer, is_local) = match by_majority {
@@ -154,7 +156,7 @@ async fn value(source: &mut Source, key: Vec<u8>, revision: i64) -> Result<Found
     Ok(answer.kvs.into_iter().next().map_or(Found::Nothing, |kv| Found::Value(held(kv, is_local))))
 }
 
-/// A pair as the screens have it.
+/// Converts a key-value pair to the UI's type.
 pub(super) fn held(kv: mvccpb::KeyValue, is_local: bool) -> KeyValue {
     KeyValue {
         key: kv.key.to_vec(),

@@ -1,39 +1,39 @@
-//! Runs confirmed plans by the cluster crate's runner, and writes a line before and after each step into the audit file.
+//! Runs confirmed plans with the cluster crate's runner, and writes an audit line before and after each step.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
 use jiff::Timestamp;
 use quorate_client::{Client, Config, Credentials};
-use quorate_cluster::model::Tape;
+use quorate_cluster::model::Recorder;
 use quorate_cluster::plan::{self, Plan, Progress, shell_word};
 use tokio::sync::{mpsc, watch};
 
 use crate::actions::{Audit, AuditLine, Head, Journal};
 use crate::app::{Message, Mode, World};
 
-/// Progress that may wait to be told.
+/// Capacity of the progress queue.
 const PROGRESS_MAX: usize = 64;
 
-/// Runs one act at a time.
+/// Runs one action at a time.
 pub struct Runner {
     client: Client,
     answers: mpsc::Sender<Message>,
-    tape: Tape,
+    recorder: Recorder,
     audit: Audit,
     stop: watch::Sender<bool>,
     in_flight: InFlight,
 }
 
-/// The line of the step whose answer is not there yet.
+/// The audit line of the step that is waiting for its response.
 type InFlight = Arc<Mutex<Option<AuditLine>>>;
 
-/// Who leaves while a call is in flight leaves a line that says so.
+/// Quitting with a request in flight logs its outcome as unknown.
 impl Drop for Runner {
     fn drop(&mut self) {
         let line = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(line) = line {
             let error = Some("the dashboard exited before the response arrived".to_owned());
-            // There is nobody left to tell.
+            // The dashboard is exiting, so an error could not be shown.
             let _ = self.audit.write(&AuditLine {
                 time: Timestamp::now(),
                 state: "unknown",
@@ -45,21 +45,21 @@ impl Drop for Runner {
 }
 
 impl Runner {
-    /// A runner that tells its progress into `answers` and keeps what it did on the tape.
-    pub fn new(client: Client, answers: mpsc::Sender<Message>, tape: Tape) -> Self {
+    /// Progress goes to `answers`, and finished actions are recorded.
+    pub fn new(client: Client, answers: mpsc::Sender<Message>, recorder: Recorder) -> Self {
         let stop = watch::channel(false).0;
         let in_flight = InFlight::default();
-        Self { client, answers, tape, audit: Audit::of_environment(), stop, in_flight }
+        Self { client, answers, recorder, audit: Audit::of_environment(), stop, in_flight }
     }
 
-    /// Begins an act. While the session is read-only, plans that change the cluster are refused here as well.
+    /// Starts an action. In read-only mode, plans that change the cluster are rejected here too.
     pub fn begin(&mut self, id: u64, plan: Plan, world: &World) {
         let (stop, stopped) = watch::channel(false);
         self.stop = stop;
-        // Any member may be the one that is left.
+        // Use all endpoints, since any member may be the one that survives.
         let config = Config { endpoints: world.readers(), ..self.client.config().clone() };
         let is_read_only = world.mode == Mode::ReadOnly;
-        let mut book = Book {
+        let mut audit_writer = AuditWriter {
             journal: self.journal(&plan),
             audit: self.audit.clone(),
             plan: plan.clone(),
@@ -84,12 +84,12 @@ impl Runner {
             n_done: 0,
             in_flight: Arc::clone(&self.in_flight),
         };
-        let (answers, tape) = (self.answers.clone(), self.tape.clone());
+        let (answers, recorder) = (self.answers.clone(), self.recorder.clone());
         let (tell, mut told) = mpsc::channel(PROGRESS_MAX);
         let telling = answers.clone();
         tokio::spawn(async move {
             while let Some(progress) = told.recv().await {
-                book.note(&progress);
+                audit_writer.note(&progress);
                 let _ = telling.send(Message::Act { id, progress }).await;
             }
         });
@@ -108,7 +108,7 @@ impl Runner {
             match plan.confirm() {
                 Ok(confirmed) => {
                     let (record, _) = runner.run(confirmed, tell, stopped).await;
-                    tape.act(&record);
+                    recorder.act(&record);
                     let _ = answers.send(Message::ActEnded(Box::new(record))).await;
                 }
                 Err(error) => {
@@ -118,12 +118,12 @@ impl Runner {
         });
     }
 
-    /// The file that tells of the act if it is broken off. What cannot be written must not stop a repair.
+    /// Creates the journal that reveals an interrupted action. A write error must not block a repair.
     fn journal(&self, plan: &Plan) -> Option<Journal> {
         let folder = self.audit.acts_folder()?;
         let step = |step: &plan::Step| {
             let has_value = matches!(step.action, plan::Action::Put { .. });
-            // Half a line would write something else when it is pasted.
+            // Omit the command: without its value it would write something else when pasted.
             let line = if has_value { String::new() } else { step.command.clone() };
             (step.what.clone(), line)
         };
@@ -137,14 +137,14 @@ impl Runner {
         plan.changes_cluster().then(|| Journal::begin(&folder, &head).ok()).flatten()
     }
 
-    /// Makes no further step.
+    /// Stops the action before its next step.
     pub fn stop(&self) {
         self.stop.send_replace(true);
     }
 }
 
-/// Writes the audit lines of one act.
-struct Book {
+/// Writes the audit lines and the journal of one action.
+struct AuditWriter {
     audit: Audit,
     journal: Option<Journal>,
     plan: Plan,
@@ -154,9 +154,9 @@ struct Book {
     in_flight: InFlight,
 }
 
-impl Book {
-    /// Whether the act stops between the removal or addition of a member and the end of it.
-    fn leaves_members_half(&self) -> bool {
+impl AuditWriter {
+    /// Whether the action stopped partway through a membership change.
+    fn leaves_membership_change_unfinished(&self) -> bool {
         use plan::Action::{AddMember, RemoveMember};
         let n_done = self.n_done;
         let steps = || self.plan.steps.iter().enumerate();
@@ -165,7 +165,7 @@ impl Book {
         n_done < self.plan.steps.len() && steps().any(|(at, step)| at < n_done && changes(step))
     }
 
-    /// The act has an end: there is nothing to tell at the next start.
+    /// Deletes the journal, so that nothing is reported at the next start.
     fn close(&mut self) {
         if let Some(journal) = self.journal.take() {
             journal.end();
@@ -185,12 +185,12 @@ impl Book {
             Progress::Ended => return self.close(),
         };
         if let Some(journal) = &mut self.journal {
-            // As with the audit file.
+            // As with the audit log, a write error must not block the action.
             let _ = journal.note(step, state);
         }
         if matches!(progress, Progress::Stopped { .. }) {
-            if self.leaves_members_half() {
-                // Without its end the file tells at the next start what is left.
+            if self.leaves_membership_change_unfinished() {
+                // Leave the journal on disk, so that the next start reports the remaining steps.
                 self.journal = None;
             } else {
                 self.close();
@@ -215,12 +215,12 @@ impl Book {
         }
         let in_flight = is_begun.then(|| self.line.clone());
         *self.in_flight.lock().unwrap_or_else(PoisonError::into_inner) = in_flight;
-        // A full disk here must not stop a repair there.
+        // A full local disk must not block a cluster repair.
         let _ = self.audit.write(&self.line);
     }
 }
 
-/// The line of a step. What was put is nobody's business but the cluster's.
+/// A step's command for the audit log. The value of a put is never logged.
 fn without_value(step: &plan::Step) -> String {
     match &step.action {
         plan::Action::Put { key, .. } => format!("etcdctl put -- {}", shell_word(key)),

@@ -1,4 +1,4 @@
-//! Where keys are read: the first member that answers, and the next one when it takes too long.
+//! Hedged reads: uses the first member that responds, and tries the next one if a member is slow.
 
 use std::time::Duration;
 
@@ -7,23 +7,21 @@ use futures::stream::FuturesUnordered;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, EtcdError};
 
-/// A member that has not answered by then has the next one asked beside it.
-const HAND_OVER: Duration = Duration::from_millis(500);
+/// After this long without a response, the next member is tried in parallel.
+const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
-/// How long one member may take.
+/// The timeout for one member.
 const READ_LIMIT: Duration = Duration::from_secs(5);
 
-/// The members in the order in which they are asked. The one that answered last is asked first.
+/// The members in the order in which they are tried. The last one to respond moves to the front.
 pub struct Source {
     members: Vec<Client>,
 }
 
-/// Why nothing was read.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum ReadError {
-    /// The revision is gone.
     Compacted,
-    /// Nobody answered; the text of the first who refused, else of the last who was silent.
+    /// All members failed. Holds the first rejection or, without one, the last unavailability error.
     Failed(String),
 }
 
@@ -37,19 +35,19 @@ impl From<ReadError> for String {
 }
 
 impl Source {
-    /// Members at these endpoints; those that cannot be an address are passed over.
+    /// Invalid endpoints are skipped.
     pub fn new(client: &Client, endpoints: &[String]) -> Self {
         let patient = client.with_timeout(Some(READ_LIMIT));
         Self { members: endpoints.iter().filter_map(|url| patient.at(url).ok()).collect() }
     }
 
-    /// A member that answers: for many questions in a row.
+    /// A responding member, for a series of requests.
     pub async fn best(&mut self) -> Result<Client, ReadError> {
         self.first(|member| async move { member.maintenance().status().await }).await?;
         self.members.first().cloned().ok_or_else(|| ReadError::Failed("no known members".into()))
     }
 
-    /// Reads a range from whoever answers first.
+    /// Reads a range from the first member that responds.
     pub async fn range(
         &mut self,
         request: pb::RangeRequest,
@@ -61,7 +59,7 @@ impl Source {
         .await
     }
 
-    /// Asks one member after the other, each as soon as the one before has failed or is slow.
+    /// Tries each member in turn, as soon as the previous one has failed or is slow.
     pub async fn first<T, F>(&mut self, ask: impl Fn(Client) -> F) -> Result<T, ReadError>
     where
         F: Future<Output = Result<T, ClientError>>,
@@ -77,7 +75,7 @@ impl Source {
             let answered = if waiting.len() == 0 {
                 running.next().await
             } else {
-                match tokio::time::timeout(HAND_OVER, running.next()).await {
+                match tokio::time::timeout(HEDGE_DELAY, running.next()).await {
                     Ok(answered) => answered,
                     Err(_) => continue,
                 }
@@ -92,7 +90,7 @@ impl Source {
                     return Err(ReadError::Compacted);
                 }
                 Some((_, Err(error))) => {
-                    // A refusal tells more than silence.
+                    // A rejection is more informative than a timeout.
                     if failure.as_ref().is_none_or(ClientError::is_unavailable) {
                         failure = Some(error);
                     }

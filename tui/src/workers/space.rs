@@ -1,4 +1,4 @@
-//! What fills the database: for each branch its number of keys, and the size of a few of them.
+//! Estimates space usage per branch from its key count and a sample of its values.
 
 use quorate_client::prefix_end;
 use quorate_client::proto::etcdserverpb as pb;
@@ -8,11 +8,11 @@ use super::prefix::folder;
 use super::source::ReadError;
 use crate::query::{Entry, Share};
 
-/// Branches looked at.
+/// The maximum number of branches measured.
 const BRANCHES_MAX: usize = 100;
-/// Values read of each branch: a few at its beginning, so that no answer is large.
+/// Values sampled from the start of each branch. Kept small, so that no response is large.
 const SAMPLES: i64 = 20;
-/// Branches with at least this share of all keys are looked into one level deeper.
+/// A branch with more than this fraction of all keys is split one level deeper.
 const DEEPER_SHARE: f64 = 0.9;
 
 /// The branches below `prefix`, the largest first.
@@ -21,7 +21,7 @@ pub async fn space(source: &mut Source, prefix: Vec<u8>) -> Result<Vec<Share>, R
     let entries = loop {
         let end = prefix_end(&prefix).to_vec();
         let entries = folder(source, &prefix, prefix.clone(), end, false).await?;
-        // `/registry/` alone tells nothing: go to where the keys part.
+        // A single branch such as `/registry/` is uninformative, so descend to where the keys diverge.
         match &entries[..] {
             [Entry::Folder { prefix: only, .. }] => prefix = only.clone(),
             _ => break entries,
@@ -41,7 +41,7 @@ pub async fn space(source: &mut Source, prefix: Vec<u8>) -> Result<Vec<Share>, R
             shares.push(sample(source, branch.clone(), prefix_end(branch).to_vec()).await?);
         }
     }
-    // Keys that lie directly below the prefix count together, with those that were not listed.
+    // The prefix's direct keys and any unlisted keys form one group.
     let n_beside = n_all - branches.iter().map(|(_, n_keys)| n_keys).sum::<u64>();
     let beside = entries.iter().find_map(|entry| match entry {
         Entry::Key(row) => Some(row.key.clone()),

@@ -1,5 +1,5 @@
-//! Changes as they come. A member that hangs ends no connection for a long time: it is asked whether it is there, and left when it does
-//! not answer.
+//! Streams key changes. A hung member keeps its connections open for a long time, so the watch sends progress requests
+//! and switches members when they go unanswered.
 
 use std::time::{Duration, Instant};
 
@@ -9,32 +9,32 @@ use quorate_client::{Client, ClientError, WatchOptions, Watcher, prefix_end};
 use tokio::sync::mpsc;
 
 use crate::app::Message;
-use crate::query::{Change, News, Reply};
+use crate::query::{Change, Reply, WatchUpdate};
 
-/// Pause before a watch goes on after history was missed.
+/// The delay before restarting a watch after a compaction.
 const PAUSE: Duration = Duration::from_millis(200);
 
-/// How often the member is asked to say something.
+/// The interval between progress requests.
 const ASK_EVERY: Duration = Duration::from_secs(2);
 
-/// A member that says nothing for so long is left.
+/// Switch members after this long without a message.
 const SILENT_AFTER: Duration = Duration::from_secs(5);
 
-/// Whom the news go to.
-struct Teller<'a> {
+/// Sends updates to the screen.
+struct Notifier<'a> {
     ticket: u64,
     answers: &'a mpsc::Sender<Message>,
     is_silent: bool,
 }
 
-impl Teller<'_> {
-    /// `false` if nobody listens any more. A slow screen makes the watch wait, not grow.
+impl Notifier<'_> {
+    /// Returns `false` if the receiver is gone. A slow screen applies backpressure instead of growing a queue.
     async fn tell(&self, reply: Result<Reply, String>) -> bool {
         self.answers.send(Message::Answer { ticket: self.ticket, reply }).await.is_ok()
     }
 }
 
-/// Sends changes until the task is ended.
+/// Sends changes until the task is cancelled.
 pub(super) async fn watch(
     client: &Client,
     ticket: u64,
@@ -42,7 +42,7 @@ pub(super) async fn watch(
     from: i64,
     answers: &mpsc::Sender<Message>,
 ) {
-    let mut teller = Teller { ticket, answers, is_silent: true };
+    let mut notifier = Notifier { ticket, answers, is_silent: true };
     let mut next = from;
     loop {
         let options = WatchOptions {
@@ -53,29 +53,29 @@ pub(super) async fn watch(
             ..WatchOptions::default()
         };
         let mut watcher = client.watch().start(options);
-        // One that begins in the past may have much to read before it says anything.
+        // A watch that starts in the past may need a long time for its first message.
         let mut may_leave = next == 0;
-        while let Some(message) = heard(&mut watcher, &mut teller, may_leave).await {
-            let is_first = std::mem::take(&mut teller.is_silent);
+        while let Some(message) = heard(&mut watcher, &mut notifier, may_leave).await {
+            let is_first = std::mem::take(&mut notifier.is_silent);
             may_leave |= message.as_ref().is_ok_and(|message| !message.created);
             let reply = match message {
                 Ok(message) if message.events.is_empty() => {
-                    if is_first && !teller.tell(Ok(Reply::Watch(News::Begun))).await {
+                    if is_first && !notifier.tell(Ok(Reply::Watch(WatchUpdate::Begun))).await {
                         return;
                     }
-                    Ok(Reply::Watch(News::Reached(watcher.next_revision())))
+                    Ok(Reply::Watch(WatchUpdate::Reached(watcher.next_revision())))
                 }
-                Ok(message) => Ok(Reply::Watch(News::Changes(
+                Ok(message) => Ok(Reply::Watch(WatchUpdate::Changes(
                     message.events.into_iter().filter_map(change).collect(),
                 ))),
                 Err(ClientError::Compacted { compact_revision }) => {
                     next = compact_revision;
-                    Ok(Reply::Watch(News::Missed { from: compact_revision }))
+                    Ok(Reply::Watch(WatchUpdate::Missed { from: compact_revision }))
                 }
                 Err(error) => Err(error.message()),
             };
             let is_over = reply.is_err();
-            if !teller.tell(reply).await || is_over {
+            if !notifier.tell(reply).await || is_over {
                 return;
             }
         }
@@ -83,10 +83,10 @@ pub(super) async fn watch(
     }
 }
 
-/// The next message, from whichever member has one.
+/// The next message, switching members if necessary.
 async fn heard(
     watcher: &mut Watcher,
-    teller: &mut Teller<'_>,
+    notifier: &mut Notifier<'_>,
     may_leave: bool,
 ) -> Option<Result<pb::WatchResponse, ClientError>> {
     loop {
@@ -98,13 +98,13 @@ async fn heard(
                     message = &mut next => return message,
                     () = tokio::time::sleep(ASK_EVERY) => {}
                 }
-                // A stream that has ended takes no question; the watcher is looking for another member then.
+                // A closed stream accepts no request. The watcher is then already looking for another member.
                 let is_asked = progress.as_ref().is_some_and(|progress| progress.request());
                 if since.elapsed() < SILENT_AFTER {
                     continue;
                 }
-                if !std::mem::replace(&mut teller.is_silent, true) {
-                    teller.tell(Ok(Reply::Watch(News::Silent))).await;
+                if !std::mem::replace(&mut notifier.is_silent, true) {
+                    notifier.tell(Ok(Reply::Watch(WatchUpdate::Silent))).await;
                 }
                 if is_asked && may_leave {
                     break;

@@ -1,11 +1,11 @@
-//! A drawn screen as text with its styles, and its comparison with the picture kept in `golden/`, with the other themes, and
-//! with ASCII.
+//! Renders a screen as text with style annotations, and compares it with its file in `golden/`, with the other themes,
+//! and with ASCII mode.
 
 use std::path::Path;
 
 use quorate_tui::app::App;
-use quorate_tui::style::{Colours, Look, Theme, ThemeName};
 use quorate_tui::screens;
+use quorate_tui::style::{Colours, Look, Theme, ThemeName};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
@@ -14,18 +14,20 @@ use ratatui::style::{Color, Modifier, Style};
 use sha2::{Digest, Sha256};
 
 /// The first line of every file.
-const LEGEND: &str = "Right of ┃ the styles, each from a column on: . text, q quiet, T title, S strong or selected, g good, w warning, \
+const LEGEND: &str = "After ┃, the column at which each style starts: . text, q quiet, T title, S strong or selected, g good, w warning, \
     C critical, i info, k key, B badge, + added, - removed, b behind a dialog";
 
-/// Draws the whole screen into a terminal made of memory.
+/// Draws the whole screen into an in-memory terminal.
 pub fn draw(app: &App, width: u16, height: u16) -> Buffer {
     let mut terminal =
-        Terminal::new(TestBackend::new(width, height)).expect("memory is a terminal");
-    terminal.draw(|frame| screens::draw(app, frame.buffer_mut())).expect("memory is a terminal");
+        Terminal::new(TestBackend::new(width, height)).expect("the test backend cannot fail");
+    terminal
+        .draw(|frame| screens::draw(app, frame.buffer_mut()))
+        .expect("the test backend cannot fail");
     terminal.backend().buffer().clone()
 }
 
-/// Draws something that is no screen of a cluster.
+/// Draws a view that needs no `App`.
 pub fn draw_alone(width: u16, height: u16, draw: impl FnOnce(&mut Buffer)) -> Buffer {
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(&mut buffer);
@@ -46,7 +48,7 @@ fn lines(buffer: &Buffer) -> impl Iterator<Item = Vec<&Cell>> {
         .map(move |y| (area.left()..area.right()).map(|x| &buffer[(x, y)]).collect())
 }
 
-/// Every meaning with its letter in the pictures.
+/// Each semantic style with its letter in the golden files.
 fn meanings(theme: &Theme) -> [(char, Style); 13] {
     [
         ('.', theme.text),
@@ -72,7 +74,7 @@ fn drawn(cell: &Cell) -> Drawn {
     (cell.fg, cell.bg, cell.modifier)
 }
 
-/// How each meaning is drawn: alone, in a selected row, and behind a dialog; with the letter, or `b` behind.
+/// How each style is rendered, with its letter: on its own, in a selected row, and behind a dialog (`b`).
 fn ways(theme: &Theme) -> Vec<(char, Drawn)> {
     let over = [(None, Style::new()), (None, theme.selected), (Some('b'), theme.behind)];
     let ways = over.into_iter().flat_map(|(letter, above)| {
@@ -85,7 +87,7 @@ fn ways(theme: &Theme) -> Vec<(char, Drawn)> {
     ways.collect()
 }
 
-/// Where each meaning begins in a line: `3T 15q` is a title from column 3 on and something quiet from column 15.
+/// Where each style starts in a line. `3T 15q` means title from column 3 and quiet from column 15.
 fn styles(row: &[&Cell], theme: &Theme) -> String {
     let ways = ways(theme);
     let mut last = None;
@@ -101,26 +103,25 @@ fn styles(row: &[&Cell], theme: &Theme) -> String {
     line.join(" ")
 }
 
-/// Pictures up to this width are kept line by line; of wider ones the file has a digest.
+/// Screens up to this width are stored in full, and wider ones as a digest.
 const WIDTH_KEPT: u16 = 80;
 
-/// One thing at several sizes: a file in `golden/`.
+/// One screen at several sizes, which makes one file in `golden/`.
 #[derive(Default)]
-pub struct Pictures {
-    /// What the file holds.
+pub struct GoldenFile {
+    /// The expected file content.
     kept: String,
-    /// Every picture line by line.
+    /// The full text at every size.
     whole: String,
 }
 
-impl Pictures {
-    /// Adds a screen.
+impl GoldenFile {
     pub fn add(&mut self, app: &App) {
         let (width, height) = app.world.size;
         self.add_drawn(&draw(app, width, height), &app.world.look.theme);
     }
 
-    /// Adds something drawn: each line with the places where its styles begin.
+    /// Adds a rendered buffer, annotating each line with its styles.
     pub fn add_drawn(&mut self, buffer: &Buffer, theme: &Theme) {
         let size = format!("=== {}x{}", buffer.area.width, buffer.area.height);
         let line = |row: Vec<&Cell>| match styles(&row, theme) {
@@ -129,17 +130,18 @@ impl Pictures {
                 row.iter().map(|cell| cell.symbol()).collect::<String>() + "┃" + &styles + "\n"
             }
         };
-        let picture: String = lines(buffer).map(line).collect();
-        let picture = picture.trim_end();
-        self.whole += &format!("{size}\n{picture}\n");
+        let screenshot: String = lines(buffer).map(line).collect();
+        let screenshot = screenshot.trim_end();
+        self.whole += &format!("{size}\n{screenshot}\n");
         self.kept += &if buffer.area.width <= WIDTH_KEPT {
-            format!("{size}\n{picture}\n")
+            format!("{size}\n{screenshot}\n")
         } else {
-            format!("{size} sha256 {}\n", hex(&Sha256::digest(picture)))
+            format!("{size} sha256 {}\n", hex(&Sha256::digest(screenshot)))
         };
     }
 
-    /// Compares them with the file. What was last found right is kept whole beside the built tests, for the next difference.
+    /// Compares with the golden file. The last passing output is saved in full under the target directory, so that a
+    /// later failure can show the difference.
     pub fn compare(self, name: &str) {
         let file = format!("{name}.txt");
         let golden = Path::new("tests/screens/golden").join(&file);
@@ -147,19 +149,19 @@ impl Pictures {
         let kept = format!("{LEGEND}\n{}", self.kept);
         let is_update = std::env::var_os("QUORATE_UPDATE_SCREENS").is_some();
         if is_update {
-            std::fs::write(&golden, &kept).expect("the golden folder is writable");
+            std::fs::write(&golden, &kept).expect("the golden directory is writable");
         }
         if is_update || std::fs::read_to_string(&golden).is_ok_and(|expected| expected == kept) {
-            std::fs::create_dir_all(last.parent().expect("a folder")).expect("a folder");
-            std::fs::write(&last, &self.whole).expect("the target folder is writable");
+            std::fs::create_dir_all(last.parent().expect("a directory")).expect("a directory");
+            std::fs::write(&last, &self.whole).expect("the target directory is writable");
             return;
         }
         let before = std::fs::read_to_string(&last).unwrap_or_default();
         let mut lines = before.lines().zip(self.whole.lines());
         let (before, now) = lines.find(|(before, now)| before != now).unwrap_or_default();
         panic!(
-            "{name} looks different. The first other line since it was right here:\n{before}\n{now}\n\
-             If this is wanted, run with QUORATE_UPDATE_SCREENS=1 and look at the difference.\n\n{}",
+            "{name} differs from its golden file. First changed line since the last passing run:\n{before}\n{now}\n\
+             If this is intended, run with QUORATE_UPDATE_SCREENS=1 and review the diff.\n\n{}",
             self.whole
         );
     }
@@ -169,10 +171,9 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// What differs in the other looks, at most a line for each. The light and the plain theme have to show the same text, and each
-/// cell in the style that its meaning has there; in ASCII there is nothing but ASCII, and only what users wrote is a question
-/// mark instead.
-pub fn other_looks(name: &str, draw: &mut dyn FnMut(&Look) -> Buffer) -> Vec<String> {
+/// Checks the other appearances and returns at most one error for each. The light and plain themes must show the same
+/// text, with each cell in the equivalent style. ASCII mode must be pure ASCII, and only user data may become `?`.
+pub fn check_other_appearances(name: &str, draw: &mut dyn FnMut(&Look) -> Buffer) -> Vec<String> {
     let mut faults = Vec::new();
     let look = |theme, is_utf8| Look::new(theme, Colours::Many, is_utf8);
     let (dark_look, ascii_look) = (look(ThemeName::Dark, true), look(ThemeName::Dark, false));
@@ -203,7 +204,7 @@ pub fn other_looks(name: &str, draw: &mut dyn FnMut(&Look) -> Buffer) -> Vec<Str
         dark.chars().filter(|letter| letter.is_alphabetic() && !letter.is_ascii()).count();
     let is_ascii = ascii.chars().all(|letter| (' '..='~').contains(&letter));
     if !is_ascii || asks(&ascii) > asks(&dark) + of_users {
-        faults.push(format!("{name}: a sign without ASCII:\n{ascii}"));
+        faults.push(format!("{name}: a symbol has no ASCII form:\n{ascii}"));
     }
     faults
 }

@@ -1,4 +1,4 @@
-//! Keys against state: what a key press changes and asks for, without terminal or cluster.
+//! Tests the state changes and effects of key presses, without a terminal or cluster.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,17 +12,17 @@ use ratatui::layout::Rect;
 use testbed::thorough;
 
 use quorate_tui::app::{App, Effect, Message, Mode, Place, Settings, World, update};
-use quorate_tui::query::{Found, KeyValue, Reply};
 use quorate_tui::keymap::Action;
-use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::query::{Found, KeyValue, Reply};
 use quorate_tui::screens;
+use quorate_tui::style::{Colours, Look, ThemeName};
 
 fn app_of(cluster: ClusterSnapshot) -> App {
     let look = Look::new(ThemeName::Dark, Colours::Many, true);
     let now = samples::moment();
     let mut app = App::new(World::new(Settings::new(vec!["127.0.0.1:2379".into()]), look, now));
     update(&mut app, Message::Resized(120, 40));
-    update(&mut app, Message::Picture(Arc::new(cluster)));
+    update(&mut app, Message::Snapshot(Arc::new(cluster)));
     app
 }
 
@@ -31,7 +31,7 @@ fn app() -> App {
 }
 
 fn press(app: &mut App, code: KeyCode) -> Vec<Effect> {
-    // What was not seen is not confirmed.
+    // Draw first, because only a displayed plan can be confirmed.
     draw(app);
     update(app, Message::Key(KeyEvent::new(code, KeyModifiers::NONE)))
 }
@@ -56,7 +56,7 @@ fn run(app: &mut App, line: &str) -> Vec<Effect> {
     press(app, KeyCode::Enter)
 }
 
-/// The key that the table has for an action.
+/// Presses the key that is bound to an action.
 fn press_action(app: &mut App, action: Action) -> Vec<Effect> {
     let binding = app.world.keymap.bindings().iter().find(|binding| binding.action == action);
     let (code, is_control) = binding.expect("every action has a row").keys[0];
@@ -68,7 +68,7 @@ fn press_action(app: &mut App, action: Action) -> Vec<Effect> {
 const WORDS: [&str; 9] =
     ["members", "findings", "charts", "keys", "watch", "leases", "auth", "alarms", "events"];
 
-/// Every screen is reached by its digit and by its word, from every other.
+/// Every screen is reachable from every other, by digit and by command.
 #[test]
 fn every_screen_is_reached() {
     let mut app = app();
@@ -85,7 +85,7 @@ fn every_screen_is_reached() {
     }
 }
 
-/// Items are opened at once: a member by name or the beginning of its id, a finding, a measure, a prefix.
+/// Commands open items directly: a member by name or ID prefix, a metric, or a key prefix.
 #[test]
 fn items_are_opened_at_once() {
     let mut app = app();
@@ -101,7 +101,7 @@ fn items_are_opened_at_once() {
     assert!(app.notice.as_ref().is_some_and(|text| text.contains("the members are n1, n2, n3")));
 }
 
-/// Over a slow line Esc and the next key arrive as one with Alt: both are done, in their order.
+/// On a slow connection, Esc and the next key arrive as one Alt combination. Both are handled, in order.
 #[test]
 fn escape_and_a_key_in_one() {
     let mut app = app();
@@ -111,9 +111,9 @@ fn escape_and_a_key_in_one() {
     assert_eq!(app.screen().place(), Place::of_digit(3).unwrap());
 }
 
-/// Escape takes back one thing; from wherever a random walk ends, it leads to the opening screen and starts no call.
+/// After any random key sequence, repeated Esc returns to the overview without starting a request.
 #[test]
-fn escape_always_leads_out() {
+fn escape_always_returns_to_the_overview() {
     let mut random = StdRng::seed_from_u64(7);
     for _ in 0..thorough(15, 60) {
         let mut app = app();
@@ -132,7 +132,7 @@ fn escape_always_leads_out() {
     }
 }
 
-/// Each key in the hint line does something: the state changes, or the outside is asked.
+/// Every key in the footer changes the state or produces an effect.
 #[test]
 fn every_hint_works() {
     for digit in 1..=9_u8 {
@@ -169,7 +169,7 @@ fn selection_follows_the_member() {
     assert_eq!(app.world.selected().unwrap().name, "n2");
     let mut without_first = samples::healthy();
     without_first.members.remove(0);
-    update(&mut app, Message::Picture(Arc::new(without_first)));
+    update(&mut app, Message::Snapshot(Arc::new(without_first)));
     assert_eq!(app.world.selected().unwrap().name, "n2");
     letter(&mut app, 'G');
     assert_eq!(app.world.selected().unwrap().name, "n3");
@@ -177,12 +177,12 @@ fn selection_follows_the_member() {
     assert_eq!(app.screen().place(), Place::Member(samples::IDS[2]));
 }
 
-/// A frozen picture stands still, going on takes the newest; asking never stops.
+/// A paused display keeps its snapshot while polling continues, and resuming shows the latest.
 #[test]
-fn a_frozen_picture_stands_still() {
+fn paused_display_keeps_its_snapshot() {
     let mut app = app();
     assert_eq!(letter(&mut app, 'p'), []);
-    update(&mut app, Message::Picture(Arc::new(samples::healthy())));
+    update(&mut app, Message::Snapshot(Arc::new(samples::healthy())));
     assert_eq!(*app.world.cluster, samples::one_down());
     assert!(draw(&app).contains("PAUSED"));
     letter(&mut app, 'p');
@@ -190,7 +190,7 @@ fn a_frozen_picture_stands_still() {
     assert_eq!(app.world.report.findings, []);
 }
 
-/// The keys for the interval step through it and stop at the ends.
+/// The interval keys step through the intervals and stop at both ends.
 #[test]
 fn interval_steps() {
     let mut app = app();
@@ -202,7 +202,7 @@ fn interval_steps() {
     assert_eq!(letter(&mut app, '>'), []);
 }
 
-/// While text is typed, letters are letters; a paste is text and presses nothing.
+/// In a text field, characters are not key bindings, and a paste presses no keys.
 #[test]
 fn typed_text_is_text() {
     let mut app = app();
@@ -220,7 +220,7 @@ fn typed_text_is_text() {
     assert_eq!(app.screen().place(), Place::Events);
 }
 
-/// Enter in the palette runs what is written, never a guess.
+/// Enter in the palette runs exactly what was typed.
 #[test]
 fn the_palette_does_not_guess() {
     let mut app = app();
@@ -239,7 +239,7 @@ fn the_palette_does_not_guess() {
     assert!(draw(&app).contains(":events"), "the history begins with the newest line");
 }
 
-/// The keys that delete elsewhere do nothing and say where acts are.
+/// Keys that delete in other tools do nothing, and point to the action menu.
 #[test]
 fn no_key_deletes() {
     let mut app = app();
@@ -265,12 +265,12 @@ fn begins(effects: &[Effect]) -> bool {
     effects.iter().any(|effect| match effect {
         // Saving a snapshot changes no cluster and is allowed.
         Effect::Begin { plan, .. } => plan.changes_cluster(),
-        Effect::HandOver(_) => true,
+        Effect::RunExternal(_) => true,
         _ => false,
     })
 }
 
-/// In read-only mode no key, menu entry or word begins an act, whatever is pressed or typed in its plan.
+/// In read-only mode, no key, menu entry or command starts an action, whatever is typed in its plan.
 #[test]
 fn read_only_changes_nothing() {
     let confirm = |app: &mut App, how: &str| {
@@ -313,9 +313,9 @@ fn read_only_changes_nothing() {
     }
 }
 
-/// With acts allowed: Enter cancels, `y` confirms what was drawn, and the worst acts are typed.
+/// In write mode, Enter cancels, `y` confirms a displayed plan, and the riskiest actions need the cluster's name.
 #[test]
-fn acts_are_confirmed_by_tier() {
+fn confirmation_depends_on_risk() {
     let write = || {
         let mut app = app_of(samples::healthy());
         run(&mut app, "write");
@@ -342,9 +342,9 @@ fn acts_are_confirmed_by_tier() {
     assert!(begins(&press(&mut app, KeyCode::Enter)));
 }
 
-/// A terminal that has become too small for the plan confirms nothing, but Esc still leads out.
+/// A terminal too small to show the plan cannot confirm it, but Esc still works.
 #[test]
-fn what_is_out_of_sight_is_not_confirmed() {
+fn hidden_plan_cannot_be_confirmed() {
     let mut app = app_of(samples::healthy());
     run(&mut app, "write");
     run(&mut app, "defrag");
@@ -355,7 +355,7 @@ fn what_is_out_of_sight_is_not_confirmed() {
     assert!(app.overlays.is_empty());
 }
 
-/// The value of a key is written as it is stored, not as it is shown.
+/// Exporting a key writes the stored value, not the formatted one.
 #[test]
 fn a_value_is_exported_whole() {
     let mut app = app_of(samples::healthy());
@@ -375,7 +375,7 @@ fn a_value_is_exported_whole() {
     assert!(written.iter().any(is_whole), "{written:?}");
 }
 
-/// When the picture changes the plan while it is open, the confirmation is dead for a second.
+/// If a new snapshot changes an open plan, confirmation is disabled for a second.
 #[test]
 fn a_changed_plan_has_to_be_read_again() {
     let mut app = app_of(samples::healthy());
@@ -384,25 +384,25 @@ fn a_changed_plan_has_to_be_read_again() {
     draw(&app);
     let mut led = samples::healthy();
     led.members.swap(1, 2);
-    update(&mut app, Message::Picture(Arc::new(led)));
+    update(&mut app, Message::Snapshot(Arc::new(led)));
     assert!(!begins(&letter(&mut app, 'y')));
     assert!(draw(&app).contains("(changed)"));
     app.world.now += Duration::from_secs(2);
     assert!(begins(&letter(&mut app, 'y')));
 }
 
-/// `WRITE` ends half an hour after the last key.
+/// Write mode ends half an hour after the last key press.
 #[test]
-fn write_ends_by_itself() {
+fn write_mode_expires() {
     let mut app = app_of(samples::healthy());
     run(&mut app, "write");
     assert_eq!(app.world.mode, Mode::Write);
     app.world.now += Duration::from_mins(31);
-    update(&mut app, Message::Picture(Arc::new(samples::healthy())));
+    update(&mut app, Message::Snapshot(Arc::new(samples::healthy())));
     assert_eq!(app.world.mode, Mode::ReadOnly);
 }
 
-/// `q` leaves from everywhere, also over a dialog; while text is typed Ctrl-C does.
+/// `q` quits from anywhere, including dialogs. In a text field, Ctrl-C does.
 #[test]
 fn quit_from_everywhere() {
     let mut app = app();
@@ -415,17 +415,17 @@ fn quit_from_everywhere() {
     assert_eq!(update(&mut app, Message::Key(ctrl_c)), [Effect::Quit]);
 }
 
-/// What a plan says and gives away holds for whoever did not read it closely.
+/// A plan is safe even for an operator who did not read it closely.
 #[test]
 fn a_plan_misleads_nobody() {
-    // Who gets the lines of a blocked one has not seen why.
+    // The copied commands of a blocked plan are commented out.
     let mut app = app();
     run(&mut app, "defrag");
     let copied = letter(&mut app, 'c');
     let is_comment = |text: &str| text.lines().all(|line| line.starts_with('#'));
     assert!(matches!(&copied[..], [Effect::Copy(text)] if is_comment(text)), "{copied:?}");
 
-    // After a wrong name it is still there, and says that nothing was done.
+    // After a wrong name, the plan stays open and says that it was not confirmed.
     let mut app = app_of(samples::healthy());
     app.world.mode = Mode::Write;
     run(&mut app, "member-remove n2");
@@ -434,10 +434,10 @@ fn a_plan_misleads_nobody() {
     let said = app.notice.clone().unwrap_or_default();
     assert!(said.starts_with("not confirmed") && !app.overlays.is_empty(), "{said}");
 
-    // Behind a picture that stands still a member has died.
+    // A member died while the display was paused.
     let mut app = app_of(samples::healthy());
     press_action(&mut app, Action::Freeze);
-    update(&mut app, Message::Picture(Arc::new(samples::one_down())));
+    update(&mut app, Message::Snapshot(Arc::new(samples::one_down())));
     run(&mut app, "defrag");
     assert!(draw(&app).contains("BLOCKED"));
 }

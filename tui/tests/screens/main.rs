@@ -1,25 +1,25 @@
-//! Screens compared with pictures in `golden/`: each line, and beside it where its styles begin, so that a lost highlight is
-//! seen too; of larger terminals a digest of the same. `QUORATE_UPDATE_SCREENS=1 cargo test --workspace --test screens` writes
-//! the pictures anew; look at the difference before committing it.
+//! Compares screens with the files in `golden/`. These hold each line and where its styles start, so a lost highlight
+//! is caught too. Larger terminals are stored as a digest. To regenerate them, run `QUORATE_UPDATE_SCREENS=1 cargo test
+//! --workspace --test screens` and review the diff before committing.
 
+mod golden_file;
 mod keys;
 mod many_keys;
-mod golden_file;
 mod scenes;
 mod session;
 
 use std::collections::BTreeMap;
 
 use quorate_cluster::model::{ClusterSnapshot, Value, samples};
-use quorate_tui::profile_picker;
 use quorate_tui::file_config::Profile;
+use quorate_tui::profile_picker;
 use quorate_tui::style::{Colours, Look, ThemeName};
 use quorate_tui::widgets::List;
 use ratatui::style::Color;
 
-use golden_file::{Pictures, draw, draw_alone, other_looks, rows};
+use golden_file::{GoldenFile, check_other_appearances, draw, draw_alone, rows};
 use scenes::{BY_KEYS, by_events};
-use session::Story;
+use session::Session;
 
 /// The usual sizes of terminals.
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
@@ -28,27 +28,30 @@ fn look(name: ThemeName, is_utf8: bool) -> Look {
     Look::new(name, Colours::Many, is_utf8)
 }
 
-/// Every screen and dialog at the usual sizes, in every look.
+/// Every screen and dialog, at the common sizes and in every appearance.
 #[test]
 fn every_screen() {
-    let mut pictures: BTreeMap<&str, Pictures> = BTreeMap::new();
+    let mut golden: BTreeMap<&str, GoldenFile> = BTreeMap::new();
     let mut faults = Vec::new();
     for (width, height) in SIZES {
-        let by_keys = BY_KEYS
-            .map(|(name, keys)| (name, Story::of(samples::one_down(), width, height).press(keys)));
-        for (name, mut story) in by_keys.into_iter().chain(by_events(width, height)) {
-            pictures.entry(name).or_default().add(&story.app);
-            faults.extend(other_looks(&format!("{name} at {width}x{height}"), &mut |look| {
-                story.app.world.look = look.clone();
-                draw(&story.app, width, height)
-            }));
+        let by_keys = BY_KEYS.map(|(name, keys)| {
+            (name, Session::of(samples::one_down(), width, height).press(keys))
+        });
+        for (name, mut session) in by_keys.into_iter().chain(by_events(width, height)) {
+            golden.entry(name).or_default().add(&session.app);
+            faults.extend(check_other_appearances(
+                &format!("{name} at {width}x{height}"),
+                &mut |look| {
+                    session.app.world.look = look.clone();
+                    draw(&session.app, width, height)
+                },
+            ));
         }
     }
     assert!(faults.is_empty(), "{}", faults.join("\n"));
-    pictures.into_iter().for_each(|(name, pictures)| pictures.compare(name));
+    golden.into_iter().for_each(|(name, golden)| golden.compare(name));
 }
 
-/// The list of clusters, before any of them is asked.
 #[test]
 fn the_list_of_profiles() {
     let profile = |endpoints: &str, protected| Profile {
@@ -61,7 +64,7 @@ fn the_list_of_profiles() {
         ("test".to_owned(), profile("127.0.0.1:2379", false)),
     ]);
     let said = "cannot read /etc/etcd/ca.pem: No such file or directory";
-    let mut pictures = Pictures::default();
+    let mut golden = GoldenFile::default();
     for (width, height) in SIZES {
         let draw = |look: &Look| {
             draw_alone(width, height, |buffer| {
@@ -69,13 +72,13 @@ fn the_list_of_profiles() {
             })
         };
         let dark = look(ThemeName::Dark, true);
-        pictures.add_drawn(&draw(&dark), &dark.theme);
-        assert_eq!(other_looks("profiles", &mut { draw }), Vec::<String>::new());
+        golden.add_drawn(&draw(&dark), &dark.theme);
+        assert_eq!(check_other_appearances("profiles", &mut { draw }), Vec::<String>::new());
     }
-    pictures.compare("profiles");
+    golden.compare("profiles");
 }
 
-/// The opening screen in each state a cluster can be in.
+/// The overview in each cluster state.
 #[test]
 fn every_state() {
     let states = [
@@ -90,11 +93,11 @@ fn every_state() {
         ("nine_members", nine_members()),
     ];
     for (name, cluster) in states {
-        let mut pictures = Pictures::default();
+        let mut golden = GoldenFile::default();
         for (width, height) in [(80, 24), (120, 40)] {
-            pictures.add(&Story::of(cluster.clone(), width, height).app);
+            golden.add(&Session::of(cluster.clone(), width, height).app);
         }
-        pictures.compare(&format!("state_{name}"));
+        golden.compare(&format!("state_{name}"));
     }
 }
 
@@ -114,52 +117,53 @@ fn nine_members() -> ClusterSnapshot {
     cluster
 }
 
-/// Values under `/registry/secrets/` are hidden until they are asked for, and again when the screen was left.
+/// Values under `/registry/secrets/` are hidden until revealed, and hidden again after leaving the screen.
 #[test]
 fn secrets_are_hidden() {
-    let shows = |story: &Story| rows(&draw(&story.app, 120, 40)).any(|row| row.contains("forward"));
+    let shows =
+        |session: &Session| rows(&draw(&session.app, 120, 40)).any(|row| row.contains("forward"));
     let open = ":key /registry/secrets/default/token\n";
-    let story = Story::new(samples::healthy(), 120, 40).press(open);
-    assert!(!shows(&story));
-    // Neither another view nor the difference nor a copy shows them.
-    let story = story.press("v\tC");
-    assert!(!shows(&story));
-    assert!(story.copied.is_empty(), "{:?}", story.copied);
-    let story = story.press("\tx");
-    assert!(shows(&story));
-    let story = story.press("1").press(open);
-    assert!(!shows(&story));
+    let session = Session::new(samples::healthy(), 120, 40).press(open);
+    assert!(!shows(&session));
+    // Switching the format, diffing and copying do not reveal them.
+    let session = session.press("v\tC");
+    assert!(!shows(&session));
+    assert!(session.copied.is_empty(), "{:?}", session.copied);
+    let session = session.press("\tx");
+    assert!(shows(&session));
+    let session = session.press("1").press(open);
+    assert!(!shows(&session));
 }
 
-/// A finding that ends while it is read says so and stays until another is selected.
+/// A finding that is resolved while displayed says so, and stays until another is selected.
 #[test]
-fn a_finding_says_when_it_is_over() {
-    let mut story = Story::of(samples::one_down(), 120, 40).press("2");
-    story.app.world.now += std::time::Duration::from_secs(1);
-    let round = story.app.world.cluster.round + 1;
-    let at = story.app.world.now;
+fn resolved_finding_stays_visible() {
+    let mut session = Session::of(samples::one_down(), 120, 40).press("2");
+    session.app.world.now += std::time::Duration::from_secs(1);
+    let round = session.app.world.cluster.round + 1;
+    let at = session.app.world.now;
     let well = ClusterSnapshot { round, at, ..samples::healthy() };
     quorate_tui::app::update(
-        &mut story.app,
-        quorate_tui::app::Message::Picture(std::sync::Arc::new(well)),
+        &mut session.app,
+        quorate_tui::app::Message::Snapshot(std::sync::Arc::new(well)),
     );
-    let screen: Vec<String> = rows(&draw(&story.app, 120, 40)).collect();
+    let screen: Vec<String> = rows(&draw(&session.app, 120, 40)).collect();
     assert!(screen.iter().any(|row| row.contains("resolved at 03:12:08")), "{screen:#?}");
     assert!(screen[0].contains("healthy"), "{screen:#?}");
 }
 
-/// The smallest size shows all members; below it the verdict is left.
+/// The minimum size shows all members. Below it, only the cluster status is shown.
 #[test]
 fn small_terminals() {
-    let mut pictures = Pictures::default();
+    let mut golden = GoldenFile::default();
     for (width, height) in [(60, 14), (30, 6)] {
-        pictures.add(&Story::of(samples::one_down(), width, height).app);
+        golden.add(&Session::of(samples::one_down(), width, height).app);
     }
-    pictures.compare("members_small");
+    golden.compare("members_small");
 }
 
-/// All screens in all states, for what has to hold everywhere.
-fn all_stories(theme: ThemeName) -> impl Iterator<Item = Story> {
+/// All screens in all states, for properties that must hold everywhere.
+fn all_sessions(theme: ThemeName) -> impl Iterator<Item = Session> {
     let clusters = [
         ClusterSnapshot::empty(),
         samples::healthy(),
@@ -171,18 +175,18 @@ fn all_stories(theme: ThemeName) -> impl Iterator<Item = Story> {
     ];
     clusters.into_iter().flat_map(move |cluster| {
         BY_KEYS.map(|(_, keys)| {
-            let mut story = Story::new(cluster.clone(), 120, 40);
-            story.app.world.look = look(theme, true);
-            story.press(keys)
+            let mut session = Session::new(cluster.clone(), 120, 40);
+            session.app.world.look = look(theme, true);
+            session.press(keys)
         })
     })
 }
 
-/// Without colours no cell has one: under NO_COLOR crossterm would turn it into a reset of bold and dim.
+/// The plain theme uses no colour. Under NO_COLOR, crossterm would turn one into a reset of bold and dim.
 #[test]
 fn plain_theme_has_no_colour() {
-    for story in all_stories(ThemeName::Plain) {
-        for cell in draw(&story.app, 120, 40).content() {
+    for session in all_sessions(ThemeName::Plain) {
+        for cell in draw(&session.app, 120, 40).content() {
             assert_eq!((cell.fg, cell.bg), (Color::Reset, Color::Reset), "{:?}", cell.symbol());
         }
     }
@@ -191,19 +195,19 @@ fn plain_theme_has_no_colour() {
 /// No size of terminal makes any screen panic.
 #[test]
 fn any_size_is_drawn() {
-    for story in all_stories(ThemeName::Dark) {
+    for session in all_sessions(ThemeName::Dark) {
         for (width, height) in [(1, 1), (59, 13), (60, 14), (61, 15), (79, 17), (97, 25), (250, 90)]
         {
-            draw(&story.app, width, height);
+            draw(&session.app, width, height);
         }
     }
 }
 
-/// Figures that change every second do not move anything else: the columns stay where they are.
+/// Changing values do not move the columns.
 #[test]
-fn table_stands_still() {
+fn table_layout_is_stable() {
     let headings = |cluster: ClusterSnapshot| {
-        let buffer = draw(&Story::of(cluster, 80, 24).app, 80, 24);
+        let buffer = draw(&Session::of(cluster, 80, 24).app, 80, 24);
         let mut rows = rows(&buffer);
         rows.find(|row| row.contains("MEMBER")).unwrap()
     };
@@ -212,8 +216,8 @@ fn table_stands_still() {
     assert_eq!(headings(samples::healthy()), headings(changed));
 }
 
-/// The manual's pictures are the real screens: `<!-- picture: NAME WIDTHxHEIGHT KEYS -->` before a block says which.
-/// `QUORATE_UPDATE_SCREENS=1` draws them anew.
+/// The screenshots in the manual match the real screens. `<!-- picture: NAME WIDTHxHEIGHT KEYS -->` before a code block
+/// names the screen, and `QUORATE_UPDATE_SCREENS=1` regenerates them.
 #[test]
 fn the_manual_shows_the_real_screens() {
     let path = testbed::repository().join("docs/dashboard.md");
@@ -231,12 +235,13 @@ fn the_manual_shows_the_real_screens() {
         let (width, height) = size.split_once('x').expect("a size as 100x30");
         let (width, height) = (width.parse().expect("columns"), height.parse().expect("lines"));
         let keys = keys.replace("\\n", "\n").replace("\\t", "\t");
-        let story = Story::of(samples::one_down(), width, height).press(&keys);
-        let mut picture: Vec<String> = rows(&draw(&story.app, width, height)).collect();
-        // What is free on the screen is free of meaning on paper.
-        picture.dedup_by(|line, before| line.is_empty() && before.is_empty());
-        let picture = picture.join("\n");
-        drawn += &format!("{before}<!-- picture: {order} -->\n```\n{}\n```\n", picture.trim_end());
+        let session = Session::of(samples::one_down(), width, height).press(&keys);
+        let mut screenshot: Vec<String> = rows(&draw(&session.app, width, height)).collect();
+        // Collapse runs of blank lines.
+        screenshot.dedup_by(|line, before| line.is_empty() && before.is_empty());
+        let screenshot = screenshot.join("\n");
+        drawn +=
+            &format!("{before}<!-- picture: {order} -->\n```\n{}\n```\n", screenshot.trim_end());
         rest = after;
         n_pictures += 1;
     }
@@ -246,5 +251,8 @@ fn the_manual_shows_the_real_screens() {
         std::fs::write(&path, &drawn).expect("the manual is writable");
         return;
     }
-    assert!(drawn == manual, "the manual's pictures are old. Run with QUORATE_UPDATE_SCREENS=1.");
+    assert!(
+        drawn == manual,
+        "the manual's screenshots are out of date. Run with QUORATE_UPDATE_SCREENS=1."
+    );
 }

@@ -1,32 +1,32 @@
-//! 200,000 keys on the key screen: the last one is reached at once, memory stays level, and no key is passed over.
+//! With 200,000 keys, the keys screen jumps straight to the last one, uses bounded memory, and skips no key.
 
 use std::collections::{BTreeSet, VecDeque};
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use quorate_cluster::model::samples;
 use quorate_tui::app::{Effect, Message, update};
-use quorate_tui::query::{Entry, KeyRow, Question, Reply};
+use quorate_tui::query::{Entry, KeyRow, Query, Reply};
 
 use testbed::thorough;
 
 use super::golden_file::draw;
-use super::session::Story;
+use super::session::Session;
 
 const N_KEYS: usize = 200_000;
 
-/// Keys gone through from either end: several times what is kept in memory.
+/// Keys to page through from each end: several times what is kept in memory.
 fn length() -> usize {
     thorough(5_000, 10_000)
 }
 
-/// Keys of one answer, as the worker gives them.
+/// Keys per reply, as in the real worker.
 const PAGE: usize = 200;
 
 fn name(number: usize) -> Vec<u8> {
     format!("/many/k{number:06}").into_bytes()
 }
 
-/// The first key that is not smaller.
+/// The index of the first key at or after `key`.
 fn number_of(key: &[u8]) -> usize {
     if key.is_empty() || key <= b"/many/".as_slice() {
         return 0;
@@ -37,10 +37,10 @@ fn number_of(key: &[u8]) -> usize {
     if name(number).as_slice() < key { number + 1 } else { number }
 }
 
-/// Answers as a cluster with these keys does.
-fn answer(question: &Question) -> Vec<Entry> {
-    let Question::Folder { prefix, from, to, is_from_end } = question else {
-        panic!("nobody asks {question:?}")
+/// Replies as a cluster with these keys would.
+fn answer(question: &Query) -> Vec<Entry> {
+    let Query::Folder { prefix, from, to, is_from_end } = question else {
+        panic!("unexpected query {question:?}")
     };
     if prefix.is_empty() {
         return vec![Entry::Folder { prefix: b"/many/".to_vec(), n_keys: N_KEYS as u64 }];
@@ -68,10 +68,10 @@ fn answer(question: &Question) -> Vec<Entry> {
     (first..middle).map(key).chain(gap).collect()
 }
 
-fn press(story: &mut Story, code: KeyCode) {
+fn press(session: &mut Session, code: KeyCode) {
     let mut waiting = VecDeque::from([Message::Key(KeyEvent::new(code, KeyModifiers::NONE))]);
     while let Some(message) = waiting.pop_front() {
-        for effect in update(&mut story.app, message) {
+        for effect in update(&mut session.app, message) {
             if let Effect::Ask { ticket, question, .. } = effect {
                 let reply = Ok(Reply::Folder(answer(&question)));
                 waiting.push_back(Message::Answer { ticket, reply });
@@ -81,9 +81,9 @@ fn press(story: &mut Story, code: KeyCode) {
 }
 
 /// The keys that the screen shows.
-fn in_sight(story: &Story) -> Vec<usize> {
-    let (width, height) = story.app.world.size;
-    let buffer = draw(&story.app, width, height);
+fn visible(session: &Session) -> Vec<usize> {
+    let (width, height) = session.app.world.size;
+    let buffer = draw(&session.app, width, height);
     let rows = super::golden_file::rows(&buffer);
     let number = |row: String| {
         let word = row.split_whitespace().find(|word| word.len() == 7 && word.starts_with('k'))?;
@@ -93,31 +93,31 @@ fn in_sight(story: &Story) -> Vec<usize> {
 }
 
 #[test]
-fn memory_stays_level() {
-    // A high terminal: the same way in fewer pages.
-    let mut story = Story::new(samples::healthy(), 80, 600);
-    press(&mut story, KeyCode::Char('4'));
-    press(&mut story, KeyCode::Enter);
+fn memory_stays_bounded() {
+    // A tall terminal needs fewer pages.
+    let mut session = Session::new(samples::healthy(), 80, 600);
+    press(&mut session, KeyCode::Char('4'));
+    press(&mut session, KeyCode::Enter);
     let mut most = 0;
     let ways = [
         (KeyCode::End, KeyCode::PageUp, N_KEYS - length()..N_KEYS),
         (KeyCode::Home, KeyCode::PageDown, 0..length()),
     ];
     for (end, page, way) in ways {
-        press(&mut story, end);
-        let mut seen: BTreeSet<usize> = in_sight(&story).into_iter().collect();
+        press(&mut session, end);
+        let mut seen: BTreeSet<usize> = visible(&session).into_iter().collect();
         let nearest = if page == KeyCode::PageUp { N_KEYS - 1 } else { 0 };
         assert!(seen.contains(&nearest), "{end:?} does not lead to key {nearest}");
         let mut n_pages = 0;
         while !(seen.contains(&way.start) && seen.contains(&(way.end - 1))) {
-            press(&mut story, page);
-            seen.extend(in_sight(&story));
-            most = most.max(story.app.screen().listing(&story.app.world).rows.len());
+            press(&mut session, page);
+            seen.extend(visible(&session));
+            most = most.max(session.app.screen().listing(&session.app.world).rows.len());
             n_pages += 1;
             assert!(n_pages < 2 * length() / PAGE, "{page:?} does not arrive: {} seen", seen.len());
         }
         let missed = way.filter(|number| !seen.contains(number)).count();
-        assert_eq!(missed, 0, "{page:?} passes keys over");
+        assert_eq!(missed, 0, "{page:?} skips keys");
     }
     assert!((1_000..6_000).contains(&most), "{most} rows in memory");
 }

@@ -1,13 +1,13 @@
-//! Every screen, dialog and line that can be seen, each reached by the keys that lead there and by what the outside tells.
+//! Every screen and dialog, each reached by the key presses and external events that lead to it.
 
 use quorate_cluster::model::samples;
 use quorate_cluster::plan::Progress;
-use quorate_tui::actions::{BrokenOff, Entry, Head};
+use quorate_tui::actions::{Entry, Head, Interrupted};
 use quorate_tui::app::{Message, Playing};
 
-use super::session::Story;
+use super::session::Session;
 
-/// Reached by keys alone, from the opening screen of a cluster with a dead member.
+/// Scenes reached by keys alone, from the overview of a cluster with a dead member.
 pub const BY_KEYS: [(&str, &str); 37] = [
     ("members", ""),
     ("member", "G\n"),
@@ -48,45 +48,45 @@ pub const BY_KEYS: [(&str, &str); 37] = [
     ("paused", "p"),
 ];
 
-/// What needs more than keys.
-pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Story)> {
-    let healthy = || Story::of(samples::healthy(), width, height).press(":write\n");
+/// Scenes that also need external events.
+pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
+    let healthy = || Session::of(samples::healthy(), width, height).press(":write\n");
     let defragmenting = || {
-        let story = healthy().press(":defrag\n").see_and_press("y");
+        let session = healthy().press(":defrag\n").see_and_press("y");
         let done = |step, text: &str| Progress::Done { step, text: text.into(), revision: None };
-        story.act(&[
+        session.act(&[
             Progress::Begun { step: 0 },
             done(0, "defragmented"),
             Progress::Begun { step: 1 },
         ])
     };
     let put = || {
-        let story = healthy().press(":put /config/limit 200\n").see_and_press("y");
+        let session = healthy().press(":put /config/limit 200\n").see_and_press("y");
         let text = "written at revision 1204332".to_owned();
         let done = Progress::Done { step: 0, text, revision: Some(1_204_332) };
-        story.act(&[Progress::Begun { step: 0 }, done, Progress::Ended])
+        session.act(&[Progress::Begun { step: 0 }, done, Progress::Ended])
     };
     let replacing = || {
-        let story = Story::of(samples::one_down(), width, height).press(":write\n");
-        let story = story.press(":member-replace n3 n4 http://10.0.0.4:2380\n");
+        let session = Session::of(samples::one_down(), width, height).press(":write\n");
+        let session = session.press(":member-replace n3 n4 http://10.0.0.4:2380\n");
         let done = |step, text: &str| Progress::Done { step, text: text.into(), revision: None };
         let text = "start it with an empty data directory".to_owned();
-        story.see_and_press("prod-eu\n").act(&[
+        session.see_and_press("prod-eu\n").act(&[
             done(0, "removed"),
             done(1, "added as 3c1f6a2b"),
             Progress::Waits { step: 2, text },
         ])
     };
     let stopped = Progress::Stopped { step: 1, reason: "no response within 5.0 s".into() };
-    let mut protected = Story::of(samples::healthy(), width, height);
+    let mut protected = Session::of(samples::healthy(), width, height);
     protected.app.world.settings.is_protected = true;
-    let mut broken_off = Story::new(samples::healthy(), width, height);
-    broken_off.app.world.broken_off = vec![left_behind()];
-    let mut replay = Story::of(samples::one_down(), width, height);
+    let mut interrupted = Session::new(samples::healthy(), width, height);
+    interrupted.app.world.interrupted = vec![interrupted_action()];
+    let mut replay = Session::of(samples::one_down(), width, height);
     let end = samples::moment();
     let span = (end - std::time::Duration::from_mins(30), end + std::time::Duration::from_mins(5));
     replay.app.world.playing = Some(Playing { span, is_running: true, speed: 4 });
-    let mut note = Story::of(samples::healthy(), width, height);
+    let mut note = Session::of(samples::healthy(), width, height);
     note.app.world.note = Some("In 5 seconds the leader gets a kill -9. Look at STATE.".into());
     vec![
         ("running", defragmenting()),
@@ -96,19 +96,22 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Story)> {
         ("done", put()),
         ("put_back", put().press("a")),
         ("protected", protected.press(":write\nprod")),
-        ("broken_off", broken_off.hear(Message::Picture(samples::healthy().into())).press("2\n")),
+        (
+            "broken_off",
+            interrupted.on_reply(Message::Snapshot(samples::healthy().into())).press("2\n"),
+        ),
         ("replay", replay),
         ("note", note),
     ]
 }
 
-/// An act of yesterday that never ended.
-fn left_behind() -> BrokenOff {
+/// An interrupted action from an earlier session.
+fn interrupted_action() -> Interrupted {
     let step = |name: &str| {
         (format!("defragment {name}"), format!("etcdctl --endpoints=http://{name}:2379 defrag"))
     };
     let entry = |step, state: &str| Entry { step, state: state.into() };
-    BrokenOff {
+    Interrupted {
         path: "1773458527118-4711.jsonl".into(),
         head: Head {
             title: "defragment 3 members, one at a time".into(),

@@ -1,4 +1,4 @@
-//! A session on recorded data: keys lead through the screens, and every question is answered from here.
+//! A simulated session on canned data: tests press keys, and queries are answered from this file.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -9,24 +9,22 @@ use quorate_cluster::model::{ClusterSnapshot, samples};
 use quorate_cluster::plan::Progress;
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
 use quorate_tui::query::{
-    Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, News, Question,
-    Reply, Role, Share, User,
+    Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Query, Reply,
+    Role, Share, User, WatchUpdate,
 };
 use quorate_tui::style::{Colours, Look, ThemeName};
 use quorate_tui::workers::BackupSource;
 
-/// The session.
-pub struct Story {
+pub struct Session {
     pub app: App,
-    /// What was copied.
     pub copied: Vec<String>,
 }
 
-/// Rounds before the picture that is shown, so that charts have a past.
+/// Rounds before the displayed snapshot, so that the charts have history.
 const ROUNDS: u64 = 90;
 
-impl Story {
-    /// A session that has watched a healthy cluster for a while, then this one.
+impl Session {
+    /// A session that saw a healthy cluster for a while, and then `cluster`.
     pub fn of(cluster: ClusterSnapshot, width: u16, height: u16) -> Self {
         Self::after(ROUNDS, cluster, width, height)
     }
@@ -53,19 +51,22 @@ impl Story {
             for round in 1..=rounds {
                 app.world.now += Duration::from_secs(1);
                 let at = app.world.now;
-                let picture = ClusterSnapshot { at, ..past(round) };
-                update(&mut app, Message::Picture(Arc::new(picture)));
+                let snapshot = ClusterSnapshot { at, ..past(round) };
+                update(&mut app, Message::Snapshot(Arc::new(snapshot)));
             }
         }
         app.world.now = end;
         let taken = end - Duration::from_mins(42);
         update(&mut app, Message::Backup(Ok(Some(taken))));
         let round = if cluster.round > 0 { rounds + 1 } else { 0 };
-        update(&mut app, Message::Picture(Arc::new(ClusterSnapshot { round, at: end, ..cluster })));
+        update(
+            &mut app,
+            Message::Snapshot(Arc::new(ClusterSnapshot { round, at: end, ..cluster })),
+        );
         Self { app, copied: Vec::new() }
     }
 
-    /// Presses keys; a line end is Enter. Questions are answered at once.
+    /// Presses keys, with a newline as Enter. Queries are answered immediately.
     pub fn press(mut self, keys: &str) -> Self {
         for key in keys.chars() {
             let code = match key {
@@ -78,24 +79,24 @@ impl Story {
         self
     }
 
-    /// Something happens outside.
-    pub fn hear(mut self, message: Message) -> Self {
+    /// Delivers an external message.
+    pub fn on_reply(mut self, message: Message) -> Self {
         self.send(message);
         self
     }
 
-    /// The act that was begun last goes on.
+    /// Reports progress for the latest action.
     pub fn act(mut self, progress: &[Progress]) -> Self {
-        let id = self.app.world.jobs.last().expect("an act was begun").id;
+        let id = self.app.world.jobs.last().expect("an action was started").id;
         for progress in progress {
             self.send(Message::Act { id, progress: progress.clone() });
         }
-        // What is said about it is gone with the next key.
+        // Clear the message, as the next key press would.
         self.app.notice = None;
         self
     }
 
-    /// Draws it, as happens between two keys, and presses more.
+    /// Draws the screen, as the real loop does between keys, and presses more keys.
     pub fn see_and_press(self, keys: &str) -> Self {
         let (width, height) = self.app.world.size;
         super::golden_file::draw(&self.app, width, height);
@@ -119,7 +120,7 @@ impl Story {
     }
 }
 
-/// A healthy round with figures that move a little.
+/// A healthy snapshot with slightly varying values.
 fn past(round: u64) -> ClusterSnapshot {
     let mut cluster = ClusterSnapshot { round, ..samples::healthy() };
     let wave = (round * 37 % 23) as f64 / 23.0;
@@ -143,44 +144,44 @@ fn key(name: &[u8], mod_revision: i64) -> Entry {
     Entry::Key(KeyRow { key: name.into(), version: 3, mod_revision, lease: 0 })
 }
 
-fn answer(question: &Question) -> Vec<Reply> {
+fn answer(question: &Query) -> Vec<Reply> {
     match question {
-        Question::Folder { prefix, .. } if prefix.is_empty() => vec![Reply::Folder(vec![
+        Query::Folder { prefix, .. } if prefix.is_empty() => vec![Reply::Folder(vec![
             key(b"\x00binary\xff", 7),
             folder("/registry/", 167_310),
             key("/größe".as_bytes(), 1_204_001),
             key(b"compact_rev_key", 1_204_331),
         ])],
-        Question::Folder { prefix, .. } => vec![Reply::Folder(branch(prefix))],
-        Question::Value { key, revision: 0 } if key == b"/gone" => {
+        Query::Folder { prefix, .. } => vec![Reply::Folder(branch(prefix))],
+        Query::Value { key, revision: 0 } if key == b"/gone" => {
             vec![Reply::Value(Found::Nothing)]
         }
-        Question::Value { key, .. } if key == b"/gone" => {
+        Query::Value { key, .. } if key == b"/gone" => {
             vec![Reply::Value(value(key, 1_204_000))]
         }
-        Question::Value { key, .. } if key == b"/nowhere" => vec![Reply::Value(Found::Nothing)],
-        Question::Deleted { key } => vec![Reply::Deleted(match value(key, 1_204_000) {
+        Query::Value { key, .. } if key == b"/nowhere" => vec![Reply::Value(Found::Nothing)],
+        Query::Deleted { key } => vec![Reply::Deleted(match value(key, 1_204_000) {
             Found::Value(value) if key == b"/gone" => {
                 Some(Deleted { value, at: 1_203_007, is_last: true })
             }
             _ => None,
         })],
-        Question::Value { key, revision } => vec![Reply::Value(value(key, *revision))],
-        Question::Space { .. } => vec![Reply::Space(vec![
+        Query::Value { key, revision } => vec![Reply::Value(value(key, *revision))],
+        Query::Space { .. } => vec![Reply::Space(vec![
             share("/registry/pods/", 31_112, 310 << 20),
             share("/registry/secrets/", 9_130, 240 << 20),
             share("/registry/events/", 74_870, 150 << 20),
             share("/registry/leases/", 812, 1_230_000),
         ])],
-        Question::Watch { .. } => vec![Reply::Watch(News::Begun), Reply::Watch(changes())],
-        Question::Count { .. } => vec![Reply::Count { n_keys: 3, revision: 1_204_331 }],
-        Question::Lease { .. } => vec![Reply::Lease { n_keys: 2 }],
-        Question::Leases => vec![Reply::Leases(leases())],
-        Question::Auth => vec![Reply::Auth(auth())],
+        Query::Watch { .. } => vec![Reply::Watch(WatchUpdate::Begun), Reply::Watch(changes())],
+        Query::Count { .. } => vec![Reply::Count { n_keys: 3, revision: 1_204_331 }],
+        Query::Lease { .. } => vec![Reply::Lease { n_keys: 2 }],
+        Query::Leases => vec![Reply::Leases(leases())],
+        Query::Auth => vec![Reply::Auth(auth())],
     }
 }
 
-/// What Kubernetes keeps, down to a few keys.
+/// A small Kubernetes key tree.
 fn branch(prefix: &[u8]) -> Vec<Entry> {
     match prefix {
         b"/registry/" => vec![
@@ -207,7 +208,7 @@ fn share(prefix: &str, n_keys: u64, bytes: u64) -> Share {
     Share { prefix: prefix.into(), n_keys, bytes, n_sampled: 20 }
 }
 
-/// Two versions of a text; before them history is compacted.
+/// Two versions of a text value. Older history is compacted.
 fn value(key: &[u8], revision: i64) -> Found {
     let (mod_revision, version, text) = match revision {
         0 => (
@@ -230,7 +231,7 @@ fn value(key: &[u8], revision: i64) -> Found {
     })
 }
 
-fn changes() -> News {
+fn changes() -> WatchUpdate {
     let change = |revision, key: &str, is_delete, version| Change {
         revision,
         key: key.into(),
@@ -238,7 +239,7 @@ fn changes() -> News {
         size: 512,
         version,
     };
-    News::Changes(vec![
+    WatchUpdate::Changes(vec![
         change(1_204_332, "/registry/pods/default/web-7c9d-x2k4p", true, 0),
         change(1_204_333, "/registry/events/default/web-7c9d.18a3f0c2b1", false, 1),
         change(1_204_334, "/registry/leases/kube-system/kube-scheduler", false, 1_204),

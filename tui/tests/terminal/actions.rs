@@ -1,4 +1,4 @@
-//! Acts from the palette in a real terminal, on Quorate and on real etcd of three releases: each ends with a cluster that works.
+//! Runs palette actions in a real terminal, on Quorate and three etcd releases. Each must leave a working cluster.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use crate::cluster::{Cluster, Setup, free_port};
 use crate::tmux::Terminal;
 use crate::{quorate_server, start_in};
 
-/// The servers that the dashboard serves.
+/// The servers that the dashboard supports.
 pub fn servers() -> Vec<PathBuf> {
     let all = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4];
     let etcd = thorough(&all[..1], &all);
@@ -36,10 +36,10 @@ pub fn quit(terminal: &Terminal) {
     terminal.wait_for("ended-with=0");
 }
 
-/// Types the name that a plan asks for.
+/// Types the cluster name that a plan asks for.
 pub fn type_the_name(terminal: &Terminal) {
     let screen = terminal.wait_for(" to confirm: ");
-    let (before, _) = screen.split_once(" to confirm: ").expect("just seen");
+    let (before, _) = screen.split_once(" to confirm: ").expect("present in the previous match");
     let name = before.rsplit(' ').next().unwrap_or_default().to_owned();
     terminal.type_line(&name);
 }
@@ -57,13 +57,13 @@ async fn put(
     client.kv().put(request).await.map(drop)
 }
 
-/// A member dies, and a new one takes its place: removed, added, started by hand when the dashboard says so, promoted.
+/// A dead member is removed, and its replacement is added, started when the dashboard asks, and promoted.
 #[test]
 fn a_dead_member_is_replaced() {
     for server in servers() {
         let setup = Setup { server: server.clone(), n_members: 3, flags: vec![] };
         let mut cluster = Cluster::start_as(setup);
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("3 of 3 alive");
         cluster.kill(2);
@@ -74,7 +74,8 @@ fn a_dead_member_is_replaced() {
         terminal.wait_for("needs you");
         terminal.press("c");
         let line = terminal.copied("--initial-cluster=");
-        let (_, initial) = line.split_once("--initial-cluster=").expect("just seen");
+        let (_, initial) =
+            line.split_once("--initial-cluster=").expect("present in the previous match");
         let initial = initial.split([' ', '\'']).next().unwrap_or_default().to_owned();
         cluster.join(&server, "n4", &peer, &initial);
         terminal.wait_for("5 of 5 steps");
@@ -84,14 +85,14 @@ fn a_dead_member_is_replaced() {
     }
 }
 
-/// The quota is full, mostly with history: the plan gives the space back, ends the alarm and proves that writes work.
+/// With the quota mostly filled by history, the plan reclaims the space, disarms the alarm and verifies writes.
 #[test]
 fn writes_are_allowed_again() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for server in servers() {
         let mut flags = vec!["--quota-backend-bytes=16777216".to_owned()];
         if server == quorate_server() {
-            // It would end the alarm by itself.
+            // Otherwise Quorate would disarm the alarm by itself.
             flags.push("--nospace-disarm-after=0s".into());
         }
         let cluster = Cluster::start_as(Setup { server, n_members: 3, flags });
@@ -107,7 +108,7 @@ fn writes_are_allowed_again() {
             false
         });
         assert!(is_full, "the quota is never full");
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("NOSPACE");
         terminal.type_line(":disarm");
@@ -119,7 +120,7 @@ fn writes_are_allowed_again() {
     }
 }
 
-/// All members are defragmented, one after the other, while somebody writes: no write fails.
+/// No write fails during a rolling defragmentation.
 #[test]
 fn defragmentation_fails_no_write() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
@@ -139,7 +140,7 @@ fn defragmentation_fails_no_write() {
                 Ok::<_, quorate_client::ClientError>(())
             })
         };
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("3 of 3 alive");
         terminal.type_line(":defrag");

@@ -1,4 +1,4 @@
-//! The real backup agent gets the terminal from the dashboard and gives it back: for a backup, and for its recovery wizard.
+//! The dashboard runs the real backup agent in its terminal, for a backup and for the recovery wizard.
 
 use std::path::Path;
 
@@ -6,10 +6,10 @@ use crate::cluster::Cluster;
 use crate::tmux::Terminal;
 use crate::{program_beside, start_in};
 
-/// A profile whose backups go into a folder of the test.
+/// Writes a profile that backs up into the test's directory.
 fn write_profile(home: &Path, endpoint: &str, agent: &Path) {
     let folder = home.join(".config/quorate");
-    std::fs::create_dir_all(&folder).expect("a folder");
+    std::fs::create_dir_all(&folder).expect("a directory");
     let (agent, home) = (agent.display(), home.display());
     let profile = format!(
         "profiles:\n  trial:\n    endpoints: {endpoint}\n    backup: [\"{agent}\", backup, now, \
@@ -18,13 +18,13 @@ fn write_profile(home: &Path, endpoint: &str, agent: &Path) {
     std::fs::write(folder.join("dashboard.yaml"), profile).expect("a profile");
 }
 
-/// The age of the last backup is on the opening screen. A backup is taken; the wizard is opened, knows the backup, and is left
-/// by Ctrl-C; each time the dashboard is back as it was, and at the end the terminal is clean.
+/// The overview shows the age of the last backup. A backup is taken, then the wizard is opened, finds the backup and is
+/// aborted with Ctrl-C. The dashboard returns unchanged each time, and restores the terminal on exit.
 #[test]
 fn the_agent_gets_the_terminal_and_gives_it_back() {
     let agent = program_beside("quorate-backup-agent");
     let cluster = Cluster::start(1);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     write_profile(home.path(), &cluster.endpoint(0), &agent);
     let terminal = Terminal::open(120, 40);
     let settings = terminal.line_settings();
@@ -39,7 +39,7 @@ fn the_agent_gets_the_terminal_and_gives_it_back() {
     terminal.wait_until("the age of the backup", |screen| {
         screen.contains("1 of 1 alive") && screen.contains("s old")
     });
-    // Something to be found again afterwards.
+    // Switch screens, to check later that the dashboard returns to the same one.
     terminal.press("9");
     terminal.wait_for("trial › events");
     terminal.type_line(":recover --work-dir recovery");
@@ -54,7 +54,7 @@ fn the_agent_gets_the_terminal_and_gives_it_back() {
     terminal.press("Enter");
     let screen = terminal.wait_for("trial › events");
     assert!(screen.contains("WRITE") && screen.contains("1 of 1 alive"), "{screen}");
-    // Keys are read by nobody else, and figures go on.
+    // No other process is reading the keys, and the data still updates.
     terminal.press("?");
     terminal.wait_for("help: events");
     terminal.press("Escape");
@@ -63,5 +63,5 @@ fn the_agent_gets_the_terminal_and_gives_it_back() {
     terminal.press("q");
     terminal.wait_for("ended-with=0");
     terminal.assert_clean(&settings);
-    assert!(!home.path().join("recovery").exists(), "the wizard has begun something");
+    assert!(!home.path().join("recovery").exists(), "the wizard left a work directory");
 }

@@ -1,4 +1,4 @@
-//! The way out of CORRUPT, taken from the screen of the alarms to its end, on real etcd.
+//! A complete CORRUPT recovery from the alarms screen, on real etcd.
 
 use std::path::Path;
 
@@ -9,7 +9,7 @@ use crate::cluster::{Cluster, Setup};
 
 const SOUND: &str = "a-sound-value-that-is-nowhere-else";
 
-/// Changes the value in the file of a stopped member, and nothing else.
+/// Changes only the marked value in a stopped member's database file.
 fn damage(member: &Path) {
     let file = member.join("member/snap/db");
     let mut bytes = std::fs::read(&file).expect("the database");
@@ -21,10 +21,10 @@ fn damage(member: &Path) {
     std::fs::write(&file, bytes).expect("the database");
 }
 
-/// A member that holds other data is shown, proved to be the odd one, replaced by an empty one of the same name, and the alarm
-/// ends when all agree.
+/// The corrupt member is shown, identified by its hash, and replaced by an empty one with the same name. The alarm is
+/// disarmed once all hashes agree.
 #[test]
-fn the_recipe_for_corrupt_data() {
+fn corrupt_alarm_recovery() {
     let server = reference(Version::V3_7_4, "etcd");
     let flags = vec!["--corrupt-check-time=1s".to_owned()];
     let mut cluster = Cluster::start_as(Setup { server: server.clone(), n_members: 3, flags });
@@ -37,7 +37,7 @@ fn the_recipe_for_corrupt_data() {
     cluster.stop(2);
     damage(&cluster.folder().join("n3"));
     cluster.restart(2);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());
     terminal.wait_for("CORRUPT");
     terminal.press("8");
@@ -53,7 +53,7 @@ fn the_recipe_for_corrupt_data() {
         value.split([' ', '\'']).next().unwrap_or_default().to_owned()
     };
     let (initial, peer) = (value("--initial-cluster="), value("--initial-advertise-peer-urls="));
-    // etcd ends a member that was removed by itself; its data are of no more use.
+    // A removed etcd member exits by itself, and its data is no longer usable.
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.folder().join("n3")).expect("the old data");
     cluster.join(&server, "n3", &peer, &initial);
@@ -62,6 +62,6 @@ fn the_recipe_for_corrupt_data() {
     terminal.wait_for("no active alarms");
     let mut command = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"));
     let command = command.args(["--endpoints", &cluster.endpoint(0), "put", "after", "works"]);
-    assert!(command.output().expect("etcdctl runs").status.success(), "writes are refused");
+    assert!(command.output().expect("etcdctl runs").status.success(), "writes are still rejected");
     quit(&terminal);
 }

@@ -1,4 +1,4 @@
-//! What the dashboard costs while nobody touches it, with the members and the interval of an ordinary day.
+//! The CPU and memory use of an idle dashboard, with a typical cluster and polling interval.
 
 use std::time::{Duration, Instant};
 
@@ -7,20 +7,20 @@ use testbed::Usage;
 use crate::cluster::Cluster;
 use crate::tmux::Terminal;
 
-/// Long enough for several rounds, short enough for every run of the tests.
+/// Long enough for several rounds, and short enough for every test run.
 const WINDOW: Duration = Duration::from_secs(20);
 
-/// The goals are for the `dist` build. Without optimisation the program needs many times as much, so only a loop that never rests,
-/// or memory that grows with every round, is found then.
+/// The targets apply to the `dist` build. A debug build needs many times more, so there the test only catches a busy
+/// loop or a memory leak.
 const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 
 const MEMORY_MAX: u64 = if IS_OPTIMISED { 30 << 20 } else { 40 << 20 };
 
-/// The share of a core.
+/// As a fraction of one core.
 const CPU_MAX: f64 = if IS_OPTIMISED { 0.01 } else { 0.3 };
 
 #[test]
-fn little_is_used_at_rest() {
+fn idle_cpu_and_memory_are_low() {
     let cluster = Cluster::start(7);
     let terminal = Terminal::open(200, 60);
     let program = env!("CARGO_BIN_EXE_quorate-tui");
@@ -32,7 +32,7 @@ fn little_is_used_at_rest() {
     let after = Usage::of(pid).expect("it runs");
     let share = (after - before).as_secs_f64() / start.elapsed().as_secs_f64();
     let memory = after.peak_rss_bytes;
-    println!("at rest: {:.2} % of a core, {} KiB at most", share * 100.0, memory >> 10);
+    println!("idle: {:.2} % of a core, {} KiB at most", share * 100.0, memory >> 10);
     assert!(share < CPU_MAX, "{:.2} % of a core", share * 100.0);
     assert!(memory < MEMORY_MAX, "{} KiB", memory >> 10);
     terminal.press("q");

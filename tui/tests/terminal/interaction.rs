@@ -1,4 +1,4 @@
-//! Ways of working in a real terminal: the mouse, the list of clusters, a login by password.
+//! Tests the mouse, the profile picker and password login in a real terminal.
 
 use testbed::{Version, reference};
 
@@ -6,16 +6,16 @@ use crate::cluster::Cluster;
 use crate::start_in;
 use crate::tmux::Terminal;
 
-/// The mouse is the terminal's until `m` gives it to the dashboard: then a click selects and a second one opens, and `m` gives it back.
+/// Mouse capture is off until `m` enables it. One click then selects a row, a second opens it, and `m` disables it.
 #[test]
 fn the_mouse_is_taken_and_given_back() {
     let cluster = Cluster::start(3);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = Terminal::open(120, 40);
     let settings = terminal.line_settings();
     start_in(&terminal, home.path(), &format!("--endpoints {}", cluster.endpoints().join(",")));
     let screen = terminal.wait_for("3 of 3 alive");
-    assert!(!terminal.has_mouse(), "it is taken at the start");
+    assert!(!terminal.has_mouse(), "the mouse is captured at startup");
     let line = screen.lines().position(|line| line.contains("● n3 ")).expect("the row of n3");
     terminal.press("m");
     terminal.wait_for("mouse on: click to select rows");
@@ -30,7 +30,7 @@ fn the_mouse_is_taken_and_given_back() {
     terminal.press("m");
     terminal.wait_for("mouse off: the terminal selects text again");
     assert!(!terminal.has_mouse());
-    // Whoever leaves with the mouse in hand gets it back as well.
+    // Quitting also releases the mouse.
     terminal.press("m");
     terminal.wait_for("mouse on: click to select rows");
     terminal.press("q");
@@ -38,13 +38,13 @@ fn the_mouse_is_taken_and_given_back() {
     terminal.assert_clean(&settings);
 }
 
-/// Without endpoints the clusters of the file are listed; one that cannot be used says why, Esc leads back to the list.
+/// Without endpoints, the profiles are listed. An unusable one shows its error, and Esc returns to the list.
 #[test]
 fn a_cluster_is_chosen() {
     let cluster = Cluster::start(1);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let folder = home.path().join(".config/quorate");
-    std::fs::create_dir_all(&folder).expect("a folder");
+    std::fs::create_dir_all(&folder).expect("a directory");
     let endpoint = cluster.endpoint(0);
     let profiles = format!(
         "profiles:\n  broken:\n    endpoints: https://{endpoint}\n    cacert: /nowhere/ca.pem\n  \
@@ -66,12 +66,12 @@ fn a_cluster_is_chosen() {
     terminal.wait_for("type works to confirm");
     terminal.type_line("works");
     terminal.wait_for("WRITE");
-    // Another cluster ends it. One Esc may be one too many.
+    // Leaving the cluster ends write mode. It takes a second Esc, in case the first was accidental.
     terminal.press("Escape");
     terminal.wait_for("press Esc again");
     terminal.press("Escape");
     terminal.wait_for("ENDPOINTS");
-    // What is typed for the cluster that was left is no key here.
+    // A command meant for the previous cluster is not treated as key bindings.
     terminal.type_line(":put /app/q x");
     terminal.wait_for("ENDPOINTS");
     terminal.press("j");
@@ -83,12 +83,12 @@ fn a_cluster_is_chosen() {
     terminal.assert_clean(&settings);
 }
 
-/// With authentication on the dashboard says what is missing. The password is typed in a field that shows dots; a wrong one is
-/// refused, the right one opens the keys.
+/// With authentication enabled, the dashboard says that credentials are needed. The password is masked, a wrong one is
+/// rejected, and the right one gives access to the keys.
 #[test]
 fn a_login_by_password() {
     let cluster = Cluster::start(1);
-    let (endpoint, home) = (cluster.endpoint(0), tempfile::tempdir().expect("a folder"));
+    let (endpoint, home) = (cluster.endpoint(0), tempfile::tempdir().expect("a directory"));
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     for line in
         ["put /a/secret-key x", "user add root:s3cr3t", "user grant-role root root", "auth enable"]
@@ -115,7 +115,7 @@ fn a_login_by_password() {
     terminal.type_line(":keys /a/");
     let screen = terminal.wait_for("secret-key");
     assert!(!screen.contains("s3cr3t"), "{screen}");
-    // The history of the palette knows the user, not the password.
+    // The palette history has the user name but not the password.
     terminal.press(":");
     terminal.press("Up");
     terminal.wait_for(":keys /a/");

@@ -1,4 +1,4 @@
-//! Changes of keys from the dashboard, and the way back from them; an act that was broken off is told at the next start.
+//! Tests changing keys and undoing changes from the dashboard, watches, and the report of an interrupted action.
 
 use std::net::TcpListener;
 
@@ -10,14 +10,14 @@ use crate::cluster::{Cluster, Setup};
 use crate::tmux::Terminal;
 use crate::{quorate_server, start_in};
 
-/// Runs `etcdctl` and gives what it prints.
+/// Runs `etcdctl` and returns its output.
 fn etcdctl(endpoint: &str, words: &[&str]) -> String {
     let mut command = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"));
     let output = command.args(["--endpoints", endpoint]).args(words).output();
     String::from_utf8(output.expect("etcdctl runs").stdout).expect("text")
 }
 
-/// Types a command whose plan takes a `y`, and makes it.
+/// Types a command and confirms its plan with `y`.
 fn make(terminal: &Terminal, line: &str) {
     terminal.type_line(line);
     terminal.wait_for("y confirm");
@@ -25,16 +25,15 @@ fn make(terminal: &Terminal, line: &str) {
     terminal.wait_for("undo this change");
 }
 
-/// What a put or a deletion replaced is put back from the window that says that it is done, by a plan like any other, and only if
-/// nobody has written since.
+/// A put or delete can be undone from its result dialog, through a normal plan, unless the key has changed since.
 #[test]
-fn a_value_is_put_back() {
+fn key_change_is_undone() {
     for server in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let endpoint = cluster.endpoint(0);
         let read = || etcdctl(&endpoint, &["get", "--print-value-only", "/limit"]);
         etcdctl(&endpoint, &["put", "/limit", "100"]);
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("1 of 1 alive");
         make(&terminal, ":put /limit 200");
@@ -48,7 +47,7 @@ fn a_value_is_put_back() {
         make(&terminal, ":del /limit");
         assert_eq!(read(), "");
         terminal.press("Escape");
-        // The word does the same after the window was closed.
+        // The command also works after the dialog is closed.
         terminal.type_line(":put-back");
         terminal.wait_for("Plan: create /limit, 3 bytes");
         terminal.press("y");
@@ -66,9 +65,9 @@ fn a_value_is_put_back() {
     }
 }
 
-/// What somebody else has deleted or overwritten comes back: the key's screen finds what it held, and its menu writes that again.
+/// A key that another client deleted or overwrote can be found on the key screen and restored from its menu.
 #[test]
-fn what_others_have_done_is_put_back() {
+fn other_clients_changes_are_restored() {
     for server in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let endpoint = cluster.endpoint(0);
@@ -79,7 +78,7 @@ fn what_others_have_done_is_put_back() {
         fill();
         etcdctl(&endpoint, &["del", "/host"]);
         fill();
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("1 of 1 alive");
         terminal.type_line(":key /host");
@@ -107,11 +106,11 @@ fn what_others_have_done_is_put_back() {
     }
 }
 
-/// The member that a watch hangs on falls silent: the watch goes on at another one, and misses nothing.
+/// When a watch's member hangs, the watch moves to another member without missing a change.
 #[test]
-fn a_watch_leaves_a_silent_member() {
+fn watch_fails_over_from_a_hung_member() {
     let cluster = Cluster::start(3);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());
     terminal.wait_for("3 of 3 alive");
     terminal.type_line(":watch /app/");
@@ -130,16 +129,15 @@ fn a_watch_leaves_a_silent_member() {
     quit(&terminal);
 }
 
-/// A value comes back from the operator's editor as they saved it, without the line end that editors add, as a plan. Until it is
-/// stored, what was typed is kept.
+/// An edited value becomes a plan, without the newline that editors append. The draft is kept until it is stored.
 #[test]
 fn a_value_is_edited() {
     let cluster = Cluster::start(1);
     let endpoint = cluster.endpoint(0);
     let value = r#"{"limit": 100, "note": "don't"}"#;
     etcdctl(&endpoint, &["put", "/config", value]);
-    let home = tempfile::tempdir().expect("a folder");
-    // It replaces the file, as many do.
+    let home = tempfile::tempdir().expect("a directory");
+    // This editor replaces the file, as many do.
     let editor = home.path().join("my editor");
     let script = "#!/bin/sh\nsed -i -e s/100/250/ -e s/250,/250,,/ -e s/,,,/,/ -e '$a\\' \"$2\"\n";
     std::fs::write(&editor, script).expect("the editor");
@@ -156,7 +154,7 @@ fn a_value_is_edited() {
     terminal.type_line(":edit /config");
     terminal.wait_for("Plan: write /config, 32 bytes");
     terminal.press("Escape");
-    // The editor goes on with what it has left, and mends it.
+    // The editor reopens the draft and fixes it.
     terminal.type_line(":edit /config");
     terminal.wait_for("Plan: write /config, 31 bytes");
     terminal.press("y");
@@ -164,16 +162,16 @@ fn a_value_is_edited() {
     let stored = etcdctl(&endpoint, &["get", "--print-value-only", "/config"]);
     assert_eq!(stored, format!("{}\n", value.replace("100", "250")));
     quit(&terminal);
-    let left = std::fs::read_dir(home.path()).expect("the folder for passing files");
+    let left = std::fs::read_dir(home.path()).expect("the temporary directory");
     let is_ours = |name: &str| name.starts_with("quorate-edit-");
     let left = left.flatten().filter(|file| is_ours(&file.file_name().to_string_lossy()));
     assert_eq!(left.count(), 0, "no value stays in a file");
 }
 
-/// A key that has lived twice: what it held last comes back, however short that was. One that went with a lease comes back without, once
-/// that has ended.
+/// For a key that was deleted twice, the latest value is restored, however briefly it existed. If its lease has
+/// expired, it is restored without one.
 #[test]
-fn the_last_life_of_a_key_counts() {
+fn latest_deleted_value_is_restored() {
     for server in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
         let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let endpoint = cluster.endpoint(0);
@@ -187,7 +185,7 @@ fn the_last_life_of_a_key_counts() {
         etcdctl(&endpoint, &["put", "/twice", "newer", "--lease", &lease]);
         etcdctl(&endpoint, &["lease", "revoke", &lease]);
         others(12);
-        let home = tempfile::tempdir().expect("a folder");
+        let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("1 of 1 alive");
         terminal.type_line(":key /twice");
@@ -208,12 +206,12 @@ fn the_last_life_of_a_key_counts() {
     }
 }
 
-/// What changes while another screen is open is on the watch when one comes back to it.
+/// Changes made while another screen is open appear when the operator returns to the watch.
 #[test]
 fn a_watch_misses_nothing_while_one_looks_elsewhere() {
     let cluster = Cluster::start(1);
     let endpoint = cluster.endpoint(0);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());
     terminal.wait_for("1 of 1 alive");
     terminal.type_line(":watch /");
@@ -226,10 +224,10 @@ fn a_watch_misses_nothing_while_one_looks_elsewhere() {
     quit(&terminal);
 }
 
-/// The dashboard is killed, or left, while an act waits between two steps. The next start says what was done and what is left, until it
-/// is told to forget it.
+/// The dashboard is killed or quit while an action waits between steps. Later starts report the finished and remaining
+/// steps until the finding is dismissed.
 #[test]
-fn a_broken_off_act_is_told() {
+fn interrupted_action_is_reported() {
     for is_killed in [true, false] {
         break_off(is_killed);
     }
@@ -237,10 +235,10 @@ fn a_broken_off_act_is_told() {
 
 fn break_off(is_killed: bool) {
     let cluster = Cluster::start(1);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());
     terminal.wait_for("1 of 1 alive");
-    // Nobody else may get the port: the cluster knocks there.
+    // Hold the port so that no other test gets it, because the cluster will connect to it.
     let peer = TcpListener::bind("127.0.0.1:0").expect("a port");
     let peer_url = format!("http://{}", peer.local_addr().expect("it is bound"));
     terminal.type_line(&format!(":member-add n2 {peer_url}"));
@@ -249,7 +247,7 @@ fn break_off(is_killed: bool) {
     terminal.wait_for("needs you");
     if is_killed {
         let pid = Pid::from_raw(terminal.child()).expect("a process id");
-        kill_process(pid, Signal::KILL).expect("the process is ours");
+        kill_process(pid, Signal::KILL).expect("the process can be signalled");
     } else {
         terminal.press("Escape");
         terminal.press("q");
@@ -268,7 +266,7 @@ fn break_off(is_killed: bool) {
     assert!(screen.contains("done: add a learner"), "{screen}");
     assert!(screen.contains("remaining step 2: "), "{screen}");
     terminal.type_line(":act forget");
-    // It is being read, so it stays until something else is selected.
+    // The finding is on display, so it stays until another is selected.
     terminal.wait_for("resolved at");
     terminal.press("q");
     terminal.wait_for("ended-with=0");

@@ -1,15 +1,16 @@
-//! The real program in a real terminal with a real cluster: what is seen, that keys answer while members hang, that acts are
-//! done and only then, and that the terminal is clean after the end, signals and panics.
+//! Runs the real binary in a real terminal against a real cluster. Checks what is displayed, that keys work while
+//! members hang, that actions run only when confirmed, and that the terminal is restored after exits, signals and
+//! panics.
 
 mod actions;
 mod agent;
 #[path = "../../../crates/cluster/tests/model/cluster.rs"]
 mod cluster;
 mod corrupt;
-mod keys;
 mod idle;
-mod tmux;
 mod interaction;
+mod keys;
+mod tmux;
 
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -20,17 +21,17 @@ use actions::servers;
 use cluster::{Cluster, Setup};
 use tmux::Terminal;
 
-/// The limit of the dashboard's questions to members.
-const QUESTION_LIMIT: Duration = Duration::from_secs(4);
+/// The dashboard's request timeout.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// Types the dashboard's command, followed by a line that shows how it ended. Its own files go into `home`.
+/// Starts the dashboard, followed by a command that prints its exit code. Its files go into `home`.
 fn start_in(terminal: &Terminal, home: &Path, arguments: &str) {
     let program = env!("CARGO_BIN_EXE_quorate-tui");
     let home = home.display();
     terminal.type_line(&format!(
         "clear; export HOME={home}; unset XDG_CONFIG_HOME XDG_STATE_HOME; cd {home}; {program} --refresh 250ms \
          --timeout {}s {arguments}; echo ended-with=$?",
-        QUESTION_LIMIT.as_secs()
+        REQUEST_TIMEOUT.as_secs()
     ));
 }
 
@@ -39,12 +40,12 @@ fn start(terminal: &Terminal, prefix: &str, cluster: &Cluster) {
     let endpoints = cluster.endpoints().join(",");
     let command = format!(
         "{prefix} {program} --refresh 250ms --timeout {}s --endpoints {endpoints}",
-        QUESTION_LIMIT.as_secs()
+        REQUEST_TIMEOUT.as_secs()
     );
     terminal.type_line(&format!("clear; {command}; echo ended-with=$?"));
 }
 
-/// The whole story: look, lose a member, see it, help, resize, quit.
+/// End to end: view the cluster, lose a member, open the help, resize and quit.
 #[test]
 fn a_member_dies_while_we_watch() {
     let mut cluster = Cluster::start(3);
@@ -76,12 +77,12 @@ fn a_member_dies_while_we_watch() {
     terminal.assert_clean(&settings);
 }
 
-/// Quorate's server, built beside the dashboard.
+/// The Quorate server binary, built next to the dashboard.
 fn quorate_server() -> PathBuf {
     program_beside("quorate-server")
 }
 
-/// Another program of the workspace, built beside the dashboard.
+/// Another workspace binary, built next to the dashboard.
 fn program_beside(name: &str) -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-tui")).with_file_name(name);
     assert!(
@@ -92,7 +93,7 @@ fn program_beside(name: &str) -> PathBuf {
     program
 }
 
-/// A Quorate cluster looks the same: its members, and the new leader after the old one was killed.
+/// A Quorate cluster shows its members too, and the new leader after the old one is killed.
 #[test]
 fn quorate_cluster() {
     let setup = Setup { server: quorate_server(), n_members: 3, flags: vec![] };
@@ -101,7 +102,7 @@ fn quorate_cluster() {
     start(&terminal, "", &cluster);
     terminal.wait_for("3 of 3 alive, can lose 1");
     let screen = terminal.wait_until("a leader", |screen| leader(screen).is_some());
-    let old = leader(&screen).expect("just seen");
+    let old = leader(&screen).expect("present in the previous match");
     cluster.kill(old - 1);
     terminal.wait_for("2 of 3 alive, can lose 0");
     terminal.wait_until("a new leader", |screen| leader(screen).is_some_and(|new| new != old));
@@ -111,14 +112,14 @@ fn quorate_cluster() {
     terminal.wait_for("ended-with=0");
 }
 
-/// The number of the member whose row says that it leads.
+/// The number of the member whose row says "leader".
 fn leader(screen: &str) -> Option<usize> {
     let mut rows = screen.lines().filter(|line| line.contains(" leader "));
     let row = rows.find(|line| line.contains(['●', '▲']))?;
     row.split_whitespace().find_map(|word| word.strip_prefix('n')?.parse::<usize>().ok())
 }
 
-/// Read-only, a plan cannot be confirmed; with acts allowed `y` moves the leader, and the audit file tells it.
+/// A plan cannot be confirmed in read-only mode. In write mode `y` moves the leader, and the audit log records it.
 #[test]
 fn the_leader_is_moved() {
     for server in servers() {
@@ -127,12 +128,12 @@ fn the_leader_is_moved() {
 }
 
 fn move_the_leader(cluster: &Cluster) {
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = Terminal::open(120, 40);
     start_in(&terminal, home.path(), &format!("--endpoints {}", cluster.endpoints().join(",")));
     terminal.wait_for("3 of 3 alive");
     let screen = terminal.wait_until("a leader", |screen| leader(screen).is_some());
-    let old = leader(&screen).expect("just seen");
+    let old = leader(&screen).expect("present in the previous match");
     let other = old % 3 + 1;
     terminal.type_line(&format!(":move-leader n{other}"));
     terminal.wait_for("Plan: ");
@@ -161,9 +162,9 @@ fn move_the_leader(cluster: &Cluster) {
 
 /// A session is recorded, and its replay shows the same without a cluster.
 #[test]
-fn a_session_is_played_again() {
+fn session_is_replayed() {
     let mut cluster = Cluster::start(3);
-    let home = tempfile::tempdir().expect("a folder");
+    let home = tempfile::tempdir().expect("a directory");
     let terminal = Terminal::open(120, 40);
     let endpoints = cluster.endpoints().join(",");
     start_in(&terminal, home.path(), &format!("--record incident.gz --endpoints {endpoints}"));
@@ -182,7 +183,7 @@ fn a_session_is_played_again() {
     terminal.wait_for("ended-with=0");
 }
 
-/// While the only member hangs, keys answer at once and the screen says what is wrong.
+/// While the only member hangs, keys respond immediately and the screen shows the problem.
 #[test]
 fn keys_answer_while_the_cluster_hangs() {
     let cluster = Cluster::start(1);
@@ -195,8 +196,8 @@ fn keys_answer_while_the_cluster_hangs() {
         let pressed = Instant::now();
         terminal.press(key);
         terminal.wait_for(text);
-        // Anything that waited for the member would take the questions' limit; half of it leaves room for a busy machine.
-        assert!(pressed.elapsed() < QUESTION_LIMIT / 2, "{key} took {:?}", pressed.elapsed());
+        // Waiting for the member would take the full timeout. Half of it leaves room for a busy host.
+        assert!(pressed.elapsed() < REQUEST_TIMEOUT / 2, "{key} took {:?}", pressed.elapsed());
     }
     terminal.press("4");
     terminal.wait_for("loading");
@@ -205,7 +206,7 @@ fn keys_answer_while_the_cluster_hangs() {
     cluster.resume(0);
 }
 
-/// While the picture is frozen every single key still has to wake the loop.
+/// While the display is paused, every key press must still wake the loop.
 #[test]
 fn every_key_answers_while_frozen() {
     let cluster = Cluster::start(1);
@@ -221,12 +222,12 @@ fn every_key_answers_while_frozen() {
         terminal.wait_until("no dialog", |screen| !screen.contains("help: members"));
     }
     terminal.press("p");
-    terminal.wait_until("going on", |screen| !screen.contains("PAUSED"));
+    terminal.wait_until("resumed", |screen| !screen.contains("PAUSED"));
     terminal.press("q");
     terminal.wait_for("ended-with=0");
 }
 
-/// Keys are browsed as a tree, the last of many is reached at once, and a value is shown as it is stored.
+/// Keys are browsed as a tree, the last of many is reached directly, and a value is shown unchanged.
 #[test]
 fn keys_are_browsed() {
     let cluster = Cluster::start(1);
@@ -258,7 +259,7 @@ fn keys_are_browsed() {
     terminal.wait_for("ended-with=0");
 }
 
-/// Signals end the program with their code and a clean terminal, also while the cluster hangs.
+/// Signals exit with the right code and restore the terminal, even while the cluster hangs.
 #[test]
 fn signals_leave_a_clean_terminal() {
     let cluster = Cluster::start(1);
@@ -269,14 +270,14 @@ fn signals_leave_a_clean_terminal() {
         terminal.wait_for("FINDINGS");
         cluster.pause(0);
         let pid = Pid::from_raw(terminal.child()).expect("a process id");
-        kill_process(pid, signal).expect("the process is ours");
+        kill_process(pid, signal).expect("the process can be signalled");
         terminal.wait_for(&format!("ended-with={code}"));
         terminal.assert_clean(&settings);
         cluster.resume(0);
     }
 }
 
-/// Ctrl-Z gives the terminal to the shell, `fg` brings the dashboard back as it was.
+/// Ctrl-Z suspends to the shell, and `fg` brings the dashboard back unchanged.
 #[test]
 fn suspend_and_continue() {
     let cluster = Cluster::start(1);
@@ -291,12 +292,12 @@ fn suspend_and_continue() {
     terminal.press("?");
     terminal.wait_for("help: members");
     terminal.press("q");
-    // What followed the command on its line is gone with the stop.
+    // Suspending dropped the rest of the command line, so no exit code is printed.
     terminal.wait_until("the shell", |screen| screen.trim_end().ends_with("shell-is-ready:"));
     terminal.assert_clean(&settings);
 }
 
-/// A panic in the loop or in a worker ends with a message on a clean terminal. Planted panics exist in debug builds.
+/// A panic in the loop or a worker prints its message on a restored terminal. The test hooks exist in debug builds.
 #[test]
 fn panics_leave_a_clean_terminal() {
     let cluster = Cluster::start(1);
@@ -310,7 +311,7 @@ fn panics_leave_a_clean_terminal() {
     }
 }
 
-/// NO_COLOR: not one colour sequence, but bold and dim are still there.
+/// With NO_COLOR there is no colour sequence, but bold and dim remain.
 #[test]
 fn no_color_keeps_bold() {
     let cluster = Cluster::start(1);
@@ -350,9 +351,9 @@ fn no_terminal_no_dashboard() {
     assert!(errors.contains("Use --once or --output json"), "{errors}");
 }
 
-/// Without a terminal the same is told as text, table, values and JSON, and by the exit code.
+/// Without a terminal, the status is available as text, CSV, JSON and an exit code.
 #[test]
-fn one_picture() {
+fn non_interactive_output() {
     let cluster = Cluster::start(1);
     let endpoint = cluster.endpoint(0);
     let run = |arguments: &[&str]| {
@@ -377,7 +378,7 @@ fn one_picture() {
     let (code, line) = run(&["--check", "--endpoints", &endpoint]);
     assert_eq!(code, Some(0), "{line}");
     assert_eq!(line.lines().count(), 1, "{line}");
-    // A port that we hold and nobody answers on.
+    // A port that nothing listens on.
     let held = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
     let nobody = held.local_addr().expect("its address").to_string();
     drop(held);

@@ -1,15 +1,14 @@
-//! A terminal that can be looked at: a tmux server of our own with one pane and a plain shell in it.
+//! An inspectable terminal: a private tmux server with one pane that runs a plain shell.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-/// Longest wait for something to appear; the machine may be busy.
+/// How long to wait for text to appear. Generous, because the host may be busy.
 const LIMIT: Duration = Duration::from_secs(30);
 
-/// What the shell shows when it waits for a command.
 const PROMPT: &str = "shell-is-ready:";
 
-/// A terminal; the server is ended on drop.
+/// The tmux server is killed on drop.
 pub struct Terminal {
     socket: String,
 }
@@ -19,18 +18,18 @@ impl Terminal {
     pub fn open(width: u16, height: u16) -> Self {
         let terminal = Self { socket: format!("quorate-{:016x}", rand::random::<u64>()) };
         let (width, height) = (width.to_string(), height.to_string());
-        // A shell without anybody's settings, a prompt to wait for.
+        // A shell without user configuration, with a known prompt.
         let shell = format!(
             "env -u NO_COLOR RUST_BACKTRACE=0 PS1='{PROMPT} ' LC_ALL=C.UTF-8 bash --norc --noprofile -i"
         );
         terminal.tmux(&["new-session", "-d", "-s", "t", "-x", &width, "-y", &height, &shell]);
         terminal.wait_for(PROMPT);
-        // What a program copies by OSC 52 goes into tmux's own buffer.
+        // Text copied with OSC 52 goes into tmux's buffer.
         terminal.tmux(&["set-option", "-s", "set-clipboard", "on"]);
         terminal
     }
 
-    /// What was copied last; waits until it holds a text.
+    /// Waits until the clipboard contains `text`, and returns its content.
     pub fn copied(&self, text: &str) -> String {
         let deadline = Instant::now() + LIMIT;
         loop {
@@ -59,7 +58,6 @@ impl Terminal {
         String::from_utf8_lossy(&output.stdout).into_owned()
     }
 
-    /// What the screen shows.
     pub fn screen(&self) -> String {
         self.tmux(&["capture-pane", "-p", "-t", "t"])
     }
@@ -69,23 +67,21 @@ impl Terminal {
         self.tmux(&["capture-pane", "-p", "-e", "-t", "t"])
     }
 
-    /// Types a line.
     pub fn type_line(&self, line: &str) {
         self.type_text(line);
         self.press("Enter");
     }
 
-    /// Types a text.
     pub fn type_text(&self, text: &str) {
         self.tmux(&["send-keys", "-t", "t", "-l", text]);
     }
 
-    /// Whether the program in the terminal gets what the mouse does.
+    /// Whether the running program has enabled mouse capture.
     pub fn has_mouse(&self) -> bool {
         self.tmux(&["display-message", "-p", "-t", "t", "#{mouse_any_flag}"]).trim() == "1"
     }
 
-    /// Clicks as a terminal tells it (SGR): the left button goes down and up on a cell, counted from 0.
+    /// Sends a left click on a zero-based cell, as SGR mouse sequences.
     pub fn click(&self, column: usize, line: usize) {
         let (x, y) = (column + 1, line + 1);
         self.type_text(&format!("\x1b[<0;{x};{y}M\x1b[<0;{x};{y}m"));
@@ -96,7 +92,6 @@ impl Terminal {
         self.tmux(&["send-keys", "-t", "t", key]);
     }
 
-    /// Changes the size.
     pub fn resize(&self, width: u16, height: u16) {
         self.tmux(&[
             "resize-window",
@@ -114,7 +109,7 @@ impl Terminal {
         self.wait_until(&format!("{text:?}"), |screen| screen.contains(text))
     }
 
-    /// Waits until the screen fits.
+    /// Waits until the screen satisfies `fits`.
     pub fn wait_until(&self, what: &str, fits: impl Fn(&str) -> bool) -> String {
         let deadline = Instant::now() + LIMIT;
         loop {
@@ -127,7 +122,7 @@ impl Terminal {
         }
     }
 
-    /// The process that the shell runs now.
+    /// The PID of the shell's current child.
     pub fn child(&self) -> i32 {
         let shell = self.tmux(&["display-message", "-p", "-t", "t", "#{pane_pid}"]);
         let shell = shell.trim();
@@ -136,7 +131,7 @@ impl Terminal {
         children.split_whitespace().next().and_then(|pid| pid.parse().ok()).expect("a child runs")
     }
 
-    /// The settings of the terminal line, as the shell sees them.
+    /// The terminal's `stty` settings.
     pub fn line_settings(&self) -> String {
         self.type_line("clear; echo settings-are $(stty -g) so");
         self.wait_until("the line settings", |screen| {
@@ -149,7 +144,7 @@ impl Terminal {
         words[at + 1].to_owned()
     }
 
-    /// Asserts that the program, which has ended, left the terminal as it found it.
+    /// Asserts that the program restored the terminal when it exited.
     pub fn assert_clean(&self, settings_before: &str) {
         self.wait_until("the shell's prompt", |screen| screen.trim_end().ends_with(PROMPT));
         let state = "alternate #{alternate_on}, cursor #{cursor_flag}, mouse #{mouse_any_flag}";

@@ -1,4 +1,4 @@
-//! Rules about what a member stands on: certificate, clock, open files.
+//! Rules about a member's host: certificate expiry, clock skew and open files.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
 
-/// No server certificate ends soon.
+/// No server certificate is about to expire.
 pub(super) fn certificate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.certificate_ends)) {
         return Verdict::NotKnown(reason);
@@ -31,7 +31,7 @@ pub(super) fn certificate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -
     )
 }
 
-/// One finding for all that are equally urgent: they were made together, and are renewed together.
+/// One finding per severity: certificates are usually issued and renewed together.
 fn ends_soon(
     snapshot: &ClusterSnapshot,
     severity: Severity,
@@ -57,7 +57,7 @@ fn ends_soon(
         .advice("Renew the certificate: once it expires, clients and peers cannot connect. Servers reload the file without a restart.")
 }
 
-/// The members' clocks agree with ours.
+/// The members' clocks agree with the local clock.
 pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.clock_ahead_seconds)) {
         return Verdict::NotKnown(reason);
@@ -79,7 +79,7 @@ pub(super) fn clock(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     Verdict::Checked(findings.collect())
 }
 
-/// No member runs out of files and sockets.
+/// No member is running out of file descriptors.
 pub(super) fn files(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|m| &m.open_files)) {
         return Verdict::NotKnown(reason);

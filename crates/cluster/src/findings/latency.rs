@@ -1,4 +1,4 @@
-//! Rules about latency: the log's fsync, the engine's commit, a linearizable read.
+//! Rules about latency: WAL fsync, backend commit and linearizable reads.
 
 use std::time::Duration;
 
@@ -22,7 +22,6 @@ impl Limits {
     }
 }
 
-/// The log's disk is fast.
 pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let limits = Limits {
         good: thresholds.fsync_good,
@@ -33,7 +32,6 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     percentile(snapshot, "fsync", "WAL fsync", |m| &m.fsync_p99, &limits, advice, Measure::Fsync)
 }
 
-/// The engine commits quickly.
 pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let limits = Limits {
         good: thresholds.commit_good,
@@ -68,7 +66,7 @@ fn percentile(
         let p99 = *figure(member).known()?;
         Some(Slow { severity: limits.severity(p99)?, member, took: p99 })
     });
-    let telling = Telling {
+    let latency_rule = LatencyRule {
         rule,
         title: format!("slow {what}"),
         measure: "p99 over the last minute",
@@ -76,7 +74,7 @@ fn percentile(
         advice,
         chart,
     };
-    Verdict::Checked(together(&slow.collect::<Vec<_>>(), &telling))
+    Verdict::Checked(together(&slow.collect::<Vec<_>>(), &latency_rule))
 }
 
 struct Slow<'a> {
@@ -85,7 +83,7 @@ struct Slow<'a> {
     took: Duration,
 }
 
-struct Telling<'a> {
+struct LatencyRule<'a> {
     rule: &'static str,
     title: String,
     measure: &'a str,
@@ -94,8 +92,8 @@ struct Telling<'a> {
     chart: Measure,
 }
 
-/// Members usually share their slowness: one finding per severity says it once.
-fn together(slow: &[Slow<'_>], telling: &Telling<'_>) -> Vec<Finding> {
+/// Members tend to be slow together, so they are grouped into one finding per severity.
+fn together(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for severity in [Severity::Critical, Severity::Warning, Severity::Info] {
         let alike: Vec<_> = slow.iter().filter(|slow| slow.severity == severity).collect();
@@ -105,19 +103,19 @@ fn together(slow: &[Slow<'_>], telling: &Telling<'_>) -> Vec<Finding> {
         let names: Vec<_> = alike.iter().map(|slow| slow.member.label()).collect();
         let times: Vec<_> =
             alike.iter().map(|slow| format!("{} {}", slow.member.label(), ms(slow.took))).collect();
-        let title = format!("{} on {}", telling.title, names.join(", "));
+        let title = format!("{} on {}", latency_rule.title, names.join(", "));
         let evidence = format!(
             "{}: {}; should be at most {}",
-            telling.measure,
+            latency_rule.measure,
             times.join(", "),
-            ms(telling.good)
+            ms(latency_rule.good)
         );
-        let finding = Finding::new(telling.rule, severity, title)
+        let finding = Finding::new(latency_rule.rule, severity, title)
             .about(alike.iter().map(|slow| slow.member.id))
             .subject(severity.word())
             .evidence(evidence)
-            .advice(telling.advice)
-            .chart(telling.chart);
+            .advice(latency_rule.advice)
+            .chart(latency_rule.chart);
         findings.push(finding);
     }
     findings
@@ -127,7 +125,6 @@ fn ms(duration: Duration) -> String {
     format!("{:.0} ms", duration.as_secs_f64() * 1e3)
 }
 
-/// Reads that need the leader come back quickly.
 pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let reads = snapshot.members.iter().map(|member| &member.linearizable_read);
     if let Some(reason) = all_unknown(reads) {
@@ -138,7 +135,7 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
         let took = *member.linearizable_read.known()?;
         (took > limit).then_some(Slow { severity: Severity::Warning, member, took })
     });
-    let telling = Telling {
+    let latency_rule = LatencyRule {
         rule: "read-latency",
         title: "slow linearizable reads".into(),
         measure: "latest read",
@@ -147,5 +144,5 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
          leader's disk: a linearizable read needs the leader and a quorum.",
         chart: Measure::Read,
     };
-    Verdict::Checked(together(&slow.collect::<Vec<_>>(), &telling))
+    Verdict::Checked(together(&slow.collect::<Vec<_>>(), &latency_rule))
 }

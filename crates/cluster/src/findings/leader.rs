@@ -1,13 +1,13 @@
-//! Rules about the leader: that there is one, that all agree on it, that it stays, that reads reach it.
+//! Rules about the leader: one exists, all members agree on it, it is stable, and it serves reads.
 
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::model::{ClusterSnapshot, Fault, Measure, MemberState};
 
-/// The members that answer know a leader.
+/// The responding members have a leader.
 pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match snapshot.leader.known() {
         None => Verdict::NotKnown("no member is responding".into()),
-        // The cause is named by the rule about the quorum; its consequence would only be noise.
+        // The quorum rule reports the cause. Also reporting its consequence would be noise.
         Some(None) if snapshot.is_quorum_lost() => Verdict::fine(),
         Some(Some(_)) => Verdict::fine(),
         Some(None) => {
@@ -21,7 +21,7 @@ pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     }
 }
 
-/// Linearizable reads get through while there is a leader.
+/// Linearizable reads succeed while there is a leader.
 pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match (snapshot.is_serving.known(), snapshot.leader.known()) {
         (None, _) => Verdict::NotKnown(
@@ -47,7 +47,7 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     }
 }
 
-/// All members that answer follow the same leader.
+/// All responding members follow the same leader.
 pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(Some(leader)) = snapshot.leader.known() else {
         return Verdict::NotKnown("there is no leader".into());
@@ -70,7 +70,7 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(findings.collect())
 }
 
-/// The leader does not change again and again.
+/// The leader does not change too often.
 pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let changes = snapshot.leader_changes;
     if changes.count < thresholds.leader_changes {

@@ -1,4 +1,4 @@
-//! Rules about single members: alive, readable, started, close to the leader, agreeing on who belongs.
+//! Rules about individual members: liveness, access, first start, lag, member list agreement and learners.
 
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
@@ -15,7 +15,7 @@ fn each(snapshot: &ClusterSnapshot, judge: impl Fn(&MemberSnapshot) -> Option<Fi
     Verdict::Checked(snapshot.members.iter().filter_map(judge).collect())
 }
 
-/// Every member is alive, and can be reached from here.
+/// Every member is alive and reachable from this host.
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_quorum_lost = snapshot.is_quorum_lost();
     each(snapshot, |member| {
@@ -57,10 +57,10 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             .about([member.id])
             .evidence(peer_reports(snapshot, member))
             .advice(advice);
-        if !member.state.may_be_given_up() {
+        if !member.state.is_removable() {
             return Some(finding);
         }
-        let restart = Remedy::by_hand("restart it with its existing data directory", &[]);
+        let restart = Remedy::manual("restart it with its existing data directory", &[]);
         if is_quorum_lost {
             return Some(finding.remedy(restart));
         }
@@ -70,7 +70,7 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     })
 }
 
-/// How every address failed, and what the others say.
+/// Describes how each address failed and which peers can reach the member.
 fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
     let mut parts: Vec<String> = Vec::new();
     for address in &member.addresses {
@@ -95,7 +95,7 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
     parts.join("; ")
 }
 
-/// Every member that answers answers us.
+/// Every responding member accepts our connection and credentials.
 pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     each(snapshot, |member| {
         let MemberState::RefusesUs { refusal, reason } = &member.state else { return None };
@@ -105,7 +105,7 @@ pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     })
 }
 
-/// Every listed member has started once.
+/// Every listed member has started at least once.
 pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     each(snapshot, |member| {
         if member.state != MemberState::NeverStarted {
@@ -117,7 +117,8 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         } else {
             " A voter counts toward the quorum size as soon as it is added."
         };
-        let remove = Remedy::by_plan(snapshot, "remove the member", Act::Remove { member: member.id });
+        let remove =
+            Remedy::by_plan(snapshot, "remove the member", Act::Remove { member: member.id });
         let finding = Finding::new("member-started", Severity::Warning, title)
             .about([member.id])
             .evidence(format!(
@@ -125,7 +126,7 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
                 member.peer_urls.join(", ")
             ))
             .advice(format!("Start the member, or remove it if it is not needed.{voice}"))
-            .remedy(Remedy::by_hand("start it with --initial-cluster-state=existing", &[]))
+            .remedy(Remedy::manual("start it with --initial-cluster-state=existing", &[]))
             .remedy(remove);
         Some(finding)
     })
@@ -184,7 +185,7 @@ pub(super) fn lists_agree(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
     Verdict::Checked(vec![finding])
 }
 
-/// A learner does not stay one.
+/// Reports learners, which are meant to be promoted.
 pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let leader_index = snapshot.leader_member().and_then(|l| l.commit_index.known().copied());
     each(snapshot, |member| {
@@ -192,7 +193,7 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             return None;
         }
         let applied = member.applied_index.known().copied();
-        // etcd promotes from 90 % of the leader's index.
+        // etcd allows promotion at 90 % of the leader's index.
         let progress = applied.zip(leader_index).map(|(own, leader)| own * 100 / leader.max(1));
         let title = format!("{} is a learner (non-voting member)", member.label());
         let finding = Finding::new("learner", Severity::Info, title).about([member.id]);
@@ -201,12 +202,17 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         Some(match progress {
             Some(share) if share >= 90 => finding
                 .evidence(format!("it has {share} % of the leader's log"))
-                .advice(format!("It has caught up. Promote it: etcdctl member promote {}", member.id))
+                .advice(format!(
+                    "It has caught up. Promote it: etcdctl member promote {}",
+                    member.id
+                ))
                 .remedy(promote()),
             Some(share) => finding
                 .evidence(format!("it has {share} % of the leader's log; promotion needs 90 %"))
                 .advice("Wait until it has caught up, then promote it."),
-            None => finding.evidence("its replication progress is unknown").advice("Check that it is running."),
+            None => finding
+                .evidence("its replication progress is unknown")
+                .advice("Check that it is running."),
         })
     })
 }

@@ -1,15 +1,15 @@
-//! What is wrong with a cluster, how it is known, and what to do next. Pure rules over a snapshot.
+//! Diagnostic rules: pure functions that turn a snapshot into findings with evidence and advice.
 //!
-//! A rule that lacks its figures says so instead of passing: "not known" is not "fine".
+//! A rule that lacks its input reports "not checked" instead of passing.
 
-mod leader;
 mod host;
+mod latency;
+mod leader;
 mod members;
 mod quorum;
 mod remedy;
 mod report;
 mod space;
-mod latency;
 mod thresholds;
 mod versions;
 

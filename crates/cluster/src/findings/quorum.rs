@@ -1,9 +1,9 @@
-//! Rules about reaching the cluster at all and about how many voters may still fail.
+//! Rules about cluster reachability and fault tolerance.
 
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::model::{ClusterSnapshot, Quorum, Refusal, StrangerState};
 
-/// Some endpoint answers, and answers us.
+/// At least one endpoint responds and grants access.
 pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_blind = snapshot.cluster_id.reason().is_some();
     let mut silent = Vec::new();
@@ -27,25 +27,29 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let severity = |is_all: bool| if is_all { Severity::Critical } else { Severity::Warning };
     if !silent.is_empty() {
         let is_all = is_blind && refusing.is_empty();
-        let title = if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
+        let title =
+            if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
         let advice = match is_all {
             true => {
                 "Check --endpoints and the network path from this host (VPN, firewall, tunnel). The cluster itself may be healthy."
             }
-            false => "Check --endpoints and the network path from this host (VPN, firewall, tunnel).",
+            false => {
+                "Check --endpoints and the network path from this host (VPN, firewall, tunnel)."
+            }
         };
         let finding = Finding::new("reachable", severity(is_all), title).subject("silent");
         findings.push(finding.evidence(silent.join(", ")).advice(advice));
     }
     for (refusal, lines) in refusing {
         let title = format!("cannot access the cluster: {}", refusal.word());
-        let finding = Finding::new("reachable", severity(is_blind), title).subject(refusal.subject());
+        let finding =
+            Finding::new("reachable", severity(is_blind), title).subject(refusal.subject());
         findings.push(finding.evidence(lines.join(", ")).advice(refusal.advice()));
     }
     Verdict::Checked(findings)
 }
 
-/// Enough voters are alive, and one more may fail.
+/// The cluster has quorum and can tolerate another failure.
 pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(quorum) = snapshot.quorum.last().copied() else {
         let reason = snapshot.quorum.reason().unwrap_or("member list unknown");
@@ -70,8 +74,8 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "Start the members that are down. Only if their disks are permanently lost, restore a backup or \
              recover from a surviving member.",
         )
-        .remedy(Remedy::by_hand("start the members that are down", &[]))
-        .remedy(Remedy::by_hand(
+        .remedy(Remedy::manual("start the members that are down", &[]))
+        .remedy(Remedy::manual(
             "if their disks are lost: restore a backup, or recover from a surviving member",
             &["quorate-backup-agent recover --help"],
         )),

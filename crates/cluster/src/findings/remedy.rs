@@ -1,4 +1,4 @@
-//! The way out of a finding, ready to be taken, and the places that it speaks of.
+//! Remedies for a finding, and links to the related screens.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -6,59 +6,51 @@ use serde::{Deserialize, Serialize};
 use crate::model::{ClusterSnapshot, Measure, MemberId};
 use crate::plan::{Act, plan};
 
-/// One way out.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Remedy {
-    /// What it does, a lower-case fragment.
+    /// A lower-case description.
     pub title: String,
-    /// The plan that it opens; `None` means that it has to be done by hand.
+    /// The action to plan, or `None` for a manual remedy.
     pub act: Option<Act>,
-    /// What to type instead, ready to be copied: ids, revisions and endpoints are filled in.
+    /// Equivalent shell commands, with IDs, revisions and endpoints filled in.
     pub commands: Vec<String>,
 }
 
 impl Remedy {
-    /// A remedy that a plan makes; the lines are those of its steps.
+    /// A remedy carried out by a plan. Its commands are those of the plan's steps.
     pub(super) fn by_plan(cluster: &ClusterSnapshot, title: &str, act: Act) -> Self {
         let commands = plan(cluster, &act).steps.into_iter().map(|step| step.command).collect();
         Self { title: title.to_owned(), act: Some(act), commands }
     }
 
-    /// A remedy that only a person can make.
-    pub(super) fn by_hand(title: &str, commands: &[&str]) -> Self {
+    /// A remedy that the operator has to carry out manually.
+    pub(super) fn manual(title: &str, commands: &[&str]) -> Self {
         let commands = commands.iter().map(|line| (*line).to_owned()).collect();
         Self { title: title.to_owned(), act: None, commands }
     }
 }
 
-/// Something that a finding or an event speaks of.
+/// A link from a finding or event to something that the dashboard can show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "place", rename_all = "snake_case")]
 pub enum Place {
-    /// A member.
     Member {
-        /// Which.
         id: MemberId,
     },
-    /// A measure over time.
+    /// A chart of one metric.
     Chart {
-        /// Which.
         measure: Measure,
-        /// Whose; `None` means all members'.
+        /// `None` means all members.
         member: Option<MemberId>,
     },
-    /// The keys with a prefix; an empty one means what fills the database.
+    /// The keys with a prefix. An empty prefix means the space usage view.
     Keys {
-        /// The prefix.
         prefix: String,
     },
-    /// The alarms.
     Alarms,
-    /// Users and roles.
     Accounts,
-    /// A moment of the timeline.
+    /// A point on the event timeline.
     Event {
-        /// When.
         at: Timestamp,
     },
 }

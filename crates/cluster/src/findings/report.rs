@@ -1,25 +1,22 @@
-//! The rules in the order they are shown, what each may answer, and the report over all of them.
+//! The rule table in display order, and the report that evaluating it produces.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Place, Remedy, Thresholds, leader, host, members, quorum, space, latency, versions};
+use super::{Place, Remedy, Thresholds, host, latency, leader, members, quorum, space, versions};
 use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
 
-/// How urgent a finding is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
-    /// The cluster refuses work or is about to lose data.
+    /// The cluster rejects requests or is about to lose data.
     Critical,
-    /// One more fault makes it critical.
+    /// One more failure would make it critical.
     Warning,
-    /// Worth knowing.
     Info,
 }
 
 impl Severity {
-    /// The word shown.
     pub fn word(self) -> &'static str {
         match self {
             Self::Critical => "critical",
@@ -29,30 +26,27 @@ impl Severity {
     }
 }
 
-/// One thing that is wrong.
+/// A problem detected by a rule.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Finding {
-    /// The rule's name, stable for scripts.
+    /// The rule ID. Stable, because scripts match it.
     pub rule: &'static str,
-    /// What tells it from the rule's other findings; with the rule's name it stays the same while the finding lasts.
+    /// Distinguishes findings of the same rule. `rule` and `subject` identify a finding for as long as it lasts.
     pub subject: String,
-    /// How urgent it is.
     pub severity: Severity,
-    /// The members concerned; empty if it is about the whole cluster.
+    /// The affected members. Empty if the finding is about the whole cluster.
     pub members: Vec<MemberId>,
-    /// What is wrong, in a few words.
     pub title: String,
-    /// The figures that say so.
+    /// The measurements that triggered the rule.
     pub evidence: String,
-    /// What to do next.
     pub advice: String,
-    /// The ways out, the best first.
+    /// Possible fixes, best first.
     pub remedies: Vec<Remedy>,
-    /// Where to look.
+    /// Related screens.
     pub places: Vec<Place>,
-    /// Since when, as far as this program has watched; a [`crate::timeline::Chronicle`] knows.
+    /// When this session first saw the finding. Set by [`crate::timeline::Timeline`].
     pub since: Option<Timestamp>,
-    /// When it ended. It is told for a while, so that whoever reads it learns that it is over.
+    /// When the finding was resolved. Resolved findings are kept for a while so that a reader sees that they ended.
     pub over_since: Option<Timestamp>,
 }
 
@@ -73,7 +67,7 @@ impl Finding {
         }
     }
 
-    /// The members concerned; they are places to look at, too.
+    /// Sets the affected members and links to them.
     pub(super) fn about(mut self, members: impl IntoIterator<Item = MemberId>) -> Self {
         self.members = members.into_iter().collect();
         self.places.extend(self.members.iter().map(|id| Place::Member { id: *id }));
@@ -108,37 +102,36 @@ impl Finding {
         self
     }
 
-    /// A chart of one measure: of the only member concerned, or of all.
+    /// Links to a chart: of the affected member if there is exactly one, otherwise of all members.
     pub(super) fn chart(self, measure: Measure) -> Self {
         let member = if let [only] = self.members[..] { Some(only) } else { None };
         self.place(Place::Chart { measure, member })
     }
 
-    /// Whether both speak of the same thing, if perhaps with other figures.
+    /// Whether both describe the same problem, possibly with different measurements.
     pub fn is_same(&self, other: &Self) -> bool {
         self.rule == other.rule && self.subject == other.subject
     }
 }
 
-/// The state of the cluster in one word.
+/// The overall state of the cluster.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ClusterState {
-    /// Reads get through, and nothing is wrong.
+    /// Reads succeed and there are no warnings.
     Healthy,
-    /// Reads get through or may do so at any moment; something is wrong.
+    /// The cluster serves reads or at least has a leader, but something is wrong.
     Degraded,
-    /// There is no leader, and the members that are dead or hung alone leave no majority.
+    /// There is no leader, and enough members are confirmed dead or hung to rule out a quorum.
     NoQuorum,
-    /// There is no leader among those that are reached; the others are only silent and may serve without them and us.
+    /// The reachable members have no leader. The unreachable ones may still form a quorum.
     NoLeaderInSight,
-    /// Nobody is reached, or nobody answers us: nothing is claimed.
+    /// No member is reachable or grants access, so the state is unknown.
     #[default]
     OutOfSight,
 }
 
 impl ClusterState {
-    /// The words shown.
     pub fn word(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
@@ -149,47 +142,44 @@ impl ClusterState {
         }
     }
 
-    /// By the picture, and by whether anything was found that should worry.
-    fn of(cluster: &ClusterSnapshot, is_worrying: bool) -> Self {
+    /// `is_worrying` says whether there is any warning or critical finding.
+    fn of(cluster: &ClusterSnapshot, has_warnings: bool) -> Self {
         if !cluster.members.iter().any(|member| member.state.is_reached()) {
             return Self::OutOfSight;
         }
         let serves = cluster.is_serving.known() == Some(&true);
         let has_leader = matches!(cluster.leader.known(), Some(Some(_)));
         match (serves, has_leader) {
-            (true, _) if !is_worrying => Self::Healthy,
+            (true, _) if !has_warnings => Self::Healthy,
             (true, _) | (false, true) => Self::Degraded,
             (false, false) if cluster.is_majority_gone() => Self::NoQuorum,
-            // Whoever refuses us says nothing of a leader.
+            // A member that denies access does not reveal whether it has a leader.
             (false, false) if cluster.refuses_us() => Self::OutOfSight,
             (false, false) => Self::NoLeaderInSight,
         }
     }
 }
 
-/// The verdict of all rules.
+/// The result of evaluating all rules.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
-    /// The state of the cluster.
     pub state: ClusterState,
-    /// What was found, most urgent first.
+    /// Most severe first.
     pub findings: Vec<Finding>,
-    /// Rules that had what they need.
+    /// The number of rules that had the data they need.
     pub n_checked: usize,
-    /// Rules that lack a figure, with the reason.
+    /// Rules skipped for lack of data.
     pub not_checked: Vec<NotChecked>,
 }
 
-/// A rule that could not judge.
+/// A rule that was skipped for lack of data.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NotChecked {
-    /// The rule's name.
     pub rule: &'static str,
-    /// What is missing, a lower-case fragment.
+    /// A lower-case description of the problem.
     pub reason: String,
 }
 
-/// A rule's answer.
 pub(super) enum Verdict {
     Checked(Vec<Finding>),
     NotKnown(String),
@@ -234,7 +224,6 @@ pub(super) const RULES: [Rule; 23] = [
     Rule { name: "files", check: host::files },
 ];
 
-/// Runs all rules.
 pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     let mut report = Report {
         state: ClusterState::OutOfSight,
@@ -253,14 +242,14 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
             }
         }
     }
-    // Stable: rules of one severity keep their order, so the list does not jump.
+    // A stable sort keeps rule order within a severity, so the list does not jump around.
     report.findings.sort_by_key(|finding| finding.severity);
-    let is_worrying = report.findings.iter().any(|finding| finding.severity < Severity::Info);
-    report.state = ClusterState::of(snapshot, is_worrying);
+    let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
+    report.state = ClusterState::of(snapshot, has_warnings);
     report
 }
 
-/// The reason to give when every member lacks a figure: the first member's.
+/// If every value is unknown, returns the first one's reason.
 pub(super) fn all_unknown<'a, T: 'a>(values: impl Iterator<Item = &'a Value<T>>) -> Option<String> {
     let mut first = None;
     for value in values {

@@ -2,9 +2,8 @@
 
 use super::{Finding, Place, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
-use crate::plan::{Act, ROOM_SHARE, room_to_win};
+use crate::plan::{Act, QUOTA_HEADROOM_LIMIT, reclaimable_space};
 
-/// No alarm is set.
 pub(super) fn alarm(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
         return Verdict::NotKnown("no member is responding".into());
@@ -34,30 +33,38 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
         AlarmKind::Corrupt => {
             let cure =
                 Act::CureCorruption { member: alarm.member, name: None, peer_urls: Vec::new() };
-            let cure =
-                Remedy::by_plan(snapshot, "confirm the corruption, replace the member, disarm the alarm", cure);
+            let cure = Remedy::by_plan(
+                snapshot,
+                "confirm the corruption, replace the member, disarm the alarm",
+                cure,
+            );
             finding
                 .evidence("its data differs from the other members' data")
                 .advice("Do not restart the whole cluster. Compare the members' hashes, replace the member that differs, then disarm the alarm.")
                 .remedy(cure)
         }
-        AlarmKind::Other(_) => finding
-            .evidence("unknown alarm type")
-            .advice("See the server's documentation."),
+        AlarmKind::Other(_) => {
+            finding.evidence("unknown alarm type").advice("See the server's documentation.")
+        }
     }
 }
 
-/// `: 8.0 of 8.0 GiB …`, as far as known.
+/// The sizes to append to the evidence, if they are known.
 fn sizes(member: &MemberSnapshot) -> String {
     match (member.db_size.last(), member.db_in_use.last(), member.db_quota.last()) {
         (Some(size), Some(in_use), Some(quota)) => {
-            format!(" (database {} MiB, quota {} MiB, {} MiB in use)", mib(*size), mib(*quota), mib(*in_use))
+            format!(
+                " (database {} MiB, quota {} MiB, {} MiB in use)",
+                mib(*size),
+                mib(*quota),
+                mib(*in_use)
+            )
         }
         _ => String::new(),
     }
 }
 
-/// Compacting helps only where there is history or free space; with live data only it changes nothing.
+/// Compaction only helps if there is history or free space. It changes nothing if all data is live.
 fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     let title = "reclaim space and re-enable writes";
     match live_data(snapshot) {
@@ -73,35 +80,35 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
 fn raise_the_quota(then: &str) -> Remedy {
     let title =
         format!("raise the quota: restart every member with a larger --quota-backend-bytes{then}");
-    Remedy::by_hand(&title, &[])
+    Remedy::manual(&title, &[])
 }
 
-/// How it is known that live data fill the quota, so that making room once more is no way out.
+/// Evidence that live data fills the quota, so reclaiming space again will not help.
 enum LiveData {
     /// There is neither history nor free space.
     NothingElse,
-    /// This is what the last defragmentation left.
+    /// Describes the size that the last defragmentation left.
     Left(String),
 }
 
-/// Whether live data fill the quota; `None` if something else does, or if it cannot be told.
+/// Returns `None` if live data does not fill the quota, or if that is unknown.
 fn live_data(snapshot: &ClusterSnapshot) -> Option<LiveData> {
-    if room_to_win(snapshot).verdict == crate::plan::Verdict::Blocks {
+    if reclaimable_space(snapshot).verdict == crate::plan::Verdict::Blocks {
         return Some(LiveData::NothingElse);
     }
     snapshot.members.iter().find_map(|member| {
         let (live, quota) = (*member.live_size.last()?, *member.db_quota.last()?);
-        let is_full = live as f64 >= ROOM_SHARE * quota as f64;
+        let is_full = live as f64 >= QUOTA_HEADROOM_LIMIT * quota as f64;
         let label = member.label();
         is_full.then(|| LiveData::Left(format!("{label} at {} of {} MiB", mib(live), mib(quota))))
     })
 }
 
 impl LiveData {
-    /// What helps. The recipe comes last: it has been tried, and helps again only after keys were deleted.
+    /// Adds advice and remedies. Reclaiming space comes last: it was already tried, and only helps after deleting keys.
     fn told(&self, snapshot: &ClusterSnapshot, finding: Finding, then: &str) -> Finding {
         let finding = finding
-            .remedy(Remedy::by_hand("delete unneeded keys", &[]))
+            .remedy(Remedy::manual("delete unneeded keys", &[]))
             .remedy(raise_the_quota(then));
         match self {
             Self::NothingElse => finding.advice(format!(
@@ -117,7 +124,7 @@ impl LiveData {
     }
 }
 
-/// No database is close to its quota. Once writes are refused the alarm says it all.
+/// No database is close to its quota. Suppressed while a NOSPACE alarm is active, which has its own finding.
 pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_quota)) {
         return Verdict::NotKnown(reason);
@@ -147,7 +154,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     Verdict::Checked(findings.collect())
 }
 
-/// Members hold the same, so they are full together: one finding says it once.
+/// Members hold the same data and fill up together, so one finding covers them all.
 fn nearly_full(
     snapshot: &ClusterSnapshot,
     severity: Severity,
@@ -175,7 +182,7 @@ fn nearly_full(
     }
 }
 
-/// No database file is mostly air.
+/// No database file is mostly free space.
 pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_in_use)) {
         return Verdict::NotKnown(reason);

@@ -1,4 +1,4 @@
-//! Each rule against the picture that must trigger it, and all rules against a healthy cluster.
+//! Checks each rule against a snapshot that must trigger it, and all rules against a healthy cluster.
 
 use std::time::Duration;
 
@@ -24,28 +24,28 @@ fn found(change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<String> {
 
 /// A healthy cluster has no findings and leaves no rule unchecked.
 #[test]
-fn healthy_cluster_is_silent() {
+fn healthy_cluster_has_no_findings() {
     let report = report(|_| {});
     assert_eq!(report.findings, []);
     assert_eq!(report.not_checked, []);
     assert_eq!(report.n_checked, RULES.len());
 }
 
-/// One voter down of three: the member is named, and the margin is gone.
+/// With one of three voters down, the member and the lost fault tolerance are both reported.
 #[test]
-fn member_down_takes_the_margin() {
+fn member_down_removes_fault_tolerance() {
     let found = found(|s| *s = samples::one_down());
     assert_eq!(found, ["warning quorum", "warning member-up"]);
 }
 
-/// A majority down is critical; each member is named too.
+/// Losing a majority is critical, and each failed member is also reported.
 #[test]
 fn quorum_lost() {
     let found = found(|s| *s = samples::no_quorum());
     assert_eq!(found, ["critical quorum", "warning member-up", "warning member-up"]);
 }
 
-/// Members that only we cannot reach are no lost quorum.
+/// Members that are unreachable only from here do not count as a lost quorum.
 #[test]
 fn unreachable_from_here_is_not_quorum_lost() {
     let found = found(|s| {
@@ -57,7 +57,7 @@ fn unreachable_from_here_is_not_quorum_lost() {
     assert_eq!(found, ["warning quorum", "warning member-up", "warning member-up"]);
 }
 
-/// The sizes of cluster that tolerate less than they seem to.
+/// Cluster sizes that tolerate fewer failures than one might expect.
 #[test]
 fn one_two_and_four_voters() {
     let with = |voters| found(move |s| s.quorum = Value::Known(Quorum { voters, up: voters }));
@@ -67,9 +67,9 @@ fn one_two_and_four_voters() {
     assert!(with(5).is_empty());
 }
 
-/// Nobody answers: one critical finding; everything else is not known rather than fine.
+/// With no response at all there is one critical finding, and the other rules are skipped rather than passed.
 #[test]
-fn nobody_answers() {
+fn no_endpoint_responds() {
     let report = report(|s| *s = samples::nobody());
     let rules: Vec<_> = report.findings.iter().map(|f| f.rule).collect();
     assert_eq!(rules, ["reachable"]);
@@ -77,9 +77,9 @@ fn nobody_answers() {
     assert!(report.not_checked.len() > 12, "{:?}", report.not_checked);
 }
 
-/// Endpoints that refuse us are not called silent.
+/// Endpoints that deny access are not reported as unresponsive.
 #[test]
-fn nobody_lets_us_in() {
+fn all_endpoints_deny_access() {
     let report = report(|s| {
         *s = samples::nobody();
         for stranger in &mut s.strangers {
@@ -90,7 +90,11 @@ fn nobody_lets_us_in() {
         }
     });
     assert_eq!(report.findings.len(), 1);
-    assert!(report.findings[0].title.contains("cannot access the cluster"), "{:?}", report.findings[0]);
+    assert!(
+        report.findings[0].title.contains("cannot access the cluster"),
+        "{:?}",
+        report.findings[0]
+    );
     assert!(report.findings[0].advice.contains("--user"));
 }
 
@@ -132,9 +136,9 @@ fn quota() {
     assert_eq!(at(95), ["critical quota"]);
 }
 
-/// Members that are full together make one finding, and none beside the alarm that follows.
+/// Members that fill up together produce one finding, which the NOSPACE alarm then replaces.
 #[test]
-fn full_members_are_told_together() {
+fn full_members_share_one_finding() {
     let full = |s: &mut ClusterSnapshot| {
         for member in &mut s.members {
             member.db_size = Value::Known(2040 << 20);
@@ -151,9 +155,9 @@ fn full_members_are_told_together() {
     assert_eq!(rules, ["critical alarm"]);
 }
 
-/// A defragmentation that left a full file is not advised again as if nothing had been tried: live data fill the quota.
+/// If a defragmentation left the file full, live data fills the quota and the advice must change.
 #[test]
-fn what_did_not_help_is_not_repeated() {
+fn failed_defragmentation_is_not_advised_again() {
     for kind in [None, Some(AlarmKind::Nospace)] {
         let advice = |live_size: Value<u64>| {
             let report = report(|s| {
@@ -174,13 +178,13 @@ fn what_did_not_help_is_not_repeated() {
         assert!(second.advice.contains("Delete keys") && second.advice.contains("raise the quota"));
         let acts: Vec<_> = second.remedies.iter().map(|remedy| remedy.act.clone()).collect();
         assert_eq!(acts, [None, None, Some(Act::MakeRoom)], "{second:#?}");
-        // A larger quota, or a smaller file after keys were deleted, and the usual advice is back.
+        // The usual advice returns after the quota is raised or keys are deleted.
         let third = advice(Value::Known(900 << 20));
         assert_eq!(third.remedies[0].act, Some(Act::MakeRoom), "{third:#?}");
     }
 }
 
-/// Without any quota figure the rule says that it does not know.
+/// Without a known quota the rule is skipped.
 #[test]
 fn unknown_quota_is_not_fine() {
     let report = report(|s| *s = samples::etcd_3_4());
@@ -188,7 +192,7 @@ fn unknown_quota_is_not_fine() {
     assert_eq!(rules, ["quota", "fsync", "commit", "certificate", "clock", "files"]);
 }
 
-/// A file that is mostly air, if it is large enough to matter.
+/// A mostly empty file is reported only if it is large enough to matter.
 #[test]
 fn fragmentation() {
     let sized = |bytes: u64| {
@@ -201,7 +205,7 @@ fn fragmentation() {
     assert!(sized(50 << 20).is_empty());
 }
 
-/// The fsync ladder of etcd's FAQ and alert rules.
+/// The fsync thresholds from etcd's FAQ and alert rules.
 #[test]
 fn slow_fsync() {
     let at = |ms| found(move |s| s.members[1].fsync_p99 = Value::Known(Duration::from_millis(ms)));
@@ -211,9 +215,9 @@ fn slow_fsync() {
     assert_eq!(at(1001), ["critical fsync"]);
 }
 
-/// Members that are slow alike make one finding that names them all.
+/// Members with the same severity share one finding.
 #[test]
-fn slow_members_are_told_together() {
+fn slow_members_share_one_finding() {
     let report = report(|s| {
         s.members[0].fsync_p99 = Value::Known(Duration::from_millis(700));
         s.members[1].fsync_p99 = Value::Known(Duration::from_millis(20));
@@ -237,16 +241,16 @@ fn lag_and_learner() {
     assert!(learner.findings[0].evidence.contains("30 %"), "{:?}", learner.findings[0]);
 }
 
-/// A learner in sync is told how to be promoted.
+/// The advice for a caught-up learner includes the promote command.
 #[test]
 fn learner_in_sync() {
     let report = report(|s| s.members[1].is_learner = true);
     assert!(report.findings[0].advice.contains("etcdctl member promote 91bc3c398fb3c146"));
 }
 
-/// Disagreement about the leader, an unstable leader, reads that do not get through.
+/// No leader, disagreement about the leader, frequent elections, and failing or slow reads.
 #[test]
-fn leader_troubles() {
+fn leader_problems() {
     let leaderless = found(|s| {
         s.leader = Value::Known(None);
         s.is_serving = Value::Known(false);
@@ -259,7 +263,7 @@ fn leader_troubles() {
     assert_eq!(found(|s| s.members[1].linearizable_read = slow), ["warning read-latency"]);
 }
 
-/// Versions one minor apart are an upgrade under way; two apart are not supported.
+/// A skew of one minor release is a rolling upgrade. Two is unsupported.
 #[test]
 fn versions() {
     let with = |version: &str| {
@@ -270,9 +274,9 @@ fn versions() {
     assert_eq!(with("3.5.1"), ["warning versions"]);
 }
 
-/// Members that were never started, that refuse us, and lists that differ.
+/// Members that never started, deny access, or report a different member list.
 #[test]
-fn membership_troubles() {
+fn membership_problems() {
     assert_eq!(
         found(|s| s.members[2].state = MemberState::NeverStarted),
         ["warning member-started"]
@@ -286,7 +290,7 @@ fn membership_troubles() {
     assert_eq!(found(|s| s.dissenting_member_lists = lists), ["warning member-lists"]);
 }
 
-/// The most urgent comes first, whatever rule found it.
+/// Findings are sorted by severity, regardless of rule order.
 #[test]
 fn most_urgent_first() {
     let found = found(|s| {
@@ -296,9 +300,9 @@ fn most_urgent_first() {
     assert_eq!(found, ["critical fsync", "warning leader-changes"]);
 }
 
-/// Whatever a member's silence means: who is not seen to be gone is never to be removed or replaced.
+/// Removal or replacement is never proposed or allowed for a member that is not confirmed down.
 #[test]
-fn silence_destroys_nothing() {
+fn unconfirmed_failure_never_allows_removal() {
     let since = Duration::from_secs(60);
     let states = [
         MemberState::NotAsked,
@@ -321,9 +325,9 @@ fn silence_destroys_nothing() {
     }
 }
 
-/// Two of three that only we do not reach: the state of the cluster says nothing of a lost quorum, and offers no recovery.
+/// Two of three members being unreachable is not reported as a lost quorum, and no recovery is offered.
 #[test]
-fn silence_is_no_lost_quorum() {
+fn unreachable_majority_is_not_quorum_loss() {
     let mut cluster = samples::no_quorum();
     for member in &mut cluster.members[..2] {
         let since = Duration::from_secs(60);
@@ -337,7 +341,7 @@ fn silence_is_no_lost_quorum() {
     assert_eq!(lost.state, ClusterState::NoQuorum);
 }
 
-/// With live data only, compacting and defragmenting are not proposed.
+/// Compaction and defragmentation are not proposed if all data is live.
 #[test]
 fn live_data_only() {
     let mut cluster = samples::nospace();
@@ -353,9 +357,9 @@ fn live_data_only() {
     assert!(live.remedies.iter().all(|remedy| remedy.act.is_none()));
 }
 
-/// Members that have just been told to ask for a login are no cluster without a leader.
+/// Members that just started requiring authentication are not reported as leaderless.
 #[test]
-fn members_that_refuse_us_are_no_emergency() {
+fn denied_access_is_not_a_missing_leader() {
     let mut cluster = samples::healthy();
     for member in &mut cluster.members {
         let (refusal, reason) = (Refusal::LoginNeeded, "user name is empty".to_owned());

@@ -1,19 +1,19 @@
-//! The limits behind the findings, each with its origin.
+//! The thresholds of the rules, and where each comes from.
 
 use std::time::Duration;
 
-/// The limits; [`Thresholds::default`] follows etcd's own advice.
+/// [`Thresholds::default`] follows etcd's own recommendations.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Thresholds {
-    /// Entries a member may be behind the leader. Half of etcd's default distance between snapshots.
+    /// Entries that a member may lag behind the leader. Half of etcd's default snapshot count.
     pub lag_entries: u64,
-    /// Share of the quota that earns a warning (etcd-diagnosis).
+    /// Quota usage that triggers a warning (etcd-diagnosis).
     pub quota_warning: f64,
-    /// Share of the quota that is critical (etcd's alert rules).
+    /// Quota usage that is critical (etcd's alert rules).
     pub quota_critical: f64,
-    /// Below this share in use a file is fragmented (etcd's alert rules).
+    /// A file is fragmented if less than this fraction is in use (etcd's alert rules).
     pub in_use_share: f64,
-    /// Files smaller than this are never called fragmented, in bytes (etcd's alert rules).
+    /// Smaller files are never reported as fragmented (etcd's alert rules).
     pub fragmentation_min_bytes: u64,
     /// Fsync p99 that etcd's FAQ still calls good.
     pub fsync_good: Duration,
@@ -21,21 +21,21 @@ pub struct Thresholds {
     pub fsync_warning: Duration,
     /// Fsync p99 that etcd's alert rules call critical.
     pub fsync_critical: Duration,
-    /// Engine commit p99 that etcd's FAQ still calls good.
+    /// Backend commit p99 that etcd's FAQ still calls good.
     pub commit_good: Duration,
-    /// Engine commit p99 that etcd's alert rules warn about.
+    /// Backend commit p99 that etcd's alert rules warn about.
     pub commit_warning: Duration,
     /// A linearizable read slower than this is reported: half of etcd's default election timeout.
     pub linearizable_read: Duration,
     /// Leader changes inside the window (etcd's alert rules: 4 in 15 minutes).
     pub leader_changes: u32,
-    /// A certificate that ends sooner earns a warning.
+    /// A certificate that expires sooner than this triggers a warning.
     pub certificate_warning: Duration,
-    /// A certificate that ends sooner is critical.
+    /// A certificate that expires sooner than this is critical.
     pub certificate_critical: Duration,
-    /// Seconds that a clock may differ from ours. etcd's members warn above one; the answers' dates are exact to one.
+    /// Allowed clock skew. etcd warns above one second, and the Date header is only accurate to one second.
     pub clock_seconds: u64,
-    /// Share of the open files that earns a warning.
+    /// Fraction of the open file limit that triggers a warning.
     pub files_share: f64,
 }
 

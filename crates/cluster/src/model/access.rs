@@ -1,4 +1,4 @@
-//! How a cluster is reached, in the words of `etcdctl`'s flags: what every printed command line begins with.
+//! Connection settings expressed as `etcdctl` flags, which start every command that a plan prints.
 
 use std::path::Path;
 
@@ -7,7 +7,7 @@ use quorate_client::{Config, Credentials};
 use super::Access;
 
 impl Access {
-    /// The flags of a configuration. A password is never among them: `etcdctl` asks for it.
+    /// The password is never included: `etcdctl` prompts for it.
     pub fn of(config: &Config) -> Self {
         let mut flags = Vec::new();
         if let Some(tls) = &config.tls {
@@ -31,7 +31,7 @@ impl Access {
     }
 }
 
-/// An endpoint without the `user:password@` that some people write into it.
+/// Strips any `user:password@` from an endpoint.
 fn without_user(endpoint: &str) -> String {
     let (scheme, rest) = match endpoint.split_once("://") {
         Some((scheme, rest)) => (format!("{scheme}://"), rest),
@@ -46,9 +46,9 @@ fn without_user(endpoint: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Neither the password given nor one in an endpoint is told.
+    /// Neither the configured password nor one inside an endpoint is exposed.
     #[test]
-    fn passwords_stay_out() {
+    fn passwords_are_omitted() {
         let credentials = Credentials::Password { user: "root".into(), password: "secret".into() };
         let config = Config {
             credentials: Some(credentials),

@@ -1,11 +1,11 @@
-//! The addresses under which a member may be reached, and which endpoint belongs to which member. Pure.
+//! Derives the addresses at which a member may be reachable, and matches endpoints to members.
 
-use super::endpoint_cache::{EndpointMemory, Moment};
+use super::endpoint_cache::{EndpointCache, Moment};
 use super::observation::ListedMember;
 use super::{Address, Contact, Origin};
 
-/// Every address known of a member: what it tells clients, then the hosts that the other members use for it, with the
-/// ports for clients. The first list is often wrong from here (`localhost`, an inner network), the second seldom.
+/// All candidate addresses of a member: its advertised client URLs, then its peer hosts combined with the client ports.
+/// Client URLs are often unreachable from here (`localhost`, an internal network). Peer hosts rarely are.
 pub(super) fn of(client_urls: &[String], peer_urls: &[String]) -> Vec<(String, Origin)> {
     let mut known: Vec<(String, Origin)> = Vec::new();
     let mut add = |url: String, origin: Origin| {
@@ -38,12 +38,12 @@ fn host_and_port(url: &str) -> Option<(&str, &str)> {
     rest.split('/').next()?.rsplit_once(':')
 }
 
-/// Whether two endpoints are the same address, however they are written.
+/// Whether two endpoints are the same address, ignoring spelling differences.
 pub(super) fn is_same(one: &str, other: &str) -> bool {
     bare(one) == bare(other)
 }
 
-/// Host and port alone, the three spellings of loopback made one.
+/// Reduces a URL to host and port, and normalises the three spellings of loopback.
 fn bare(url: &str) -> String {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
     for loopback in ["localhost:", "[::1]:"] {
@@ -54,20 +54,16 @@ fn bare(url: &str) -> String {
     rest.to_ascii_lowercase()
 }
 
-/// Whether the member can be behind this endpoint: by its own answer if there ever was one, else by the address.
-pub(super) fn leads_to(endpoint: &EndpointMemory, member: &ListedMember) -> bool {
+/// Whether the endpoint belongs to the member: by the ID it last reported, or by address if it never responded.
+pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool {
     match endpoint.last_status() {
         Some(status) => status.member_id == member.id,
         None => of_listed(member).iter().any(|(url, _)| is_same(url, &endpoint.endpoint)),
     }
 }
 
-/// What happened at an endpoint, as evidence about the member behind it.
-pub(super) fn evidence(
-    endpoint: &EndpointMemory,
-    member: &ListedMember,
-    moment: Moment,
-) -> Address {
+/// Summarises the last contact with an endpoint as evidence about its member.
+pub(super) fn evidence(endpoint: &EndpointCache, member: &ListedMember, moment: Moment) -> Address {
     let known = of_listed(member);
     let own = known.iter().find(|(url, _)| is_same(url, &endpoint.endpoint));
     let contact = match endpoint.status.failure(moment.now) {
@@ -90,9 +86,9 @@ mod tests {
         super::of(&owned(client_urls), &owned(peer_urls))
     }
 
-    /// A member that tells clients `localhost` is looked for where its peers reach it; nothing is asked twice.
+    /// A member that advertises `localhost` is also tried at its peer host. No address is tried twice.
     #[test]
-    fn peers_know_the_way() {
+    fn peer_hosts_are_candidate_addresses() {
         let known = of(&["https://localhost:2379"], &["https://10.0.0.5:2380"]);
         assert_eq!(known[1], ("https://10.0.0.5:2379".to_owned(), Origin::PeerHost));
         assert_eq!(known.len(), 2);

@@ -1,13 +1,13 @@
-//! Joins what every endpoint said into one picture of the cluster. Pure: memories and a moment in, a snapshot out.
+//! Merges the cached responses of all endpoints into one cluster snapshot. Performs no I/O.
 //!
-//! Which member an endpoint belongs to is told by its own answers; a silent endpoint is matched by its URL.
+//! An endpoint is matched to a member by the ID it reports, or by its URL if it never responded.
 
 use std::collections::BTreeMap;
 
 use super::address::{is_same, leads_to};
-use super::join::member_snapshot;
+use super::endpoint_cache::{EndpointCache, Moment};
 use super::health::is_loopback;
-use super::endpoint_cache::{EndpointMemory, Moment};
+use super::join::member_snapshot;
 use super::observation::{ListedMember, MemberListAnswer, StatusAnswer};
 use super::value::NO_ANSWER_YET;
 use super::{
@@ -15,21 +15,20 @@ use super::{
     StrangerEndpoint, StrangerState, Value,
 };
 
-/// Facts that all rows are made against.
+/// Cluster-wide context for building each member's row.
 pub(super) struct Frame<'a> {
     pub moment: Moment,
     pub leader_commit_index: Option<u64>,
     pub alarms: &'a Value<Vec<Alarm>>,
-    pub endpoints: &'a [EndpointMemory],
-    /// The endpoint that speaks for each member.
-    pub speakers: &'a [(MemberId, &'a EndpointMemory)],
-    /// Whether an address on loopback is a member's own, since one has answered at such an address that it advertises.
+    pub endpoints: &'a [EndpointCache],
+    /// The endpoint chosen to represent each member.
+    pub speakers: &'a [(MemberId, &'a EndpointCache)],
+    /// Whether loopback addresses really lead to members: true once a member has responded at one it advertises.
     pub loopback_is_theirs: bool,
 }
 
-/// Makes the snapshot.
 pub(super) fn assemble(
-    endpoints: &[EndpointMemory],
+    endpoints: &[EndpointCache],
     moment: Moment,
     round: u64,
     access: &Access,
@@ -95,26 +94,26 @@ pub(super) fn assemble(
     }
 }
 
-/// The cluster most endpoints answer for; of two with as many, the one named first.
-fn main_cluster(endpoints: &[EndpointMemory]) -> Option<ClusterId> {
+/// The cluster ID that most endpoints report. On a tie, the one listed first.
+fn main_cluster(endpoints: &[EndpointCache]) -> Option<ClusterId> {
     let ids: Vec<_> = endpoints.iter().filter_map(cluster_of).collect();
     let count = |id: &ClusterId| ids.iter().filter(|other| *other == id).count();
     let most = ids.iter().map(count).max()?;
     ids.iter().find(|id| count(id) == most).copied()
 }
 
-fn cluster_of(endpoint: &EndpointMemory) -> Option<ClusterId> {
+fn cluster_of(endpoint: &EndpointCache) -> Option<ClusterId> {
     endpoint
         .last_status()
         .map(|status| status.cluster_id)
         .or_else(|| endpoint.last_members().map(|list| list.cluster_id))
 }
 
-fn belongs(endpoint: &EndpointMemory, cluster_id: ClusterId) -> bool {
+fn belongs(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {
     cluster_of(endpoint) == Some(cluster_id)
 }
 
-/// The best of one figure over all members: among fresh ones if there are any.
+/// The maximum of a field over all members, preferring fresh responses.
 fn best<T: Ord + Copy>(
     statuses: &[Value<&StatusAnswer>],
     figure: impl Fn(&StatusAnswer) -> T,
@@ -127,7 +126,7 @@ fn best<T: Ord + Copy>(
     }
 }
 
-/// The freshest Status of all, else the reason of the first that has none.
+/// The most recent Status response, or the first endpoint's error if there is none.
 fn newest<'a>(statuses: &[Value<&'a StatusAnswer>]) -> Value<&'a StatusAnswer> {
     let age = |value: &Value<&StatusAnswer>| match value {
         Value::Known(_) => Some(std::time::Duration::ZERO),
@@ -138,7 +137,7 @@ fn newest<'a>(statuses: &[Value<&'a StatusAnswer>]) -> Value<&'a StatusAnswer> {
     newest.or(statuses.first()).cloned().unwrap_or_else(|| Value::unknown(NO_ANSWER_YET))
 }
 
-/// The highest term, and the leader named by most members of it.
+/// The highest term, and the leader that most members in that term report.
 fn term_and_leader(statuses: &[Value<&StatusAnswer>]) -> (Value<u64>, Value<Option<MemberId>>) {
     let term = best(statuses, |status| status.term);
     let Some(highest) = term.known() else {
@@ -167,7 +166,7 @@ fn leader_commit_index(
         .or_else(|| fresh().map(|status| status.commit_index).max())
 }
 
-/// All alarms: every member knows the alarms of all.
+/// The union of the reported alarms. Each member reports the alarms of the whole cluster.
 fn alarms(statuses: &[Value<&StatusAnswer>]) -> Value<Vec<Alarm>> {
     let fresh: Vec<_> = statuses.iter().filter_map(|value| value.known()).collect();
     if fresh.is_empty() {
@@ -183,9 +182,9 @@ fn alarms(statuses: &[Value<&StatusAnswer>]) -> Value<Vec<Alarm>> {
     Value::Known(all)
 }
 
-/// The list of the member that has applied most; a fresh list before any stale one.
-fn member_list<'a>(ours: &[&'a EndpointMemory], moment: Moment) -> Value<&'a MemberListAnswer> {
-    let applied = |e: &EndpointMemory| e.last_status().and_then(|status| status.applied_index);
+/// The member list of the member with the highest applied index, preferring fresh lists.
+fn member_list<'a>(ours: &[&'a EndpointCache], moment: Moment) -> Value<&'a MemberListAnswer> {
+    let applied = |e: &EndpointCache| e.last_status().and_then(|status| status.applied_index);
     let mut known: Vec<_> = ours.iter().filter(|e| e.last_members().is_some()).collect();
     known.sort_by_key(|e| (e.members.value(moment).is_stale(), std::cmp::Reverse(applied(e))));
     match known.first().or(ours.first().as_ref()) {
@@ -194,9 +193,9 @@ fn member_list<'a>(ours: &[&'a EndpointMemory], moment: Moment) -> Value<&'a Mem
     }
 }
 
-/// Endpoints whose fresh list names other members, roles or URLs than the one shown.
+/// Endpoints whose fresh member list differs from the chosen one in members, roles or URLs.
 fn dissenting(
-    ours: &[&EndpointMemory],
+    ours: &[&EndpointCache],
     shown: Option<&MemberListAnswer>,
     moment: Moment,
 ) -> Vec<String> {
@@ -209,13 +208,13 @@ fn dissenting(
         .collect()
 }
 
-fn is_serving(ours: &[&EndpointMemory], moment: Moment) -> Value<bool> {
+fn is_serving(ours: &[&EndpointCache], moment: Moment) -> Value<bool> {
     let reads: Vec<_> = ours.iter().map(|e| e.read.value(moment)).collect();
     if reads.iter().any(|read| read.known().is_some()) {
         return Value::Known(true);
     }
-    // A denial or a learner's refusal says nothing about the majority.
-    let votes = |e: &EndpointMemory| e.last_status().is_none_or(|status| !status.is_learner);
+    // An auth failure or a learner's rejection says nothing about quorum.
+    let votes = |e: &EndpointCache| e.last_status().is_none_or(|status| !status.is_learner);
     let failures = ours.iter().filter(|e| votes(e)).filter_map(|e| e.read.failure(moment.now));
     let mut reason = None;
     for (error, _) in failures {
@@ -228,9 +227,9 @@ fn is_serving(ours: &[&EndpointMemory], moment: Moment) -> Value<bool> {
 }
 
 fn rate(
-    leading: Option<&EndpointMemory>,
+    leading: Option<&EndpointCache>,
     moment: Moment,
-    per_second: impl Fn(&EndpointMemory) -> Option<Result<f64, String>>,
+    per_second: impl Fn(&EndpointCache) -> Option<Result<f64, String>>,
 ) -> Value<f64> {
     let Some(endpoint) = leading else {
         return Value::unknown("leader unknown");
@@ -245,14 +244,14 @@ fn rate(
     }
 }
 
-/// Which endpoint speaks for which member: by its own answer if it ever answered, else by its URL.
+/// Picks an endpoint for each member: by the ID it reported, or by its URL if it never responded.
 fn owners(
     listed: &[ListedMember],
-    endpoints: &[EndpointMemory],
+    endpoints: &[EndpointCache],
     cluster_id: ClusterId,
     moment: Moment,
 ) -> BTreeMap<MemberId, usize> {
-    let rank = |endpoint: &EndpointMemory, member: &ListedMember| match endpoint.last_status() {
+    let rank = |endpoint: &EndpointCache, member: &ListedMember| match endpoint.last_status() {
         Some(status) if status.cluster_id != cluster_id || status.member_id != member.id => None,
         Some(_) if endpoint.status.value(moment).known().is_some() => Some(0),
         Some(_) => Some(1),
@@ -268,8 +267,8 @@ fn owners(
         .collect()
 }
 
-/// Whether members listen on the loopback of this machine: one has answered at such an address that it advertises.
-fn loopback_is_theirs(listed: &[ListedMember], endpoints: &[EndpointMemory]) -> bool {
+/// Whether members run on this host, as shown by one responding at a loopback address that it advertises.
+fn loopback_is_theirs(listed: &[ListedMember], endpoints: &[EndpointCache]) -> bool {
     endpoints.iter().any(|endpoint| {
         let answered = endpoint.last_status().map(|status| status.member_id);
         let member = listed.iter().find(|member| Some(member.id) == answered);
@@ -281,7 +280,7 @@ fn loopback_is_theirs(listed: &[ListedMember], endpoints: &[EndpointMemory]) -> 
 }
 
 fn strangers(
-    endpoints: &[EndpointMemory],
+    endpoints: &[EndpointCache],
     owners: &BTreeMap<MemberId, usize>,
     listed: &[ListedMember],
     cluster_id: ClusterId,
@@ -297,7 +296,7 @@ fn strangers(
                 endpoint: endpoint.endpoint.clone(),
                 state: StrangerState::OtherCluster { cluster_id: status.cluster_id },
             }),
-            // A second URL of a member that has its row.
+            // A second URL of a member that already has a row.
             Some(status) if listed.iter().any(|member| member.id == status.member_id) => None,
             Some(_) if listed.is_empty() => None,
             Some(status) => Some(StrangerEndpoint {
@@ -308,7 +307,7 @@ fn strangers(
         .collect()
 }
 
-fn silent(endpoint: &EndpointMemory, moment: Moment) -> Option<StrangerEndpoint> {
+fn silent(endpoint: &EndpointCache, moment: Moment) -> Option<StrangerEndpoint> {
     let (error, _) = endpoint.status.failure(moment.now)?;
     let reason = error.reason.clone();
     let state = match error.failure {

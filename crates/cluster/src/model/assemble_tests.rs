@@ -1,11 +1,11 @@
-//! Pictures made from given answers: who speaks for whom, what is fresh, what disagrees. No network.
+//! Tests snapshot assembly from canned responses: endpoint matching, staleness and disagreement.
 
 use std::time::Duration;
 
 use super::assemble::assemble;
-use super::endpoint_cache::{EndpointMemory, Moment};
+use super::endpoint_cache::{EndpointCache, Moment};
 use super::observation::{
-    Answer, ListedMember, MemberListAnswer, Observation, ProbeError, Question, StatusAnswer,
+    Answer, ListedMember, MemberListAnswer, Observation, ProbeError, ProbeKind, StatusAnswer,
 };
 use super::{
     Access, ClusterId, ClusterSnapshot, Failure, Health, LeaderChanges, MemberId, Origin, Quorum,
@@ -44,13 +44,13 @@ fn status(id: u64) -> StatusAnswer {
 }
 
 struct Scene {
-    endpoints: Vec<EndpointMemory>,
+    endpoints: Vec<EndpointCache>,
 }
 
 impl Scene {
     fn of(endpoints: &[&str]) -> Self {
         let endpoints =
-            endpoints.iter().map(|url| EndpointMemory::new(url, Origin::Given)).collect();
+            endpoints.iter().map(|url| EndpointCache::new(url, Origin::Given)).collect();
         Self { endpoints }
     }
 
@@ -58,7 +58,7 @@ impl Scene {
         &mut self,
         at: usize,
         second: u64,
-        question: Question,
+        question: ProbeKind,
         result: Result<Answer, ProbeError>,
     ) {
         let endpoint = self.endpoints[at].endpoint.clone();
@@ -66,67 +66,67 @@ impl Scene {
         self.endpoints[at].note(Observation { endpoint, round: 1, question, at: time, result });
     }
 
-    /// The endpoint answers every question in this second.
+    /// Records a successful response to every probe at the given time.
     fn answers(&mut self, at: usize, second: u64, status: StatusAnswer, members: &[u64]) {
         let list = MemberListAnswer {
             cluster_id: status.cluster_id,
             members: members.iter().map(|id| listed(*id)).collect(),
         };
         let took = Duration::from_millis(1);
-        self.note(at, second, Question::Status, Ok(Answer::Status(status, took)));
-        self.note(at, second, Question::Members, Ok(Answer::Members(list)));
-        self.note(at, second, Question::Read, Ok(Answer::Read(took)));
+        self.note(at, second, ProbeKind::Status, Ok(Answer::Status(status, took)));
+        self.note(at, second, ProbeKind::Members, Ok(Answer::Members(list)));
+        self.note(at, second, ProbeKind::Read, Ok(Answer::Read(took)));
     }
 
     fn fails(&mut self, at: usize, second: u64, failure: Failure) {
-        for question in Question::ALL {
+        for question in ProbeKind::ALL {
             let reason = "connection refused".into();
             self.note(at, second, question, Err(ProbeError { failure, reason }));
         }
     }
 
-    fn picture(&self, second: u64) -> ClusterSnapshot {
+    fn snapshot(&self, second: u64) -> ClusterSnapshot {
         let now = Duration::from_secs(second);
         let moment = Moment { now, fresh_for: Duration::from_secs(4), at: samples::moment() };
         assemble(&self.endpoints, moment, 1, &Access::default(), |_, _| LeaderChanges::default())
     }
 }
 
-/// A member that has answered keeps its row by its answer, however its endpoint is spelled; one that never has by URL.
+/// An endpoint is matched by the ID it reported, whatever its spelling, or by URL if it never responded.
 #[test]
 fn endpoints_find_their_members() {
     let mut scene = Scene::of(&["db.example:99", "localhost:2", "127.0.0.1:3"]);
     scene.answers(0, 0, status(1), &[1, 2, 3]);
     scene.fails(1, 0, Failure::ConnectionRefused);
     scene.fails(2, 0, Failure::ConnectionRefused);
-    let picture = scene.picture(1);
-    let endpoints: Vec<_> = picture.members.iter().map(|m| m.endpoint.as_deref()).collect();
+    let snapshot = scene.snapshot(1);
+    let endpoints: Vec<_> = snapshot.members.iter().map(|m| m.endpoint.as_deref()).collect();
     assert_eq!(endpoints, [Some("db.example:99"), Some("localhost:2"), Some("127.0.0.1:3")]);
-    assert_eq!(picture.strangers, []);
-    assert_eq!(picture.quorum, Value::Known(Quorum { voters: 3, up: 1 }));
+    assert_eq!(snapshot.strangers, []);
+    assert_eq!(snapshot.quorum, Value::Known(Quorum { voters: 3, up: 1 }));
 }
 
-/// A failed attempt makes old figures stale at once; so does silence that lasts too long.
+/// Values become stale immediately after a failed probe, or after too long without a response.
 #[test]
-fn figures_grow_stale() {
+fn values_become_stale() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2"]);
     scene.answers(0, 0, status(1), &[1, 2]);
     scene.answers(1, 0, status(2), &[1, 2]);
-    assert_eq!(scene.picture(4).members[1].term, Value::Known(3));
+    assert_eq!(scene.snapshot(4).members[1].term, Value::Known(3));
     let age = Duration::from_secs(5);
-    assert_eq!(scene.picture(5).members[1].term, Value::Stale { value: 3, age });
+    assert_eq!(scene.snapshot(5).members[1].term, Value::Stale { value: 3, age });
     scene.answers(0, 6, status(1), &[1, 2]);
     scene.fails(1, 6, Failure::ConnectionRefused);
-    let picture = scene.picture(8);
+    let snapshot = scene.snapshot(8);
     let since = Duration::from_secs(2);
     let reason = "connection refused".to_owned();
-    assert_eq!(picture.members[1].health, Health::Down { reason, since });
-    assert!(picture.members[1].db_size.is_stale());
-    assert_eq!(picture.members[1].lag.known(), None);
-    assert_eq!(picture.term, Value::Known(3), "others' fresh answers count");
+    assert_eq!(snapshot.members[1].health, Health::Down { reason, since });
+    assert!(snapshot.members[1].db_size.is_stale());
+    assert_eq!(snapshot.members[1].lag.known(), None);
+    assert_eq!(snapshot.term, Value::Known(3), "others' fresh answers count");
 }
 
-/// An old leader that was cut off does not outvote the members of the newer term.
+/// A partitioned former leader does not override the members in a newer term.
 #[test]
 fn newest_term_names_the_leader() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]);
@@ -135,84 +135,84 @@ fn newest_term_names_the_leader() {
         let newer = StatusAnswer { leader: Some(MemberId(2)), term: 4, ..status(id) };
         scene.answers(at, 0, newer, &[1, 2, 3]);
     }
-    let picture = scene.picture(0);
-    assert_eq!(picture.leader, Value::Known(Some(MemberId(2))));
-    assert_eq!(picture.term, Value::Known(4));
+    let snapshot = scene.snapshot(0);
+    assert_eq!(snapshot.leader, Value::Known(Some(MemberId(2))));
+    assert_eq!(snapshot.term, Value::Known(4));
 }
 
-/// "No leader" is an answer, not a gap; without answers the last leader is stale.
+/// "No leader" is a known value. Without responses, the last known leader is stale.
 #[test]
 fn no_leader_is_known() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     scene.answers(0, 0, status(1), &[1]);
     scene.answers(0, 1, StatusAnswer { leader: None, ..status(1) }, &[1]);
-    assert_eq!(scene.picture(1).leader, Value::Known(None));
+    assert_eq!(scene.snapshot(1).leader, Value::Known(None));
     scene.answers(0, 2, status(1), &[1]);
     scene.fails(0, 3, Failure::ConnectionRefused);
     let age = Duration::from_secs(1);
-    assert_eq!(scene.picture(3).leader, Value::Stale { value: Some(MemberId(1)), age });
+    assert_eq!(scene.snapshot(3).leader, Value::Stale { value: Some(MemberId(1)), age });
 }
 
-/// Lag counts what is applied, against what the leader has committed, and is never negative.
+/// Lag is the leader's commit index minus the member's applied index, and is never negative.
 #[test]
 fn lag_is_against_the_leader() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]);
     scene.answers(0, 0, status(1), &[1, 2, 3]);
     let behind = StatusAnswer { applied_index: Some(60), commit_index: 90, ..status(2) };
     scene.answers(1, 0, behind, &[1, 2, 3]);
-    // Asked a moment later than the leader.
+    // Polled slightly later than the leader.
     let ahead = StatusAnswer { applied_index: Some(110), commit_index: 110, ..status(3) };
     scene.answers(2, 0, ahead, &[1, 2, 3]);
-    let lags: Vec<_> = scene.picture(0).members.iter().map(|m| m.lag.known().copied()).collect();
+    let lags: Vec<_> = scene.snapshot(0).members.iter().map(|m| m.lag.known().copied()).collect();
     assert_eq!(lags, [Some(0), Some(40), Some(0)]);
 }
 
-/// The cluster of most endpoints is shown; the others are strangers. A list that differs is named.
+/// The majority's cluster is shown, other endpoints are strangers, and a differing member list is reported.
 #[test]
-fn strangers_and_dissent() {
+fn foreign_endpoints_and_differing_member_lists() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9", "127.0.0.1:4"]);
     scene.answers(0, 0, status(1), &[1, 2]);
     scene.answers(1, 0, StatusAnswer { applied_index: Some(20), ..status(2) }, &[1, 2, 3]);
     scene.answers(2, 0, StatusAnswer { cluster_id: ClusterId(8), ..status(1) }, &[1]);
     scene.fails(3, 0, DENIED);
-    let picture = scene.picture(0);
-    assert_eq!(picture.cluster_id, Value::Known(ClusterId(7)));
-    assert_eq!(picture.members.len(), 2, "the list of the member that has applied most");
-    assert_eq!(picture.dissenting_member_lists, ["127.0.0.1:2"]);
-    let states: Vec<_> = picture.strangers.iter().map(|s| &s.state).collect();
+    let snapshot = scene.snapshot(0);
+    assert_eq!(snapshot.cluster_id, Value::Known(ClusterId(7)));
+    assert_eq!(snapshot.members.len(), 2, "the list of the member that has applied most");
+    assert_eq!(snapshot.dissenting_member_lists, ["127.0.0.1:2"]);
+    let states: Vec<_> = snapshot.strangers.iter().map(|s| &s.state).collect();
     let reason = "connection refused".to_owned();
     let other = StrangerState::OtherCluster { cluster_id: ClusterId(8) };
     assert_eq!(states, [&other, &StrangerState::Refused { reason, refusal: Refusal::LoginNeeded }]);
 }
 
-/// A URL that another member answers on now does not inherit the counters of the one before.
+/// When a different member takes over a URL, it does not inherit its predecessor's counters.
 #[test]
 fn another_member_at_the_same_url() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     scene.answers(0, 0, status(1), &[1, 2]);
     scene.answers(0, 1, StatusAnswer { revision: 90, ..status(2) }, &[1, 2]);
-    let picture = scene.picture(1);
-    assert_eq!(picture.members[0].endpoint, None, "nobody speaks for the first member now");
-    assert_eq!(picture.members[1].endpoint.as_deref(), Some("127.0.0.1:1"));
-    assert_eq!(picture.revisions_per_second.known(), None);
+    let snapshot = scene.snapshot(1);
+    assert_eq!(snapshot.members[0].endpoint, None, "the first member no longer has an endpoint");
+    assert_eq!(snapshot.members[1].endpoint.as_deref(), Some("127.0.0.1:1"));
+    assert_eq!(snapshot.revisions_per_second.known(), None);
 }
 
-/// A refusal tells nothing about the majority; a read that no voter answers does.
+/// An auth failure says nothing about quorum, but a read that fails on every voter does.
 #[test]
 fn serving() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     scene.answers(0, 0, status(1), &[1]);
-    assert_eq!(scene.picture(0).is_serving, Value::Known(true));
+    assert_eq!(scene.snapshot(0).is_serving, Value::Known(true));
     let refused = |failure| Err(ProbeError { failure, reason: "user name is empty".into() });
-    scene.note(0, 1, Question::Read, refused(DENIED));
-    assert_eq!(scene.picture(1).is_serving, Value::unknown("user name is empty"));
-    assert_eq!(scene.picture(1).members[0].health, Health::Up);
-    scene.note(0, 2, Question::Read, refused(Failure::ConnectionRefused));
-    assert_eq!(scene.picture(2).is_serving, Value::Known(false));
-    assert!(matches!(scene.picture(2).members[0].health, Health::Impaired { .. }));
+    scene.note(0, 1, ProbeKind::Read, refused(DENIED));
+    assert_eq!(scene.snapshot(1).is_serving, Value::unknown("user name is empty"));
+    assert_eq!(scene.snapshot(1).members[0].health, Health::Up);
+    scene.note(0, 2, ProbeKind::Read, refused(Failure::ConnectionRefused));
+    assert_eq!(scene.snapshot(2).is_serving, Value::Known(false));
+    assert!(matches!(scene.snapshot(2).members[0].health, Health::Impaired { .. }));
 }
 
-/// What a defragmentation leaves when history is gone is live data; one before this program has looked says nothing.
+/// The size after defragmenting a compacted database is the live size. Earlier defragmentations are ignored.
 #[test]
 fn a_defragmentation_shows_what_is_live() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
@@ -222,14 +222,14 @@ fn a_defragmentation_shows_what_is_live() {
     };
     let sized = |db_size| StatusAnswer { db_size, ..status(1) };
     scene.answers(0, 0, sized(1000), &[1]);
-    scene.note(0, 0, Question::Metrics, scrape(Some(3.0)));
+    scene.note(0, 0, ProbeKind::Metrics, scrape(Some(3.0)));
     scene.answers(0, 8, sized(1000), &[1]);
-    assert_eq!(scene.picture(8).members[0].live_size.known(), None);
-    scene.note(0, 9, Question::Metrics, scrape(Some(4.0)));
+    assert_eq!(scene.snapshot(8).members[0].live_size.known(), None);
+    scene.note(0, 9, ProbeKind::Metrics, scrape(Some(4.0)));
     scene.answers(0, 10, sized(1000), &[1]);
-    assert_eq!(scene.picture(10).members[0].live_size.known(), None, "it shows a moment later");
+    assert_eq!(scene.snapshot(10).members[0].live_size.known(), None, "it shows a moment later");
     for (second, size) in [(15, 990), (16, 980), (17, 1200)] {
         scene.answers(0, second, sized(size), &[1]);
     }
-    assert_eq!(scene.picture(17).members[0].live_size, Value::Known(980));
+    assert_eq!(scene.snapshot(17).members[0].live_size, Value::Known(980));
 }

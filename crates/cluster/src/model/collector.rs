@@ -1,7 +1,7 @@
-//! Keeps asking every endpoint and publishes a [`ClusterSnapshot`] after each round.
+//! Polls every endpoint and publishes a [`ClusterSnapshot`] after each round.
 //!
-//! Every question to every endpoint is a task of its own with its own time limit, so a member that hangs delays nobody
-//! else's figures. All tasks start a round together: indices of different members are then nearly of one instant.
+//! Each probe of each endpoint is a separate task with its own timeout, so a hung member delays no other. All tasks
+//! start a round together, so the indexes of different members are sampled at nearly the same instant.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -15,42 +15,40 @@ use quorate_client::{Client, Config, Endpoint};
 
 use super::address::{is_same, of};
 use super::assemble::assemble;
+use super::endpoint_cache::{EndpointCache, Moment};
 use super::history::LeaderHistory;
-use super::endpoint_cache::{EndpointMemory, Moment};
-use super::observation::{Observation, ProbeError, Question};
+use super::observation::{Observation, ProbeError, ProbeKind};
 use super::probe::Probe;
-use super::recording::Tape;
+use super::recording::Recorder;
 use super::{Access, ClusterSnapshot, Contact, MemberSnapshot, MemberState, Origin};
 
-/// Observations that may wait for the collector; full means that the askers wait.
+/// Capacity of the observation queue. Probe tasks block when it is full.
 const OBSERVATIONS_MAX: usize = 256;
 
-/// Commands that may wait for the collector.
+/// Capacity of the command queue.
 const COMMANDS_MAX: usize = 16;
 
-/// Members looked for beyond the endpoints given; etcd recommends seven at most.
+/// Limit on discovered endpoints, in addition to the configured ones. etcd recommends at most seven members.
 const DISCOVERED_MAX: usize = 32;
 
-/// How long a round may take before what is there gets published; a healthy round is complete earlier.
+/// A partial snapshot is published after this long. A healthy round completes earlier.
 const ROUND_GRACE: Duration = Duration::from_millis(150);
 
-/// The time between the rounds of a single look.
+/// Polling interval of [`Collector::look`].
 const LOOK_INTERVAL: Duration = Duration::from_millis(700);
 
-/// While all members are well, only the urgent questions are asked again sooner than this.
-const CALM_PAUSE: Duration = Duration::from_millis(1_500);
+/// While all members are healthy, the non-urgent probes run at most this often.
+const HEALTHY_FULL_POLL_INTERVAL: Duration = Duration::from_millis(1_500);
 
-/// Late answers are gathered this long before they are published.
+/// Late responses are batched for this long before publishing.
 const LATE_GRACE: Duration = Duration::from_millis(50);
 
-/// What the collector watches, and how.
 #[derive(Debug, Clone)]
 pub struct CollectorOptions {
-    /// How to connect, and the endpoints to begin with; the members' advertised URLs are added.
+    /// Connection settings and seed endpoints. The members' advertised URLs are added automatically.
     pub config: Config,
-    /// The time between rounds.
     pub interval: Duration,
-    /// The limit of every single question.
+    /// Timeout of each probe.
     pub timeout: Duration,
 }
 
@@ -59,7 +57,7 @@ pub struct CollectorOptions {
 pub struct Collector {
     snapshots: watch::Receiver<Arc<ClusterSnapshot>>,
     commands: mpsc::Sender<Command>,
-    tape: Tape,
+    recorder: Recorder,
     _task: JoinSet<()>,
 }
 
@@ -71,61 +69,61 @@ enum Command {
 }
 
 impl Collector {
-    /// Starts asking. Needs a tokio runtime.
+    /// Starts polling. Requires a tokio runtime.
     pub fn start(options: CollectorOptions) -> Self {
         let (publish, snapshots) = watch::channel(Arc::new(ClusterSnapshot::empty()));
         let (commands, receive_commands) = mpsc::channel(COMMANDS_MAX);
         let mut task = JoinSet::new();
-        let tape = Tape::new(Access::of(&options.config));
-        task.spawn(Running::new(options, publish, tape.clone()).run(receive_commands));
-        Self { snapshots, commands, tape, _task: task }
+        let recorder = Recorder::new(Access::of(&options.config));
+        task.spawn(Running::new(options, publish, recorder.clone()).run(receive_commands));
+        Self { snapshots, commands, recorder, _task: task }
     }
 
-    /// Asks every member until nothing is open: the whole picture, or what is known of it when `limit` has passed.
+    /// Polls until the snapshot is complete or `limit` has passed, and returns the latest snapshot.
     pub async fn look(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
-        // What a silent member's neighbours say takes more than one round.
+        // It takes several rounds to learn whether the peers can reach an unresponsive member.
         let interval = LOOK_INTERVAL;
         let collector = Self::start(CollectorOptions { config, interval, timeout: limit });
-        let mut pictures = collector.snapshots();
+        let mut snapshots = collector.snapshots();
         let is_whole = |cluster: &Arc<ClusterSnapshot>| {
             !cluster.members.is_empty()
                 && cluster.members.iter().all(is_judged)
                 && cluster.is_serving.known().is_some()
         };
-        let whole = tokio::time::timeout(limit, pictures.wait_for(is_whole)).await;
+        let whole = tokio::time::timeout(limit, snapshots.wait_for(is_whole)).await;
         if let Ok(Ok(cluster)) = whole {
             return cluster.clone();
         }
         collector.snapshots().borrow().clone()
     }
 
-    /// The newest snapshot, and notice of every later one.
+    /// Subscribes to the latest snapshot.
     pub fn snapshots(&self) -> watch::Receiver<Arc<ClusterSnapshot>> {
         self.snapshots.clone()
     }
 
-    /// The record of this session: the last hour, and a file if one is wanted.
-    pub fn tape(&self) -> &Tape {
-        &self.tape
+    /// The session's recorder, which holds the last hour and optionally writes a file.
+    pub fn recorder(&self) -> &Recorder {
+        &self.recorder
     }
 
-    /// Begins a round now. Never waits.
+    /// Starts a round now. Does not block.
     pub fn refresh(&self) {
         self.send(Command::Refresh);
     }
 
-    /// Changes the time between rounds. Never waits.
+    /// Changes the polling interval. Does not block.
     pub fn set_interval(&self, interval: Duration) {
         self.send(Command::SetInterval(interval));
     }
 
-    /// Stops or resumes the rounds. Never waits.
+    /// Pauses or resumes polling. Does not block.
     pub fn set_paused(&self, is_paused: bool) {
         self.send(Command::SetPaused(is_paused));
     }
 
     fn send(&self, command: Command) {
-        // A full queue means that as many commands are about to take effect; a repeated key press may get lost.
+        // A full queue already holds plenty of commands, so dropping a repeated key press is harmless.
         let _ = self.commands.try_send(command);
     }
 }
@@ -133,13 +131,13 @@ impl Collector {
 struct Running {
     options: CollectorOptions,
     publish: watch::Sender<Arc<ClusterSnapshot>>,
-    tape: Tape,
-    /// Logs in for all that ask.
+    recorder: Recorder,
+    /// The client whose authentication all probes share.
     login: Result<Client, ProbeError>,
     access: Access,
     began: Instant,
-    endpoints: Vec<EndpointMemory>,
-    askers: Vec<JoinSet<()>>,
+    endpoints: Vec<EndpointCache>,
+    probe_tasks: Vec<JoinSet<()>>,
     rounds: watch::Sender<Round>,
     asked_all: Option<Instant>,
     observe: mpsc::Sender<Observation>,
@@ -154,17 +152,17 @@ impl Running {
     fn new(
         options: CollectorOptions,
         publish: watch::Sender<Arc<ClusterSnapshot>>,
-        tape: Tape,
+        recorder: Recorder,
     ) -> Self {
         let (observe, observations) = mpsc::channel(OBSERVATIONS_MAX);
         Self {
             publish,
-            tape,
+            recorder,
             login: Err(ProbeError::not_asked()),
             access: Access::of(&options.config),
             began: Instant::now(),
             endpoints: Vec::new(),
-            askers: Vec::new(),
+            probe_tasks: Vec::new(),
             rounds: watch::channel(Round::default()).0,
             asked_all: None,
             observe,
@@ -193,7 +191,7 @@ impl Running {
             };
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(Command::Refresh) => self.begin_round(&Question::ALL),
+                    Some(Command::Refresh) => self.begin_round(&ProbeKind::ALL),
                     Some(Command::SetInterval(interval)) => {
                         self.options.interval = interval;
                         ticks = self::ticks(interval);
@@ -208,15 +206,15 @@ impl Running {
         }
     }
 
-    /// What the next round has to ask.
-    fn due(&self) -> &'static [Question] {
-        let is_recent = self.asked_all.is_some_and(|at| at.elapsed() < CALM_PAUSE);
-        let is_calm = self.endpoints.iter().all(EndpointMemory::answers_all);
-        if is_recent && is_calm { &Question::URGENT } else { &Question::ALL }
+    /// The probes to run in the next round.
+    fn due(&self) -> &'static [ProbeKind] {
+        let is_recent = self.asked_all.is_some_and(|at| at.elapsed() < HEALTHY_FULL_POLL_INTERVAL);
+        let is_calm = self.endpoints.iter().all(EndpointCache::answers_all);
+        if is_recent && is_calm { &ProbeKind::URGENT } else { &ProbeKind::ALL }
     }
 
-    fn begin_round(&mut self, questions: &'static [Question]) {
-        if questions.len() == Question::ALL.len() {
+    fn begin_round(&mut self, questions: &'static [ProbeKind]) {
+        if questions.len() == ProbeKind::ALL.len() {
             self.asked_all = Some(Instant::now());
         }
         self.rounds.send_modify(|round| *round = Round { number: round.number + 1, questions });
@@ -228,7 +226,7 @@ impl Running {
         let is_current = observation.round == self.rounds.borrow().number;
         if let Some(memory) = self.endpoints.iter_mut().find(|e| e.endpoint == observation.endpoint)
         {
-            self.tape.answer(&observation);
+            self.recorder.answer(&observation);
             memory.note(observation);
         }
         if is_current {
@@ -251,16 +249,16 @@ impl Running {
             history.note(now, term, leader)
         });
         let found_more = self.follow_member_list(&snapshot);
-        // With members just found, the picture is whole only after they were asked.
+        // Newly discovered members must be polled before the snapshot is complete.
         if !found_more {
-            self.tape.picture(round, moment);
+            self.recorder.snapshot(round, moment);
             self.publish.send_replace(Arc::new(snapshot));
         }
     }
 
-    /// Asks the members that do not answer at every address that is known of them, and those that do at one.
+    /// Polls a responding member at one address, and an unresponsive one at every known address.
     fn follow_member_list(&mut self, snapshot: &ClusterSnapshot) -> bool {
-        let is_given = |endpoint: &EndpointMemory| endpoint.origin == Origin::Given;
+        let is_given = |endpoint: &EndpointCache| endpoint.origin == Origin::Given;
         if self.endpoints.iter().any(|e| is_given(e) && !e.status.was_asked()) {
             return false;
         }
@@ -278,20 +276,20 @@ impl Running {
             }
         }
         if found_more {
-            self.begin_round(&Question::ALL);
+            self.begin_round(&ProbeKind::ALL);
         }
         found_more
     }
 
-    fn keep(&mut self, is_wanted: impl Fn(&EndpointMemory) -> bool) {
+    fn keep(&mut self, is_wanted: impl Fn(&EndpointCache) -> bool) {
         let keep: Vec<bool> = self.endpoints.iter().map(&is_wanted).collect();
         for gone in self.endpoints.iter().filter(|endpoint| !is_wanted(endpoint)) {
-            self.tape.endpoint_gone(&gone.endpoint);
+            self.recorder.endpoint_gone(&gone.endpoint);
         }
         let mut kept = keep.iter();
         self.endpoints.retain(|_| *kept.next().unwrap_or(&true));
         let mut kept = keep.iter();
-        self.askers.retain(|_| *kept.next().unwrap_or(&true));
+        self.probe_tasks.retain(|_| *kept.next().unwrap_or(&true));
     }
 
     fn add(&mut self, endpoint: &str, origin: Origin) {
@@ -304,8 +302,8 @@ impl Running {
         };
         let probe = Arc::new(probe);
         let mut tasks = JoinSet::new();
-        for question in Question::ALL {
-            tasks.spawn(ask_every_round(Asker {
+        for question in ProbeKind::ALL {
+            tasks.spawn(probe_every_round(ProbeTask {
                 probe: Arc::clone(&probe),
                 endpoint: endpoint.to_owned(),
                 question,
@@ -314,13 +312,13 @@ impl Running {
                 observe: self.observe.clone(),
             }));
         }
-        self.tape.endpoint(endpoint, origin);
-        self.endpoints.push(EndpointMemory::new(endpoint, origin));
-        self.askers.push(tasks);
+        self.recorder.endpoint(endpoint, origin);
+        self.endpoints.push(EndpointCache::new(endpoint, origin));
+        self.probe_tasks.push(tasks);
     }
 }
 
-/// The addresses at which a member is to be asked.
+/// The addresses at which to poll a member.
 fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
     let all = of(&member.client_urls, &member.peer_urls);
     let answers = |url: &str| {
@@ -335,14 +333,14 @@ fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
     }
 }
 
-/// Whether nothing more is to be expected from asking on.
+/// Whether further polling would reveal nothing new about the member.
 fn is_judged(member: &MemberSnapshot) -> bool {
     let is_open = matches!(member.state, MemberState::NotAsked | MemberState::Silent { .. });
     let is_incomplete = member.state.is_reached() && member.memory.is_pending();
     !is_open && !is_incomplete
 }
 
-/// One login for all endpoints. Those that cannot be used are told of where they are asked.
+/// Creates the client shared by all probes. Invalid endpoints are skipped here and reported by their own probes.
 async fn login(config: &Config, timeout: Duration) -> Result<Client, ProbeError> {
     let usable = |endpoint: &String| Endpoint::parse(endpoint, config).is_ok();
     let endpoints: Vec<String> = config.endpoints.iter().filter(|e| usable(e)).cloned().collect();
@@ -357,41 +355,41 @@ fn ticks(interval: Duration) -> tokio::time::Interval {
     ticks
 }
 
-/// What the askers are told to do.
+/// Tells the probe tasks which round to run.
 #[derive(Debug, Clone, Copy, Default)]
 struct Round {
     number: u64,
-    questions: &'static [Question],
+    questions: &'static [ProbeKind],
 }
 
-struct Asker {
+struct ProbeTask {
     probe: Arc<Result<Probe, ProbeError>>,
     endpoint: String,
-    question: Question,
+    question: ProbeKind,
     began: Instant,
     rounds: watch::Receiver<Round>,
     observe: mpsc::Sender<Observation>,
 }
 
-/// Asks one question of one endpoint in every round that has it; rounds that pass meanwhile are skipped.
-async fn ask_every_round(mut asker: Asker) {
-    while asker.rounds.changed().await.is_ok() {
-        let round = *asker.rounds.borrow_and_update();
-        if !round.questions.contains(&asker.question) {
+/// Runs one probe against one endpoint in each round that includes it. Rounds that start meanwhile are skipped.
+async fn probe_every_round(mut task: ProbeTask) {
+    while task.rounds.changed().await.is_ok() {
+        let round = *task.rounds.borrow_and_update();
+        if !round.questions.contains(&task.question) {
             continue;
         }
-        let result = match &*asker.probe {
-            Ok(probe) => probe.ask(asker.question).await,
+        let result = match &*task.probe {
+            Ok(probe) => probe.ask(task.question).await,
             Err(error) => Err(error.clone()),
         };
         let observation = Observation {
-            endpoint: asker.endpoint.clone(),
+            endpoint: task.endpoint.clone(),
             round: round.number,
-            question: asker.question,
-            at: asker.began.elapsed(),
+            question: task.question,
+            at: task.began.elapsed(),
             result,
         };
-        if asker.observe.send(observation).await.is_err() {
+        if task.observe.send(observation).await.is_err() {
             return;
         }
     }

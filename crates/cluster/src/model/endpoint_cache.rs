@@ -1,4 +1,4 @@
-//! What is remembered of each endpoint between rounds: the last good answer to each question, and the failures since.
+//! Per-endpoint state kept between rounds: the last successful response to each probe, and any failures since.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,25 +7,25 @@ use jiff::Timestamp;
 
 use super::metrics::Peer;
 use super::observation::{
-    Answer, MemberListAnswer, Observation, ProbeError, Question, StatusAnswer,
+    Answer, MemberListAnswer, Observation, ProbeError, ProbeKind, StatusAnswer,
 };
 use super::peer_report::Heard;
 use super::value::NO_ANSWER_YET;
 use super::{HistogramWindow, MemberId, Origin, RateWindow, Scrape, Value};
 
-/// Percentiles cover the last minute: an idle member still has a few fsyncs in it.
+/// Percentiles cover a minute, so that even an idle member has a few fsyncs in the window.
 const PERCENTILE_WINDOW: Duration = Duration::from_secs(60);
 
-/// Rates cover the last five seconds: calm to look at, still quick to follow a change.
+/// Rates cover five seconds: steady enough to read, and still quick to follow a change.
 const RATE_WINDOW: Duration = Duration::from_secs(5);
 
-/// The size after a defragmentation shows a moment later.
+/// The reported size lags a defragmentation by a few seconds.
 const SIZE_SETTLES: Duration = Duration::from_secs(5);
 
-/// With no more revisions than this left to drop, what a defragmentation leaves is live data.
+/// With at most this many uncompacted revisions, the size after a defragmentation counts as live data.
 const HISTORY_FEW: i64 = 1_000;
 
-/// The history of one question to one endpoint.
+/// The state of one probe of one endpoint.
 #[derive(Debug)]
 pub(super) struct Part<T> {
     good: Option<(Duration, T)>,
@@ -58,7 +58,7 @@ impl<T> Part<T> {
         }
     }
 
-    /// The last good answer: fresh unless an attempt failed since or none was answered for too long.
+    /// The last successful response. It is stale if an attempt has failed since, or if it is too old.
     pub(super) fn value(&self, moment: Moment) -> Value<&T> {
         match (&self.good, &self.failure) {
             (Some((at, answer)), failure) => {
@@ -74,7 +74,7 @@ impl<T> Part<T> {
         }
     }
 
-    /// The newest failure, if nothing succeeded since, and how long that has lasted.
+    /// The latest error and how long the probe has been failing, unless it has succeeded since.
     pub(super) fn failure(&self, now: Duration) -> Option<(&ProbeError, Duration)> {
         self.failure.as_ref().map(|failure| (&failure.error, now.saturating_sub(failure.since)))
     }
@@ -89,28 +89,25 @@ impl<T> Part<T> {
         self.good.is_none()
     }
 
-    /// Whether it was ever answered or failed.
+    /// Whether any attempt has completed, successfully or not.
     pub(super) fn was_asked(&self) -> bool {
         self.good.is_some() || self.failure.is_some()
     }
 }
 
-/// The present, and how old an answer may be to count as fresh.
+/// The current time, and the maximum age of a fresh response.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Moment {
     /// The time since the session began.
     pub now: Duration,
     pub fresh_for: Duration,
-    /// The same moment by the calendar.
+    /// The same instant as wall-clock time.
     pub at: Timestamp,
 }
 
-/// Everything remembered of one endpoint.
 #[derive(Debug)]
-pub(super) struct EndpointMemory {
-    /// The URL.
+pub(super) struct EndpointCache {
     pub endpoint: String,
-    /// Who named it.
     pub origin: Origin,
     pub status: Part<(StatusAnswer, Duration)>,
     pub members: Part<MemberListAnswer>,
@@ -120,16 +117,15 @@ pub(super) struct EndpointMemory {
     pub commit: HistogramWindow,
     pub puts: RateWindow,
     pub revisions: RateWindow,
-    /// The other members, as this one hears them.
+    /// What this member's metrics show about its traffic with each peer.
     pub heard: BTreeMap<MemberId, Heard>,
-    /// The smallest file since the last defragmentation that was seen, if hardly any history was left then.
+    /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
     pub live_size: Option<u64>,
-    /// When that defragmentation was seen.
+    /// When that defragmentation was observed.
     defragmented: Option<Duration>,
 }
 
-impl EndpointMemory {
-    /// An endpoint that has not been asked anything.
+impl EndpointCache {
     pub(super) fn new(endpoint: &str, origin: Origin) -> Self {
         Self {
             endpoint: endpoint.to_owned(),
@@ -148,7 +144,6 @@ impl EndpointMemory {
         }
     }
 
-    /// Takes in one observation of this endpoint.
     pub(super) fn note(&mut self, observation: Observation) {
         let Observation { at, question, result, .. } = observation;
         match (question, result) {
@@ -156,10 +151,10 @@ impl EndpointMemory {
             (_, Ok(Answer::Members(answer))) => self.members.note(at, Ok(answer)),
             (_, Ok(Answer::Metrics(scrape))) => self.note_scrape(at, scrape),
             (_, Ok(Answer::Read(took))) => self.read.note(at, Ok(took)),
-            (Question::Status, Err(error)) => self.status.note(at, Err(error)),
-            (Question::Members, Err(error)) => self.members.note(at, Err(error)),
-            (Question::Metrics, Err(error)) => self.metrics.note(at, Err(error)),
-            (Question::Read, Err(error)) => self.read.note(at, Err(error)),
+            (ProbeKind::Status, Err(error)) => self.status.note(at, Err(error)),
+            (ProbeKind::Members, Err(error)) => self.members.note(at, Err(error)),
+            (ProbeKind::Metrics, Err(error)) => self.metrics.note(at, Err(error)),
+            (ProbeKind::Read, Err(error)) => self.read.note(at, Err(error)),
         }
     }
 
@@ -167,7 +162,7 @@ impl EndpointMemory {
         if let Some((_, (before, _))) = &self.status.good
             && before.member_id != answer.member_id
         {
-            // Another member answers at this URL now; its predecessor's counters mean nothing.
+            // A different member now responds at this URL, so its predecessor's counters are meaningless.
             *self = Self::new(&self.endpoint, self.origin);
         }
         self.revisions.push(at, answer.revision as f64, RATE_WINDOW);
@@ -194,7 +189,7 @@ impl EndpointMemory {
         self.metrics.note(at, Ok(scrape));
     }
 
-    /// Whether the member was defragmented since the last page, and what that can have left.
+    /// Detects a defragmentation since the last scrape, and whether it left only live data.
     fn note_defragmentation(&mut self, at: Duration, scrape: &Scrape) {
         let before = self.metrics.good.as_ref().and_then(|(_, scrape)| scrape.defragmentations);
         if before.zip(scrape.defragmentations).is_none_or(|(before, now)| now <= before) {
@@ -206,7 +201,7 @@ impl EndpointMemory {
         self.live_size = None;
     }
 
-    /// Whether the newest answer to every question is a good one.
+    /// Whether the latest attempt of every probe succeeded.
     pub(super) fn answers_all(&self) -> bool {
         self.status.answers()
             && self.members.answers()
@@ -214,12 +209,12 @@ impl EndpointMemory {
             && self.read.answers()
     }
 
-    /// The member that answered here last.
+    /// The last successful Status response.
     pub(super) fn last_status(&self) -> Option<&StatusAnswer> {
         self.status.good.as_ref().map(|(_, (answer, _))| answer)
     }
 
-    /// The member list given here last.
+    /// The last member list received from this endpoint.
     pub(super) fn last_members(&self) -> Option<&MemberListAnswer> {
         self.members.good.as_ref().map(|(_, answer)| answer)
     }

@@ -1,43 +1,42 @@
-//! Decides what a member's silence means, from how its addresses fail and from what the other members say. Pure.
+//! Classifies an unresponsive member from how its addresses fail and what its peers report.
 //!
 //! ```text
-//! an address answers ───────────────────────────► well, impaired, refuses us
-//! all fail ─┬─ another member hears it ─────────► unreachable from here
-//!           ├─ nobody was asked since ──────────► silent
-//!           ├─ its own machine refuses ─────────► dead
-//!           ├─ another member has lost it ──────► hung (takes connections) or lost
-//!           └─ nobody can tell ─────────────────► unreachable from here
+//! an address responds ────────────────────────────────► healthy, impaired, or no access
+//! all fail ─┬─ a peer is in contact with it ──────────► unreachable from here
+//!           ├─ no peer has been polled since ─────────► no response (undecided)
+//!           ├─ its own host refuses the connection ───► dead
+//!           ├─ a peer has lost contact ───────────────► hung (accepts connections) or lost
+//!           └─ no peer knows ─────────────────────────► unreachable from here
 //! ```
 
 use std::time::Duration;
 
 use super::{Address, Contact, Failure, Hearing, MemberState, Origin};
 
-/// After this long a member that another one should have been asked about is judged without it.
-const WITNESS_PATIENCE: Duration = Duration::from_secs(6);
+/// How long to wait for a peer's report before classifying the member without one.
+const PEER_REPORT_TIMEOUT: Duration = Duration::from_secs(6);
 
-/// What another member says, or that it has not been asked since the silence began.
+/// A peer's report about an unresponsive member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Answered {
-    /// Its word, newer than the silence.
+    /// A report made after the member stopped responding.
     Says(Hearing),
-    /// It could tell, but its last word is older.
+    /// The peer should know, but its last report predates the failure.
     NotYet,
 }
 
-/// Everything known about a member of which no address answers as it should.
+/// The evidence about a member that has no working address.
 pub(super) struct Silence<'a> {
     /// All addresses that were tried.
     pub addresses: &'a [Address],
-    /// The other members' words.
     pub peers: &'a [Answered],
-    /// How long no address has answered.
+    /// How long all addresses have been failing.
     pub since: Duration,
-    /// Whether an address on loopback is the member's own: some member has answered at one that it advertises.
+    /// Whether loopback addresses really lead to members: true once a member has responded at one it advertises.
     pub loopback_is_theirs: bool,
 }
 
-/// The state of a member that does not answer, or not to us.
+/// Classifies a member that does not respond or denies access.
 pub(super) fn judge(silence: &Silence<'_>) -> MemberState {
     let since = silence.since;
     let failures = || {
@@ -60,7 +59,7 @@ pub(super) fn judge(silence: &Silence<'_>) -> MemberState {
     }
     let is_lost = says(|hearing| matches!(hearing, Hearing::HasLost { .. }));
     let is_waiting = silence.peers.contains(&Answered::NotYet);
-    if is_waiting && !is_lost && since < WITNESS_PATIENCE {
+    if is_waiting && !is_lost && since < PEER_REPORT_TIMEOUT {
         return MemberState::Silent { since };
     }
     let is_own = |address: &Address| {
@@ -81,7 +80,7 @@ pub(super) fn judge(silence: &Silence<'_>) -> MemberState {
     }
 }
 
-/// Whether the URL names this machine, whichever machine reads it.
+/// Whether the URL's host is a loopback address.
 pub(super) fn is_loopback(url: &str) -> bool {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let host = rest.split('/').next().unwrap_or(rest);
@@ -113,10 +112,10 @@ mod tests {
         judge(&Silence { addresses, peers, since, loopback_is_theirs: false })
     }
 
-    /// Over all mixtures of two addresses, two peers and ages: a member that anybody hears is never given up, and
-    /// silence without a refusal by its own machine never makes it dead.
+    /// Exhaustive over two addresses, two peers and several durations: a member that any peer can reach is never given
+    /// up, and it is never dead unless its own host refuses the connection.
     #[test]
-    fn silence_alone_is_never_death() {
+    fn no_response_alone_never_means_dead() {
         let origins = [Origin::Given, Origin::Advertised, Origin::PeerHost];
         let addresses = || {
             origins.iter().flat_map(|origin| {
@@ -133,7 +132,7 @@ mod tests {
                     let both = [one.clone(), two.clone()];
                     let state = state(&both, &[*first, *second], seconds);
                     let is_heard = [first, second].contains(&&HEARINGS[1]);
-                    assert!(!(is_heard && state.may_be_given_up()), "{state:?}");
+                    assert!(!(is_heard && state.is_removable()), "{state:?}");
                     let refused = both.iter().any(|address| {
                         address.origin != Origin::Given
                             && matches!(
@@ -143,7 +142,7 @@ mod tests {
                     });
                     assert!(refused || !matches!(state, MemberState::Dead { .. }), "{state:?}");
                     let is_lost = [first, second].contains(&&HEARINGS[2]);
-                    assert!(refused || is_lost || !state.may_be_given_up(), "{state:?}");
+                    assert!(refused || is_lost || !state.is_removable(), "{state:?}");
                     n_dead += usize::from(matches!(state, MemberState::Dead { .. }));
                 }
             }
@@ -151,9 +150,9 @@ mod tests {
         assert!(n_dead > 0, "some members are dead");
     }
 
-    /// The same refusal on loopback means nothing where the cluster may be on another machine.
+    /// A refused loopback connection proves nothing if the cluster may be on another host, behind a tunnel.
     #[test]
-    fn a_tunnel_that_is_gone_kills_nobody() {
+    fn closed_tunnel_does_not_mean_dead() {
         let here =
             [address(Origin::Advertised, "http://localhost:2379", Failure::ConnectionRefused)];
         let cannot_tell = [Answered::Says(Hearing::CannotTell)];
@@ -167,9 +166,9 @@ mod tests {
         assert_eq!(judge(&theirs), MemberState::Dead { since });
     }
 
-    /// A killed member waits for one word of the others, however old their last one is, and not for ever.
+    /// A killed member stays undecided until one peer reports on it, or until the wait times out.
     #[test]
-    fn words_do_not_flicker() {
+    fn state_waits_for_a_peer_report() {
         let own = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::ConnectionRefused)];
         assert_eq!(state(&own, &[Answered::NotYet], 1).word(), "no response");
         assert_eq!(state(&own, &[HEARINGS[2]], 1).word(), "dead");
@@ -177,7 +176,7 @@ mod tests {
         assert_eq!(state(&own, &[Answered::NotYet], 9).word(), "dead");
     }
 
-    /// What takes connections and is lost by another hangs; without the other's word it may be the way from here.
+    /// "Hung" needs a peer's report. Without one, the network path from here may be at fault.
     #[test]
     fn hung_needs_a_report() {
         let silent = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::NoAnswer)];

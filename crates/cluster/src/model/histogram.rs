@@ -1,21 +1,21 @@
-//! Prometheus histograms: cumulative buckets, the difference of two readings, and a quantile of it.
+//! Prometheus histograms: cumulative buckets, the delta between two samples, and quantiles.
 //!
-//! The quantile follows Prometheus' `histogram_quantile`: linear inside a bucket, and the highest finite bound for
-//! what lies above it.
+//! Quantiles follow Prometheus' `histogram_quantile`: linear interpolation within a bucket, and the highest finite
+//! bound for anything above it.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-/// One reading of a histogram: (upper bound, cumulative count), bounds ascending, the last infinite.
+/// One sample of a histogram as (upper bound, cumulative count) pairs. Bounds ascend, and the last is infinite.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(Option<f64>, f64)>", into = "Vec<(Option<f64>, f64)>")]
 pub struct Histogram {
     buckets: Vec<(f64, f64)>,
 }
 
-// JSON has no infinity: the last bound is null there.
+// JSON has no infinity, so the last bound is serialised as null.
 impl From<Vec<(Option<f64>, f64)>> for Histogram {
     fn from(buckets: Vec<(Option<f64>, f64)>) -> Self {
         let whole = |(bound, count): (Option<f64>, f64)| (bound.unwrap_or(f64::INFINITY), count);
@@ -37,7 +37,7 @@ impl Histogram {
         Self { buckets }
     }
 
-    /// What was counted between `earlier` and this reading; `None` when the counter was reset or the buckets differ.
+    /// The observations since `earlier`. `None` if the counter was reset or the buckets differ.
     pub fn since(&self, earlier: &Self) -> Option<Self> {
         if self.buckets.len() != earlier.buckets.len() {
             return None;
@@ -52,7 +52,6 @@ impl Histogram {
         Some(Self { buckets })
     }
 
-    /// Number of observations.
     pub fn count(&self) -> f64 {
         self.buckets.last().map_or(0.0, |(_, count)| *count)
     }
@@ -76,15 +75,15 @@ impl Histogram {
     }
 }
 
-/// The readings of one histogram over the last while.
+/// A sliding window of histogram samples.
 #[derive(Debug, Default)]
 pub struct HistogramWindow {
     readings: VecDeque<(Duration, Histogram)>,
 }
 
 impl HistogramWindow {
-    /// Adds a reading and forgets those older than `keep`, except the newest of the old ones, so that the
-    /// window spans `keep` in full. A counter that went back (a restart) starts the window anew.
+    /// Adds a sample and drops those older than `keep`, except the newest of them, so the window spans all of `keep`. A
+    /// counter reset (a restart) clears the window.
     pub fn push(&mut self, at: Duration, reading: Histogram, keep: Duration) {
         if let Some((_, last)) = self.readings.back()
             && reading.since(last).is_none()
@@ -100,7 +99,7 @@ impl HistogramWindow {
     /// The quantile over the window.
     ///
     /// # Errors
-    /// The reason why there is none, a lower-case fragment.
+    /// A lower-case reason why the quantile is unknown.
     pub fn quantile(&self, q: f64) -> Result<Duration, String> {
         let (Some((_, first)), Some((_, last))) = (self.readings.front(), self.readings.back())
         else {
@@ -124,7 +123,7 @@ mod tests {
         Histogram::new(bounds.into_iter().zip(counts).collect())
     }
 
-    /// The quantile lies inside the bucket that holds the rank, linearly.
+    /// The quantile is interpolated linearly within its bucket.
     #[test]
     fn quantile_interpolates_inside_the_bucket() {
         let histogram = reading([0.0, 100.0, 100.0, 100.0]);
@@ -132,7 +131,7 @@ mod tests {
         assert!((p50 - 0.0015).abs() < 1e-9, "{p50}");
     }
 
-    /// Above the highest bound nothing is known but that bound.
+    /// A quantile above the highest finite bound is reported as that bound.
     #[test]
     fn quantile_above_the_last_bound_is_that_bound() {
         assert_eq!(reading([0.0, 0.0, 0.0, 9.0]).quantile(0.99), Some(0.004));
@@ -150,7 +149,7 @@ mod tests {
         assert!(window.quantile(0.99).is_err());
     }
 
-    /// Only what was counted inside the window matters: an old slow disk does not haunt the figure.
+    /// Slow fsyncs from before the window no longer affect the quantile.
     #[test]
     fn window_forgets_what_is_older() {
         let mut window = HistogramWindow::default();
@@ -163,9 +162,9 @@ mod tests {
         assert!(p99 <= Duration::from_millis(1), "{p99:?}");
     }
 
-    /// A restarted member begins a new window instead of giving a negative delta.
+    /// A restart clears the window instead of producing a negative delta.
     #[test]
-    fn restart_begins_anew() {
+    fn restart_clears_the_window() {
         let mut window = HistogramWindow::default();
         let start = Duration::ZERO;
         window.push(start, reading([5.0, 5.0, 5.0, 5.0]), Duration::from_secs(60));

@@ -1,4 +1,4 @@
-//! What only watching for a while can tell: how often the leader changed.
+//! Counts the leader changes observed during this session.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -8,7 +8,6 @@ use super::{LeaderChanges, MemberId, Value};
 /// The window of the upstream alert "high number of leader changes".
 pub const LEADER_CHANGE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
-/// The leader changes seen since the start.
 #[derive(Debug)]
 pub(super) struct LeaderHistory {
     watching_since: Duration,
@@ -21,7 +20,8 @@ impl LeaderHistory {
         Self { watching_since: now, last: None, changes: VecDeque::new() }
     }
 
-    /// Notes the present leader and gives the count inside the window. A leader re-elected in a new term counts.
+    /// Records the current leader and returns the count within the window. Re-election in a new term counts as a
+    /// change.
     pub(super) fn note(
         &mut self,
         now: Duration,
@@ -51,7 +51,7 @@ impl LeaderHistory {
 mod tests {
     use super::*;
 
-    /// Changes count, gaps without a leader do not, and old changes are forgotten.
+    /// Leader changes count, leaderless periods do not, and old changes expire.
     #[test]
     fn changes_are_counted_inside_the_window() {
         let start = Duration::ZERO;

@@ -1,4 +1,4 @@
-//! Cluster and member ids as people read them: 16 hexadecimal digits at most, as `etcdctl` prints them.
+//! Cluster and member IDs, formatted like `etcdctl` does: up to 16 hex digits.
 
 use std::fmt;
 
@@ -22,7 +22,7 @@ macro_rules! id {
             }
         }
 
-        // A string: JSON numbers lose digits above 2^53 in many readers.
+        // Serialised as a string, because many JSON parsers lose precision above 2^53.
         impl Serialize for $name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
@@ -39,10 +39,10 @@ macro_rules! id {
 }
 
 id! {
-    /// A cluster's id, from the header of every answer.
+    /// A cluster ID, from the response header.
     ClusterId
 }
 id! {
-    /// A member's id.
+    /// A member ID, from the member list or the response header.
     MemberId
 }

@@ -1,20 +1,20 @@
-//! One member's row: its entry in the member list joined with what its endpoint answered.
+//! Builds a member's snapshot by joining its member list entry with its endpoint's responses.
 
 use jiff::Timestamp;
 
 use super::assemble::Frame;
+use super::endpoint_cache::EndpointCache;
 use super::liveness::{health, life};
-use super::endpoint_cache::EndpointMemory;
 use super::observation::{ListedMember, StatusAnswer};
 use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Value};
 
-/// Makes the row; `endpoint` is the one that speaks for the member, if there is one.
+/// `endpoint` is the endpoint that represents the member, if there is one.
 pub(super) fn member_snapshot(
     entry: &ListedMember,
-    endpoint: Option<&EndpointMemory>,
+    endpoint: Option<&EndpointCache>,
     frame: &Frame<'_>,
 ) -> MemberSnapshot {
-    let silent = EndpointMemory::new("", Origin::Given);
+    let silent = EndpointCache::new("", Origin::Given);
     let asked = endpoint.unwrap_or(&silent);
     let full = asked.status.value(frame.moment);
     let status = full.clone().map(|(answer, _)| answer);
@@ -71,8 +71,9 @@ pub(super) fn member_snapshot(
         last_compaction: figures.time(|scrape| scrape.last_compaction),
         is_defragmenting: figures.figure(|s| s.defragmenting).map(|value| value > 0.0),
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
-        clock_ahead_seconds: metrics
-            .try_map(|scrape| scrape.clock_ahead.ok_or_else(|| "no Date header in its responses".into())),
+        clock_ahead_seconds: metrics.try_map(|scrape| {
+            scrape.clock_ahead.ok_or_else(|| "no Date header in its responses".into())
+        }),
         round_trip: full.map(|(_, took)| *took),
         linearizable_read: asked.read.value(frame.moment).map(|took| *took),
     }
@@ -83,12 +84,11 @@ fn alarms_of(id: MemberId, alarms: &[Alarm]) -> Vec<AlarmKind> {
     own.map(|alarm| alarm.kind.clone()).collect()
 }
 
-/// What the member runs.
 fn program(scrape: &Scrape) -> String {
     if scrape.is_quorate { "quorate-server" } else { "etcd" }.to_owned()
 }
 
-/// What a page of metrics tells, with the reason where it does not.
+/// Extracts values from a metrics scrape, with a reason for each missing one.
 struct Figures<'a>(Value<&'a Scrape>);
 
 impl Figures<'_> {
@@ -97,11 +97,16 @@ impl Figures<'_> {
         self.0.clone().try_map(|scrape| pick(scrape).ok_or_else(missing))
     }
 
-    /// A moment; servers say 0 for "never".
+    /// A timestamp metric. Servers report 0 for "never".
     fn time(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<Timestamp> {
         self.figure(pick).try_map(|seconds| {
-            let at = Timestamp::from_second(seconds as i64).map_err(|_| "invalid timestamp".to_owned())?;
-            if at == Timestamp::UNIX_EPOCH { Err("none since the member started".into()) } else { Ok(at) }
+            let at = Timestamp::from_second(seconds as i64)
+                .map_err(|_| "invalid timestamp".to_owned())?;
+            if at == Timestamp::UNIX_EPOCH {
+                Err("none since the member started".into())
+            } else {
+                Ok(at)
+            }
         })
     }
 }
@@ -115,7 +120,7 @@ fn role(status: &StatusAnswer, entry: &ListedMember) -> Role {
     }
 }
 
-/// How far the applied entries are behind what the leader has committed.
+/// The leader's commit index minus the member's applied index.
 fn lag(status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
     let (Some(status), Some(leader)) = (status.known(), frame.leader_commit_index) else {
         return match status.reason() {
@@ -126,12 +131,8 @@ fn lag(status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
     Value::Known(leader.saturating_sub(status.applied_index.unwrap_or(status.commit_index)))
 }
 
-/// The quota by Status (etcd 3.6 and newer), else by the metrics.
-fn quota(
-    endpoint: &EndpointMemory,
-    status: &Value<&StatusAnswer>,
-    frame: &Frame<'_>,
-) -> Value<u64> {
+/// The quota from Status (etcd 3.6 and newer), otherwise from the metrics.
+fn quota(endpoint: &EndpointCache, status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
     let by_status = status
         .clone()
         .try_map(|status| status.db_quota.ok_or_else(|| not_reported("quota", "3.6", status)));

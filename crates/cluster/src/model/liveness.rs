@@ -1,28 +1,28 @@
-//! Whether a member lives: gathers what its addresses and the other members tell, and lets [`super::health`] decide. Pure.
+//! Gathers the evidence on a member's liveness from its addresses and peers, for [`super::health`] to classify.
 
 use std::time::Duration;
 
 use super::assemble::Frame;
+use super::endpoint_cache::EndpointCache;
 use super::health::{Answered, Silence, judge};
-use super::endpoint_cache::EndpointMemory;
 use super::observation::ListedMember;
 use super::{
     Address, Contact, Fault, Health, Hearing, MemberState, PeerReport, address, peer_report,
 };
 
-/// What is known of one member's life.
-pub(super) struct Life {
+/// A member's state and the evidence for it.
+pub(super) struct Liveness {
     pub state: MemberState,
     pub addresses: Vec<Address>,
     pub peer_reports: Vec<PeerReport>,
 }
 
-/// Judges a member; `speaker` is the endpoint that speaks for it, if there is one.
+/// `speaker` is the endpoint that represents the member, if there is one.
 pub(super) fn life(
     entry: &ListedMember,
-    speaker: Option<&EndpointMemory>,
+    speaker: Option<&EndpointCache>,
     frame: &Frame<'_>,
-) -> Life {
+) -> Liveness {
     let moment = frame.moment;
     let endpoints = frame.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
     let mut addresses: Vec<Address> =
@@ -36,7 +36,7 @@ pub(super) fn life(
             Some(fault) => MemberState::Impaired { fault },
             None => MemberState::Well,
         };
-        return Life { state, addresses, peer_reports: Vec::new() };
+        return Liveness { state, addresses, peer_reports: Vec::new() };
     }
     let since = silence(endpoints, frame);
     let others = frame.speakers.iter().filter(|(id, _)| *id != entry.id);
@@ -63,12 +63,12 @@ pub(super) fn life(
         false if entry.client_urls.is_empty() => MemberState::Unreachable { since, is_heard: true },
         false => MemberState::NotAsked,
     };
-    Life { state, addresses, peer_reports: reports }
+    Liveness { state, addresses, peer_reports: reports }
 }
 
-/// How long nothing of the member has answered: since the last of the endpoints that once did has failed.
+/// How long the member has been unresponsive: since the last of its once-working endpoints failed.
 fn silence<'a>(
-    endpoints: impl Iterator<Item = &'a EndpointMemory> + Clone,
+    endpoints: impl Iterator<Item = &'a EndpointCache> + Clone,
     frame: &Frame<'_>,
 ) -> Duration {
     let failures = |once: bool| {
@@ -79,12 +79,12 @@ fn silence<'a>(
         })
     };
     let since = failures(true).min().or_else(|| failures(false).max());
-    // A member without any endpoint has been silent for as long as we look.
+    // A member without any endpoint has been unresponsive for the whole session.
     since.unwrap_or(frame.moment.now)
 }
 
-/// What is wrong with a member that answers.
-fn fault(entry: &ListedMember, speaker: &EndpointMemory, frame: &Frame<'_>) -> Option<Fault> {
+/// The problem of a responding member, if any.
+fn fault(entry: &ListedMember, speaker: &EndpointCache, frame: &Frame<'_>) -> Option<Fault> {
     let status = speaker.status.value(frame.moment);
     let (status, _) = status.last()?;
     if status.leader.is_none() {
@@ -94,7 +94,7 @@ fn fault(entry: &ListedMember, speaker: &EndpointMemory, frame: &Frame<'_>) -> O
         return Some(Fault::Alarm { alarm: alarm.kind.clone() });
     }
     match speaker.read.failure(frame.moment.now) {
-        // A learner serves none, and a denial comes after the read point was agreed on.
+        // Learners serve no linearizable reads, and a denial comes after the read index was already confirmed.
         Some((error, _)) if !entry.is_learner && !error.is_denial() => {
             Some(Fault::ReadsFail { reason: error.reason.clone() })
         }
@@ -102,7 +102,7 @@ fn fault(entry: &ListedMember, speaker: &EndpointMemory, frame: &Frame<'_>) -> O
     }
 }
 
-/// The state in the words of earlier releases.
+/// Maps the state to the `health` field that earlier releases reported.
 pub(super) fn health(state: &MemberState, addresses: &[Address]) -> Health {
     let reason = || {
         let mut failures = addresses.iter().filter_map(|address| match &address.contact {

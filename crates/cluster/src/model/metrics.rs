@@ -1,21 +1,20 @@
-//! Reads a member's `/metrics` text into the few figures the model shows.
+//! Extracts the few values that the model needs from a member's `/metrics` page.
 //!
-//! A reader for the Prometheus text format, version 0.0.4; not a general library: names that are not wanted are
-//! skipped, and a line that cannot be read costs only itself.
+//! This is a minimal parser for the Prometheus text format 0.0.4. It skips unknown metrics and malformed lines.
 
 use serde::{Deserialize, Serialize};
 
 use super::{Histogram, MemberId};
 
-/// What the model takes from one `/metrics` page; what the member does not export stays `None`.
+/// The values from one scrape. Metrics that the member does not export are `None`.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Scrape {
-    /// Duration of the log's fsync.
+    /// WAL fsync duration.
     pub fsync: Option<Histogram>,
-    /// Duration of the engine's commit.
+    /// Backend commit duration.
     pub commit: Option<Histogram>,
-    /// The quota in bytes; 0 means that the member has switched the quota off.
+    /// The quota in bytes. 0 means that the quota is disabled.
     pub quota: Option<f64>,
     /// Puts applied by this member since it started.
     pub puts: Option<f64>,
@@ -23,52 +22,48 @@ pub struct Scrape {
     pub memory: Option<f64>,
     /// When the process started, in Unix seconds.
     pub started: Option<f64>,
-    /// Open files and sockets.
     pub open_files: Option<f64>,
-    /// How many may be open.
+    /// The open file limit.
     pub files_limit: Option<f64>,
     /// Entries applied slowly since the start.
     pub slow_applies: Option<f64>,
     /// Leader changes seen since the start.
     pub leader_changes: Option<f64>,
-    /// The revision up to which history is gone.
+    /// The revision of the last compaction.
     pub compact_revision: Option<f64>,
-    /// When history was last dropped, in Unix seconds; 0 if never since the start.
+    /// When the last compaction ran, in Unix seconds. 0 if there was none since the start.
     pub last_compaction: Option<f64>,
     /// 1 while a defragmentation runs.
     pub defragmenting: Option<f64>,
-    /// Defragmentations since the start.
     pub defragmentations: Option<f64>,
-    /// The other members, as this one hears them.
+    /// This member's view of its peers.
     pub peers: Vec<Peer>,
-    /// When the certificate shown with the page ends, in Unix seconds.
+    /// When the server's TLS certificate expires, in Unix seconds.
     pub certificate_ends: Option<i64>,
-    /// Seconds that the server's clock is ahead of ours, by the page's date.
+    /// Seconds that the server's clock is ahead of the local clock, from the Date header.
     pub clock_ahead: Option<i64>,
-    /// The page has figures that only `quorate-server` has.
+    /// Whether the page has metrics that only `quorate-server` exports.
     pub is_quorate: bool,
 }
 
-/// What a member's metrics tell about another member.
+/// What a member's metrics report about one peer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct Peer {
-    /// The other member.
     pub id: MemberId,
-    /// Bytes received from it since this one started.
+    /// Bytes received from the peer since this member started.
     pub received: Option<f64>,
-    /// Whether the connection to it counts as active. etcd goes on saying so for a while after a process was stopped.
+    /// Whether the connection is reported as active. etcd keeps reporting that for a while after the peer stops.
     pub is_active: Option<bool>,
 }
 
 impl Scrape {
-    /// Reads the page.
     pub fn parse(text: &str) -> Self {
         let mut scrape = Self::default();
         let mut fsync = Vec::new();
         let mut commit = Vec::new();
         let mut old_puts = None;
         for line in wanted_lines(text) {
-            // Most lines are not wanted, so the rest of a line is read only behind a name that is.
+            // Most lines are irrelevant, so match the name before parsing the rest.
             let Some(end) = memchr::memchr2(b'{', b' ', line.as_bytes()) else { continue };
             let (name, rest) = line.split_at(end);
             let value = || value(rest);
@@ -115,7 +110,7 @@ impl Scrape {
         scrape
     }
 
-    /// The entry of the member that the label names.
+    /// Finds or creates the entry for the peer that the label names.
     fn peer(&mut self, labels: &str, name: &str) -> Option<&mut Peer> {
         let id = MemberId(u64::from_str_radix(label(labels, name)?, 16).ok()?);
         let at = match self.peers.iter().position(|peer| peer.id == id) {
@@ -129,8 +124,7 @@ impl Scrape {
     }
 }
 
-/// The lines that may hold a figure of ours. Most of a page is counters of gRPC calls and of Go's runtime, and the dashboard
-/// reads a page of every member every second.
+/// Cheap prefilter. Most of a page is gRPC and Go runtime metrics, and the dashboard scrapes every member every second.
 fn wanted_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut start = 0;
     let ends = memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]);
@@ -141,7 +135,7 @@ fn wanted_lines(text: &str) -> impl Iterator<Item = &str> {
     lines.filter(is_wanted)
 }
 
-/// The figure behind a name and its labels. A label's value may hold braces and spaces.
+/// The value after the name and labels. Label values may contain braces and spaces.
 fn value(rest: &str) -> Option<f64> {
     let start = memchr::memrchr(b'}', rest.as_bytes()).map_or(0, |end| end + 1);
     rest[start..].split_ascii_whitespace().next()?.parse().ok()
@@ -153,7 +147,7 @@ fn bound(labels: &str) -> Option<f64> {
     if text == "+Inf" { Some(f64::INFINITY) } else { text.parse().ok() }
 }
 
-/// The value behind a label's name and its quote. The few names asked for here end no other name's text.
+/// The value of a label, given its name and opening quote. None of the names used here is a suffix of another.
 fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     let start = labels.find(name)? + name.len();
     labels[start..].split('"').next()
@@ -190,7 +184,7 @@ etcd_network_peer_received_bytes_total{From="ff"} 1.5e+06
         assert_eq!(scrape.peers, [peer]);
     }
 
-    /// What the page does not hold is missing, not 0; garbage costs nothing else.
+    /// Absent metrics are `None` rather than 0, and malformed lines do not affect the others.
     #[test]
     fn missing_is_none() {
         let scrape = Scrape::parse("garbage\n{}\n}{ 5\nprocess_resident_memory_bytes 7e6\nx{ 1");

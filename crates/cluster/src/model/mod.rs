@@ -1,10 +1,10 @@
-//! The cluster model: one picture of a cluster (Quorate, or etcd 3.4 to 3.7) made from what every member says.
+//! The cluster model: one snapshot of a cluster (Quorate, or etcd 3.4 to 3.7), built from all members' responses.
 //!
 //! ```text
-//! probe ──► observation ──► memory ──► assemble (+ join, life, judge) ──► ClusterSnapshot
-//! (network)  (wire → words)  (per endpoint)      pure                       plain data
+//! probe ──► observation ──► endpoint_cache ──► assemble (+ join, liveness, health) ──► ClusterSnapshot
+//! (network)  (wire → model)  (per endpoint)     (pure)                                  (plain data)
 //! ```
-//! [`Collector`] turns the crank. Nothing here knows a terminal; nothing here changes a cluster.
+//! [`Collector`] drives the pipeline. Nothing in this module changes a cluster.
 
 mod access;
 mod address;
@@ -12,24 +12,24 @@ mod assemble;
 #[cfg(test)]
 mod assemble_tests;
 mod collector;
+mod endpoint_cache;
+mod health;
 mod histogram;
 mod history;
 mod id;
 mod join;
-mod health;
 mod liveness;
-mod endpoint_cache;
 mod metrics;
 mod observation;
 mod peer_report;
 mod probe;
+mod recording;
 mod replay;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
 mod series;
 mod snapshot;
 mod state;
-mod recording;
 mod value;
 mod window;
 
@@ -38,6 +38,7 @@ pub use collector::{Collector, CollectorOptions};
 pub use history::LEADER_CHANGE_WINDOW;
 pub use id::{ClusterId, MemberId};
 pub use probe::why_refused;
+pub use recording::{RECORD_VERSION, RecordHeader, Recorder};
 pub use replay::{Played, Replay, ReplayError};
 pub use series::{Measure, Point, Series};
 pub use snapshot::{
@@ -47,7 +48,6 @@ pub use snapshot::{
 pub use state::{
     Address, Contact, Failure, Fault, Hearing, MemberState, Origin, PeerReport, Refusal,
 };
-pub use recording::{RECORD_VERSION, RecordHeader, Tape};
 pub use value::Value;
 
 use histogram::{Histogram, HistogramWindow};

@@ -1,6 +1,6 @@
-//! What one endpoint answered to one question, in the model's own words.
+//! The result of one probe of one endpoint, converted to the model's types.
 //!
-//! The wire's habits (0 for "absent", ids as numbers, alarms as text in `errors`) end here.
+//! Wire conventions (0 for "absent", numeric IDs, alarms as text in `errors`) do not leak past this module.
 
 use std::time::Duration;
 
@@ -9,79 +9,71 @@ use serde::{Deserialize, Serialize};
 
 use super::{Alarm, AlarmKind, ClusterId, Failure, MemberId, Refusal, Scrape};
 
-/// The questions every endpoint is asked.
+/// The probes that are sent to every endpoint.
 ///
-/// All are local to the member and write nothing, except that [`Question::Read`] needs a majority. The alarm list is
-/// not asked for: etcd sends `Alarm` through the log even to read it, and Status carries the alarms.
+/// All are read-only and local to the member, except that [`ProbeKind::Read`] needs a quorum. The alarm list is not
+/// requested: etcd sends even a read-only `Alarm` through the log, and Status includes the alarms anyway.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Question {
+pub(super) enum ProbeKind {
     /// Maintenance.Status.
     Status,
-    /// The member list as this member has it (`linearizable = false`), so that it answers without quorum.
+    /// The member's local member list (`linearizable = false`), which works without quorum.
     Members,
     /// `GET /metrics`.
     Metrics,
-    /// A linearizable read of one absent key, as `etcdctl endpoint health` does it.
+    /// A linearizable read of one absent key, like `etcdctl endpoint health`.
     Read,
 }
 
-impl Question {
-    /// All of them.
+impl ProbeKind {
     pub(super) const ALL: [Self; 4] = [Self::Status, Self::Members, Self::Metrics, Self::Read];
 
-    /// Those by which a death shows. The others cost most, so they are asked less often while all members are well.
+    /// The probes that detect a failure. The others are more expensive, and run less often while all members are
+    /// healthy.
     pub(super) const URGENT: [Self; 2] = [Self::Status, Self::Read];
 }
 
-/// An answer.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub(super) enum Answer {
-    /// Status, and how long the call took.
+    /// The Status response and its round-trip time.
     Status(StatusAnswer, Duration),
-    /// The member list.
     Members(MemberListAnswer),
-    /// The metrics page.
     Metrics(Scrape),
     /// How long the linearizable read took.
     Read(Duration),
 }
 
-/// One answer or failure of one endpoint.
+/// The outcome of one probe.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct Observation {
-    /// Which endpoint, by the collector's own key.
+    /// The endpoint's URL, as the collector spells it.
     pub endpoint: String,
-    /// The round that asked.
     pub round: u64,
-    /// The question.
-    pub question: Question,
-    /// When the answer came: the time since the session began, by a clock that never jumps.
+    pub question: ProbeKind,
+    /// When the result arrived, as monotonic time since the session began.
     pub at: Duration,
-    /// The answer.
     pub result: Result<Answer, ProbeError>,
 }
 
-/// Why a question has no answer.
+/// Why a probe failed.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[error("{reason}")]
 pub(super) struct ProbeError {
-    /// What kind of failure.
     pub failure: Failure,
-    /// A lower-case fragment for people.
+    /// A lower-case, human-readable description.
     pub reason: String,
 }
 
 impl ProbeError {
-    /// Whether the member answered, but wants other credentials or grants this user less.
+    /// Whether the member responded with an authentication or permission error.
     pub(super) fn is_denial(&self) -> bool {
         let refusals = [Refusal::LoginNeeded, Refusal::WrongPassword, Refusal::NotAllowed];
         matches!(self.failure, Failure::Refused(refusal) if refusals.contains(&refusal))
     }
 }
 
-/// The answer to Status.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub(super) struct StatusAnswer {
     pub cluster_id: ClusterId,
@@ -133,7 +125,7 @@ fn bytes(number: i64) -> Option<u64> {
     u64::try_from(number).ok().and_then(present)
 }
 
-/// Reads `memberID:<decimal> alarm:NOSPACE`; the spaces vary, since Go's text form varies them on purpose.
+/// Parses `memberID:<decimal> alarm:NOSPACE`. Go's protobuf text format deliberately varies the spacing.
 fn alarm(text: &str) -> Option<Alarm> {
     let field = |name: &str| text.split_whitespace().find_map(|word| word.strip_prefix(name));
     let kind = match field("alarm:")? {
@@ -141,12 +133,12 @@ fn alarm(text: &str) -> Option<Alarm> {
         "CORRUPT" => AlarmKind::Corrupt,
         other => AlarmKind::Other(other.to_owned()),
     };
-    // A zero id is left out of the text.
+    // The text omits a zero ID.
     let member = field("memberID:").and_then(|id| id.parse().ok()).unwrap_or_default();
     Some(Alarm { member: MemberId(member), kind })
 }
 
-/// The member list as one member has it.
+/// The member list as reported by one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct MemberListAnswer {
     pub cluster_id: ClusterId,
@@ -176,7 +168,7 @@ impl From<pb::MemberListResponse> for MemberListAnswer {
                 client_urls: member.client_ur_ls,
             })
             .collect();
-        // By name, those that never started last.
+        // Sort by name, with members that never started last.
         members.sort_by(|a, b| {
             (a.name.is_empty(), &a.name, a.id).cmp(&(b.name.is_empty(), &b.name, b.id))
         });
@@ -188,7 +180,7 @@ impl From<pb::MemberListResponse> for MemberListAnswer {
 mod tests {
     use super::*;
 
-    /// Alarms are read from Status in both spacings of Go's text form; other errors are not alarms.
+    /// Alarms are parsed in both spacings of Go's text format, and other errors are ignored.
     #[test]
     fn alarms_are_read_from_the_errors_of_status() {
         let nospace = Alarm { member: MemberId(255), kind: AlarmKind::Nospace };

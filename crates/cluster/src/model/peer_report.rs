@@ -1,38 +1,38 @@
-//! What one member can say about another: by the bytes that it hears from it, else by the leader that it follows. Pure.
+//! Infers whether one member is in contact with another, from its received-bytes metric or the leader it follows.
 //!
-//! Only the leader exchanges anything with its followers, so two followers know nothing of each other. That a connection
-//! counts as active proves nothing: etcd goes on saying so for more than ten seconds after a process was stopped.
+//! Only the leader exchanges messages with followers, so two followers know nothing about each other. An "active"
+//! connection proves nothing: etcd keeps reporting it for more than ten seconds after the peer stops.
 
 use std::time::Duration;
 
+use super::endpoint_cache::{EndpointCache, Moment};
 use super::health::Answered;
-use super::endpoint_cache::{EndpointMemory, Moment};
 use super::metrics::Peer;
 use super::{Hearing, MemberId};
 
-/// Silence after which one who should hear a member has lost it: twenty heartbeats of etcd's default.
+/// A peer that receives nothing for this long has lost contact. Twenty of etcd's default heartbeats.
 const LOST_AFTER: Duration = Duration::from_secs(2);
 
-/// The same while there is no leader, when members speak only as often as they campaign.
+/// The same timeout without a leader, when members only send messages as they campaign.
 const LOST_WITHOUT_LEADER: Duration = Duration::from_secs(4);
 
-/// Without metrics: a follower that has kept its leader for so long hears it, or it would have campaigned.
+/// Without metrics: a follower that keeps its leader this long must be in contact, or it would have campaigned.
 const KEPT_LEADER: Duration = Duration::from_secs(3);
 
-/// What was heard of one other member, from one page of metrics to the next.
+/// Tracks the traffic received from one peer across scrapes.
 #[derive(Debug, Clone)]
 pub(super) struct Heard {
     received: Option<f64>,
     is_active: Option<bool>,
-    /// The newest page that told of more bytes than the one before; at first the first page.
+    /// The last scrape at which the byte count grew, or initially the first scrape.
     grew_at: Duration,
-    /// The newest page, and the one before it.
+    /// The times of the last two scrapes.
     read_at: Duration,
     read_before: Option<Duration>,
 }
 
 impl Heard {
-    /// Takes in the next page; `before` is what was known until then.
+    /// Updates the previous state, `before`, with a new scrape.
     pub(super) fn next(before: Option<&Self>, peer: &Peer, at: Duration) -> Self {
         let is_more = before.is_none_or(|before| before.received != peer.received);
         Self {
@@ -45,9 +45,9 @@ impl Heard {
     }
 }
 
-/// What the member behind `peer` says about `subject`, which has been silent to us for `silence`.
+/// What `peer` reports about `subject`, which has not responded to us for `silence`.
 pub(super) fn ask(
-    peer: &EndpointMemory,
+    peer: &EndpointCache,
     subject: MemberId,
     silence: Duration,
     moment: Moment,
@@ -75,7 +75,7 @@ pub(super) fn ask(
     if heard.is_active == Some(false) {
         return lost;
     }
-    // Both pages have to be newer than the silence: a member heard a moment before it died is not alive.
+    // Both scrapes must postdate the failure, or traffic from just before a crash would count as a sign of life.
     if still.is_zero() && heard.read_before.is_some_and(|before| before >= began) {
         return Answered::Says(Hearing::Hears);
     }

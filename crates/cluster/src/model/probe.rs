@@ -1,6 +1,6 @@
-//! Asks one endpoint the questions of a round. The only file of the model that touches the network.
+//! Sends the probes to one endpoint. This is the only file in the model that uses the network.
 //!
-//! Every endpoint has a connection of its own, so that none waits for another; all share one login.
+//! Each endpoint has a dedicated connection, so none waits for another. All share one auth token.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
@@ -11,20 +11,20 @@ use quorate_client::{Client, ClientError, Code, Config, HttpEndpoint, Obstacle, 
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb as pb;
 
-use super::observation::{Answer, ProbeError, Question};
+use super::observation::{Answer, ProbeError, ProbeKind};
 use super::value::NO_ANSWER_YET;
 use super::{Failure, Refusal, Scrape};
 
-/// The key read to see whether reads get through; etcdctl reads the same one.
+/// The key used for the health read, the same as etcdctl's.
 const HEALTH_KEY: &[u8] = b"health";
 
-/// The longest wait for a connection that is made to understand a failure.
-const KNOCK_LIMIT: Duration = Duration::from_millis(500);
+/// Timeout of the extra connections that diagnose a failure.
+const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 
-/// How long the reason found for a failure is taken for the present one.
-const REASON_HOLDS: Duration = Duration::from_secs(10);
+/// How long a diagnosis is cached.
+const DIAGNOSIS_TTL: Duration = Duration::from_secs(10);
 
-/// One endpoint, ready to be asked.
+/// The prober for one endpoint.
 pub(super) struct Probe {
     endpoint: String,
     config: Config,
@@ -35,10 +35,10 @@ pub(super) struct Probe {
 }
 
 impl Probe {
-    /// Prepares; dials nothing. A configuration that cannot be used is the answer to every question.
+    /// Does not connect yet. An invalid configuration becomes the error of every probe.
     pub(super) fn new(login: &Client, endpoint: &str, timeout: Duration) -> Self {
         let config = login.config().clone();
-        // The limit kept here covers the call; two clocks would only blur the message.
+        // The probe has its own timeout. A second one in the client would only make the error ambiguous.
         let client = login.at(endpoint).map(|client| client.with_timeout(None));
         Self {
             endpoint: endpoint.to_owned(),
@@ -51,40 +51,37 @@ impl Probe {
         }
     }
 
-    /// Asks. Dropping the future ends the call.
-    ///
-    /// # Errors
-    /// Why there is no answer.
-    pub(super) async fn ask(&self, question: Question) -> Result<Answer, ProbeError> {
+    /// Runs one probe. Dropping the future cancels the request.
+    pub(super) async fn ask(&self, question: ProbeKind) -> Result<Answer, ProbeError> {
         let client = self.client.as_ref().map_err(ProbeError::clone)?;
         let answer = async {
             match question {
-                Question::Status => {
+                ProbeKind::Status => {
                     let start = Instant::now();
                     let status = client.maintenance().status().await?;
                     Ok(Answer::Status(status.into(), start.elapsed()))
                 }
-                Question::Members => {
+                ProbeKind::Members => {
                     Ok(Answer::Members(client.cluster().member_list_local().await?.into()))
                 }
-                Question::Metrics => self.scrape().await,
-                Question::Read => read(client).await,
+                ProbeKind::Metrics => self.scrape().await,
+                ProbeKind::Read => read(client).await,
             }
         };
         match tokio::time::timeout(self.timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(Trouble::Call(error))) => Err(self.explain(question, &error).await),
-            Ok(Err(Trouble::Page(error))) => Err(error),
+            Ok(Err(RequestError::Call(error))) => Err(self.explain(question, &error).await),
+            Ok(Err(RequestError::Page(error))) => Err(error),
             Err(_) => Err(self.late(question).await),
         }
     }
 
-    async fn scrape(&self) -> Result<Answer, Trouble> {
-        let pages = self.pages.as_ref().map_err(|error| Trouble::Page(error.clone()))?;
+    async fn scrape(&self) -> Result<Answer, RequestError> {
+        let pages = self.pages.as_ref().map_err(|error| RequestError::Page(error.clone()))?;
         let page = pages.get("/metrics", self.timeout).await?;
         if page.status != 200 {
             let reason = format!("GET /metrics returned HTTP {}", page.status);
-            return Err(Trouble::Page(ProbeError { failure: OTHER, reason }));
+            return Err(RequestError::Page(ProbeError { failure: OTHER, reason }));
         }
         let mut scrape = Scrape::parse(&page.text());
         scrape.certificate_ends = page.certificate_ends;
@@ -94,18 +91,18 @@ impl Probe {
         Ok(Answer::Metrics(scrape))
     }
 
-    /// No answer in time: is there a machine that takes connections?
-    async fn late(&self, question: Question) -> ProbeError {
+    /// Classifies a timeout by checking whether the host accepts connections.
+    async fn late(&self, question: ProbeKind) -> ProbeError {
         let reason = format!("no response within {:.1} s", self.timeout.as_secs_f64());
-        let is_taken = question != Question::Status
-            || knock(&self.config, &self.endpoint, KNOCK_LIMIT).await.is_ok();
+        let is_taken = question != ProbeKind::Status
+            || knock(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await.is_ok();
         let failure = if is_taken { Failure::NoAnswer } else { Failure::NoConnection };
         ProbeError { failure, reason }
     }
 
-    /// Puts a failed call into the model's words. What the error does not tell is found out by a few connections, for the
-    /// question by which a member is judged and not at every round.
-    async fn explain(&self, question: Question, error: &ClientError) -> ProbeError {
+    /// Classifies a failed request. If the error is ambiguous, a few extra connections diagnose it. That is done only
+    /// for Status, which decides the member's state, and the result is cached.
+    async fn explain(&self, question: ProbeKind, error: &ClientError) -> ProbeError {
         let reason = reason(error);
         if let Some(refusal) = refusal(error) {
             return ProbeError { failure: Failure::Refused(refusal), reason };
@@ -118,7 +115,7 @@ impl Probe {
             _ => Obstacle::Other,
         };
         let obstacle = match obstacle {
-            Obstacle::Other | Obstacle::OurCertificateRefused if question == Question::Status => {
+            Obstacle::Other | Obstacle::OurCertificateRefused if question == ProbeKind::Status => {
                 self.look_closer(&reason).await.unwrap_or(obstacle)
             }
             known => known,
@@ -130,39 +127,39 @@ impl Probe {
         let held = self.found.lock().ok()?.clone();
         if let Some((at, of, obstacle)) = held
             && of == reason
-            && at.elapsed() < REASON_HOLDS
+            && at.elapsed() < DIAGNOSIS_TTL
         {
             return Some(obstacle);
         }
-        let obstacle = diagnose(&self.config, &self.endpoint, KNOCK_LIMIT).await?;
+        let obstacle = diagnose(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await?;
         *self.found.lock().ok()? = Some((Instant::now(), reason.to_owned(), obstacle));
         Some(obstacle)
     }
 }
 
-/// Looks for the reason why a server does not answer our calls, with a few connections of its own; `None` where it is not one that
-/// has a remedy here.
+/// Diagnoses why a server rejects requests, using a few extra connections. Returns `None` if the cause has no known
+/// fix.
 pub async fn why_refused(config: &Config, endpoint: &str) -> Option<Refusal> {
-    match failure(diagnose(config, endpoint, KNOCK_LIMIT).await?) {
+    match failure(diagnose(config, endpoint, DIAGNOSIS_TIMEOUT).await?) {
         Failure::Refused(refusal) => Some(refusal),
         _ => None,
     }
 }
 
-/// Why a question has no answer: the call failed, or the page is not what was asked for.
-enum Trouble {
+/// A failed request, or an unusable metrics page.
+enum RequestError {
     Call(ClientError),
     Page(ProbeError),
 }
 
-impl From<ClientError> for Trouble {
+impl From<ClientError> for RequestError {
     fn from(error: ClientError) -> Self {
         Self::Call(error)
     }
 }
 
-/// A linearizable read. A denial comes after the read point was agreed on, so it proves as much as an answer.
-async fn read(client: &Client) -> Result<Answer, Trouble> {
+/// A linearizable read. "Permission denied" counts as success, because it comes after the read index was confirmed.
+async fn read(client: &Client) -> Result<Answer, RequestError> {
     let request = pb::RangeRequest {
         key: HEALTH_KEY.into(),
         limit: 1,
@@ -181,14 +178,14 @@ async fn read(client: &Client) -> Result<Answer, Trouble> {
 
 const OTHER: Failure = Failure::Refused(Refusal::Other);
 
-/// The answer of a server that knows us, or does not want to.
+/// Classifies an error that the server itself returned.
 fn refusal(error: &ClientError) -> Option<Refusal> {
     match error.etcd() {
         Some(EtcdError::UserNameIsEmpty) => return Some(Refusal::LoginNeeded),
         Some(EtcdError::AuthFailed) => return Some(Refusal::WrongPassword),
         Some(EtcdError::PermissionDenied) => return Some(Refusal::NotAllowed),
         Some(_) => return Some(Refusal::Other),
-        // etcd has no code for it.
+        // etcd has no error code for this.
         None if error.message().contains("given for no password user") => {
             return Some(Refusal::WrongPassword);
         }
@@ -215,30 +212,30 @@ fn failure(obstacle: Obstacle) -> Failure {
         Obstacle::SpeaksPlain => Refusal::SpeaksPlain,
         Obstacle::PeerPort => Refusal::PeerPort,
         Obstacle::NotEtcd => Refusal::NotEtcd,
-        // The connection broke, and nothing was found wrong afterwards: a server that starts or stops.
+        // The connection broke but the diagnosis found nothing wrong, so the server is starting or stopping.
         Obstacle::Other => return Failure::NoAnswer,
     })
 }
 
 impl ProbeError {
-    /// A configuration or an endpoint that cannot be used.
+    /// An invalid configuration or endpoint.
     pub(super) fn unusable(error: &ClientError) -> Self {
         Self { failure: OTHER, reason: reason(error) }
     }
 
-    /// Nobody has tried yet.
+    /// The placeholder before the first attempt.
     pub(super) fn not_asked() -> Self {
         Self { failure: Failure::NoConnection, reason: NO_ANSWER_YET.into() }
     }
 }
 
-/// The cause alone: whoever shows it has named the endpoint already.
+/// The cause without the endpoint, which the caller already displays.
 fn reason(error: &ClientError) -> String {
     let text = match error {
         ClientError::Connect { cause, .. } | ClientError::Http { cause, .. } => cause.clone(),
         other => other.message(),
     };
-    // "Connection refused (os error 111)" and the like: the number says nothing more.
+    // Drop the errno from messages such as "Connection refused (os error 111)".
     let text = text.split(" (os error").next().unwrap_or(&text);
     let text = text.strip_prefix("etcdserver: ").unwrap_or(text);
     let mut letters = text.chars();

@@ -1,9 +1,9 @@
-//! Keeps what the members answered, so that a session can be played again: the last hour in memory, all of it in a file where one
-//! is wanted. Answers are kept, verdicts are not: a better rule judges an old incident.
+//! Records the members' responses for replay: the last hour in memory, and optionally the whole session in a file. Only
+//! raw responses are stored, not conclusions, so improved rules also apply to old incidents.
 //!
-//! The form is JSON lines, packed with gzip, a member of the gzip file for each minute. The first line of the whole is
-//! `{"format":"quorate-record","version":1,…}`; each minute begins with all that was known, then come changes. Of an answer that
-//! differs little from the one before, only the difference is written, as a JSON merge patch (RFC 7396).
+//! The format is gzipped JSON lines, with one gzip member per minute. The first line is
+//! `{"format":"quorate-record","version":1,…}`. Each minute starts with the full known state, followed by changes. A
+//! response is stored as a JSON merge patch (RFC 7396) against the previous one.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
@@ -20,74 +20,72 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
 use super::endpoint_cache::Moment;
-use super::observation::{Observation, Question};
+use super::observation::{Observation, ProbeKind};
 use super::{Access, Origin};
 use crate::plan::ActRecord;
 
-/// The name in the first line.
+/// The `format` field of the header.
 pub(super) const FORMAT: &str = "quorate-record";
 
-/// The version that is written. Every release reads this one and all before it.
+/// The format version written. Every release reads its own version and all earlier ones.
 pub const RECORD_VERSION: u32 = 1;
 
-/// Minutes kept in memory.
 const MINUTES_MAX: usize = 60;
 
-/// The length of one part.
+/// The time span of one gzip member.
 const PART: Duration = Duration::from_secs(60);
 
-/// The first line.
+/// The first line of a recording.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct RecordHeader {
     /// Always `quorate-record`.
     pub format: String,
     /// See [`RECORD_VERSION`].
     pub version: u32,
-    /// When the session began.
     pub began: Timestamp,
     /// How the cluster was reached.
     #[serde(default)]
     pub access: Access,
 }
 
-/// Every line after the first. Readers skip kinds that they do not know.
+/// Every line after the header. Readers skip unknown kinds.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case")]
 pub(super) enum Line {
-    /// A minute begins: all that was known comes again in the lines up to the next picture.
+    /// Starts a minute. The lines up to the next `Picture` repeat the full known state.
     Minute { at: Timestamp },
-    /// An address is asked from now on.
+    /// Polling of this address starts.
     Endpoint { url: String, origin: Origin },
-    /// An address is asked no more.
+    /// Polling of this address stops.
     EndpointGone { url: String },
-    /// An answer or a failure, whole.
+    /// A complete response or failure.
     Answer { answer: Json },
-    /// The difference to the last whole answer to the same question.
-    Change { endpoint: String, question: Question, patch: Json },
-    /// A picture was made of all this.
+    /// A patch against the previous response to the same probe.
+    Change { endpoint: String, question: ProbeKind, patch: Json },
+    /// A snapshot was published from the responses so far.
     Picture { round: u64, now: Duration, fresh_for: Duration, at: Timestamp },
-    /// This program changed the cluster.
+    /// An action that this session ran on the cluster.
     Act { act: Box<ActRecord> },
-    /// Something that a screen read: keys, leases, users. Its form is the screen's own.
+    /// Data that a screen read, such as keys, leases or users. The screen defines the format.
     Note { at: Timestamp, name: String, note: Json },
 }
 
-/// A running record. Clones write to the same one.
+/// A recording in progress. Clones share it.
 #[derive(Debug, Clone)]
-pub struct Tape {
-    reel: Arc<Mutex<Reel>>,
+pub struct Recorder {
+    reel: Arc<Mutex<RecorderState>>,
 }
 
 #[derive(Debug)]
-struct Reel {
+struct RecorderState {
     header: RecordHeader,
-    /// Whole minutes, packed.
+    /// Completed minutes, compressed.
     minutes: VecDeque<Arc<Vec<u8>>>,
     part: GzEncoder<Vec<u8>>,
     part_began: Option<Duration>,
     endpoints: BTreeMap<String, Origin>,
-    /// The last answer and the failures since, by which a minute begins.
-    answers: BTreeMap<(String, Question), Known>,
+    /// The last response and the failures since, which are repeated at the start of each minute.
+    answers: BTreeMap<(String, ProbeKind), Known>,
     file: Option<Output>,
     trouble: Option<String>,
 }
@@ -97,7 +95,7 @@ struct Known {
     good: Option<Observation>,
     first_failure: Option<Observation>,
     last_failure: Option<Observation>,
-    /// The last answer as it was written, of which the next is a change.
+    /// The last response written, which the next patch is based on.
     written: Option<Json>,
 }
 
@@ -108,15 +106,14 @@ struct Output {
     written_bytes: u64,
 }
 
-impl Tape {
-    /// An empty record that begins now.
+impl Recorder {
     pub(super) fn new(access: Access) -> Self {
         let (format, version) = (FORMAT.to_owned(), RECORD_VERSION);
         let header = RecordHeader { format, version, began: Timestamp::now(), access };
-        let reel = Reel {
+        let reel = RecorderState {
             header,
             minutes: VecDeque::new(),
-            part: packer(),
+            part: gzip_encoder(),
             part_began: None,
             endpoints: BTreeMap::new(),
             answers: BTreeMap::new(),
@@ -126,59 +123,56 @@ impl Tape {
         Self { reel: Arc::new(Mutex::new(reel)) }
     }
 
-    /// Writes the record into a new file from now on, too, up to a size. Only its owner may read it: names of keys are in it.
+    /// Also writes the recording to a new file, up to `limit_bytes`. The file is owner-only, since it contains key
+    /// names.
     ///
     /// # Errors
-    /// The file exists or cannot be made.
+    /// The file already exists or cannot be created.
     pub fn write_to(&self, path: &Path, limit_bytes: u64) -> io::Result<()> {
         let mut reel = self.reel();
         let mut file = OpenOptions::new().write(true).create_new(true).owner_only().open(path)?;
-        let header = pack(&reel.header)?;
+        let header = compress(&reel.header)?;
         file.write_all(&header)?;
         reel.file = Some(Output { file, limit_bytes, written_bytes: header.len() as u64 });
-        // What is in memory already belongs to the incident.
+        // The minutes already in memory are part of the incident.
         for minute in reel.minutes.clone() {
             reel.append(&minute);
         }
         Ok(())
     }
 
-    /// The last hour, as a file holds it.
-    ///
-    /// # Errors
-    /// The memory is exhausted; nothing else can fail.
+    /// The last hour, in the file format.
     pub fn last_hour(&self) -> io::Result<Vec<u8>> {
         let mut reel = self.reel();
         reel.end_part()?;
-        let mut all = pack(&reel.header)?;
+        let mut all = compress(&reel.header)?;
         for minute in &reel.minutes {
             all.extend_from_slice(minute);
         }
         Ok(all)
     }
 
-    /// Ends the minute that is under way, so that a file is whole; call it before the program ends.
+    /// Finishes the current minute so that the file is complete. Call this before exiting.
     ///
     /// # Errors
-    /// Why the file has ended, if it has.
+    /// The reason why writing stopped early, if it did.
     pub fn flush(&self) -> Result<(), String> {
         let mut reel = self.reel();
         let ended = reel.end_part();
-        reel.note_trouble(ended);
+        reel.note_error(ended);
         reel.trouble.clone().map_or(Ok(()), Err)
     }
 
-    /// Why the file has ended before its time: the limit, or an error of the system. The program goes on without it.
+    /// Why writing stopped early: the size limit or an I/O error. The session continues without the file.
     pub fn trouble(&self) -> Option<String> {
         self.reel().trouble.clone()
     }
 
-    /// Keeps what was done.
     pub fn act(&self, act: &ActRecord) {
         self.reel().line(&Line::Act { act: Box::new(act.clone()) });
     }
 
-    /// Keeps something that a screen has read; `name` tells it what it is.
+    /// Records data that a screen has read. `name` identifies the kind of data.
     pub fn note(&self, name: &str, note: Json) {
         self.reel().line(&Line::Note { at: Timestamp::now(), name: name.to_owned(), note });
     }
@@ -200,7 +194,7 @@ impl Tape {
         self.reel().answer(observation);
     }
 
-    pub(super) fn picture(&self, round: u64, moment: Moment) {
+    pub(super) fn snapshot(&self, round: u64, moment: Moment) {
         let mut reel = self.reel();
         let Moment { now, fresh_for, at } = moment;
         reel.line(&Line::Picture { round, now, fresh_for, at });
@@ -210,21 +204,21 @@ impl Tape {
         }
     }
 
-    fn reel(&self) -> MutexGuard<'_, Reel> {
+    fn reel(&self) -> MutexGuard<'_, RecorderState> {
         self.reel.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl Reel {
+impl RecorderState {
     fn line<T: Serialize>(&mut self, line: &T) {
         let written = serde_json::to_vec(line).map_err(io::Error::from).and_then(|mut text| {
             text.push(b'\n');
             self.part.write_all(&text)
         });
-        self.note_trouble(written);
+        self.note_error(written);
     }
 
-    fn note_trouble(&mut self, result: io::Result<()>) {
+    fn note_error(&mut self, result: io::Result<()>) {
         if let Err(error) = result {
             self.trouble.get_or_insert(error.to_string());
         }
@@ -253,10 +247,10 @@ impl Reel {
         self.line(&line);
     }
 
-    /// Packs what has come and begins anew with all that is known.
+    /// Finishes the current gzip member and starts the next with the full known state.
     fn begin_part(&mut self, now: Duration, at: Timestamp) {
         let ended = self.end_part();
-        self.note_trouble(ended);
+        self.note_error(ended);
         self.part_began = Some(now);
         self.line(&Line::Minute { at });
         for (url, origin) in self.endpoints.clone() {
@@ -278,8 +272,8 @@ impl Reel {
     }
 
     fn end_part(&mut self) -> io::Result<()> {
-        let part = std::mem::replace(&mut self.part, packer()).finish()?;
-        // The next lines begin a part of their own, which must not build on this one.
+        let part = std::mem::replace(&mut self.part, gzip_encoder()).finish()?;
+        // The next gzip member must be readable without this one.
         self.part_began = None;
         for known in self.answers.values_mut() {
             known.written = None;
@@ -293,7 +287,7 @@ impl Reel {
         Ok(())
     }
 
-    /// A file that is full or broken ends; the program does not.
+    /// A full or failing file is closed without stopping the program.
     fn append(&mut self, part: &[u8]) {
         let Some(output) = &mut self.file else { return };
         let total = output.written_bytes + part.len() as u64;
@@ -306,24 +300,24 @@ impl Reel {
             Ok(()) => output.written_bytes = total,
             Err(error) => {
                 self.file = None;
-                self.note_trouble(Err(error));
+                self.note_error(Err(error));
             }
         }
     }
 }
 
-fn packer() -> GzEncoder<Vec<u8>> {
+fn gzip_encoder() -> GzEncoder<Vec<u8>> {
     GzEncoder::new(Vec::new(), Compression::fast())
 }
 
-fn pack<T: Serialize>(line: &T) -> io::Result<Vec<u8>> {
-    let mut packer = packer();
-    serde_json::to_writer(&mut packer, line)?;
-    packer.write_all(b"\n")?;
-    packer.finish()
+fn compress<T: Serialize>(line: &T) -> io::Result<Vec<u8>> {
+    let mut gzip_encoder = gzip_encoder();
+    serde_json::to_writer(&mut gzip_encoder, line)?;
+    gzip_encoder.write_all(b"\n")?;
+    gzip_encoder.finish()
 }
 
-/// The merge patch that makes `after` of `before`.
+/// The merge patch that turns `before` into `after`.
 fn difference(before: &Json, after: &Json) -> Json {
     let (Json::Object(before), Json::Object(after)) = (before, after) else { return after.clone() };
     let mut patch = serde_json::Map::new();
@@ -340,7 +334,6 @@ fn difference(before: &Json, after: &Json) -> Json {
     Json::Object(patch)
 }
 
-/// Applies a merge patch.
 pub(super) fn merge(target: &mut Json, patch: Json) {
     let Json::Object(patch) = patch else {
         *target = patch;

@@ -1,4 +1,4 @@
-//! Plays a record: the answers go the way that they went when they came, so all pictures, findings and events are made anew.
+//! Replays a recording by feeding its responses through the live pipeline, which recomputes snapshots and findings.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io::Read as _;
@@ -11,71 +11,62 @@ use serde_json::Value as Json;
 
 use super::ClusterSnapshot;
 use super::assemble::assemble;
+use super::endpoint_cache::{EndpointCache, Moment};
 use super::history::LeaderHistory;
-use super::endpoint_cache::{EndpointMemory, Moment};
-use super::observation::{Observation, Question};
+use super::observation::{Observation, ProbeKind};
 use super::recording::{FORMAT, Line, RECORD_VERSION, RecordHeader, merge};
 use crate::plan::ActRecord;
 
-/// Why a file cannot be played.
+/// Why a recording cannot be replayed.
 #[derive(Debug, thiserror::Error)]
 pub enum ReplayError {
-    /// It cannot be read.
     #[error("{0}")]
     Unreadable(#[from] std::io::Error),
-    /// It is no record.
     #[error("not a quorate-tui recording: {0}")]
     NotARecord(String),
-    /// A later release wrote it.
+    /// It was written by a newer release.
     #[error(
         "the recording has format version {found}, but this release reads only up to {RECORD_VERSION}: upgrade quorate-tui"
     )]
-    TooNew {
-        /// Its version.
-        found: u32,
-    },
+    TooNew { found: u32 },
 }
 
-/// What a record holds at one moment.
+/// One item of a replay.
 #[derive(Debug, Clone)]
 pub enum Played {
-    /// The cluster.
-    Picture(Arc<ClusterSnapshot>),
-    /// What was done.
+    Snapshot(Arc<ClusterSnapshot>),
     Act(Box<ActRecord>),
-    /// What a screen had read.
+    /// Data that a screen read.
     Note {
-        /// When.
         at: Timestamp,
-        /// What it is.
         name: String,
-        /// The screen's own form.
+        /// The format is defined by the screen.
         note: Json,
     },
 }
 
-/// A record that is being played.
+/// An iterator over a recording.
 #[derive(Debug)]
 pub struct Replay {
     header: RecordHeader,
-    /// Where each minute begins in the file, and when it was.
+    /// The file offset and start time of each minute.
     minutes: Vec<(usize, Timestamp)>,
     file: Vec<u8>,
     next_minute: usize,
     lines: VecDeque<Json>,
-    endpoints: Vec<EndpointMemory>,
-    written: BTreeMap<(String, Question), Json>,
-    newest: BTreeMap<(String, Question), Duration>,
+    endpoints: Vec<EndpointCache>,
+    written: BTreeMap<(String, ProbeKind), Json>,
+    newest: BTreeMap<(String, ProbeKind), Duration>,
     history: LeaderHistory,
     n_skipped: usize,
     ends: Timestamp,
 }
 
 impl Replay {
-    /// Reads a record. One that was cut off plays up to its last whole minute.
+    /// Parses a recording. A truncated one plays up to its last complete minute.
     ///
     /// # Errors
-    /// It is no record, or of a later release.
+    /// The file is not a recording, or is from a newer release.
     pub fn new(file: Vec<u8>) -> Result<Self, ReplayError> {
         let mut rest = &file[..];
         let first = part(&mut rest)?;
@@ -121,22 +112,21 @@ impl Replay {
         })
     }
 
-    /// The first line of the file.
     pub fn header(&self) -> &RecordHeader {
         &self.header
     }
 
-    /// The first and the last moment.
+    /// The first and last timestamps.
     pub fn span(&self) -> (Timestamp, Timestamp) {
         (self.minutes.first().map_or(self.header.began, |(_, at)| *at), self.ends)
     }
 
-    /// Lines that this release does not understand.
+    /// The number of lines that this release does not understand.
     pub fn n_skipped(&self) -> usize {
         self.n_skipped
     }
 
-    /// Goes to the beginning of the minute that holds `at`. Rates and percentiles begin anew there.
+    /// Seeks to the start of the minute that contains `at`. Rates and percentiles restart from there.
     pub fn seek(&mut self, at: Timestamp) {
         let after = self.minutes.partition_point(|(_, begins)| *begins <= at);
         self.next_minute = after.saturating_sub(1);
@@ -175,7 +165,7 @@ impl Replay {
             Line::Minute { .. } => {}
             Line::Endpoint { url, origin } => {
                 if !self.endpoints.iter().any(|known| known.endpoint == url) {
-                    self.endpoints.push(EndpointMemory::new(&url, origin));
+                    self.endpoints.push(EndpointCache::new(&url, origin));
                 }
             }
             Line::EndpointGone { url } => self.endpoints.retain(|known| known.endpoint != url),
@@ -192,10 +182,10 @@ impl Replay {
             Line::Picture { round, now, fresh_for, at } => {
                 let (moment, history) = (Moment { now, fresh_for, at }, &mut self.history);
                 let access = &self.header.access;
-                let picture = assemble(&self.endpoints, moment, round, access, |term, leader| {
+                let snapshot = assemble(&self.endpoints, moment, round, access, |term, leader| {
                     history.note(now, term, leader)
                 });
-                return Some(Played::Picture(Arc::new(picture)));
+                return Some(Played::Snapshot(Arc::new(snapshot)));
             }
             Line::Act { act } => return Some(Played::Act(act)),
             Line::Note { at, name, note } => return Some(Played::Note { at, name, note }),
@@ -210,7 +200,7 @@ impl Replay {
         };
         let key = (observation.endpoint.clone(), observation.question);
         self.written.insert(key.clone(), answer);
-        // A minute begins with answers that were played in the one before.
+        // Each minute starts by repeating responses that the previous minute already played.
         let newest = self.newest.insert(key, observation.at);
         if newest.is_some_and(|newest| observation.at <= newest) {
             let key = (observation.endpoint, observation.question);
@@ -227,13 +217,12 @@ impl Replay {
 impl Iterator for Replay {
     type Item = Played;
 
-    /// What comes next; `None` at the end.
     fn next(&mut self) -> Option<Played> {
         self.play_on()
     }
 }
 
-/// Unpacks the next part and moves `rest` behind it.
+/// Decompresses the next gzip member and advances `rest` past it.
 fn part(rest: &mut &[u8]) -> Result<String, ReplayError> {
     let mut text = String::new();
     let mut decoder = GzDecoder::new(*rest);

@@ -1,4 +1,4 @@
-//! Ready-made pictures of clusters for tests of findings and screens. Compiled for tests only.
+//! Sample cluster snapshots for tests of findings and screens.
 
 use std::time::Duration;
 
@@ -12,14 +12,14 @@ use super::{
 
 const MIB: u64 = 1 << 20;
 
-/// Ids as a real cluster has them.
+/// Realistic member IDs.
 pub const IDS: [MemberId; 3] = [
     MemberId(0x8211_f1d0_f64f_3269),
     MemberId(0x91bc_3c39_8fb3_c146),
     MemberId(0xfd42_2379_fda5_0e48),
 ];
 
-/// The moment of all these pictures: 2026-03-14 03:12:07 UTC.
+/// The time of all sample snapshots: 2026-03-14 03:12:07 UTC.
 pub fn moment() -> Timestamp {
     Timestamp::constant(1_773_457_927, 0)
 }
@@ -28,7 +28,7 @@ fn days_ago(days: i64) -> Timestamp {
     Timestamp::constant(1_773_457_927 - days * 86_400, 0)
 }
 
-/// Three voters, all well, `n1` leads.
+/// Three healthy voters, with `n1` as leader.
 pub fn healthy() -> ClusterSnapshot {
     ClusterSnapshot {
         at: moment(),
@@ -102,7 +102,7 @@ pub fn member(at: usize) -> MemberSnapshot {
     }
 }
 
-/// Makes every answer of the member stale, and the member dead: its machine refuses, the others have lost it.
+/// Marks the member dead (connection refused, peers have lost contact) and all its values stale.
 pub fn take_down(member: &mut MemberSnapshot, age: Duration) {
     fn stale<T>(value: &mut Value<T>, age: Duration) {
         let old = std::mem::replace(value, Value::unknown("connection refused"));
@@ -160,7 +160,7 @@ pub fn one_down() -> ClusterSnapshot {
     snapshot
 }
 
-/// [`healthy`], but `n3` cannot be reached from here; the leader hears it.
+/// [`healthy`], but `n3` is unreachable from here while the leader can reach it.
 pub fn unreachable() -> ClusterSnapshot {
     let mut snapshot = healthy();
     let (age, member) = (Duration::from_secs(12), &mut snapshot.members[2]);
@@ -189,7 +189,7 @@ pub fn never_started() -> ClusterSnapshot {
     snapshot
 }
 
-/// Only `n3` is up: it knows no leader and serves nothing.
+/// Only `n3` is up. It has no leader and serves nothing.
 pub fn no_quorum() -> ClusterSnapshot {
     let mut snapshot = healthy();
     take_down(&mut snapshot.members[0], Duration::from_secs(75));
@@ -224,7 +224,7 @@ pub fn nospace() -> ClusterSnapshot {
     snapshot
 }
 
-/// One member of etcd 3.4 whose metrics cannot be read: much is unknown.
+/// A single etcd 3.4 member without readable metrics, so many values are unknown.
 pub fn etcd_3_4() -> ClusterSnapshot {
     let mut snapshot = healthy();
     snapshot.members.truncate(1);
@@ -254,7 +254,7 @@ pub fn etcd_3_4() -> ClusterSnapshot {
     snapshot
 }
 
-/// No endpoint answers.
+/// No endpoint responds, so nothing is known.
 pub fn nobody() -> ClusterSnapshot {
     let mut snapshot = ClusterSnapshot::empty();
     snapshot.round = 3;

@@ -1,6 +1,6 @@
-//! Figures over time, for each member: a value a round for the last hour, one a minute for the last day. Memory is bounded.
+//! Bounded time series per member: one point per round for the last hour, and one per minute for the last day.
 //!
-//! A gap is a gap and never 0: a round in which a member did not tell a figure has none.
+//! A round in which a member reported no value is a gap, never a zero.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -10,44 +10,41 @@ use serde::{Deserialize, Serialize};
 
 use super::{ClusterSnapshot, MemberId, MemberSnapshot, Value};
 
-/// Points kept of each fineness.
+/// Points kept at each resolution.
 const FINE_MAX: usize = 3_600;
 const COARSE_MAX: usize = 24 * 60;
 
-/// The time that one coarse point stands for.
+/// The time span of one coarse point.
 const COARSE_STEP_MS: i64 = 60_000;
 
-/// A figure is taken for the present one for so many rounds; after that nobody has asked.
+/// A value is carried forward for at most this many polling intervals. A longer gap means polling was paused.
 const PAUSE_FACTOR: i64 = 3;
 
-/// What is measured of each member.
+/// The metrics tracked for each member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
-    /// Puts applied per second.
     Puts,
-    /// 99th percentile of the log's fsync, in seconds.
+    /// p99 WAL fsync latency, in seconds.
     Fsync,
-    /// 99th percentile of the engine's commit, in seconds.
+    /// p99 backend commit latency, in seconds.
     Commit,
-    /// A Status call, in seconds.
+    /// Round-trip time of a Status request, in seconds.
     RoundTrip,
-    /// A linearizable read, in seconds.
+    /// Latency of a linearizable read, in seconds.
     Read,
-    /// Bytes of the database file.
+    /// Database file size in bytes.
     DbSize,
-    /// Bytes of it in use.
+    /// Database bytes in use.
     DbInUse,
-    /// Entries behind the leader.
     Lag,
     /// Resident memory in bytes.
     Memory,
-    /// Open files and sockets.
     OpenFiles,
 }
 
 impl Measure {
-    /// All of them, in the order in which they matter.
+    /// In order of importance.
     pub const ALL: [Self; 10] = [
         Self::Puts,
         Self::Fsync,
@@ -61,7 +58,7 @@ impl Measure {
         Self::OpenFiles,
     ];
 
-    /// The word for menus and typed commands.
+    /// The name used in menus and typed commands.
     pub fn word(self) -> &'static str {
         match self {
             Self::Puts => "puts",
@@ -77,7 +74,7 @@ impl Measure {
         }
     }
 
-    /// The figure of one member, only if it is of this round.
+    /// The member's value, only if it is fresh.
     pub fn of(self, member: &MemberSnapshot) -> Option<f64> {
         let count = |value: &Value<u64>| value.known().map(|value| *value as f64);
         let seconds = |value: &Value<Duration>| value.known().map(Duration::as_secs_f64);
@@ -96,20 +93,17 @@ impl Measure {
     }
 }
 
-/// One point: when, and how much.
 #[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
 pub struct Point {
-    /// When.
     pub at: Timestamp,
-    /// How much.
     pub value: f64,
 }
 
-/// The figures of all members over time.
+/// The time series of all members.
 #[derive(Debug, Clone, Default)]
 pub struct Series {
     lines: BTreeMap<(MemberId, Measure), Line>,
-    /// When the cluster was looked at, as far back as the fine points: a member that told nothing then has a gap.
+    /// The time of each round, as far back as the fine points. A member without a value in a round has a gap there.
     rounds: VecDeque<i64>,
 }
 
@@ -117,12 +111,11 @@ pub struct Series {
 #[derive(Debug, Clone, Default)]
 struct Line {
     fine: VecDeque<(i64, f32)>,
-    /// The highest of each minute: what was slow for a second must not vanish.
+    /// The maximum of each minute, so that a one-second spike stays visible.
     coarse: VecDeque<(i64, f32)>,
 }
 
 impl Series {
-    /// Takes in the figures of one round.
     pub fn note(&mut self, cluster: &ClusterSnapshot) {
         let at = cluster.at.as_millisecond();
         self.rounds.push_back(at);
@@ -137,7 +130,7 @@ impl Series {
                 }
             }
         }
-        // Members that were removed keep their lines for as long as these reach back.
+        // A removed member's series is kept until its points age out.
         self.lines.retain(|_, line| {
             line.coarse
                 .back()
@@ -145,8 +138,8 @@ impl Series {
         });
     }
 
-    /// The figures between `from` and `to` in `columns` equal parts, the highest of each; `None` where there is none. A column
-    /// that no round fell into, as rounds are never quite evenly spaced, has the figure of the one before.
+    /// Splits the time from `from` to `to` into `columns` buckets and returns each maximum, or `None` for a gap. Rounds
+    /// are not evenly spaced, so a bucket without a round repeats the previous value.
     pub fn columns(
         &self,
         measure: Measure,
@@ -181,20 +174,20 @@ impl Series {
             before = Some((at, value, before.map_or(i64::MAX, |(last, ..)| at - last)));
         }
         if let Some(before) = before {
-            // The newest column may have begun after the last round.
+            // The newest column may have started after the last round.
             hold(&mut found, before, columns);
         }
         found
     }
 
-    /// Until when the figure of a round is the newest: to the next round, whoever answered it, but not through a pause.
+    /// When a round's value stops being current: at the next round, or when polling paused.
     fn held_until(&self, at: i64, pace: i64) -> i64 {
         let next = self.rounds.partition_point(|round| *round <= at);
         let next = self.rounds.get(next).copied().unwrap_or(i64::MAX);
         next.min(at.saturating_add(pace.saturating_mul(PAUSE_FACTOR)))
     }
 
-    /// The highest figure between two times.
+    /// The maximum within a time span.
     pub fn highest(
         &self,
         measure: Measure,
@@ -204,13 +197,12 @@ impl Series {
         self.columns(measure, member, span, 1).pop().flatten()
     }
 
-    /// The newest point.
     pub fn last(&self, measure: Measure, member: MemberId) -> Option<Point> {
         let (at, value) = *self.lines.get(&(member, measure))?.fine.back()?;
         Some(Point { at: Timestamp::from_millisecond(at).ok()?, value: f64::from(value) })
     }
 
-    /// How fast the figure grows, per second, over the time that is known; `None` if that is less than `least`.
+    /// Growth per second over the recorded period, or `None` if that period is shorter than `least`.
     pub fn growth(&self, measure: Measure, member: MemberId, least: Duration) -> Option<f64> {
         let line = self.lines.get(&(member, measure))?;
         let (first, last) = (line.coarse.front()?, line.fine.back()?);
@@ -237,7 +229,7 @@ impl Line {
         }
     }
 
-    /// The fine points, and the coarse ones of the time before them.
+    /// The fine points, preceded by the coarse points from before them.
     fn between(&self, from: i64, to: i64) -> impl Iterator<Item = (i64, f32)> {
         let fine_from = self.fine.front().map_or(i64::MAX, |(at, _)| *at);
         let older = self.coarse.iter().filter(move |(at, _)| *at < fine_from);
@@ -255,7 +247,7 @@ mod tests {
         Timestamp::from_second(1_700_000_000 + second).unwrap()
     }
 
-    /// A member that tells nothing leaves a gap, and a peak of one second is seen in a column of many.
+    /// A missing value leaves a gap, and a one-second spike survives downsampling.
     #[test]
     fn gaps_stay_gaps_and_peaks_stay_peaks() {
         let mut series = Series::default();
@@ -274,12 +266,12 @@ mod tests {
         assert_eq!(series.last(Measure::Lag, samples::IDS[0]).unwrap().value, 2.0);
     }
 
-    /// Rounds that come a little late leave no hole; one that a member did not answer, and a pause of ours, do.
+    /// Slightly late rounds leave no gap. A missed response or a pause in polling does.
     #[test]
     fn late_rounds_leave_no_hole() {
         let mut series = Series::default();
         let begin = 1_700_000_000_000;
-        // A round every 1.1 s, the eleventh without this member, and later 20 s in which nobody looked.
+        // A round every 1.1 s. The member misses the eleventh, and later polling pauses for 20 s.
         let times =
             (0..30).map(|n| begin + n * 1100).chain((0..10).map(|n| begin + 53_000 + n * 1100));
         for (n, at) in times.enumerate() {
@@ -297,10 +289,10 @@ mod tests {
             columns.iter().map(|figure| if figure.is_some() { '#' } else { ' ' }).collect()
         };
         assert_eq!(drawn(span(0, 30_000), 30), format!("{} {}", "#".repeat(11), "#".repeat(18)));
-        assert_eq!(drawn(span(0, 62_900), 6), "#### #", "nobody looked for 20 s");
+        assert_eq!(drawn(span(0, 62_900), 6), "#### #", "polling paused for 20 s");
     }
 
-    /// A day at a round a second stays within the bounds, and its beginning is still there.
+    /// A day of one round per second stays within the bounds, and its start is still available.
     #[test]
     fn a_day_is_bounded() {
         let mut line = Line::default();

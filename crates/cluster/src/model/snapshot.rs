@@ -1,6 +1,6 @@
-//! The cluster at one moment, as plain data: what the dashboard draws, the findings judge and JSON shows.
+//! The cluster at one point in time, as plain data. It is the input of the screens, the rules and the JSON output.
 //!
-//! No network and no clock here; [`super::assemble`] makes these values.
+//! [`super::assemble`] builds these values. This module uses neither the network nor the clock.
 
 use std::time::Duration;
 
@@ -14,42 +14,40 @@ use crate::text::printable;
 /// Everything known about a cluster at one moment.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ClusterSnapshot {
-    /// When the picture was made.
     pub at: Timestamp,
     /// How this program reaches the cluster.
     pub access: Access,
-    /// Rounds of questions begun so far; 0 before the first.
+    /// The number of polling rounds started so far.
     pub round: u64,
-    /// The id in the answers' headers.
+    /// The cluster ID from the response headers.
     pub cluster_id: Value<ClusterId>,
-    /// The leader by the members of the highest term; `Known(None)` when they say there is none.
+    /// The leader according to the members in the highest term. `Known(None)` if they report none.
     pub leader: Value<Option<MemberId>>,
-    /// The highest term.
+    /// The highest term of any member.
     pub term: Value<u64>,
-    /// The highest revision.
+    /// The highest revision of any member.
     pub revision: Value<i64>,
     /// Voters, and how many of them are alive.
     pub quorum: Value<Quorum>,
-    /// Whether a linearizable read got through on any member in the newest round.
+    /// Whether a linearizable read succeeded on any member in the latest round.
     pub is_serving: Value<bool>,
-    /// Alarms of all members.
     pub alarms: Value<Vec<Alarm>>,
-    /// Puts applied per second, by the leader's metrics.
+    /// Puts applied per second, from the leader's metrics.
     pub puts_per_second: Value<f64>,
-    /// Revisions per second, by the answers' headers: known without metrics.
+    /// Revisions per second, from the response headers, so it is available without metrics.
     pub revisions_per_second: Value<f64>,
-    /// Leader changes seen by this program.
+    /// Leader changes observed in this session.
     pub leader_changes: LeaderChanges,
-    /// The cluster's members, by name.
+    /// Sorted by name.
     pub members: Vec<MemberSnapshot>,
-    /// Endpoints that answer for no member of this cluster: unreachable, or of another cluster.
+    /// Endpoints that match no member, because they are unreachable or belong to another cluster.
     pub strangers: Vec<StrangerEndpoint>,
     /// Endpoints whose member list differs from the one shown.
     pub dissenting_member_lists: Vec<String>,
 }
 
 impl ClusterSnapshot {
-    /// The snapshot before any answer.
+    /// The snapshot before any response.
     pub fn empty() -> Self {
         fn waiting<T>() -> Value<T> {
             Value::unknown(NO_ANSWER_YET)
@@ -79,7 +77,7 @@ impl ClusterSnapshot {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Whether the voters that are dead or hung alone leave no majority. Silence does not count.
+    /// Whether enough voters are confirmed dead or hung to rule out a quorum. Unreachable voters do not count.
     pub fn is_majority_gone(&self) -> bool {
         let voters = || self.members.iter().filter(|member| !member.is_learner);
         let left = voters().filter(|member| !member.state.is_gone()).count();
@@ -87,26 +85,25 @@ impl ClusterSnapshot {
         n_voters > 0 && left < n_voters / 2 + 1
     }
 
-    /// What may be said of the voters that [`Quorum::up`] counts: where nobody is reached and none was seen to die, none is called dead.
+    /// The label for [`Quorum::up`]: "alive", or "seen" if no member is reachable and a lost quorum is not confirmed.
     pub fn votes_word(&self) -> &'static str {
         let is_reached = self.members.iter().any(|member| member.state.is_reached());
         if is_reached || self.is_majority_gone() { "alive" } else { "seen" }
     }
 
-    /// The leader's row, if the leader is known and listed.
+    /// The leader, if it is known and in the member list.
     pub fn leader_member(&self) -> Option<&MemberSnapshot> {
         self.leader.last().copied().flatten().and_then(|id| self.member(id))
     }
 }
 
-/// How the cluster was reached, as flags that `etcdctl` takes too. Holds no password.
+/// Connection settings as `etcdctl` flags. Contains no password.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Access {
-    /// The endpoints given.
     pub endpoints: Vec<String>,
     /// `--cacert=…`, `--user=…` and the like, unquoted.
     pub flags: Vec<String>,
-    /// The names of `etcdctl`'s variables that are set here, and so most likely where a line is pasted.
+    /// The `ETCDCTL_*` variables set in this process, which are probably also set where a command will be pasted.
     #[serde(skip)]
     pub variables: Vec<String>,
 }
@@ -114,19 +111,18 @@ pub struct Access {
 /// Voters and how many of them are alive.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Quorum {
-    /// Voting members.
     pub voters: usize,
-    /// Voting members that this program reaches or that another member hears.
+    /// Voters that are reachable from here or from another member.
     pub up: usize,
 }
 
 impl Quorum {
-    /// How many voters have to be up: more than half.
+    /// The quorum size: more than half of the voters.
     pub fn needed(self) -> usize {
         self.voters / 2 + 1
     }
 
-    /// How many more voters may go down; `None` when there are already too few.
+    /// How many more voters can fail. `None` if quorum is already lost.
     pub fn margin(self) -> Option<usize> {
         self.up.checked_sub(self.needed())
     }
@@ -135,101 +131,89 @@ impl Quorum {
 /// Leader changes seen while watching.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeaderChanges {
-    /// Changes inside the window.
     pub count: u32,
-    /// How far back this program has looked, at most [`super::LEADER_CHANGE_WINDOW`].
+    /// How long this session has been observing, capped at [`super::LEADER_CHANGE_WINDOW`].
     #[serde(rename = "window_seconds", with = "span")]
     pub window: Duration,
 }
 
-/// One member: its entry in the member list joined with its own answers.
+/// A member list entry joined with the member's own responses.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct MemberSnapshot {
-    /// Member id.
     pub id: MemberId,
     /// Empty until the member has started for the first time.
     pub name: String,
-    /// Whether the member has no vote, by the member list.
+    /// From the member list.
     pub is_learner: bool,
     /// URLs for the other members.
     pub peer_urls: Vec<String>,
     /// URLs it advertises to clients.
     pub client_urls: Vec<String>,
-    /// The URL this program asks; `None` when there is none to ask.
+    /// The URL that is polled, if any.
     pub endpoint: Option<String>,
-    /// Whether it lives, as far as anybody can tell.
     pub state: MemberState,
-    /// Every address that was tried, the one that answers first.
+    /// Every address that was tried, responding ones first.
     pub addresses: Vec<Address>,
-    /// What the other members say about it, asked when it does not answer.
+    /// What the peers report about the member. Only filled while it does not respond.
     pub peer_reports: Vec<PeerReport>,
-    /// The verdict in the words of earlier releases; [`MemberSnapshot::state`] tells more.
+    /// The state as earlier releases reported it. [`MemberSnapshot::state`] is more precise.
     pub health: Health,
-    /// Raft role.
     pub role: Value<Role>,
     /// The leader this member follows; `Known(None)` when it has none.
     pub leader: Value<Option<MemberId>>,
     /// Server version, as in `3.7.4`.
     pub version: Value<String>,
-    /// What it runs: `etcd` or `quorate-server`.
+    /// The server binary: `etcd` or `quorate-server`.
     #[serde(default = "unknown_program")]
     pub program: Value<String>,
     /// Storage version, etcd 3.6 and newer.
     pub storage_version: Value<String>,
-    /// Its term.
     pub term: Value<u64>,
     /// Its commit index (`raftIndex` of Status).
     pub commit_index: Value<u64>,
-    /// Its applied index.
     pub applied_index: Value<u64>,
-    /// Entries behind the leader. Approximate: the answers are not of one instant.
+    /// Entries behind the leader. Approximate, because members are not sampled at the same instant.
     pub lag: Value<u64>,
-    /// Its revision.
     pub revision: Value<i64>,
-    /// Bytes of the database file.
+    /// Database file size in bytes.
     pub db_size: Value<u64>,
-    /// Bytes of it that hold data.
+    /// Database bytes in use.
     pub db_in_use: Value<u64>,
-    /// Bytes the database may grow to.
+    /// Database quota in bytes.
     pub db_quota: Value<u64>,
-    /// Bytes of the file after the last defragmentation that was seen, if hardly any history was left then: live data.
+    /// The size of the live data: the file size after the last observed defragmentation, if almost no history was left.
     pub live_size: Value<u64>,
-    /// Its own alarms.
     pub alarms: Value<Vec<AlarmKind>>,
-    /// 99th percentile of the log's fsync over the last minute.
+    /// p99 WAL fsync latency over the last minute.
     #[serde(rename = "fsync_p99_ms", with = "value_ms")]
     pub fsync_p99: Value<Duration>,
-    /// 99th percentile of the engine's commit over the last minute.
+    /// p99 backend commit latency over the last minute.
     #[serde(rename = "commit_p99_ms", with = "value_ms")]
     pub commit_p99: Value<Duration>,
-    /// Puts applied per second.
     pub puts_per_second: Value<f64>,
     /// Resident memory in bytes.
     pub memory: Value<u64>,
-    /// Duration of the Status call.
+    /// Round-trip time of the Status request.
     #[serde(rename = "round_trip_ms", with = "value_ms")]
     pub round_trip: Value<Duration>,
-    /// When its process started.
     pub started: Value<Timestamp>,
-    /// Files and sockets it has open.
+    /// Open file descriptors, including sockets.
     pub open_files: Value<u64>,
-    /// Files and sockets it may open.
+    /// The file descriptor limit.
     pub files_limit: Value<u64>,
     /// Entries it applied slowly since it started.
     pub slow_applies: Value<u64>,
     /// Leader changes it has seen since it started.
     pub leader_changes_seen: Value<u64>,
-    /// The revision up to which history is gone.
+    /// The revision of the last compaction.
     pub compact_revision: Value<i64>,
-    /// When history was last dropped.
     pub last_compaction: Value<Timestamp>,
-    /// Whether it is being defragmented.
     pub is_defragmenting: Value<bool>,
-    /// When its server certificate ends.
+    /// When the server certificate expires.
     pub certificate_ends: Value<Timestamp>,
-    /// Seconds that its clock is ahead of ours; exact to one second.
+    /// Seconds that its clock is ahead of the local clock, accurate to one second.
     pub clock_ahead_seconds: Value<i64>,
-    /// Duration of a linearizable read: reaches the leader and a majority.
+    /// Latency of a linearizable read, which involves the leader and a quorum.
     #[serde(rename = "linearizable_read_ms", with = "value_ms")]
     pub linearizable_read: Value<Duration>,
 }
@@ -240,7 +224,7 @@ impl ClusterSnapshot {
         self.quorum.last().is_some_and(|quorum| quorum.margin().is_none())
     }
 
-    /// Whether somebody answers, but nobody us.
+    /// Whether servers respond but all of them deny access.
     pub fn refuses_us(&self) -> bool {
         let refuses =
             |member: &MemberSnapshot| matches!(member.state, MemberState::RefusesUs { .. });
@@ -258,28 +242,27 @@ fn unknown_program() -> Value<String> {
 }
 
 impl MemberSnapshot {
-    /// The name as it may be shown, or the id of a member that has none yet.
+    /// The name, escaped for display, or the ID if the member has no name yet.
     pub fn label(&self) -> String {
         if self.name.is_empty() { self.id.to_string() } else { printable(self.name.as_bytes()) }
     }
 }
 
-/// The verdict on one member.
+/// A coarse summary of [`MemberState`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum Health {
-    /// Asked, not answered yet.
+    /// Polled, with no response yet.
     Checking,
-    /// Answers, has a leader, reads get through.
+    /// Responds, has a leader and serves reads.
     Up,
-    /// Answers, but something is wrong.
+    /// Responds, but has a problem.
     Impaired {
-        /// What is wrong, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
     },
-    /// Does not answer.
     Down {
-        /// The error, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
         /// The time since the first failed attempt.
         #[serde(rename = "seconds", with = "span")]
@@ -296,22 +279,19 @@ impl Health {
     }
 }
 
-/// Raft role as far as Status tells it.
+/// The Raft role, as far as Status reveals it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {
-    /// Leads.
     Leader,
     /// Votes and follows a leader.
     Follower,
-    /// Follows without a vote.
     Learner,
-    /// A voter that knows no leader: waiting for an election or campaigning.
+    /// A voter without a leader, waiting for an election or campaigning.
     Leaderless,
 }
 
 impl Role {
-    /// The word shown.
     pub fn word(self) -> &'static str {
         match self {
             Self::Leader => "leader",
@@ -325,27 +305,25 @@ impl Role {
 /// One alarm of one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Alarm {
-    /// The member; 0 when the servers could not say which.
+    /// 0 if the server did not name a member.
     pub member: MemberId,
-    /// Which alarm.
     pub kind: AlarmKind,
 }
 
-/// Which alarm.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "UPPERCASE")]
 pub enum AlarmKind {
-    /// The quota is exceeded; writes are refused.
+    /// The quota is exceeded, so writes are rejected.
     Nospace,
-    /// The members' data differ.
+    /// The members' data differs.
     Corrupt,
-    /// One that this program does not know.
+    /// An alarm type that this release does not know.
     #[serde(untagged)]
     Other(String),
 }
 
 impl AlarmKind {
-    /// The word on the wire.
+    /// etcd's name for the alarm.
     pub fn word(&self) -> &str {
         match self {
             Self::Nospace => "NOSPACE",
@@ -355,44 +333,38 @@ impl AlarmKind {
     }
 }
 
-/// An endpoint that answers for no member of the cluster shown.
+/// An endpoint that matches no member of the displayed cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StrangerEndpoint {
-    /// Its URL.
     pub endpoint: String,
-    /// Why it belongs to no row.
     pub state: StrangerState,
 }
 
-/// Why an endpoint belongs to no member row.
+/// Why an endpoint matches no member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
 pub enum StrangerState {
-    /// No answer, so its member is not known.
+    /// It does not respond, so its member is unknown.
     Silent {
-        /// The error, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
     },
-    /// It answers, but not to us.
+    /// It responds but denies access.
     Refused {
-        /// The error, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
-        /// Why.
         refusal: Refusal,
     },
-    /// It answers for another cluster.
-    OtherCluster {
-        /// The other cluster's id.
-        cluster_id: ClusterId,
-    },
-    /// It answers for this cluster but is not in its member list.
+    /// It belongs to another cluster.
+    OtherCluster { cluster_id: ClusterId },
+    /// It reports this cluster's ID but is not in the member list.
     NotListed {
-        /// The id it answers with.
+        /// The member ID that it reports.
         member_id: MemberId,
     },
 }
 
-/// A duration as seconds with one digit behind the point.
+/// Serialises a duration as seconds with one decimal.
 pub(crate) mod span {
     use std::time::Duration;
 
@@ -407,7 +379,7 @@ pub(crate) mod span {
     }
 }
 
-/// A measured duration as milliseconds; microseconds are as fine as a network measurement gets.
+/// Serialises a duration as milliseconds, rounded to microseconds, the useful precision of a network measurement.
 mod value_ms {
     use std::time::Duration;
 

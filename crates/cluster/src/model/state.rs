@@ -1,6 +1,7 @@
-//! Whether a member lives, and how that is known: the state, the addresses tried, what the other members say.
+//! A member's liveness state and the evidence for it: the addresses tried and the peers' reports.
 //!
-//! Only data and words; [`super::health`] decides. One rule is behind all of it: silence alone never makes a member dead.
+//! This module holds only data and labels, and [`super::health`] classifies. The guiding rule is that a lack of
+//! response alone never marks a member dead.
 
 use std::time::Duration;
 
@@ -9,64 +10,60 @@ use serde::{Deserialize, Serialize};
 use super::snapshot::span;
 use super::{AlarmKind, MemberId};
 
-/// What is known about one member's life.
+/// What is known about a member's liveness.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "is", rename_all = "snake_case")]
 pub enum MemberState {
-    /// No address is known, or the first round is not over.
+    /// No address is known, or the first round has not finished.
     NotAsked,
-    /// In the member list without a name: added, and never started.
+    /// Added to the member list but never started, so it has no name.
     NeverStarted,
-    /// Answers, has a leader, nothing is wrong with it.
+    /// Healthy: it responds and has a leader.
     Well,
-    /// Answers, but cannot do all of its work.
-    Impaired {
-        /// What is wrong.
-        fault: Fault,
-    },
-    /// Answers, but not to us.
+    /// Responds, but is not fully functional.
+    Impaired { fault: Fault },
+    /// Responds, but rejects our connection or credentials.
     RefusesUs {
-        /// Why.
         refusal: Refusal,
-        /// The error, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
     },
-    /// Stopped answering a moment ago; no other member was asked since. Says nothing yet.
+    /// Just stopped responding, and no peer has been polled since. Undecided.
     Silent {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
-    /// Its own address refuses the connection, and no other member hears it.
+    /// Its own address refuses connections, and no peer is in contact with it.
     Dead {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
-    /// It takes connections and answers nothing, and another member has lost it.
+    /// Accepts connections but does not respond, and a peer has lost contact with it.
     Hung {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
-    /// No answer at all, and another member has lost it too: a machine that is off, gone or cut off.
+    /// Unreachable from here, and a peer has lost contact too. Its host is down or partitioned.
     Lost {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
-    /// We cannot reach it. Another member hears it, or nobody can tell: nothing follows for the member.
+    /// Unreachable from here, but a peer is in contact or no peer knows. The member itself may be fine.
     Unreachable {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
-        /// Whether another member hears it.
+        /// Whether a peer is in contact with it.
         is_heard: bool,
     },
 }
 
 impl MemberState {
-    /// The word shown. A member that is well shows its role instead.
+    /// The display label. Healthy members show their role instead.
     pub fn word(&self) -> &str {
         match self {
             Self::NotAsked => "not polled",
@@ -82,28 +79,28 @@ impl MemberState {
         }
     }
 
-    /// Whether it answers this program, if only to refuse.
+    /// Whether it responds to us, even if only with a rejection.
     pub fn is_reached(&self) -> bool {
         matches!(self, Self::Well | Self::Impaired { .. } | Self::RefusesUs { .. })
     }
 
-    /// Whether its vote counts: it is reached, heard by another member, or was both until a moment ago.
+    /// Whether it counts toward quorum: it is reachable from here or from a peer, or only just stopped responding.
     pub fn is_alive(&self) -> bool {
         self.is_reached()
             || matches!(self, Self::Silent { .. } | Self::Unreachable { is_heard: true, .. })
     }
 
-    /// Whether it surely serves nobody. Only this may count against the quorum.
+    /// Whether it is confirmed down. Only such members count as evidence of a lost quorum.
     pub fn is_gone(&self) -> bool {
         matches!(self, Self::Dead { .. } | Self::Hung { .. })
     }
 
-    /// Whether it may be removed or replaced: it is seen to be gone, or lost by all who were asked.
-    pub fn may_be_given_up(&self) -> bool {
+    /// Whether it may be removed or replaced: it is confirmed down, lost, or never started.
+    pub fn is_removable(&self) -> bool {
         self.is_gone() || matches!(self, Self::Lost { .. } | Self::NeverStarted)
     }
 
-    /// How long it has not answered.
+    /// How long it has not been responding.
     pub fn silence(&self) -> Option<Duration> {
         match self {
             Self::Silent { since }
@@ -116,26 +113,22 @@ impl MemberState {
     }
 }
 
-/// What is wrong with a member that answers.
+/// The problem of a responding member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "fault", rename_all = "snake_case")]
 pub enum Fault {
-    /// It knows no leader.
     NoLeader,
     /// It has set an alarm.
     Alarm {
-        /// Which.
         alarm: AlarmKind,
     },
-    /// Linearizable reads fail there.
     ReadsFail {
-        /// The error, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
     },
 }
 
 impl Fault {
-    /// The word shown.
     pub fn word(&self) -> &str {
         match self {
             Self::NoLeader => "no leader",
@@ -145,35 +138,32 @@ impl Fault {
     }
 }
 
-/// Why a server that answers does not answer us.
+/// Why a responding server cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Refusal {
-    /// Its certificate has ended.
     CertificateExpired,
-    /// Its certificate is signed by nobody we trust.
+    /// The server certificate is not signed by a trusted CA.
     CertificateUntrusted,
-    /// Its certificate is for another name.
+    /// The server certificate does not match the host name.
     CertificateName,
-    /// Our certificate has ended.
     OurCertificateExpired,
-    /// It wants a client certificate, and there is none or another authority's.
+    /// The server requires a client certificate, and ours is missing or from another CA.
     OurCertificateRefused,
-    /// It speaks TLS, and was asked without.
+    /// The server requires TLS, but the endpoint is plain HTTP.
     SpeaksTls,
-    /// It speaks no TLS, and was asked with it.
+    /// The server does not use TLS, but the endpoint is HTTPS.
     SpeaksPlain,
-    /// User or password are wrong.
     WrongPassword,
-    /// Authentication is on, and no user was given.
+    /// Authentication is enabled, and no user was given.
     LoginNeeded,
-    /// The user may not ask this.
+    /// The user lacks the permission.
     NotAllowed,
-    /// It is the port where members talk to each other.
+    /// The endpoint is the peer port.
     PeerPort,
-    /// Something else answers there.
+    /// Some other service is listening there.
     NotEtcd,
-    /// It answers with an error that has no word here.
+    /// Any other server error.
     Other,
 }
 
@@ -197,26 +187,26 @@ impl Refusal {
         }
     }
 
-/// A short description for display.
-pub fn word(self) -> &'static str {
-match self {
-Self::CertificateExpired => "server certificate has expired",
-Self::CertificateUntrusted => "server certificate is not trusted",
-Self::CertificateName => "server certificate does not match the host name",
-Self::OurCertificateExpired => "client certificate has expired",
-Self::OurCertificateRefused => "client certificate is missing or rejected",
-Self::SpeaksTls => "server requires TLS",
-Self::SpeaksPlain => "server does not use TLS",
-Self::WrongPassword => "wrong user or password",
-Self::LoginNeeded => "authentication required",
-Self::NotAllowed => "permission denied",
-Self::PeerPort => "endpoint is a peer port",
-Self::NotEtcd => "not an etcd server",
-Self::Other => "server error",
-}
-}
+    /// A short description for display.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::CertificateExpired => "server certificate has expired",
+            Self::CertificateUntrusted => "server certificate is not trusted",
+            Self::CertificateName => "server certificate does not match the host name",
+            Self::OurCertificateExpired => "client certificate has expired",
+            Self::OurCertificateRefused => "client certificate is missing or rejected",
+            Self::SpeaksTls => "server requires TLS",
+            Self::SpeaksPlain => "server does not use TLS",
+            Self::WrongPassword => "wrong user or password",
+            Self::LoginNeeded => "authentication required",
+            Self::NotAllowed => "permission denied",
+            Self::PeerPort => "endpoint is a peer port",
+            Self::NotEtcd => "not an etcd server",
+            Self::Other => "server error",
+        }
+    }
 
-    /// What mends it, a sentence.
+    /// How to fix it, as a full sentence.
     pub fn advice(self) -> &'static str {
         match self {
             Self::CertificateExpired => {
@@ -225,35 +215,36 @@ Self::Other => "server error",
             Self::CertificateUntrusted => {
                 "Pass the CA that signed it with --cacert. If the CA was rotated, use the new file."
             }
-            Self::CertificateName => "Use an endpoint whose host name is listed in the certificate.",
+            Self::CertificateName => {
+                "Use an endpoint whose host name is listed in the certificate."
+            }
             Self::OurCertificateExpired => "Renew the client certificate passed with --cert.",
             Self::OurCertificateRefused => {
                 "Pass a client certificate signed by the cluster's CA with --cert and --key."
             }
-            Self::SpeaksTls => {
-                "Use https:// in the endpoint, and pass the CA with --cacert."
-            }
+            Self::SpeaksTls => "Use https:// in the endpoint, and pass the CA with --cacert.",
             Self::SpeaksPlain => "Use http:// in the endpoint.",
             Self::WrongPassword => "Check --user and the password.",
             Self::LoginNeeded => {
                 "Authentication is enabled. Pass --user with a password, or a client certificate."
             }
-            Self::NotAllowed => "Pass a --user whose roles allow this request. The root user has all permissions.",
-            Self::PeerPort => "Use the client port (usually 2379) instead of the peer port (usually 2380).",
+            Self::NotAllowed => {
+                "Pass a --user whose roles allow this request. The root user has all permissions."
+            }
+            Self::PeerPort => {
+                "Use the client port (usually 2379) instead of the peer port (usually 2380)."
+            }
             Self::NotEtcd => "Check --endpoints: another program is listening on that port.",
             Self::Other => "Check the member's log.",
         }
     }
 }
 
-/// One address of a member and how it answered.
+/// One address of a member and the result of polling it.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Address {
-    /// As an endpoint.
     pub url: String,
-    /// Where we have it from.
     pub origin: Origin,
-    /// What happened when it was asked last.
     pub contact: Contact,
 }
 
@@ -261,69 +252,62 @@ pub struct Address {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// Given by the operator: may be a tunnel or a load balancer.
+    /// Configured by the operator. It may be a tunnel or a load balancer.
     Given,
-    /// The member tells it to clients.
+    /// One of the member's advertised client URLs.
     Advertised,
-    /// The host that the other members use, with the port for clients.
+    /// The host of a peer URL, combined with the client port.
     PeerHost,
 }
 
-/// How an address answered.
+/// The result of polling an address.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "contact", rename_all = "snake_case")]
 pub enum Contact {
-    /// Not asked yet.
     NotAsked,
-    /// The member answers there.
     Answers,
-    /// It does not, or not to us.
+    /// The member does not respond there, or denies access.
     Fails {
-        /// What kind of failure.
         failure: Failure,
-        /// The error, a lower-case fragment.
+        /// A lower-case description of the problem.
         reason: String,
-        /// The time since the first failure in a row.
+        /// The time since the first of the consecutive failures.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
 }
 
-/// Kinds of failure, from which different things follow.
+/// Kinds of failure, each of which implies something different about the member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Failure {
-    /// The machine answers: nobody listens on this port.
     ConnectionRefused,
-    /// The connection is taken, and then nothing comes.
+    /// The connection is accepted, but no response follows.
     NoAnswer,
-    /// No connection: no route, no such name, or silence.
+    /// No connection: no route, an unknown host name, or a timeout.
     NoConnection,
-    /// A server answers, but not to us.
+    /// A server responds but denies access.
     Refused(Refusal),
 }
 
-/// What one member says about another.
+/// What one peer reports about a member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerReport {
-    /// Who says it.
     pub peer: MemberId,
-    /// What.
     pub says: Hearing,
 }
 
-/// Whether a member hears another.
+/// Whether a peer is in contact with a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "hearing", rename_all = "snake_case")]
 pub enum Hearing {
-    /// It hears it now.
     Hears,
-    /// It should, and does not.
+    /// The peer should be receiving messages from it, but is not.
     HasLost {
-        /// For how long at least.
+        /// A lower bound.
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
-    /// The two have nothing to say to each other, or it was not asked since.
+    /// The two exchange no messages, or the peer has not been polled since.
     CannotTell,
 }

@@ -1,15 +1,15 @@
-//! A measured value that never pretends: known, unknown with a reason, or stale with its age.
+//! A measurement that is known, unknown with a reason, or stale with its age.
 //!
-//! Not for configuration or for facts that cannot be missing. "Unknown" is never shown or summed as 0.
+//! Not meant for configuration or for facts that cannot be missing. An unknown value is never shown or summed as 0.
 
 use std::time::Duration;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::SerializeMap};
 
-/// The reason of a value that nobody was asked for yet.
+/// The reason of a value that has not been polled yet.
 pub(super) const NO_ANSWER_YET: &str = "no response yet";
 
-/// What is known about one figure of the cluster.
+/// One measurement of the cluster.
 ///
 /// In JSON: `{"value": v}`, `{"value": v, "age_ms": n}` or `{"unknown": "reason"}`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +20,6 @@ pub enum Value<T> {
     Unknown(String),
     /// Reported once, but the newest attempt failed or is overdue.
     Stale {
-        /// The last report.
         value: T,
         /// The time since that report.
         age: Duration,
@@ -49,7 +48,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// Whether the newest attempt failed while an older report is held.
+    /// Whether only an outdated value is available.
     pub fn is_stale(&self) -> bool {
         matches!(self, Self::Stale { .. })
     }
@@ -62,12 +61,11 @@ impl<T> Value<T> {
         }
     }
 
-    /// Whether it was never asked for, so that waiting may help.
+    /// Whether it has not been polled yet, so waiting may help.
     pub(super) fn is_pending(&self) -> bool {
         self.reason() == Some(NO_ANSWER_YET)
     }
 
-    /// Borrows the content.
     pub fn as_ref(&self) -> Value<&T> {
         match self {
             Self::Known(value) => Value::Known(value),
@@ -76,7 +74,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// Changes the content and keeps freshness.
+    /// Maps the value, preserving its freshness.
     pub fn map<U>(self, change: impl FnOnce(T) -> U) -> Value<U> {
         match self {
             Self::Known(value) => Value::Known(change(value)),
@@ -85,7 +83,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// Like [`Value::map`], for a content that may turn out to be missing.
+    /// Like [`Value::map`], but an error makes the value unknown.
     pub fn try_map<U>(self, change: impl FnOnce(T) -> Result<U, String>) -> Value<U> {
         match self {
             Self::Known(value) => match change(value) {
@@ -100,7 +98,7 @@ impl<T> Value<T> {
         }
     }
 
-    /// This value, or the other one where this one is unknown.
+    /// This value, or `other` if this one is unknown.
     pub fn or(self, other: impl FnOnce() -> Self) -> Self {
         if matches!(self, Self::Unknown(_)) { other() } else { self }
     }
@@ -121,11 +119,11 @@ impl<T: Serialize> Serialize for Value<T> {
     }
 }
 
-/// The fields of all three forms.
+/// The union of the fields of the three JSON forms.
 #[derive(Deserialize)]
 #[serde(bound = "T: Deserialize<'de>")]
 struct Form<T> {
-    // A value that is null is there; a missing field is not.
+    // Distinguishes an explicit null from a missing field.
     #[serde(default = "Option::default", deserialize_with = "there")]
     value: Option<T>,
     unknown: Option<String>,
@@ -153,7 +151,7 @@ impl<'de, T: Deserialize<'de>> Deserialize<'de> for Value<T> {
 mod tests {
     use super::*;
 
-    /// A script that reads the JSON can tell the three states apart and never sees a made-up 0.
+    /// The JSON distinguishes the three states and never contains a made-up 0.
     #[test]
     fn json_tells_the_three_states_apart() {
         let json = |value: Value<u64>| serde_json::to_string(&value).unwrap();
@@ -167,7 +165,6 @@ mod tests {
         assert!(back(r#"{"value":7,"age_ms":1500}"#).is_stale());
     }
 
-    /// Freshness survives a change of the content.
     #[test]
     fn map_keeps_freshness() {
         let age = Duration::from_secs(3);

@@ -1,16 +1,16 @@
-//! The rate of a counter over the last few seconds: long enough to be calm, short enough to be true.
+//! The rate of a counter over a short sliding window.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
-/// Readings of one counter over the last while.
+/// Recent samples of one counter.
 #[derive(Debug, Default)]
 pub struct RateWindow {
     readings: VecDeque<(Duration, f64)>,
 }
 
 impl RateWindow {
-    /// Adds a reading; a counter that went back (a restart) starts the window anew.
+    /// Adds a sample. A counter reset (a restart) clears the window.
     pub fn push(&mut self, at: Duration, count: f64, keep: Duration) {
         if self.readings.back().is_some_and(|(_, last)| count < *last) {
             self.readings.clear();
@@ -21,10 +21,10 @@ impl RateWindow {
         }
     }
 
-    /// Counted per second.
+    /// The rate per second.
     ///
     /// # Errors
-    /// The reason why it is not known, a lower-case fragment.
+    /// A lower-case reason why the rate is unknown.
     pub fn per_second(&self) -> Result<f64, String> {
         let (Some((from, first)), Some((to, last))) = (self.readings.front(), self.readings.back())
         else {
@@ -44,7 +44,6 @@ mod tests {
 
     const KEEP: Duration = Duration::from_secs(5);
 
-    /// One reading is no rate; two are.
     #[test]
     fn rate_needs_two_readings() {
         let mut window = RateWindow::default();
@@ -58,7 +57,7 @@ mod tests {
 
     /// A restarted member never shows a negative rate.
     #[test]
-    fn counter_reset_begins_anew() {
+    fn counter_reset_clears_the_window() {
         let mut window = RateWindow::default();
         let start = Duration::ZERO;
         window.push(start, 100.0, KEEP);

@@ -1,91 +1,76 @@
-//! Everything that can be done to a cluster, as data, and the one way from there to a plan: menus, typed commands and the
-//! remedies of findings all go through [`plan`].
+//! All actions on a cluster, as data. Menus, typed commands and remedies all turn an action into a plan through
+//! [`plan`].
 
 use std::path::PathBuf;
 
 use serde::{Serialize, Serializer};
 
-use super::{Plan, auth, defragment, keys, members, alarm_recovery, replace, snapshot_file, space};
+use super::{Plan, alarm_recovery, auth, defragment, keys, members, replace, snapshot_file, space};
 use crate::model::{ClusterSnapshot, MemberId};
 
-/// Something to be done, with all that has to be known for it.
+/// An action that an operator can request, with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
 pub enum Act {
-    /// Gives back free file space, one member after the other.
+    /// Reclaims free file space, one member at a time.
     Defragment {
-        /// Which; none means all.
+        /// Empty means all members.
         members: Vec<MemberId>,
     },
-    /// Drops history.
     Compact {
-        /// Up to which revision; none means the present one.
+        /// `None` means the current revision.
         revision: Option<i64>,
     },
-    /// The way out of NOSPACE: compact, defragment, disarm, prove a write.
+    /// Recovers from NOSPACE: compact, defragment, disarm, then verify a write.
     MakeRoom,
-    /// Ends alarms whose reason is gone.
+    /// Disarms alarms whose cause has been fixed.
     Disarm {
-        /// Whose; none means all.
+        /// `None` means all members.
         member: Option<MemberId>,
     },
-    /// The way out of CORRUPT: compare the contents, replace the member that differs, compare again, disarm.
+    /// Recovers from CORRUPT: compare hashes, replace the member that differs, compare again, then disarm.
     CureCorruption {
-        /// The member that differs.
+        /// The corrupt member.
         member: MemberId,
-        /// The new member's name; none means the old one's.
+        /// The new member's name. `None` reuses the old name.
         name: Option<String>,
-        /// The new member's peer URLs; none means the old one's.
+        /// The new member's peer URLs. Empty reuses the old ones.
         peer_urls: Vec<String>,
     },
-    /// Hands the leadership to a voter.
     MoveLeader {
-        /// Whom.
         to: MemberId,
     },
-    /// Adds a learner, waits until it has the log, gives it its vote.
+    /// Adds a learner, waits until it has caught up, then promotes it.
     AddMember {
-        /// Its name.
         name: String,
-        /// Its peer URLs.
         peer_urls: Vec<String>,
     },
-    /// Gives a learner its vote.
     Promote {
-        /// Whom.
         member: MemberId,
     },
-    /// Removes a member for good.
     Remove {
-        /// Whom.
         member: MemberId,
     },
-    /// Removes a member and puts a new one in its place.
+    /// Removes a member and adds a new one in its place.
     Replace {
-        /// Whom.
         member: MemberId,
-        /// The new member's name; none means the old one's.
+        /// The new member's name. `None` reuses the old name.
         name: Option<String>,
-        /// The new member's peer URLs; none means the old one's.
+        /// The new member's peer URLs. Empty reuses the old ones.
         peer_urls: Vec<String>,
     },
-    /// Tells the cluster where a member's peers find it.
     UpdatePeerUrls {
-        /// Whose.
         member: MemberId,
-        /// The new ones.
         peer_urls: Vec<String>,
     },
-    /// Saves the database to a file on this machine. Changes no cluster.
+    /// Saves a snapshot to a local file. Does not change the cluster.
     SaveSnapshot {
-        /// Where to.
         file: PathBuf,
-        /// From whom; none means a healthy follower.
+        /// `None` picks a healthy follower.
         member: Option<MemberId>,
     },
-    /// Writes a key, if it still is as it was read.
+    /// Writes a key if it is unchanged since it was read.
     Put {
-        /// The key.
         #[serde(serialize_with = "text")]
         key: Vec<u8>,
         /// The new value; never serialised.
@@ -93,49 +78,43 @@ pub enum Act {
         value: Vec<u8>,
         /// The key's `mod_revision` when it was read; 0 if it did not exist.
         read_at: i64,
-        /// The lease that a new key goes with; 0 for none. An existing key keeps its own.
+        /// The lease for a new key, or 0 for none. An existing key keeps its lease.
         lease: i64,
     },
-    /// Deletes a key or a range, if it still is as it was read.
+    /// Deletes a key or prefix if it is unchanged since it was read.
     Delete {
-        /// The key, or the first one.
+        /// The key or prefix.
         #[serde(serialize_with = "text")]
         key: Vec<u8>,
-        /// Which keys.
         reach: Reach,
-        /// One key: its `mod_revision` when it was read. Several: the store's revision when they were counted.
+        /// For one key, its `mod_revision` when it was read. For a prefix, the store's revision when the keys were
+        /// counted.
         read_at: i64,
-        /// How many keys that are.
         n_keys: u64,
     },
-    /// Ends a lease, which deletes its keys.
+    /// Revokes a lease, which deletes its keys.
     RevokeLease {
-        /// Which.
         lease: i64,
-        /// How many keys hang on it.
+        /// The number of attached keys.
         n_keys: u64,
     },
-    /// Changes users, roles or whether there is a login.
+    /// Changes users or roles, or enables or disables authentication.
     Account {
-        /// How.
         change: AccountChange,
     },
 }
 
-/// Which keys a deletion reaches.
+/// Whether a key is matched exactly or as a prefix.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Reach {
-    /// The key alone.
     One,
-    /// All that begin with it.
     Prefix,
 }
 
 /// A change of users and roles.
 #[derive(Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "change", rename_all = "snake_case")]
-#[allow(missing_docs, reason = "the names are etcdctl's")]
 pub enum AccountChange {
     AddUser {
         user: String,
@@ -176,24 +155,21 @@ pub enum AccountChange {
     DisableLogin,
 }
 
-// Without the passwords.
+// Hand-written so that passwords are not printed.
 impl std::fmt::Debug for AccountChange {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str(&auth::title(self))
     }
 }
 
-/// What a role may do with which keys.
+/// A role's access to a key or prefix.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Permission {
-    /// The key, or the first one.
+    /// The key or prefix.
     #[serde(serialize_with = "text")]
     pub key: Vec<u8>,
-    /// Which keys.
     pub reach: Reach,
-    /// Reading.
     pub may_read: bool,
-    /// Writing.
     pub may_write: bool,
 }
 
@@ -201,7 +177,7 @@ pub(super) fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
     serializer.serialize_str(&String::from_utf8_lossy(bytes))
 }
 
-/// What an act would check, do and mean for this cluster. Nothing is asked and nothing is changed here.
+/// Plans an action against a snapshot. Sends no requests and changes nothing.
 pub fn plan(cluster: &ClusterSnapshot, act: &Act) -> Plan {
     match act {
         Act::Defragment { members } => defragment::of_members(cluster, members),

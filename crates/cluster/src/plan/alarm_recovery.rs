@@ -1,26 +1,27 @@
-//! The ways out of etcd's two alarms, each to its end: until writes are taken again, until all members hold the same.
+//! Complete recovery plans for etcd's two alarms, NOSPACE and CORRUPT.
 
-use super::checks::{ROOM_SHARE, all_healthy, none_defragmenting, serving};
+use super::checks::{QUOTA_HEADROOM_LIMIT, all_healthy, none_defragmenting, serving};
 use super::command::Etcdctl;
 use super::space::{compact_step, compare_step, disarm_steps, set};
 use super::{Action, Check, Confirmation, Plan, Step, Verdict, defragment, replace};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
-/// What a member without `--quota-backend-bytes` has.
+/// The quota of a member without `--quota-backend-bytes`.
 const QUOTA_USUAL: u64 = 2 << 30;
 
-/// Out of NOSPACE: compact, defragment all, see that there is room, disarm, prove a write.
+/// Recovers from NOSPACE: compact, defragment all members, verify the sizes, disarm, then verify a write.
 pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
-    let members = defragment::in_turn(cluster.members.iter().collect());
+    let members = defragment::rolling_order(cluster.members.iter().collect());
     let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Nospace);
     let has_alarm = !alarms.is_empty();
-    let found = if has_alarm { "" } else { "no NOSPACE alarm is active: this only reclaims free space" };
+    let found =
+        if has_alarm { "" } else { "no NOSPACE alarm is active: this only reclaims free space" };
     let checks = vec![
         serving(cluster),
         all_healthy(cluster, true),
         none_defragmenting(cluster),
         Check::new("NOSPACE alarm is active", found, has_alarm, Verdict::Warns),
-        room_to_win(cluster),
+        reclaimable_space(cluster),
     ];
     let mut steps = Vec::new();
     if history(cluster) != Some(0) {
@@ -28,7 +29,7 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
     }
     let etcdctl = Etcdctl::of(cluster);
     steps.extend(defragment::steps(cluster, &members));
-    // Only now: etcd gives the pages of a compaction back at a later write, and none is taken before the disarm.
+    // Sizes can only be checked now. etcd frees compacted pages on a later write, and accepts none before the disarm.
     steps.push(Step {
         what: "verify that every database is below 90% of its quota".into(),
         command: expect_room(cluster, &etcdctl),
@@ -58,11 +59,11 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
     }
 }
 
-/// The line that fails where a file is not below its share of the quota, so that none pasted behind it is run. Only etcd 3.6 and newer
-/// tell the quota beside the size; it stands in the line.
+/// A command that fails if any database is too close to its quota, so the commands pasted after it do not run. The
+/// limit is hard-coded in the command, because only etcd 3.6 and newer report the quota with the size.
 fn expect_room(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
     let quotas = cluster.members.iter().filter_map(|member| member.db_quota.last().copied());
-    let limit = quotas.min().unwrap_or(QUOTA_USUAL) as f64 * ROOM_SHARE;
+    let limit = quotas.min().unwrap_or(QUOTA_USUAL) as f64 * QUOTA_HEADROOM_LIMIT;
     let status = etcdctl.line(&["endpoint", "status", "--cluster", "-w", "json"]);
     let judge = format!(
         "/\"dbSize\":/ {{ n++; if ($NF + 0 >= {limit:.0}) full++ }} END {{ exit !n || full }}"
@@ -70,15 +71,15 @@ fn expect_room(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
     format!("{status} | awk -v RS=, -F: '{judge}'")
 }
 
-/// How many revisions a compaction would drop, as far as the members tell.
+/// How many revisions a compaction would discard, if the members report it.
 fn history(cluster: &ClusterSnapshot) -> Option<i64> {
     let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known().copied());
-    // A store that was never compacted says -1.
+    // A store that was never compacted reports -1.
     Some(cluster.revision.known()? - compacted.max()?.max(0))
 }
 
-/// Whether compaction and defragmentation can help at all. With live data only they cannot.
-pub(crate) fn room_to_win(cluster: &ClusterSnapshot) -> Check {
+/// Checks whether compaction and defragmentation can help. They cannot if all data is live.
+pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
     let wanted = "space can be reclaimed";
     let share = |member: &MemberSnapshot| {
         let quota = (*member.db_quota.last()?).max(1) as f64;
@@ -89,8 +90,9 @@ pub(crate) fn room_to_win(cluster: &ClusterSnapshot) -> Check {
         return Check::new(wanted, "database sizes and quotas are unknown", false, Verdict::Warns);
     };
     let percent = share * 100.0;
-    if share < ROOM_SHARE {
-        let found = format!("space can be reclaimed: at most {percent:.0}% of the quota is in use ({who})");
+    if share < QUOTA_HEADROOM_LIMIT {
+        let found =
+            format!("space can be reclaimed: at most {percent:.0}% of the quota is in use ({who})");
         return Check::new(wanted, found, true, Verdict::Blocks);
     }
     match history(cluster) {
@@ -109,7 +111,7 @@ pub(crate) fn room_to_win(cluster: &ClusterSnapshot) -> Check {
     }
 }
 
-/// Out of CORRUPT: show that one member differs from all others, replace it, show that all agree, disarm.
+/// Recovers from CORRUPT: verify that exactly one member differs, replace it, verify that all agree, then disarm.
 pub(super) fn cure_corruption(
     cluster: &ClusterSnapshot,
     odd: MemberId,
@@ -118,16 +120,23 @@ pub(super) fn cure_corruption(
 ) -> Plan {
     let mut plan = replace::replace(cluster, odd, name, peer_urls);
     let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Corrupt);
-    // The member lives: what speaks for its removal is the comparison, which is the first step.
+    // The member is alive, so the first step has to justify its removal by comparing hashes.
     plan.steps.insert(0, compare_step(cluster, Some(odd)));
     plan.steps.push(compare_step(cluster, None));
     plan.steps.extend(disarm_steps(cluster, &alarms));
     let n_voters = cluster.members.iter().filter(|member| !member.is_learner).count();
     let found = match n_voters >= 3 {
         true => format!("{n_voters} voters are enough to identify the corrupt member"),
-        false => "fewer than three voters cannot identify the corrupt member: restore a backup".into(),
+        false => {
+            "fewer than three voters cannot identify the corrupt member: restore a backup".into()
+        }
     };
-    plan.checks.push(Check::new("enough voters to identify the corrupt member", found, n_voters >= 3, Verdict::Blocks));
+    plan.checks.push(Check::new(
+        "enough voters to identify the corrupt member",
+        found,
+        n_voters >= 3,
+        Verdict::Blocks,
+    ));
     let label = cluster.member(odd).map_or_else(|| odd.to_string(), MemberSnapshot::label);
     plan.title = format!("replace corrupt member {label} and disarm the alarm");
     plan.effects.push("Writes are rejected until the alarm is disarmed.".into());

@@ -1,13 +1,12 @@
-//! Users, roles and whether there is a login.
+//! Plans that change users and roles, or enable and disable authentication.
 
 use super::act::{AccountChange, Permission, Reach};
 use super::checks::serving;
 use super::command::Etcdctl;
-use super::members::of_one;
+use super::members::single_step_plan;
 use super::{Action, Confirmation, Plan, Step};
 use crate::model::ClusterSnapshot;
 
-/// Changes users, roles or the login.
 pub(super) fn change(cluster: &ClusterSnapshot, change: &AccountChange) -> Plan {
     let words = words(change);
     let words: Vec<&str> = words.iter().map(String::as_str).collect();
@@ -17,7 +16,7 @@ pub(super) fn change(cluster: &ClusterSnapshot, change: &AccountChange) -> Plan 
         action: Action::Account { change: change.clone() },
     };
     let (effect, undo) = meaning(change);
-    let plan = of_one(cluster, step, vec![serving(cluster)], &[effect], undo);
+    let plan = single_step_plan(cluster, step, vec![serving(cluster)], &[effect], undo);
     let is_hard = matches!(
         change,
         AccountChange::RemoveUser { .. }
@@ -29,7 +28,7 @@ pub(super) fn change(cluster: &ClusterSnapshot, change: &AccountChange) -> Plan 
     Plan { confirmation, ..plan }
 }
 
-/// What is done, a lower-case fragment without a password.
+/// A lower-case description of the change. Never includes a password.
 pub(super) fn title(change: &AccountChange) -> String {
     use AccountChange as C;
     match change {
@@ -73,7 +72,7 @@ fn keys(permission: &Permission) -> String {
     }
 }
 
-/// `etcdctl`'s words. It asks for passwords itself.
+/// The `etcdctl` arguments. `etcdctl` prompts for passwords itself.
 fn words(change: &AccountChange) -> Vec<String> {
     use AccountChange as C;
     let own = |words: &[&str]| words.iter().map(|word| (*word).to_owned()).collect();
@@ -109,28 +108,39 @@ fn words(change: &AccountChange) -> Vec<String> {
 fn meaning(change: &AccountChange) -> (&'static str, &'static str) {
     use AccountChange as C;
     match change {
-        C::AddUser { .. } => ("The user has no permissions until a role is granted.", "Delete the user."),
-        C::ChangePassword { .. } => {
-            ("Clients that use the old password fail the next time they authenticate.", "Set the old password again.")
+        C::AddUser { .. } => {
+            ("The user has no permissions until a role is granted.", "Delete the user.")
         }
+        C::ChangePassword { .. } => (
+            "Clients that use the old password fail the next time they authenticate.",
+            "Set the old password again.",
+        ),
         C::RemoveUser { .. } => (
             "Clients that authenticate as this user are rejected immediately.",
             "Add the user again and grant its roles.",
         ),
         C::GrantRole { .. } => ("Takes effect with the next request.", "Revoke the role."),
         C::RevokeRole { .. } => ("Takes effect with the next request.", "Grant the role again."),
-        C::AddRole { .. } => ("The role allows nothing until a permission is granted.", "Delete the role."),
-        C::RemoveRole { .. } => {
-            ("All users with this role lose its permissions.", "Add the role again and grant its permissions.")
+        C::AddRole { .. } => {
+            ("The role allows nothing until a permission is granted.", "Delete the role.")
         }
+        C::RemoveRole { .. } => (
+            "All users with this role lose its permissions.",
+            "Add the role again and grant its permissions.",
+        ),
         C::Grant { .. } => {
             ("All users with this role gain the permission immediately.", "Revoke the permission.")
         }
-        C::Revoke { .. } => ("All users with this role lose the permission immediately.", "Grant the permission again."),
+        C::Revoke { .. } => (
+            "All users with this role lose the permission immediately.",
+            "Grant the permission again.",
+        ),
         C::EnableLogin => (
             "Unauthenticated clients are rejected from now on. The root user must exist and have the root role.",
             "Disable authentication as root.",
         ),
-        C::DisableLogin => ("Every client has full access from now on.", "Enable authentication again."),
+        C::DisableLogin => {
+            ("Every client has full access from now on.", "Enable authentication again.")
+        }
     }
 }

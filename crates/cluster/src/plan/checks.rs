@@ -1,32 +1,32 @@
-//! What has to hold before a change, each as one check that plans show and the runner makes again before every step.
+//! Safety checks. Plans display them, and the runner repeats them before each step.
 
 use super::{Check, Verdict};
 use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState, Quorum, Role};
 
-/// Entries that a voter may be behind while another one is taken out of service.
+/// The maximum lag of a voter, in entries, while another voter is taken out of service.
 const CLOSE_ENOUGH: u64 = 1_000;
 
-/// Above this share of the quota an alarm would be back at once (etcd-defrag's limit).
-pub(crate) const ROOM_SHARE: f64 = 0.9;
+/// Above this fraction of the quota, a disarmed alarm would return immediately (etcd-defrag's limit).
+pub(crate) const QUOTA_HEADROOM_LIMIT: f64 = 0.9;
 
 pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
     cluster.members.iter().filter(|member| !member.is_learner)
 }
 
-/// By the member list; the model's own count may be missing while the cluster has no leader.
+/// Counted from the member list, because the snapshot's own count may be missing while there is no leader.
 pub(super) fn quorum(cluster: &ClusterSnapshot) -> Quorum {
     let up = voters(cluster).filter(|member| member.state.is_alive()).count();
     Quorum { voters: voters(cluster).count(), up }
 }
 
-/// Reads get through to a majority.
+/// Linearizable reads succeed.
 pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
     let serves = cluster.is_serving.known() == Some(&true);
     let found = if serves { "" } else { "the cluster is not serving linearizable reads" };
     Check::new("cluster is serving reads", found, serves, Verdict::Blocks)
 }
 
-/// Every member that has been started is well. One that has run out of space still serves reads and takes its turn.
+/// Every started member is healthy. `with_alarm` also accepts NOSPACE, since such a member still serves reads.
 pub(super) fn all_healthy(cluster: &ClusterSnapshot, with_alarm: bool) -> Check {
     let is_ill = |member: &&MemberSnapshot| match &member.state {
         MemberState::Well | MemberState::NeverStarted => false,
@@ -42,7 +42,7 @@ pub(super) fn all_healthy(cluster: &ClusterSnapshot, with_alarm: bool) -> Check 
     Check::new("all members are healthy", found, ill.is_empty(), Verdict::Blocks)
 }
 
-/// No voter is far behind: with one out of service, the others have to carry on at once.
+/// No voter is far behind: when one goes out of service, the others must take over immediately.
 pub(super) fn all_close(cluster: &ClusterSnapshot) -> Check {
     let behind: Vec<String> = voters(cluster)
         .filter_map(|member| {
@@ -57,10 +57,10 @@ pub(super) fn all_close(cluster: &ClusterSnapshot) -> Check {
     Check::new("no voter is lagging", found, behind.is_empty(), Verdict::Blocks)
 }
 
-/// Nobody else is at it.
 pub(super) fn none_defragmenting(cluster: &ClusterSnapshot) -> Check {
     let busy = cluster.members.iter().find(|m| m.is_defragmenting.known() == Some(&true));
-    let found = busy.map(|m| format!("{} is already being defragmented", m.label())).unwrap_or_default();
+    let found =
+        busy.map(|m| format!("{} is already being defragmented", m.label())).unwrap_or_default();
     Check::new("no other defragmentation is running", found, busy.is_none(), Verdict::Blocks)
 }
 
@@ -69,7 +69,7 @@ pub(super) fn known(member: Option<&MemberSnapshot>, id: impl std::fmt::Display)
     Check::new("member is in the member list", found, member.is_some(), Verdict::Blocks)
 }
 
-/// A majority is left when the member is gone.
+/// The cluster still has quorum without the member.
 pub(super) fn majority_without(
     cluster: &ClusterSnapshot,
     member: Option<&MemberSnapshot>,
@@ -82,7 +82,7 @@ pub(super) fn majority_without(
     Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
 }
 
-/// The votes when the member is gone.
+/// The voter counts after removing the member.
 pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> Quorum {
     let before = quorum(cluster);
     let is_voter = member.is_some_and(|member| !member.is_learner);
@@ -93,8 +93,8 @@ pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>
     }
 }
 
-/// A member that does not answer us is given up only if somebody has seen that it is gone.
-pub(super) fn seen_gone(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Check> {
+/// An unresponsive member may only be removed on evidence that it is down.
+pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Check> {
     let wanted = "member is responding or confirmed down";
     let check = |found: String, verdict| Some(Check { wanted: wanted.into(), found, verdict });
     match &member.state {
@@ -103,14 +103,18 @@ pub(super) fn seen_gone(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> O
                 member.peer_reports.iter().find(|word| word.says == crate::model::Hearing::Hears);
             let peer = hears.and_then(|word| cluster.member(word.peer));
             let who = peer.map_or_else(|| "another member".into(), MemberSnapshot::label);
-            check(format!("the member is still running: {who} can reach it, only this host cannot"), Verdict::Blocks)
+            check(
+                format!("the member is still running: {who} can reach it, only this host cannot"),
+                Verdict::Blocks,
+            )
         }
         MemberState::Unreachable { .. } | MemberState::Silent { .. } | MemberState::NotAsked => {
             check("cannot determine whether the member is still running".into(), Verdict::Blocks)
         }
-        MemberState::Lost { .. } => {
-            check("the member is unreachable but not confirmed down: check its host first".into(), Verdict::Warns)
-        }
+        MemberState::Lost { .. } => check(
+            "the member is unreachable but not confirmed down: check its host first".into(),
+            Verdict::Warns,
+        ),
         MemberState::Dead { .. } | MemberState::Hung { .. } => {
             check(format!("member is confirmed down ({})", member.state.word()), Verdict::Holds)
         }
@@ -121,7 +125,7 @@ pub(super) fn seen_gone(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> O
     }
 }
 
-/// No voter is missing: one that is added beside it would raise the majority that is needed.
+/// No voter is down. Adding one next to a failed voter would raise the quorum size.
 pub(super) fn no_voter_down(cluster: &ClusterSnapshot) -> Check {
     let down: Vec<&MemberSnapshot> = voters(cluster)
         .filter(|member| !member.state.is_alive() && member.state != MemberState::NeverStarted)
@@ -129,10 +133,12 @@ pub(super) fn no_voter_down(cluster: &ClusterSnapshot) -> Check {
     let names: Vec<String> = down.iter().map(|member| member.label()).collect();
     let found = match down.first() {
         None => String::new(),
-        Some(_) if down.iter().all(|member| member.state.may_be_given_up()) => {
+        Some(_) if down.iter().all(|member| member.state.is_removable()) => {
             format!("voters are down ({}): remove them before adding a member", names.join(", "))
         }
-        Some(_) => format!("cannot determine whether these voters are running: {}", names.join(", ")),
+        Some(_) => {
+            format!("cannot determine whether these voters are running: {}", names.join(", "))
+        }
     };
     Check::new("no voter is down", found, down.is_empty(), Verdict::Blocks)
 }
@@ -141,8 +147,9 @@ pub(super) fn new_peer_urls(cluster: &ClusterSnapshot, peer_urls: &[String]) -> 
     let has_one =
         |member: &&MemberSnapshot| member.peer_urls.iter().any(|url| peer_urls.contains(url));
     let taken = cluster.members.iter().find(has_one);
-    let found =
-        taken.map(|member| format!("{} already uses one of the peer URLs", member.label())).unwrap_or_default();
+    let found = taken
+        .map(|member| format!("{} already uses one of the peer URLs", member.label()))
+        .unwrap_or_default();
     Check::new("peer URLs are not in use", found, taken.is_none(), Verdict::Blocks)
 }
 
@@ -156,7 +163,7 @@ pub(super) fn one_change_at_a_time(cluster: &ClusterSnapshot) -> Check {
     Check::new("no other membership change is pending", found, waiting.is_empty(), Verdict::Blocks)
 }
 
-/// All members are below the share of their quota from which the alarm would be back at once.
+/// All databases are small enough that a disarmed alarm would not return immediately.
 pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
     let wanted = "every database is below 90% of its quota";
     let share = |member: &MemberSnapshot| {
@@ -166,11 +173,12 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
     let full: Vec<String> = shares
         .clone()
         .filter_map(|(member, share)| share.map(|share| (member, share)))
-        .filter(|(_, share)| *share >= ROOM_SHARE)
+        .filter(|(_, share)| *share >= QUOTA_HEADROOM_LIMIT)
         .map(|(member, share)| format!("{} {:.0}%", member.label(), share * 100.0))
         .collect();
     if !full.is_empty() {
-        let found = format!("too close to the quota ({}): delete keys or raise the quota", full.join(", "));
+        let found =
+            format!("too close to the quota ({}): delete keys or raise the quota", full.join(", "));
         return Check::new(wanted, found, false, Verdict::Blocks);
     }
     match shares.clone().find(|(_, share)| share.is_none()) {
@@ -182,7 +190,7 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
     }
 }
 
-/// The leader is a voter that answers, at this endpoint.
+/// The leader is known and is at this endpoint.
 pub(super) fn leads(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
     let leader = cluster.leader_member();
     let holds = !endpoint.is_empty()
@@ -190,14 +198,14 @@ pub(super) fn leads(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
             .and_then(|leader| leader.endpoint.as_deref())
             .is_some_and(|own| super::defragment::bare(own) == super::defragment::bare(endpoint));
     let found = match leader {
-    Some(leader) if holds => format!("current leader is {}", leader.label()),
-    Some(leader) => format!("leader {} is not at the planned endpoint", leader.label()),
-    None => "the leader is unknown".to_owned(),
+        Some(leader) if holds => format!("current leader is {}", leader.label()),
+        Some(leader) => format!("leader {} is not at the planned endpoint", leader.label()),
+        None => "the leader is unknown".to_owned(),
     };
     Check::new("leader is known", found, holds, Verdict::Blocks)
 }
 
-/// The member can take over: it votes, answers and is not far behind.
+/// The member can become leader: it votes, responds and is not far behind.
 pub(super) fn can_lead(target: Option<&MemberSnapshot>) -> Check {
     let (found, holds) = match target {
         Some(target) if target.is_learner => ("the target is a learner and cannot lead", false),

@@ -1,19 +1,19 @@
-//! The `etcdctl` line that does what a step does, safe to paste into a shell. Pure text.
+//! Builds the `etcdctl` command equivalent to each step, quoted so that it is safe to paste into a shell.
 
 use std::fmt::Write as _;
 
 use crate::model::{Access, ClusterSnapshot, MemberSnapshot};
 use crate::text::is_drawn;
 
-/// Makes the lines of one cluster.
+/// Builds commands for one cluster.
 pub(crate) struct Etcdctl<'a> {
     access: &'a Access,
-    /// Where calls go that any member can take.
+    /// The endpoint for requests that any member can handle.
     anywhere: String,
 }
 
 impl<'a> Etcdctl<'a> {
-    /// Lines that go to the leader, else to a voter that answers, else to the endpoints given.
+    /// Targets the leader, otherwise a responding voter, otherwise the configured endpoints.
     pub(crate) fn of(cluster: &'a ClusterSnapshot) -> Self {
         let answers = |member: &&MemberSnapshot| !member.is_learner && member.state.is_reached();
         let leader = cluster.leader_member().filter(answers);
@@ -23,12 +23,12 @@ impl<'a> Etcdctl<'a> {
         Self { access: &cluster.access, anywhere }
     }
 
-    /// A line for any member; the words are quoted where a shell needs it.
+    /// A command for any member. Arguments are quoted as needed.
     pub(crate) fn line(&self, words: &[&str]) -> String {
         self.at(&self.anywhere, words)
     }
 
-    /// A line for the member at `endpoint`.
+    /// A command for the member at `endpoint`.
     pub(crate) fn at(&self, endpoint: &str, words: &[&str]) -> String {
         let endpoints = (!endpoint.is_empty()).then(|| format!("--endpoints={endpoint}"));
         let (mut before, mut after) = (String::new(), String::new());
@@ -44,7 +44,7 @@ impl<'a> Etcdctl<'a> {
         format!("{before}etcdctl{after}")
     }
 
-    /// `etcdctl` refuses a flag whose variable is set too, so that such a variable is given the flag's value.
+    /// `etcdctl` rejects a flag whose environment variable is also set, so the variable is overridden instead.
     fn assignment(&self, flag: &str) -> Option<String> {
         let (name, value) =
             flag.strip_prefix("--")?.split_once('=').unwrap_or((&flag[2..], "true"));
@@ -53,24 +53,24 @@ impl<'a> Etcdctl<'a> {
         is_set.then(|| format!("{variable}={}", quote(value)))
     }
 
-    /// A transaction, fed to `etcdctl txn` line by line: comparisons, then requests.
+    /// A transaction piped to `etcdctl txn`: the comparison, then the request.
     pub(crate) fn transaction(&self, compare: &str, request: &str) -> String {
         let lines = [compare, "", request, "", ""].map(quote).join(" ");
         format!("printf '%s\\n' {lines} | {}", self.line(&["txn"]))
     }
 
-    /// The id that the cluster has given to a member, by one of its peer URLs: known only after it was added.
+    /// A shell expression that looks up a new member's ID by peer URL. The ID is only known once it has been added.
     pub(crate) fn id_of_added(&self, peer_url: &str) -> String {
         let list = self.line(&["member", "list"]);
         format!("\"$({list} | grep -F {} | cut -d, -f1)\"", quote(peer_url))
     }
 }
 
-/// Asks once for what several `etcdctl` would each ask for. It stays in the subshell.
+/// Prompts once for the password that each `etcdctl` would ask for. It stays inside the subshell.
 const ASK_PASSWORD: &str = "printf 'Password: ' >&2; stty -echo; read -r ETCDCTL_PASSWORD; stty echo; echo >&2; export ETCDCTL_PASSWORD";
 
-/// Lines to paste together into a shell. They are one command to it, read to its end before the first line runs: a question for a
-/// password would take the next line for the answer, and what is asked inside `$(…)` nobody sees.
+/// Joins commands so that the shell reads all of them before running the first. Otherwise a password prompt would
+/// consume the next pasted line, and a prompt inside `$(…)` would be invisible.
 pub fn script(commands: &[impl AsRef<str>]) -> String {
     let lines: Vec<&str> = commands.iter().map(AsRef::as_ref).collect();
     let starts = |line: &&str| line.starts_with("etcd ") || line.starts_with("quorate-server ");
@@ -78,17 +78,17 @@ pub fn script(commands: &[impl AsRef<str>]) -> String {
         return elsewhere(&lines[..at], lines[at], &lines[at + 1..]);
     }
     let asks = lines.iter().any(|line| line.contains(" --user=") || line.contains("ETCDCTL_USER="));
-    // A transaction comes through a pipe, whose first line `etcdctl` would take for the password; the question itself goes into the
-    // pipe behind it.
+    // In a pipeline, `etcdctl` would read the first input line as the password, and its prompt would go to the next
+    // pipe.
     let is_hidden = |line: &&str| line.contains("$(") || line.contains(" | ");
     let is_simple = lines.len() < 2 && !lines.iter().any(is_hidden);
-    // None goes on where the one before has failed: it may have saved what the next one deletes.
+    // Stop at the first failure: a command may be saving what the next one deletes.
     let all = lines.join(" &&\n");
     if !asks || is_simple { all } else { format!("({ASK_PASSWORD}\n{all})") }
 }
 
-/// A server among the lines is started on its own machine, and what follows waits for it: both come as comments, so that a paste neither
-/// starts it here nor goes on without it.
+/// A server must be started on its own host, and the later commands have to wait for it. Both are commented out, so
+/// pasting neither starts the server here nor continues without it.
 fn elsewhere(before: &[&str], start: &str, after: &[&str]) -> String {
     let quiet =
         |lines: &[&str]| lines.iter().map(|line| format!("\n#   {line}")).collect::<String>();
@@ -102,12 +102,12 @@ fn elsewhere(before: &[&str], start: &str, after: &[&str]) -> String {
     text.trim_start().to_owned()
 }
 
-/// A word as a POSIX shell reads it back unchanged.
+/// Quotes a word for a POSIX shell.
 pub(crate) fn quote(word: &str) -> String {
     shell_word(word.as_bytes())
 }
 
-/// Any bytes as a shell reads them back unchanged, with nothing in them that a terminal would not draw.
+/// Quotes arbitrary bytes for a shell, using only printable characters.
 pub fn shell_word(word: &[u8]) -> String {
     let is_plain = |byte: &u8| byte.is_ascii_alphanumeric() || b"_@%+=:,./-".contains(byte);
     let text = std::str::from_utf8(word).ok();
@@ -118,9 +118,9 @@ pub fn shell_word(word: &[u8]) -> String {
         }
         _ => {}
     }
-    // It would break the line, or is no text: bash, zsh, ksh and POSIX 2024 read this form.
+    // Control characters or invalid UTF-8 need `$'…'`, which bash, zsh, ksh and POSIX 2024 support.
     let mut quoted = "$'".to_owned();
-    // Three digits: a hexadecimal escape would swallow the letters behind it.
+    // Three octal digits, because a hex escape could swallow the characters after it.
     let octal = |bytes: &[u8]| bytes.iter().map(|byte| format!("\\{byte:03o}")).collect::<String>();
     for chunk in word.utf8_chunks() {
         for letter in chunk.valid().chars() {
@@ -135,7 +135,7 @@ pub fn shell_word(word: &[u8]) -> String {
     quoted + "'"
 }
 
-/// Bytes as `etcdctl txn` reads them: a Go string in double quotes.
+/// Quotes bytes as a Go string literal, which is what `etcdctl txn` parses.
 pub(crate) fn go_quote(bytes: &[u8]) -> String {
     let mut quoted = "\"".to_owned();
     for chunk in bytes.utf8_chunks() {
@@ -163,9 +163,9 @@ mod tests {
     use std::io::Write as _;
     use std::process::{Command, Stdio};
 
-    /// A shell gives back every word as it was, whatever is in it.
+    /// Every quoted word survives a round trip through the shell.
     #[test]
-    fn shells_read_words_back() {
+    fn shell_quoting_round_trips() {
         let words = [
             "",
             "plain",
@@ -197,9 +197,9 @@ mod tests {
         assert_eq!(Command::new("bash").args(["-c", &script]).output().unwrap().stdout, bytes);
     }
 
-    /// Pasted lines that need a password ask once, before the first runs, and stop where one fails.
+    /// Pasted commands prompt for the password once, up front, and stop at the first failure.
     #[test]
-    fn pasted_lines_ask_once() {
+    fn pasted_commands_prompt_once() {
         let lines =
             ["echo --user=root 1$ETCDCTL_PASSWORD", "echo 2$ETCDCTL_PASSWORD", "false", "echo 3"];
         let script = format!("stty() {{ :; }}\n{}", script(&lines));
@@ -218,9 +218,9 @@ mod tests {
         assert_eq!(super::script(&["etcd b"]), "etcd b");
     }
 
-    /// Where variables are set, a line changes them for itself: `etcdctl` takes no flag beside its variable.
+    /// A command overrides variables that are set, because `etcdctl` rejects a flag that duplicates one.
     #[test]
-    fn variables_are_set_anew() {
+    fn set_variables_are_overridden() {
         let flags = vec!["--cacert=/a b/ca.pem".to_owned(), "--user=root".to_owned()];
         let variables = vec!["ETCDCTL_ENDPOINTS".to_owned(), "ETCDCTL_CACERT".to_owned()];
         let access = Access { endpoints: vec!["a:1".into()], flags, variables };
@@ -232,7 +232,7 @@ mod tests {
 
     /// Any bytes survive in a transaction.
     #[test]
-    fn go_reads_bytes_back() {
+    fn go_quoting_escapes_all_bytes() {
         assert_eq!(go_quote(b"a\"b\\c\n\xff)"), r#""a\"b\\c\x0a\xff)""#);
         assert_eq!(go_quote("ä".as_bytes()), "\"ä\"");
     }

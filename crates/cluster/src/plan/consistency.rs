@@ -1,4 +1,4 @@
-//! Whether all members hold the same data: their hashes at one revision.
+//! Checks that all members hold the same data by comparing their hashes at one revision.
 
 use std::collections::BTreeMap;
 
@@ -9,10 +9,10 @@ use super::run::Runner;
 use super::wait::State;
 use crate::model::{MemberId, MemberSnapshot};
 
-/// Hash and compact revision: hashes compare only where the same history is gone.
+/// Hash and compact revision. Hashes are only comparable at the same compact revision.
 type Hash = (u32, i64);
 
-/// Compares the contents of all members; `except` is the one that has to differ from all others.
+/// Compares all members' hashes. If `except` is set, that member must differ and all others must agree.
 pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result<State, StepError> {
     let cluster = runner.look().await;
     // A revision that every member has applied.
@@ -65,7 +65,7 @@ pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result
     }
 }
 
-/// What a member's contents are at a revision, if it tells.
+/// A member's hash at a revision, or `None` if the request fails.
 async fn hash(
     runner: &Runner,
     member: &MemberSnapshot,

@@ -5,7 +5,7 @@ use super::command::Etcdctl;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role};
 
-/// Less than this share of the file to win is not worth it.
+/// Defragmenting is not worthwhile if less than this fraction of the file is free.
 const WORTH_IT: f64 = 0.1;
 
 /// The plan for the members whose endpoints are in `endpoints`, or for all where it is `None`.
@@ -18,7 +18,7 @@ pub fn defragment(cluster: &ClusterSnapshot, endpoints: Option<&[String]>) -> Pl
     of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect())
 }
 
-/// The plan for these members, or for all where none is named.
+/// The plan for these members, or for all if `ids` is empty.
 pub(super) fn of_members(cluster: &ClusterSnapshot, ids: &[MemberId]) -> Plan {
     let is_chosen = |member: &&MemberSnapshot| ids.is_empty() || ids.contains(&member.id);
     of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect())
@@ -26,7 +26,7 @@ pub(super) fn of_members(cluster: &ClusterSnapshot, ids: &[MemberId]) -> Plan {
 
 fn of_chosen(cluster: &ClusterSnapshot, chosen: Vec<&MemberSnapshot>) -> Plan {
     let n_learners = chosen.iter().filter(|member| member.is_learner).count();
-    let members = in_turn(chosen);
+    let members = rolling_order(chosen);
     let steps = steps(cluster, &members);
     let title = match steps.as_slice() {
         [step] => step.what.clone(),
@@ -45,9 +45,9 @@ fn of_chosen(cluster: &ClusterSnapshot, chosen: Vec<&MemberSnapshot>) -> Plan {
 }
 
 /// The voters among them, followers first, the leader last.
-pub(super) fn in_turn(chosen: Vec<&MemberSnapshot>) -> Vec<&MemberSnapshot> {
+pub(super) fn rolling_order(chosen: Vec<&MemberSnapshot>) -> Vec<&MemberSnapshot> {
     let mut members: Vec<_> = chosen.into_iter().filter(|member| !member.is_learner).collect();
-    // Stable: among equals the order of the names.
+    // A stable sort keeps the followers in name order.
     members.sort_by_key(|member| member.role.last() == Some(&Role::Leader));
     members
 }
@@ -105,7 +105,7 @@ fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: us
     checks
 }
 
-/// What a rolling defragmentation means for votes and clients.
+/// Describes the impact of a rolling defragmentation on quorum and clients.
 pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<String> {
     let quorum = quorum(cluster);
     let spare = quorum.up.saturating_sub(1).checked_sub(quorum.needed());
@@ -154,7 +154,7 @@ mod tests {
         assert_eq!(names, ["n2", "n3", "n1"]);
     }
 
-    /// With a member down, taking another out of service is refused, and the plan cannot be confirmed.
+    /// With a member down, the plan is blocked and cannot be confirmed.
     #[test]
     fn a_member_down_blocks() {
         let mut cluster = samples::healthy();
@@ -167,7 +167,7 @@ mod tests {
         assert_eq!(error.to_string(), text);
     }
 
-    /// Endpoints choose members, however they are written; learners are left out with a word about it.
+    /// Endpoints select members regardless of spelling, and learners are skipped with a warning.
     #[test]
     fn endpoints_choose_and_learners_stay_out() {
         let mut cluster = samples::healthy();

@@ -1,4 +1,4 @@
-//! Makes one step: the call, and what came of it in a few words.
+//! Executes one step of a plan and summarises the result.
 
 use std::time::Duration;
 
@@ -9,32 +9,27 @@ use super::act::{AccountChange, Permission, Reach};
 use super::{Action, files};
 use crate::model::AlarmKind;
 
-/// The answer to a step.
+/// The result of a successful step.
 #[derive(Debug)]
 pub enum Made {
-    /// A member was defragmented: the bytes of its file before and after, as far as it tells.
+    /// The file size in bytes before and after, if the member reported it.
     Defragmented(Option<i64>, Option<i64>),
-    /// Another member leads.
     LeaderMoved(pb::MoveLeaderResponse),
-    /// A member was added.
     Added(pb::MemberAddResponse),
-    /// A member was removed.
     Removed(pb::MemberRemoveResponse),
-    /// A learner votes.
     Promoted(pb::MemberPromoteResponse),
-    /// Keys were changed.
     Written {
-        /// What happened to them, in words.
+        /// A human-readable summary.
         text: String,
-        /// The store's revision since then.
+        /// The store's revision after the change.
         revision: i64,
     },
-    /// Anything else, in words.
+    /// Any other result, as a human-readable summary.
     Other(String),
 }
 
 impl Made {
-    /// The revision that a change of keys has made.
+    /// The revision created by a key change.
     pub fn revision(&self) -> Option<i64> {
         match self {
             Self::Written { revision, .. } => Some(*revision),
@@ -68,20 +63,15 @@ impl std::fmt::Display for Made {
 /// Why a step did not succeed.
 #[derive(Debug, thiserror::Error)]
 pub enum StepError {
-    /// The call failed.
+    /// The request failed.
     #[error("{0}")]
     Call(Box<ClientError>),
-    /// The cluster answered, and the answer is not the one that the step needs.
+    /// The cluster responded, but the step's condition was not met.
     #[error("{0}")]
     Refused(String),
-    /// A file of this machine.
+    /// A local file could not be written.
     #[error("{path}: {cause}")]
-    File {
-        /// The file.
-        path: String,
-        /// What the system says.
-        cause: std::io::Error,
-    },
+    File { path: String, cause: std::io::Error },
 }
 
 impl From<ClientError> for StepError {
@@ -90,7 +80,7 @@ impl From<ClientError> for StepError {
     }
 }
 
-/// Calls that need no picture of the cluster. The steps that wait and compare are the runner's.
+/// Executes the steps that need no cluster snapshot. The runner handles those that wait or compare.
 pub(super) async fn make(
     action: &Action,
     client: &Client,
@@ -100,7 +90,7 @@ pub(super) async fn make(
     let other = |text: &str| Ok(Made::Other(text.to_owned()));
     match action {
         Action::Defragment { endpoint } => {
-            // As long as it takes: the member answers when it is done.
+            // No timeout: the member responds when it has finished.
             let member = client.at(endpoint)?.with_timeout(None);
             let before = size(client, endpoint).await;
             member.maintenance().defragment().await?;
@@ -158,7 +148,7 @@ pub(super) async fn make(
     }
 }
 
-/// Ends a lease unless more keys hang on it than were counted.
+/// Revokes a lease unless it now has more keys than the plan counted.
 async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<Made, StepError> {
     let there = client.lease().time_to_live(lease, true).await?.keys.len();
     if there as u64 > n_keys {
@@ -169,7 +159,7 @@ async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<Made, StepEr
     Ok(Made::Other("lease revoked".to_owned()))
 }
 
-/// The bytes of a member's file, if it tells them at once.
+/// A member's database size, if it responds quickly.
 async fn size(client: &Client, endpoint: &str) -> Option<i64> {
     let member = client.at(endpoint).ok()?.with_timeout(Some(STATUS_LIMIT));
     Some(member.maintenance().status().await.ok()?.db_size)
@@ -187,10 +177,10 @@ async fn disarm(client: &Client, member_id: u64, alarm: &AlarmKind) -> Result<Ma
     Ok(Made::Other("alarm disarmed".into()))
 }
 
-/// Long enough to be revoked by us, short enough to be forgotten without us.
+/// TTL of the test lease: long enough to revoke it, short enough to expire soon if that fails.
 const PROOF_TTL_S: i64 = 10;
 
-/// A client of another member: one that removes itself stops before it can answer.
+/// A client for some other member, because a member that removes itself stops before it can respond.
 async fn away_from(client: &Client, id: u64) -> Client {
     for endpoint in client.endpoints() {
         let Ok(at) = client.at(&endpoint) else { continue };
@@ -205,7 +195,8 @@ async fn away_from(client: &Client, id: u64) -> Client {
     client.clone()
 }
 
-/// Gives a learner its vote. The leader has to be asked: another member of etcd passes the call on and loses the login on the way.
+/// Promotes a learner. The request must go to the leader, because an etcd follower drops the credentials when it
+/// forwards it.
 pub(super) async fn promote(
     client: &Client,
     id: u64,
@@ -213,7 +204,7 @@ pub(super) async fn promote(
     at_leader(client).await.cluster().member_promote(id).await
 }
 
-/// A client of the leader, or the same one where none says that it leads.
+/// A client for the leader, or the original client if no endpoint is the leader.
 async fn at_leader(client: &Client) -> Client {
     for endpoint in client.endpoints() {
         let Ok(at) = client.at(&endpoint) else { continue };
@@ -227,7 +218,7 @@ async fn at_leader(client: &Client) -> Client {
     client.clone()
 }
 
-/// Long enough for a member that is well.
+/// Long enough for a healthy member.
 const STATUS_LIMIT: Duration = Duration::from_secs(1);
 
 async fn put(
@@ -279,7 +270,7 @@ async fn delete(
     Ok(Made::Written { text, revision: answer.header.unwrap_or_default().revision })
 }
 
-/// An empty prefix means all keys, which etcd writes as a zero byte.
+/// An empty prefix means all keys, which etcd encodes as a zero byte.
 pub(super) fn first(key: &[u8]) -> bytes::Bytes {
     if key.is_empty() { bytes::Bytes::from_static(b"\0") } else { key.to_vec().into() }
 }
@@ -320,7 +311,9 @@ async fn transact(
     if answer.succeeded {
         return Ok(answer);
     }
-    Err(StepError::Refused("another client changed the data since it was read. Nothing was written".into()))
+    Err(StepError::Refused(
+        "another client changed the data since it was read. Nothing was written".into(),
+    ))
 }
 
 async fn account(client: &Client, change: &AccountChange) -> Result<Made, StepError> {

@@ -1,5 +1,5 @@
-//! What plans write on this machine: a snapshot, and keys before they are deleted. A file appears under its name only when it
-//! is whole, and never replaces another.
+//! Local files that plans write: snapshots, and copies of keys before deletion. A file gets its final name only once it
+//! is complete, and never overwrites another.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -14,11 +14,11 @@ use tokio::io::AsyncWriteExt;
 
 use super::execute::{StepError, first};
 
-/// Keys read at once.
+/// Keys per range request.
 const PAGE_KEYS: i64 = 500;
 
-/// How often progress is told.
-const TELL_EVERY: Duration = Duration::from_millis(500);
+/// How often progress is reported.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Saves a member's database with its checksum, as `etcdctl snapshot save` does.
 pub(super) async fn save_snapshot(
@@ -32,7 +32,7 @@ pub(super) async fn save_snapshot(
     let mut told = Instant::now();
     while let Some(chunk) = stream.next().await? {
         file.write(&chunk).await?;
-        if told.elapsed() >= TELL_EVERY {
+        if told.elapsed() >= PROGRESS_INTERVAL {
             told = Instant::now();
             let (got, left) = (stream.received(), stream.remaining());
             say(format!("{} of {} MiB", got >> 20, (got + left) >> 20));
@@ -85,7 +85,7 @@ fn base64(bytes: &[u8]) -> String {
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
 
-/// A file while it is written. It goes when this value is dropped before the end.
+/// A file being written. Dropping it before `finish` deletes it.
 struct Part {
     file: File,
     part: PathBuf,
@@ -115,12 +115,13 @@ impl Part {
         written.map_err(|cause| StepError::File { path: self.part.display().to_string(), cause })
     }
 
-    /// Everything is on disk before the name is given.
+    /// Syncs the file, then gives it its final name.
     async fn finish(mut self) -> Result<(), StepError> {
         let whole = async {
             self.file.flush().await?;
             self.file.sync_all().await?;
-            // Unlike a renaming, a link never replaces a file that has come meanwhile; not every file system has links.
+            // Unlike rename, a hard link never replaces a file created meanwhile. Not every file system supports
+            // links.
             match tokio::fs::hard_link(&self.part, &self.path).await {
                 Err(error) if error.kind() != ErrorKind::AlreadyExists => {
                     tokio::fs::rename(&self.part, &self.path).await?;
@@ -133,7 +134,7 @@ impl Part {
         let done = whole.await;
         self.is_done = done.is_ok();
         done.map_err(|cause| StepError::File { path: self.path.display().to_string(), cause })?;
-        // The second name only; a rest that stays is harmless.
+        // This only removes the temporary name, so a failure is harmless.
         let _ = tokio::fs::remove_file(&self.part).await;
         Ok(())
     }
@@ -142,7 +143,7 @@ impl Part {
 impl Drop for Part {
     fn drop(&mut self) {
         if !self.is_done {
-            // Nothing can be done about it here, and the name says what it is.
+            // A failure cannot be handled here, and the `.part` suffix marks the leftover.
             let _ = std::fs::remove_file(&self.part);
         }
     }

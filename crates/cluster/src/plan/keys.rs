@@ -1,19 +1,18 @@
-//! Keys and leases: every change compares first, so that nobody's newer value is lost.
+//! Plans for keys and leases. Every change is conditional, so a concurrent write is never lost.
 
 use std::path::PathBuf;
 
 use super::act::Reach;
 use super::checks::serving;
 use super::command::{Etcdctl, go_quote};
-use super::members::of_one;
+use super::members::single_step_plan;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{AlarmKind, ClusterSnapshot};
 use crate::text::printable;
 
-/// What Kubernetes keeps its state under: a wrong value there stops a whole platform.
+/// Kubernetes keeps its state under this prefix, where a wrong value can take down the whole platform.
 const REGISTRY: &[u8] = b"/registry/";
 
-/// Writes a key.
 pub(super) fn put(
     cluster: &ClusterSnapshot,
     key: &[u8],
@@ -43,17 +42,23 @@ pub(super) fn put(
     let checks = vec![
         serving(cluster),
         takes_writes(cluster),
-        Check::new("key is not empty", if key.is_empty() { "the key is empty" } else { "" }, !key.is_empty(), Verdict::Blocks),
+        Check::new(
+            "key is not empty",
+            if key.is_empty() { "the key is empty" } else { "" },
+            !key.is_empty(),
+            Verdict::Blocks,
+        ),
     ];
     let undo = match read_at {
         0 => "Delete the key.",
         _ => "Put the previous value back. It stays in the history until the next compaction.",
     };
-    let plan = of_one(cluster, step, checks, &["Watchers see the change immediately."], undo);
+    let plan =
+        single_step_plan(cluster, step, checks, &["Watchers see the change immediately."], undo);
     Plan { confirmation: tier(key, 1), ..plan }
 }
 
-/// Deletes a key or all with a prefix; several are saved to a file first.
+/// Deletes a key or a prefix. A prefix is saved to a file first.
 pub(super) fn delete(
     cluster: &ClusterSnapshot,
     key: &[u8],
@@ -122,7 +127,8 @@ pub(super) fn delete(
     }
 }
 
-/// The line that deletes a prefix unless one of its keys is newer. `etcdctl` compares single keys only, so that it looks first.
+/// A command that deletes a prefix unless one of its keys has changed. `etcdctl` can only compare single keys, so the
+/// command reads the newest key first.
 fn delete_unchanged(etcdctl: &Etcdctl<'_>, prefix: &str, read_at: i64) -> String {
     let newest = ["--sort-by=MODIFY", "--order=DESCEND", "--limit=1", "--keys-only", "-w", "json"];
     let newest = [&["get", "--prefix"][..], &newest, &["--", prefix]].concat();
@@ -134,7 +140,6 @@ fn delete_unchanged(etcdctl: &Etcdctl<'_>, prefix: &str, read_at: i64) -> String
     format!("{} | awk -v RS=, -F: '{judge}' && {delete}", etcdctl.line(&newest))
 }
 
-/// Ends a lease.
 pub(super) fn revoke_lease(cluster: &ClusterSnapshot, lease: i64, n_keys: u64) -> Plan {
     let id = format!("{lease:x}");
     let step = Step {
@@ -142,10 +147,9 @@ pub(super) fn revoke_lease(cluster: &ClusterSnapshot, lease: i64, n_keys: u64) -
         command: Etcdctl::of(cluster).line(&["lease", "revoke", &id]),
         action: Action::RevokeLease { lease, n_keys },
     };
-    let undo =
-        "A revoked lease cannot be restored. Its keys stay in the history until the next compaction.";
+    let undo = "A revoked lease cannot be restored. Its keys stay in the history until the next compaction.";
     let effect = "The lease holder finds out at its next keep-alive.";
-    let plan = of_one(cluster, step, vec![serving(cluster)], &[effect], undo);
+    let plan = single_step_plan(cluster, step, vec![serving(cluster)], &[effect], undo);
     let confirmation = if n_keys == 0 { Confirmation::Simple } else { Confirmation::Typed };
     Plan { confirmation, ..plan }
 }
@@ -161,11 +165,12 @@ fn takes_writes(cluster: &ClusterSnapshot) -> Check {
     let alarm = cluster.alarms.last().and_then(|alarms| {
         alarms.iter().find(|a| matches!(a.kind, AlarmKind::Nospace | AlarmKind::Corrupt))
     });
-    let found = alarm.map(|alarm| format!("alarm {} blocks writes", alarm.kind.word())).unwrap_or_default();
+    let found =
+        alarm.map(|alarm| format!("alarm {} blocks writes", alarm.kind.word())).unwrap_or_default();
     Check::new("cluster accepts writes", found, alarm.is_none(), Verdict::Blocks)
 }
 
-/// `--` before words that `etcdctl` would take for flags.
+/// Inserts `--` before arguments that `etcdctl` would parse as flags.
 fn end_of_flags(words: &[&[u8]]) -> &'static str {
     if words.iter().any(|word| word.starts_with(b"-")) { "-- " } else { "" }
 }

@@ -1,11 +1,11 @@
-//! What became of a step whose answer was lost: its effect is looked for in the cluster itself.
+//! Determines whether a step whose response was lost took effect, by inspecting the cluster.
 
 use super::preconditions::added;
 use super::run::Runner;
 use super::{Action, execute};
 use crate::model::ClusterSnapshot;
 
-/// Whether the step has taken effect; `None` where nobody can tell.
+/// Whether the step took effect, or `None` if that cannot be determined.
 pub(super) async fn effect(runner: &Runner, action: &Action) -> Option<bool> {
     match action {
         Action::Put { key, value, read_at, .. } => {
@@ -21,12 +21,12 @@ pub(super) async fn effect(runner: &Runner, action: &Action) -> Option<bool> {
         }
         _ => {
             let cluster = runner.look().await;
-            if cluster.members.is_empty() { None } else { in_picture(&cluster, action) }
+            if cluster.members.is_empty() { None } else { in_snapshot(&cluster, action) }
         }
     }
 }
 
-fn in_picture(cluster: &ClusterSnapshot, action: &Action) -> Option<bool> {
+fn in_snapshot(cluster: &ClusterSnapshot, action: &Action) -> Option<bool> {
     match action {
         Action::MoveLeader { to, .. } => cluster.leader.known().map(|leader| *leader == Some(*to)),
         Action::AddMember { peer_urls, .. } => Some(added(cluster, peer_urls).is_some()),

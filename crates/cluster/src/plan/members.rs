@@ -1,17 +1,18 @@
-//! Changes of membership and leadership. What is weighed is the majority: before, during and after.
+//! Plans for membership and leadership changes. Each considers quorum before, during and after the change.
 
 use super::checks::{
-    all_healthy, can_lead, known, leads, majority_without, new_peer_urls, no_voter_down,
-    one_change_at_a_time, quorum, seen_gone, serving, without,
+    all_healthy, can_lead, confirmed_down, known, leads, majority_without, new_peer_urls,
+    no_voter_down, one_change_at_a_time, quorum, serving, without,
 };
 use super::command::Etcdctl;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum, Role};
 
-/// A learner may vote when it has this share of the leader's log (`etcd:server/etcdserver/server.go`, readyPercent).
+/// The fraction of the leader's log that a learner needs for promotion (`etcd:server/etcdserver/server.go`,
+/// readyPercent).
 pub(super) const READY_SHARE: f64 = 0.9;
 
-/// Adds a member called `name`, with a vote or as a learner.
+/// Adds a voter or learner called `name`.
 pub fn add(
     cluster: &ClusterSnapshot,
     name: &str,
@@ -37,13 +38,23 @@ pub fn add(
             after.voters,
             after.needed()
         );
-        checks.push(Check::new("quorum is kept while the member starts", found, false, Verdict::Warns));
+        checks.push(Check::new(
+            "quorum is kept while the member starts",
+            found,
+            false,
+            Verdict::Warns,
+        ));
     }
     let step = add_step(cluster, name, peer_urls, is_learner);
-    of_one(cluster, step, checks, &[&majorities(before, after)], "Remove the new member by its ID.")
+    single_step_plan(
+        cluster,
+        step,
+        checks,
+        &[&majorities(before, after)],
+        "Remove the new member by its ID.",
+    )
 }
 
-/// The step that adds a member called `name`.
 pub(super) fn add_step(
     cluster: &ClusterSnapshot,
     name: &str,
@@ -62,7 +73,6 @@ pub(super) fn add_step(
     }
 }
 
-/// Removes a member for good.
 pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let member = cluster.member(id);
     let (before, after) = (quorum(cluster), without(cluster, member));
@@ -79,19 +89,18 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let effects =
         [&majorities(before, after), "The member's process exits, and its ID can never rejoin."];
     let undo = "Add a new member with an empty data directory.";
-    let plan = of_one(cluster, remove_step(cluster, id), checks, &effects, undo);
+    let plan = single_step_plan(cluster, remove_step(cluster, id), checks, &effects, undo);
     Plan { confirmation: Confirmation::Typed, ..plan }
 }
 
-/// What a removal needs, whatever comes after it.
+/// The checks for any removal, including one that is part of a replacement.
 pub(super) fn remove_checks(cluster: &ClusterSnapshot, id: MemberId) -> Vec<Check> {
     let member = cluster.member(id);
     let mut checks = vec![serving(cluster), known(member, id), majority_without(cluster, member)];
-    checks.extend(member.and_then(|member| seen_gone(cluster, member)));
+    checks.extend(member.and_then(|member| confirmed_down(cluster, member)));
     checks
 }
 
-/// The step that removes a member.
 pub(super) fn remove_step(cluster: &ClusterSnapshot, id: MemberId) -> Step {
     let label = cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label);
     Step {
@@ -101,7 +110,6 @@ pub(super) fn remove_step(cluster: &ClusterSnapshot, id: MemberId) -> Step {
     }
 }
 
-/// Tells the cluster where a member's peers find it.
 pub(super) fn update_peer_urls(
     cluster: &ClusterSnapshot,
     id: MemberId,
@@ -112,7 +120,8 @@ pub(super) fn update_peer_urls(
     let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
     let is_new = member.is_some_and(|member| member.peer_urls != peer_urls);
     let taken_by = taken
-        .map(|m| format!("{} already uses one of the peer URLs", m.label())).unwrap_or_default();
+        .map(|m| format!("{} already uses one of the peer URLs", m.label()))
+        .unwrap_or_default();
     let checks = vec![
         serving(cluster),
         known(member, id),
@@ -134,10 +143,15 @@ pub(super) fn update_peer_urls(
         action: Action::UpdatePeerUrls { id, peer_urls: peer_urls.to_vec() },
     };
     let effect = "The other members connect to the new URLs immediately. Restart the member so that it listens on them.";
-    of_one(cluster, step, checks, &[effect], &format!("Set the previous peer URLs again: {old}"))
+    single_step_plan(
+        cluster,
+        step,
+        checks,
+        &[effect],
+        &format!("Set the previous peer URLs again: {old}"),
+    )
 }
 
-/// Gives a learner its vote.
 pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let before = quorum(cluster);
     let after = Quorum { voters: before.voters + 1, up: before.up + 1 };
@@ -156,7 +170,11 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
         ),
         Check::new(
             "learner is responding",
-            if member.is_some_and(|m| m.state.is_reached()) { "" } else { "the learner is not responding" },
+            if member.is_some_and(|m| m.state.is_reached()) {
+                ""
+            } else {
+                "the learner is not responding"
+            },
             member.is_some_and(|member| member.state.is_reached()),
             Verdict::Blocks,
         ),
@@ -175,10 +193,9 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
         action: Action::PromoteMember { id },
     };
     let undo = "A voter cannot be demoted. Remove the member, then add it again as a learner.";
-    of_one(cluster, step, checks, &[&majorities(before, after)], undo)
+    single_step_plan(cluster, step, checks, &[&majorities(before, after)], undo)
 }
 
-/// Hands the leadership to a voter.
 pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
     let leader = cluster.leader_member();
     let target = cluster.member(to);
@@ -204,11 +221,11 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
         action: Action::MoveLeader { endpoint, to },
     };
     let effect = "Writes pause for a few milliseconds during the transfer.";
-    of_one(cluster, step, checks, &[effect], "Transfer leadership back.")
+    single_step_plan(cluster, step, checks, &[effect], "Transfer leadership back.")
 }
 
-/// A plan of one step, by which it is called.
-pub(super) fn of_one(
+/// A single-step plan, titled after its step.
+pub(super) fn single_step_plan(
     cluster: &ClusterSnapshot,
     step: Step,
     checks: Vec<Check>,
@@ -227,7 +244,7 @@ pub(super) fn of_one(
     }
 }
 
-/// The share of the leader's log that a member has.
+/// The fraction of the leader's log that a member has.
 pub(super) fn ready_share(
     cluster: &ClusterSnapshot,
     member: Option<&MemberSnapshot>,
@@ -237,7 +254,7 @@ pub(super) fn ready_share(
     (leader > 0).then(|| own as f64 / leader as f64)
 }
 
-/// What a change of the votes means, a sentence.
+/// Describes the quorum before and after a membership change.
 pub(super) fn majorities(before: Quorum, after: Quorum) -> String {
     let spare = |quorum: Quorum| match quorum.margin() {
         Some(margin) => format!("can lose {margin}"),
@@ -265,18 +282,21 @@ mod tests {
         checks.map(|check| check.found.as_str()).collect()
     }
 
-    /// With one of three down, adding a fourth would need three of four: the dead one has to go first.
+    /// With one of three down, a fourth voter would raise the quorum to three. The dead member must be removed first.
     #[test]
     fn adding_beside_a_dead_member_is_blocked() {
         let mut cluster = samples::healthy();
         samples::take_down(&mut cluster.members[1], Duration::from_secs(9));
         let plan = add(&cluster, "n9", vec!["http://10.0.0.9:2380".to_owned()], true);
-        assert_eq!(found(&plan, Verdict::Blocks), ["voters are down (n2): remove them before adding a member"]);
+        assert_eq!(
+            found(&plan, Verdict::Blocks),
+            ["voters are down (n2): remove them before adding a member"]
+        );
         let dead = remove(&cluster, cluster.members[1].id);
         assert!(!dead.is_blocked(), "{dead:?}");
     }
 
-    /// A learner changes no majority; a voter does, and is advised to come as a learner.
+    /// A learner does not change the quorum. A voter does, so the plan recommends a learner.
     #[test]
     fn learners_are_preferred() {
         let urls = || vec!["http://10.0.0.9:2380".to_owned()];
@@ -284,25 +304,26 @@ mod tests {
         assert!(found(&learner, Verdict::Warns).is_empty());
         assert_eq!(
             learner.effects,
-            [
-                "Quorum: 2 of 3 voters now (can lose 1), 2 of 3 afterwards (can lose 1)."
-            ]
+            ["Quorum: 2 of 3 voters now (can lose 1), 2 of 3 afterwards (can lose 1)."]
         );
         let voter = add(&samples::healthy(), "n9", urls(), false);
         assert_eq!(found(&voter, Verdict::Warns).len(), 1);
         assert!(voter.effects[0].ends_with("3 of 4 afterwards (can lose 0)."));
     }
 
-    /// Taking a healthy member away from two that are left of three would end the majority.
+    /// With one of three down, removing a healthy member would lose quorum.
     #[test]
     fn removing_the_majority_is_blocked() {
         let mut cluster = samples::healthy();
         samples::take_down(&mut cluster.members[2], Duration::from_secs(9));
         let plan = remove(&cluster, cluster.members[1].id);
-        assert_eq!(found(&plan, Verdict::Blocks), ["quorum would be lost: 1 of 2 voters will be up, 2 needed"]);
+        assert_eq!(
+            found(&plan, Verdict::Blocks),
+            ["quorum would be lost: 1 of 2 voters will be up, 2 needed"]
+        );
     }
 
-    /// A learner is promoted when it has nine tenths of the leader's log, and not before.
+    /// Promotion requires 90 % of the leader's log.
     #[test]
     fn promotion_waits_for_the_log() {
         let mut cluster = samples::healthy();
@@ -311,12 +332,15 @@ mod tests {
         cluster.members[2].commit_index = Value::Known(leader / 2);
         let id = cluster.members[2].id;
         let plan = promote(&cluster, id);
-        assert_eq!(found(&plan, Verdict::Blocks), ["learner has 50% of the leader's log, 90% needed"]);
+        assert_eq!(
+            found(&plan, Verdict::Blocks),
+            ["learner has 50% of the leader's log, 90% needed"]
+        );
         cluster.members[2].commit_index = Value::Known(leader - 1);
         assert!(!promote(&cluster, id).is_blocked());
     }
 
-    /// Leadership goes to a voter that answers, and the call goes to the leader.
+    /// The target must be a responding voter, and the request goes to the leader.
     #[test]
     fn leadership_moves_from_the_leader() {
         let cluster = samples::healthy();

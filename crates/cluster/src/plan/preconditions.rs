@@ -1,4 +1,4 @@
-//! What has to hold right before a step, on a picture made for it. A plan may be minutes old when its last step comes.
+//! The checks repeated on a fresh snapshot right before each step. A plan may be minutes old by its last step.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use super::checks;
 use super::{Action, Check, Verdict};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot, MemberState};
 
-/// The checks of one step; none for a step that compares by itself.
+/// The checks for one step. Empty for a step that verifies its own condition.
 pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Check> {
     match action {
         Action::Defragment { endpoint } => vec![
@@ -34,7 +34,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
                 checks::known(member, id),
                 checks::majority_without(cluster, member),
             ];
-            found.extend(member.and_then(|member| checks::seen_gone(cluster, member)));
+            found.extend(member.and_then(|member| checks::confirmed_down(cluster, member)));
             found
         }
         Action::PromoteMember { id } => {
@@ -65,12 +65,11 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
     }
 }
 
-/// How long a condition that does not hold may take to hold again: a member that was just defragmented or added is soon
-/// back in step.
+/// How long to wait for a failing check to pass. A member that was just defragmented or added soon catches up.
 pub(super) fn patience(action: &Action) -> Duration {
     match action {
         Action::Defragment { .. } => Duration::from_secs(60),
-        // etcd refuses changes of members until all have been connected for five seconds.
+        // etcd rejects membership changes until all members have been connected for five seconds.
         Action::PromoteAdded { .. }
         | Action::Disarm { .. }
         | Action::AddMember { .. }
@@ -89,7 +88,7 @@ pub(super) fn added<'a>(
     cluster.members.iter().find(has_one)
 }
 
-/// Whether the member that was added has been started.
+/// Whether a newly added member has started.
 pub(super) fn has_started(member: &MemberSnapshot) -> bool {
     member.state != MemberState::NeverStarted && !member.client_urls.is_empty()
 }

@@ -1,4 +1,4 @@
-//! What a running plan tells while it runs, and the record that remains of it.
+//! Progress reports from a running plan, and the record that it leaves.
 
 use std::time::Duration;
 
@@ -7,99 +7,82 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::ClusterId;
 
-/// One thing that happened. Steps are counted from 0, as in [`super::Plan::steps`].
+/// A progress report. `step` is an index into [`super::Plan::steps`].
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "progress", rename_all = "snake_case")]
 pub enum Progress {
-    /// The checks before a step hold; its call goes out now.
+    /// The step's checks passed, and its request is being sent.
     Begun {
-        /// Which step.
         step: usize,
     },
-    /// It goes on, or waits for the cluster.
+    /// The step is in progress or waiting for the cluster.
     Doing {
-        /// Which step.
         step: usize,
-        /// How far, a lower-case fragment.
+        /// A lower-case status message.
         text: String,
     },
-    /// A person has to do something.
+    /// The step is waiting for the operator.
     Waits {
-        /// Which step.
         step: usize,
-        /// What, a lower-case fragment.
+        /// A lower-case instruction.
         text: String,
     },
-    /// The step is done.
     Done {
-        /// Which step.
         step: usize,
-        /// What came of it, a lower-case fragment.
+        /// A lower-case summary of the result.
         text: String,
-        /// The revision that a change of keys has made.
+        /// The revision created by a key change.
         revision: Option<i64>,
     },
-    /// The answer was lost; its effect is being looked for.
+    /// The response was lost, and the runner is checking whether the step took effect.
     Unknown {
-        /// Which step.
         step: usize,
-        /// The error.
         text: String,
     },
-    /// The plan ends here; neither this step nor those after it will be made.
+    /// The plan stopped at this step. Later steps will not run.
     Stopped {
-        /// Which step.
         step: usize,
-        /// Why.
         reason: String,
     },
-    /// All steps are done.
     Ended,
 }
 
-/// What a plan did: the record for an audit. Holds neither values nor passwords.
+/// The audit record of a plan's execution. Contains no values or passwords.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct ActRecord {
-    /// The plan's title.
     pub title: String,
-    /// The cluster.
     pub cluster: Option<ClusterId>,
-    /// When the first check was made.
+    /// When the first check ran.
     pub began: Timestamp,
-    /// When the last answer came.
+    /// When the last response arrived.
     pub ended: Timestamp,
-    /// The steps that were begun.
+    /// The steps that were started.
     pub steps: Vec<StepRecord>,
-    /// Whether all steps were made.
+    /// Whether all steps succeeded.
     pub is_complete: bool,
 }
 
-/// What became of one step.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub struct StepRecord {
-    /// What it was to do.
+    /// The step's description.
     pub what: String,
-    /// The `etcdctl` line that does the same. A value that was written is left out.
+    /// The equivalent `etcdctl` command, without any value that was written.
     pub line: String,
-    /// What became of it.
     pub outcome: Outcome,
-    /// What came of it, or the error.
+    /// The result or the error.
     pub text: String,
-    /// When its call went out.
+    /// When the step started.
     pub began: Timestamp,
-    /// How long it took.
     #[serde(rename = "seconds", with = "crate::model::span")]
     pub took: Duration,
 }
 
-/// What became of a step.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Outcome {
-    /// Done.
     Done,
-    /// Not done: refused, or stopped before the call.
+    /// Rejected, or stopped before the request was sent.
     NotDone,
-    /// The answer was lost, and nobody could tell.
+    /// The response was lost, and the effect could not be determined.
     Unknown,
 }

@@ -1,5 +1,5 @@
-//! A new member: alone, or in the place of one that is gone. It always comes as a learner, so that it costs no vote until it
-//! has the log.
+//! Plans that add or replace a member. The new member always joins as a learner, so it does not count toward quorum
+//! until it has caught up.
 
 use super::checks::{new_peer_urls, no_voter_down, one_change_at_a_time, quorum, serving, without};
 use super::command::{Etcdctl, quote};
@@ -7,7 +7,7 @@ use super::members::{add_step, majorities, remove_checks, remove_step};
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 
-/// Adds a learner, waits until it is started and has the log, gives it its vote.
+/// Adds a learner, waits until it has started and caught up, then promotes it.
 pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) -> Plan {
     let before = quorum(cluster);
     let after = Quorum { voters: before.voters + 1, up: before.up + 1 };
@@ -30,7 +30,7 @@ pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) 
     }
 }
 
-/// Removes a member and lets a new one take its place.
+/// Removes a member and adds a new one in its place.
 pub(super) fn replace(
     cluster: &ClusterSnapshot,
     id: MemberId,
@@ -56,8 +56,9 @@ pub(super) fn replace(
     checks.push(Check::new("old member is down", found, !lives, Verdict::Warns));
     let others = cluster.members.iter().filter(|other| other.id != id);
     let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
-    let found =
-        taken.map(|member| format!("{} already uses one of the peer URLs", member.label())).unwrap_or_default();
+    let found = taken
+        .map(|member| format!("{} already uses one of the peer URLs", member.label()))
+        .unwrap_or_default();
     checks.push(Check::new("peer URLs are not in use", found, taken.is_none(), Verdict::Blocks));
     let missing = others.filter(|m| !m.is_learner && !m.state.is_alive());
     let missing: Vec<String> = missing.map(MemberSnapshot::label).collect();
@@ -65,7 +66,12 @@ pub(super) fn replace(
         true => String::new(),
         false => format!("other voters are also down: {}", missing.join(", ")),
     };
-    checks.push(Check::new("all other voters are alive", found, missing.is_empty(), Verdict::Blocks));
+    checks.push(Check::new(
+        "all other voters are alive",
+        found,
+        missing.is_empty(),
+        Verdict::Blocks,
+    ));
     let (before, between) = (quorum(cluster), without(cluster, member));
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
     let mut steps = vec![remove_step(cluster, id)];
@@ -92,7 +98,7 @@ fn is_named(name: &str, peer_urls: &[String]) -> Check {
     Check::new("new member has a name and a peer URL", found, holds, Verdict::Blocks)
 }
 
-/// Add, start, catch up, promote. `gone` is the member that was removed before.
+/// The steps to add, start, catch up and promote a member. `gone` is the member that it replaces.
 fn join_steps(
     cluster: &ClusterSnapshot,
     gone: Option<MemberId>,
@@ -103,7 +109,7 @@ fn join_steps(
     let urls = peer_urls.to_vec();
     let first = peer_urls.first().map_or("", String::as_str);
     let id = etcdctl.id_of_added(first);
-    // A member that is removed while it lives ends by itself, but may need a moment to free its port.
+    // A removed member exits by itself, but may need a moment to release its port.
     let old = gone.and_then(|gone| cluster.member(gone)).filter(|old| old.state.is_alive());
     let first_stop =
         old.map_or_else(String::new, |old| format!("make sure {} has stopped, then ", old.label()));
@@ -127,7 +133,8 @@ fn join_steps(
     ]
 }
 
-/// How the new member is started: as the others are, since members of two programs make no cluster. Both take the same flags.
+/// The command that starts the new member. It uses the same binary as the others, because etcd and Quorate members
+/// cannot form one cluster. Both accept the same flags.
 fn start_line(
     cluster: &ClusterSnapshot,
     gone: Option<MemberId>,
@@ -151,7 +158,7 @@ fn start_line(
         format!("--listen-client-urls={clients}"),
     ];
     let mut words: Vec<String> = words.iter().map(|word| quote(word)).collect();
-    // Which files they are only the others' settings know.
+    // The file names are only known from the other members' configuration.
     for (urls, flags) in [(&clients, CLIENT_TLS), (&urls, PEER_TLS)] {
         if urls.starts_with("https://") {
             words.extend(flags.map(|flag| format!("--{flag}=FILE")));
@@ -164,8 +171,8 @@ fn start_line(
 const CLIENT_TLS: [&str; 3] = ["cert-file", "key-file", "trusted-ca-file"];
 const PEER_TLS: [&str; 3] = ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file"];
 
-/// Where clients reach the new member: where they reached the old one if it stands in its place, else on its own machine, as far from
-/// its peer port as the others have it. Members that share a machine share no port.
+/// The new member's client URLs: the old member's if it reuses its peer URLs, otherwise its peer host with the same
+/// port offset as the other members. The offset avoids port clashes between members on one host.
 fn client_urls(
     cluster: &ClusterSnapshot,
     gone: Option<MemberId>,
@@ -197,7 +204,7 @@ mod tests {
     use super::*;
     use crate::model::samples;
 
-    /// Members on one machine have ports of their own, and so has the one that comes.
+    /// When members share a host, the new member gets its own client port.
     #[test]
     fn a_new_member_takes_no_port_of_another() {
         let mut cluster = samples::healthy();

@@ -1,5 +1,5 @@
-//! Runs a confirmed plan: one step after the other, each after a look whether it still may be made. Stops at the first that
-//! fails, and between two steps when it is told to.
+//! Runs a confirmed plan step by step, repeating the checks before each. Stops at the first failure, or between two
+//! steps on request.
 
 use std::time::{Duration, Instant};
 
@@ -7,64 +7,58 @@ use jiff::Timestamp;
 use quorate_client::{Client, ClientError, Config};
 use tokio::sync::{mpsc, watch};
 
-use super::preconditions::{conditions, patience};
 use super::execute::{Made, StepError, make};
+use super::preconditions::{conditions, patience};
 use super::progress::{ActRecord, Outcome, Progress, StepRecord};
 use super::{Action, Plan, Step, Verdict, lost_response, wait};
 use crate::model::{ClusterSnapshot, Collector};
 
-/// How old the picture may be on which the first step is made without another one.
+/// The first step skips the repeated checks if the plan's snapshot is younger than this.
 const FRESH: Duration = Duration::from_secs(2);
 
-/// Longest look at the cluster between two steps.
+/// Timeout for taking a snapshot between two steps.
 const LOOK_LIMIT: Duration = Duration::from_secs(5);
 
-/// Pause between two looks while a condition does not hold.
+/// Delay between retries while a check fails.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
 
-/// Why a plan was not made, or not ended.
+/// Why a plan did not start or did not finish.
 #[derive(Debug, thiserror::Error)]
 pub enum PlanError {
-    /// A check forbids it.
+    /// A check blocks the plan.
     #[error("{reason}. Nothing was changed.")]
     Blocked {
-        /// What had to be, and what was found.
+        /// The failed check.
         reason: String,
     },
-    /// The cluster did not answer a read before a step, so the step was not made.
+    /// The health read before a step failed, so the step did not run.
     #[error("stopped before step {number} ({what}): the cluster no longer serves reads: {cause}")]
     Unwell {
-        /// Which step, from 1.
+        /// The step number, starting at 1.
         number: usize,
-        /// What it was to do.
         what: String,
-        /// The read's error.
         cause: Box<ClientError>,
     },
-    /// A check that held when the plan was made does not hold any more, or the operator has stopped it.
+    /// A check that passed during planning now fails, or the operator stopped the plan.
     #[error("stopped before step {number} ({what}): {reason}")]
     Stopped {
-        /// Which step, from 1.
+        /// The step number, starting at 1.
         number: usize,
-        /// What it was to do.
         what: String,
-        /// What was found.
         reason: String,
     },
-    /// A step failed; those after it were not made.
+    /// A step failed, and the remaining steps did not run.
     #[error("step {number} ({what}) failed: {cause}. The remaining steps were not run.")]
     Failed {
-        /// Which step, from 1.
+        /// The step number, starting at 1.
         number: usize,
-        /// What it was to do.
         what: String,
-        /// The answer.
         cause: Box<StepError>,
     },
 }
 
 impl PlanError {
-    /// The answer of the call that failed, if a call did.
+    /// The client error, if a request failed.
     pub fn call(&self) -> Option<&ClientError> {
         match self {
             PlanError::Unwell { cause, .. } => Some(cause),
@@ -76,7 +70,7 @@ impl PlanError {
         }
     }
 
-    /// The reason alone, for whoever sees beside it which step it stopped.
+    /// The reason without the step, for displays that already show the step.
     pub fn reason(&self) -> String {
         match self {
             PlanError::Blocked { .. } => self.to_string(),
@@ -88,7 +82,7 @@ impl PlanError {
         }
     }
 
-    /// Whether the cluster is as it was.
+    /// Whether the cluster is certainly unchanged.
     pub fn changed_nothing(&self) -> bool {
         match self {
             PlanError::Blocked { .. } => true,
@@ -102,7 +96,7 @@ impl PlanError {
     }
 }
 
-/// A plan that may be run. Made by [`Plan::confirm`] only.
+/// A plan that may be run. Only [`Plan::confirm`] creates one.
 #[derive(Debug)]
 pub struct ConfirmedPlan {
     plan: Plan,
@@ -113,11 +107,11 @@ impl ConfirmedPlan {
         ConfirmedPlan { plan }
     }
 
-    /// Makes the steps; `done` hears of each that succeeded, with the answer. Dropping the future stops after the step in
-    /// flight, whose outcome is then not known.
+    /// Runs the steps, calling `done` with each successful result. Dropping the future stops the plan and leaves the
+    /// outcome of the step in flight unknown.
     ///
     /// # Errors
-    /// The first step that failed, or the first before which a check no longer held.
+    /// The first step that failed or whose checks no longer passed.
     pub async fn run(
         self,
         client: &Client,
@@ -132,28 +126,28 @@ impl ConfirmedPlan {
 #[derive(Clone)]
 pub struct Runner {
     client: Client,
-    eyes: Config,
+    poll_config: Config,
     is_read_only: bool,
 }
 
 impl Runner {
-    /// A runner that acts through `client` and looks at the cluster through the same endpoints.
+    /// A runner that sends changes through `client` and polls the same endpoints.
     pub fn new(client: &Client) -> Self {
-        Self { client: client.clone(), eyes: client.config().clone(), is_read_only: false }
+        Self { client: client.clone(), poll_config: client.config().clone(), is_read_only: false }
     }
 
-    /// The same runner, which refuses every plan that changes the cluster.
+    /// Makes the runner reject every plan that changes the cluster.
     pub fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
     }
 
-    /// The same runner, with other endpoints to look through.
-    pub fn looking_with(self, eyes: Config) -> Self {
-        Self { eyes, ..self }
+    /// Makes the runner poll different endpoints.
+    pub fn polling_with(self, poll_config: Config) -> Self {
+        Self { poll_config, ..self }
     }
 
-    /// Runs the plan and tells what happens. `stop` true ends it before the next step; a call in flight is never broken off.
-    /// Dropping the future breaks it off, and its outcome is not known.
+    /// Runs the plan and reports progress. Setting `stop` ends it before the next step, without interrupting a request
+    /// in flight. Dropping the future does interrupt the request, and leaves its outcome unknown.
     pub async fn run(
         &self,
         plan: ConfirmedPlan,
@@ -188,7 +182,7 @@ impl Runner {
                 break;
             }
             let mut run = StepRun { runner: self, plan, at, step, stop: stop.clone(), listener };
-            result = run.make_and_note(&mut record).await;
+            result = run.execute_and_record(&mut record).await;
         }
         record.ended = Timestamp::now();
         record.is_complete = result.is_ok();
@@ -202,9 +196,9 @@ impl Runner {
         (record, result)
     }
 
-    /// A fresh picture.
+    /// Takes a fresh cluster snapshot.
     pub(super) async fn look(&self) -> std::sync::Arc<ClusterSnapshot> {
-        Collector::look(self.eyes.clone(), LOOK_LIMIT).await
+        Collector::look(self.poll_config.clone(), LOOK_LIMIT).await
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -212,14 +206,14 @@ impl Runner {
     }
 }
 
-/// Who hears of the progress.
+/// The receivers of progress reports.
 struct Listener<F> {
     tell: Option<mpsc::Sender<Progress>>,
     done: F,
 }
 
 impl<F> Listener<F> {
-    /// A listener that is gone or stuck holds up no act.
+    /// A receiver that is gone or stuck must not hold up the plan.
     async fn say(&self, progress: Progress) {
         if let Some(tell) = &self.tell {
             let _ = tell.send_timeout(progress, Duration::from_secs(1)).await;
@@ -227,7 +221,7 @@ impl<F> Listener<F> {
     }
 }
 
-/// One step on its way.
+/// The execution of one step.
 struct StepRun<'a, F> {
     runner: &'a Runner,
     plan: &'a Plan,
@@ -238,9 +232,9 @@ struct StepRun<'a, F> {
 }
 
 impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
-    async fn make_and_note(&mut self, record: &mut ActRecord) -> Result<(), PlanError> {
+    async fn execute_and_record(&mut self, record: &mut ActRecord) -> Result<(), PlanError> {
         let (began, start) = (Timestamp::now(), Instant::now());
-        let (outcome, text, result) = match self.wait_until_it_may_be().await {
+        let (outcome, text, result) = match self.wait_for_preconditions().await {
             Err(error) => (Outcome::NotDone, error.to_string(), Err(error)),
             Ok(()) => {
                 self.listener.say(Progress::Begun { step: self.at }).await;
@@ -262,8 +256,8 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         result
     }
 
-    /// Looks until the step's conditions hold, for as long as they may need to.
-    async fn wait_until_it_may_be(&mut self) -> Result<(), PlanError> {
+    /// Polls until the step's checks pass or their grace period ends.
+    async fn wait_for_preconditions(&mut self) -> Result<(), PlanError> {
         let deadline = Instant::now() + patience(&self.step.action);
         loop {
             if self.is_stopped() {
@@ -279,7 +273,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         }
     }
 
-    /// The first check that does not hold now.
+    /// The first check that currently fails.
     async fn blocking(&self) -> Result<Option<String>, PlanError> {
         let age = Timestamp::now().duration_since(self.plan.looked_at);
         let is_fresh = self.at == 0 && age.unsigned_abs() <= FRESH;
@@ -293,7 +287,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         if !self.step.action.changes_cluster() {
             return Ok(None);
         }
-        // Linearizable, so it needs the majority that the step may be about to weaken.
+        // This read is linearizable, so it verifies the quorum that the step may be about to weaken.
         match self.runner.client.kv().get("health").await {
             Err(cause) if cause.etcd() != Some(quorate_client::EtcdError::PermissionDenied) => {
                 let (number, what) = (self.at + 1, self.step.what.clone());
@@ -306,7 +300,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
     async fn make(&mut self) -> Result<Made, StepError> {
         let (at, tell) = (self.at, self.listener.tell.clone());
         let mut say = move |progress: Progress| {
-            // Only how far it is: the next one says it better.
+            // Intermediate progress may be dropped, since the next report supersedes it.
             let _ = tell.as_ref().map(|tell| tell.try_send(progress));
         };
         if wait::is_for(&self.step.action) {
@@ -318,7 +312,9 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
             let mut doing = |text| say(Progress::Doing { step: at, text });
             let made = make(&self.step.action, &self.runner.client, &mut doing).await;
             match made {
-                Err(StepError::Call(error)) if passes(&error) && Instant::now() < deadline => {
+                Err(StepError::Call(error))
+                    if is_transient(&error) && Instant::now() < deadline =>
+                {
                     doing(error.message());
                     tokio::time::sleep(PAUSE).await;
                 }
@@ -327,7 +323,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         }
     }
 
-    /// What a failure means. Where the answer was lost, the effect is looked for; the plan ends here in each case.
+    /// Determines the outcome of a failed step, inspecting the cluster if the response was lost. The plan always stops.
     async fn judge(&mut self, error: StepError) -> (Outcome, String, Result<(), PlanError>) {
         let (number, what, text) = (self.at + 1, self.step.what.clone(), error.to_string());
         let is_unknown = matches!(&error, StepError::Call(call) if call.is_outcome_unknown());
@@ -338,7 +334,9 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         self.listener.say(Progress::Unknown { step: self.at, text: text.clone() }).await;
         match lost_response::effect(self.runner, &self.step.action).await {
             Some(true) => (Outcome::Done, format!("{text}; the step took effect anyway"), failed),
-            Some(false) => (Outcome::NotDone, format!("{text}; the step did not take effect"), failed),
+            Some(false) => {
+                (Outcome::NotDone, format!("{text}; the step did not take effect"), failed)
+            }
             None => (Outcome::Unknown, text, failed),
         }
     }
@@ -352,8 +350,8 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
     }
 }
 
-/// Refusals that pass by themselves and had no effect: members that have just been connected, a learner that catches up.
-fn passes(error: &ClientError) -> bool {
+/// Transient rejections that had no effect: members have only just connected, or a learner is still catching up.
+fn is_transient(error: &ClientError) -> bool {
     use quorate_client::EtcdError as E;
     matches!(
         error.etcd(),
@@ -362,7 +360,7 @@ fn passes(error: &ClientError) -> bool {
 }
 
 impl Step {
-    /// The line without what must not be written down.
+    /// The command for the audit record, without the value that was written.
     fn line_for_record(&self) -> String {
         match &self.action {
             Action::Put { .. } => format!("{} (the value is not recorded)", self.what),

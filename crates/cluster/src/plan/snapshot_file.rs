@@ -1,13 +1,13 @@
-//! The database of one member as a file of this machine. Changes nothing in the cluster.
+//! Plans saving one member's snapshot to a local file. This does not change the cluster.
 
 use std::path::Path;
 
 use super::command::Etcdctl;
-use super::members::of_one;
+use super::members::single_step_plan;
 use super::{Action, Check, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Role};
 
-/// Saves the database of a member; without one named, of a healthy follower.
+/// Saves a snapshot of `member`, or of a healthy follower if none is given.
 pub(super) fn save_snapshot(
     cluster: &ClusterSnapshot,
     file: &Path,
@@ -30,7 +30,12 @@ pub(super) fn save_snapshot(
     let path = file.display().to_string();
     let is_absent = if is_new { "" } else { "the file already exists and will not be overwritten" };
     let checks = vec![
-        Check::new("source is responding", if answers { String::new() } else { format!("source {label} is not responding") }, answers, Verdict::Blocks),
+        Check::new(
+            "source is responding",
+            if answers { String::new() } else { format!("source {label} is not responding") },
+            answers,
+            Verdict::Blocks,
+        ),
         Check::new("source is up to date", how_close, is_close, Verdict::Warns),
         Check::new("file does not exist yet", is_absent, is_new, Verdict::Blocks),
     ];
@@ -42,10 +47,10 @@ pub(super) fn save_snapshot(
         action: Action::SaveSnapshot { endpoint, file: file.to_owned() },
     };
     let effect = "The cluster is not changed. The file appears only once it is complete and its checksum is verified.";
-    of_one(cluster, step, checks, &[effect], "Delete the file.")
+    single_step_plan(cluster, step, checks, &[effect], "Delete the file.")
 }
 
-/// A follower that is well; else whoever answers.
+/// Prefers a healthy follower, and falls back to any responding voter.
 fn best_source(cluster: &ClusterSnapshot) -> Option<&MemberSnapshot> {
     let answering = cluster.members.iter().filter(|m| m.state.is_reached() && !m.is_learner);
     answering.min_by_key(|member| {

@@ -1,12 +1,12 @@
-//! History and alarms: compaction, and the end of an alarm whose reason is gone.
+//! Plans for compaction and for disarming alarms.
 
 use super::checks::{below_quota, serving};
 use super::command::Etcdctl;
-use super::members::of_one;
+use super::members::single_step_plan;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
-/// Drops history up to a revision; none means the present one.
+/// Compacts up to `revision`, or up to the current revision if it is `None`.
 pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan {
     let now = cluster.revision.last().copied();
     let to = revision.or(now).unwrap_or_default();
@@ -30,10 +30,9 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
     ];
     let effect = "Every key keeps its current value. Older revisions are discarded, and watches that start from one of them fail.";
     let undo = "Compacted history can only be restored from a backup.";
-    of_one(cluster, compact_step(cluster, to), checks, &[effect], undo)
+    single_step_plan(cluster, compact_step(cluster, to), checks, &[effect], undo)
 }
 
-/// The step that drops history up to `revision`.
 pub(super) fn compact_step(cluster: &ClusterSnapshot, revision: i64) -> Step {
     let words = ["compact", &revision.to_string(), "--physical"];
     Step {
@@ -43,7 +42,7 @@ pub(super) fn compact_step(cluster: &ClusterSnapshot, revision: i64) -> Step {
     }
 }
 
-/// Ends alarms: NOSPACE only where there is room, CORRUPT only when all members hold the same.
+/// Disarms alarms: NOSPACE only if there is enough space, and CORRUPT only if all members' hashes agree.
 pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Plan {
     let alarms = set(cluster, |alarm| member.is_none_or(|member| member == alarm.member));
     let found = match alarms.is_empty() {
@@ -66,9 +65,7 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         title: "disarm alarms".into(),
         checks,
         steps,
-        effects: vec![
-            "Writes are accepted again. An alarm returns if its cause persists.".into(),
-        ],
+        effects: vec!["Writes are accepted again. An alarm returns if its cause persists.".into()],
         undo: "None needed: the servers raise an alarm again if its cause persists.".into(),
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
@@ -76,7 +73,7 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
     }
 }
 
-/// The alarms that are set and wanted.
+/// The active alarms that match `is_wanted`.
 pub(super) fn set(cluster: &ClusterSnapshot, is_wanted: impl Fn(&Alarm) -> bool) -> Vec<Alarm> {
     let all = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
     all.iter().filter(|alarm| is_wanted(alarm)).cloned().collect()
@@ -91,7 +88,7 @@ fn label(cluster: &ClusterSnapshot, id: MemberId) -> String {
     cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label)
 }
 
-/// A step for each alarm. `etcdctl` has one word for all of them.
+/// One step per alarm. The `etcdctl` equivalent disarms all alarms at once.
 pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<Step> {
     let step = |alarm: &Alarm| Step {
         what: format!("disarm {} on {}", alarm.kind.word(), label(cluster, alarm.member)),
@@ -101,11 +98,14 @@ pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<S
     alarms.iter().map(step).collect()
 }
 
-/// The step that compares the contents of all members.
+/// The step that compares all members' hashes.
 pub(super) fn compare_step(cluster: &ClusterSnapshot, except: Option<MemberId>) -> Step {
     let what = match except {
         Some(odd) => {
-            format!("compare hashes at one revision: verify that only {} differs", label(cluster, odd))
+            format!(
+                "compare hashes at one revision: verify that only {} differs",
+                label(cluster, odd)
+            )
         }
         None => "compare hashes at one revision: verify that all members agree".to_owned(),
     };

@@ -1,4 +1,4 @@
-//! What a plan is made of. No rules and no network.
+//! The data types that make up a plan.
 
 use std::path::PathBuf;
 
@@ -9,61 +9,56 @@ use super::act::{AccountChange, Reach};
 use super::{ConfirmedPlan, PlanError};
 use crate::model::{AlarmKind, ClusterId, MemberId};
 
-/// A change to a cluster, described and not yet made. The JSON field names are stable.
+/// A description of a change that has not run yet. The JSON field names are stable.
 #[derive(Debug, Clone, PartialEq, Serialize)]
 pub struct Plan {
-    /// What it is for, for example `defragment 3 members`.
+    /// For example `defragment 3 members`.
     pub title: String,
-    /// What was looked at, in the order of importance.
+    /// In order of importance.
     pub checks: Vec<Check>,
-    /// What will be done, in order; the first step that fails is the last.
+    /// In execution order. The plan stops at the first failure.
     pub steps: Vec<Step>,
-    /// What it means for quorum and clients, a sentence each.
+    /// The impact on quorum and clients, as full sentences.
     pub effects: Vec<String>,
-    /// How to go back, a sentence.
+    /// How to roll back, as a full sentence.
     pub undo: String,
-    /// How the operator says yes.
     pub confirmation: Confirmation,
-    /// Which cluster.
     pub cluster: Option<ClusterId>,
-    /// When the cluster was looked at for the checks.
+    /// The time of the snapshot that the checks used.
     pub looked_at: Timestamp,
 }
 
-/// How much it takes to say yes to a plan.
+/// How the operator confirms a plan.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Confirmation {
-    /// One key.
+    /// By pressing one key.
     Simple,
-    /// The cluster's name, typed.
+    /// By typing the cluster's name.
     Typed,
 }
 
 impl Plan {
-    /// Whether a check forbids it.
+    /// Whether any check blocks the plan.
     pub fn is_blocked(&self) -> bool {
         self.blocking().is_some()
     }
 
-    /// The first check that forbids it.
+    /// The first check that blocks the plan.
     pub fn blocking(&self) -> Option<&Check> {
         self.checks.iter().find(|check| check.verdict == Verdict::Blocks)
     }
 
-    /// Whether any step changes the cluster. One that does not may be run read-only.
+    /// Whether any step changes the cluster. Other plans may run in read-only mode.
     pub fn changes_cluster(&self) -> bool {
         self.steps.iter().any(|step| step.action.changes_cluster())
     }
 
-    /// Takes the operator's word that it is to be done.
-    ///
-    /// # Errors
-    /// A check forbids it.
+    /// Records the operator's confirmation. Fails if a check blocks the plan.
     pub fn confirm(self) -> Result<ConfirmedPlan, PlanError> {
         match self.blocking() {
             Some(Check { found, .. }) => {
-            let reason = format!("plan blocked: {found}");
+                let reason = format!("plan blocked: {found}");
                 Err(PlanError::Blocked { reason })
             }
             None => Ok(ConfirmedPlan::new(self)),
@@ -71,19 +66,19 @@ impl Plan {
     }
 }
 
-/// One precondition and what was found.
+/// A precondition and its result.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Check {
-    /// What has to be, a lower-case fragment.
+    /// The required condition, in lower case.
     pub wanted: String,
-    /// What is, a lower-case fragment.
+    /// The result as a self-contained, lower-case statement. This is the text to display.
     pub found: String,
-    /// What follows.
     pub verdict: Verdict,
 }
 
 impl Check {
-    /// A check that holds, or else has `otherwise` as its verdict.
+    /// A check that passes if `holds`, and otherwise gets the verdict `otherwise`. Pass an empty `found` if a passed
+    /// check has nothing to add to `wanted`.
     pub(super) fn new(
         wanted: impl Into<String>,
         found: impl Into<String>,
@@ -93,26 +88,23 @@ impl Check {
         let verdict = if holds { Verdict::Holds } else { otherwise };
         let (wanted, mut found): (String, String) = (wanted.into(), found.into());
         if found.is_empty() {
-        found.clone_from(&wanted);
+            found.clone_from(&wanted);
         }
         Check { wanted, found, verdict }
     }
 }
 
-/// What follows from a check.
+/// The result of a check.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
-    /// As it has to be.
     Holds,
-    /// The operator should think twice.
+    /// The plan may run, but is risky.
     Warns,
-    /// It must not be done.
     Blocks,
 }
 
 impl Verdict {
-    /// The word shown.
     pub fn word(self) -> &'static str {
         match self {
             Verdict::Holds => "ok",
@@ -122,144 +114,103 @@ impl Verdict {
     }
 }
 
-/// One thing to do.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Step {
-    /// What, a lower-case fragment.
+    /// A lower-case description.
     pub what: String,
-    /// The `etcdctl` line that does the same, ready to be copied. For a step that a person does: what to type there.
+    /// The equivalent `etcdctl` command. For a manual step, the command that the operator has to run.
     pub command: String,
-    /// The call.
     #[serde(flatten)]
     pub action: Action,
 }
 
-/// A call that changes something, or something to wait for between such calls.
+/// What a step does: send a request, or wait for a condition.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum Action {
     /// Maintenance.Defragment at one member.
-    Defragment {
-        /// Where.
-        endpoint: String,
-    },
+    Defragment { endpoint: String },
     /// Maintenance.MoveLeader at the leader.
     MoveLeader {
-        /// Where the leader answers.
+        /// The leader's endpoint.
         endpoint: String,
-        /// Who is to lead.
         to: MemberId,
     },
     /// Cluster.MemberAdd.
     AddMember {
         /// The new member's peer URLs.
         peer_urls: Vec<String>,
-        /// Without a vote.
         is_learner: bool,
     },
     /// Cluster.MemberRemove.
-    RemoveMember {
-        /// Whom.
-        id: MemberId,
-    },
+    RemoveMember { id: MemberId },
     /// Cluster.MemberPromote.
-    PromoteMember {
-        /// Whom.
-        id: MemberId,
-    },
+    PromoteMember { id: MemberId },
     /// Cluster.MemberPromote of a member that an earlier step has added.
     PromoteAdded {
-        /// Its peer URLs; its id is not known before.
+        /// Identifies the member, whose ID is not known at planning time.
         peer_urls: Vec<String>,
     },
     /// Cluster.MemberUpdate.
-    UpdatePeerUrls {
-        /// Whose.
-        id: MemberId,
-        /// The new ones.
-        peer_urls: Vec<String>,
-    },
-    /// Waits for a person to start a member that was added.
-    WaitForStart {
-        /// Its peer URLs.
-        peer_urls: Vec<String>,
-    },
-    /// Waits until a member that was added has the leader's log.
-    WaitForLog {
-        /// Its peer URLs.
-        peer_urls: Vec<String>,
-    },
-    /// KV.Compact, and the wait until the space is free.
-    Compact {
-        /// Up to which revision.
-        revision: i64,
-    },
+    UpdatePeerUrls { id: MemberId, peer_urls: Vec<String> },
+    /// Waits for the operator to start a newly added member.
+    WaitForStart { peer_urls: Vec<String> },
+    /// Waits until a newly added member has caught up with the leader.
+    WaitForLog { peer_urls: Vec<String> },
+    /// KV.Compact, waiting until the space is physically freed.
+    Compact { revision: i64 },
     /// Waits until every file is below 90% of its quota.
     ExpectRoom,
     /// Maintenance.Alarm with DEACTIVATE.
-    Disarm {
-        /// Whose alarm.
-        member: MemberId,
-        /// Which.
-        alarm: AlarmKind,
-    },
-    /// A lease granted and revoked: needs all that a write needs and touches no key.
+    Disarm { member: MemberId, alarm: AlarmKind },
+    /// Grants and revokes a lease, which exercises the write path without touching a key.
     ProveWrite,
     /// Maintenance.HashKV at every member, all at one revision.
     CompareContents {
-        /// The one that may differ; without one all have to agree.
+        /// The member that must differ. If `None`, all must agree.
         except: Option<MemberId>,
     },
-    /// Maintenance.Snapshot into a file of this machine.
+    /// Maintenance.Snapshot into a local file.
     SaveSnapshot {
-        /// Where the member answers.
         endpoint: String,
-        /// The file; it appears when it is whole and checked.
+        /// Appears only once it is complete and verified.
         file: PathBuf,
     },
-    /// KV.Range into a file of this machine, which only its owner may read.
+    /// KV.Range into a local, owner-only file.
     SaveKeys {
-        /// The first key.
+        /// The prefix to save.
         #[serde(serialize_with = "super::act::text")]
         key: Vec<u8>,
-        /// The file.
         file: PathBuf,
     },
-    /// KV.Txn: a put that compares first.
+    /// KV.Txn: a conditional put.
     Put {
-        /// The key.
         #[serde(serialize_with = "super::act::text")]
         key: Vec<u8>,
-        /// The value; never serialised.
         #[serde(skip)]
         value: Vec<u8>,
-        /// The `mod_revision` that it has to have.
+        /// The expected `mod_revision`.
         read_at: i64,
         /// The lease of a new key; 0 for none.
         lease: i64,
     },
-    /// KV.Txn: a deletion that compares first.
+    /// KV.Txn: a conditional delete.
     Delete {
-        /// The key, or the first one.
+        /// The key or prefix.
         #[serde(serialize_with = "super::act::text")]
         key: Vec<u8>,
-        /// Which keys.
         reach: Reach,
         /// No key may be newer than this revision.
         read_at: i64,
     },
     /// Lease.LeaseRevoke.
     RevokeLease {
-        /// Which.
         lease: i64,
-        /// No more keys than these may hang on it.
+        /// The step fails if more keys than this are attached.
         n_keys: u64,
     },
-    /// A call of the Auth service.
-    Account {
-        /// Which.
-        change: AccountChange,
-    },
+    /// A request to the Auth service.
+    Account { change: AccountChange },
 }
 
 impl Action {
@@ -276,8 +227,8 @@ impl Action {
         )
     }
 
-    /// Whether a person has to do it.
-    pub fn is_by_hand(&self) -> bool {
+    /// Whether the operator has to do it manually.
+    pub fn is_manual(&self) -> bool {
         matches!(self, Self::WaitForStart { .. })
     }
 }

@@ -1,26 +1,26 @@
-//! Steps that watch the cluster instead of calling it: until a person has started a member, until it has the log, until there is
-//! room, until all contents agree.
+//! Steps that poll the cluster until a condition holds: a member has started or caught up, there is enough space, or
+//! the hashes agree.
 
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
 use super::checks::below_quota;
-use super::preconditions::{added, has_started};
-use super::execute::{Made, StepError, promote as give_vote};
+use super::execute::{Made, StepError, promote as promote_learner};
 use super::members::{READY_SHARE, ready_share};
+use super::preconditions::{added, has_started};
 use super::progress::Progress;
 use super::run::{PAUSE, Runner};
 use super::{Action, Check, Verdict, consistency};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 
-/// The size after a defragmentation shows a moment later.
+/// The reported size lags a defragmentation by a few seconds.
 const ROOM_PATIENCE: Duration = Duration::from_secs(5);
 
-/// How long a learner may be refused its vote after it seemed to be ready.
+/// How long to retry promoting a learner that appeared to be ready.
 const PROMOTION_PATIENCE: Duration = Duration::from_secs(120);
 
-/// Whether the step is one of these.
+/// Whether this module handles the step.
 pub(super) fn is_for(action: &Action) -> bool {
     matches!(
         action,
@@ -32,7 +32,7 @@ pub(super) fn is_for(action: &Action) -> bool {
     )
 }
 
-/// Watches until what the step waits for has come.
+/// Polls until the step's condition holds.
 pub(super) async fn run(
     runner: &Runner,
     action: &Action,
@@ -59,7 +59,7 @@ pub(super) async fn run(
     }
 }
 
-/// How far a wait is.
+/// The progress of a wait.
 pub(super) enum State {
     Done(Made),
     Doing(String),
@@ -72,15 +72,19 @@ fn look(cluster: &ClusterSnapshot, action: &Action, waited: Duration) -> Result<
         Action::WaitForStart { peer_urls } => match added(cluster, peer_urls) {
             Some(member) if has_started(member) => done("started"),
             Some(_) => Ok(State::ForPerson("start it with an empty data directory".into())),
-            None if cluster.members.is_empty() => Ok(State::Doing("no member is responding".into())),
+            None if cluster.members.is_empty() => {
+                Ok(State::Doing("no member is responding".into()))
+            }
             None => Err(StepError::Refused("the new member was removed by another client".into())),
         },
         Action::WaitForLog { peer_urls } => {
             let member = added(cluster, peer_urls);
             match ready_share(cluster, member) {
                 Some(share) if share >= READY_SHARE => done("caught up"),
-                Some(share) => Ok(State::Doing(format!("{:.0}% of the log replicated", share * 100.0))),
-                // Only the way from here is missing: the leader decides at the promotion.
+                Some(share) => {
+                    Ok(State::Doing(format!("{:.0}% of the log replicated", share * 100.0)))
+                }
+                // The member is only unreachable from here. The leader checks its progress on promotion.
                 None if member.is_some_and(|member: &MemberSnapshot| member.state.is_alive()) => {
                     done("running; the leader checks its progress on promotion")
                 }
@@ -89,7 +93,8 @@ fn look(cluster: &ClusterSnapshot, action: &Action, waited: Duration) -> Result<
         }
         _ => {
             let Check { found, verdict, .. } = below_quota(cluster);
-            // Some versions do not tell their quota; a size that is missing is a member that has gone meanwhile.
+            // An unknown quota is fine, since some versions do not report it. An unknown size means that a member has
+            // failed.
             let tells = |member: &MemberSnapshot| member.db_size.known().is_some();
             match verdict {
                 Verdict::Holds => Ok(State::Done(Made::Other(found))),
@@ -103,7 +108,7 @@ fn look(cluster: &ClusterSnapshot, action: &Action, waited: Duration) -> Result<
     }
 }
 
-/// Asks for the vote until the leader says that the learner has the log.
+/// Requests the promotion, which is retried until the leader considers the learner ready.
 async fn promote(
     runner: &Runner,
     peer_urls: &[String],
@@ -119,7 +124,7 @@ async fn promote(
     if !member.is_learner {
         return Ok(State::Done(Made::Other("promoted".into())));
     }
-    match give_vote(client, member.id).await {
+    match promote_learner(client, member.id).await {
         Ok(answer) => Ok(State::Done(Made::Promoted(answer))),
         Err(error)
             if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster))

@@ -1,14 +1,14 @@
-//! What the events of members are called, and how long something lasted. When there is one is decided in `timeline.rs`.
+//! The wording of member events and durations. `timeline.rs` decides when an event occurs.
 
 use jiff::{SignedDuration, Timestamp};
 
 use super::{Known, Weight};
 use crate::model::{MemberSnapshot, MemberState};
 
-/// The event of a member whose state has changed.
+/// The event for a member whose state has changed.
 pub(super) fn change(member: &MemberSnapshot, known: &Known, at: Timestamp) -> (Weight, String) {
     let (label, word) = (member.label(), member.state.word());
-    let lasted = || in_words(at.duration_since(known.since));
+    let lasted = || format_duration(at.duration_since(known.since));
     match &member.state {
         MemberState::Well if known.state == MemberState::NeverStarted => {
             (Weight::Good, format!("{label} started for the first time"))
@@ -28,8 +28,8 @@ pub(super) fn change(member: &MemberSnapshot, known: &Known, at: Timestamp) -> (
     }
 }
 
-/// A span in one unit.
-pub(super) fn in_words(span: SignedDuration) -> String {
+/// Formats a duration in a single unit.
+pub(super) fn format_duration(span: SignedDuration) -> String {
     let ms = span.as_millis();
     match ms {
         ..=9_999 => format!("{:.1} s", ms as f64 / 1e3),

@@ -1,5 +1,5 @@
-//! Real clusters for tests, of etcd or of a server that takes its flags: own temporary folder, own ports, members that
-//! can be killed, paused and started again; everything is killed on drop. Also used by the dashboard's tests.
+//! Real test clusters, of etcd or any server that accepts its flags. Each has its own temporary directory and ports.
+//! Members can be killed, paused and restarted, and are all killed on drop. The dashboard's tests use this too.
 
 #![allow(dead_code, reason = "each test program uses its part")]
 
@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 use rustix::process::Signal;
 use testbed::{Process, Version, free_ports, reference};
 
-/// Longest wait for a member to serve; the machine may be busy with other tests.
+/// Generous, because the host may be busy with other tests.
 const START_LIMIT: Duration = Duration::from_secs(40);
 
 /// A port that was free a moment ago.
@@ -17,9 +17,8 @@ pub fn free_port() -> u16 {
     free_ports(1).expect("a port")[0]
 }
 
-/// What is special about a cluster.
 pub struct Setup {
-    /// The server to run: etcd, or one that takes its flags.
+    /// The server binary: etcd, or one that accepts its flags.
     pub server: PathBuf,
     pub n_members: usize,
     /// Added to every member's command line.
@@ -29,7 +28,7 @@ pub struct Setup {
 /// A running cluster with members `n1`, `n2`, ….
 pub struct Cluster {
     members: Vec<Member>,
-    // After the members: the folder goes when nobody writes to it any more.
+    // Declared after the members, so the directory is deleted once nothing writes to it.
     folder: tempfile::TempDir,
 }
 
@@ -57,9 +56,9 @@ impl Cluster {
         cluster
     }
 
-    /// A cluster of which no member runs yet. `advertise` makes of a member's number and its client URL what it tells clients.
+    /// Prepares a cluster without starting it. `advertise` maps a member's index and client URL to its advertised URLs.
     pub fn lay_out(setup: &Setup, advertise: impl Fn(usize, &str) -> String) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary folder");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let ports: Vec<(u16, u16)> =
             (0..setup.n_members).map(|_| (free_port(), free_port())).collect();
@@ -88,7 +87,7 @@ impl Cluster {
         Self { members, folder }
     }
 
-    /// A member that joins a running cluster: added before, started here with an empty directory.
+    /// Starts a member that was already added to a running cluster, with an empty data directory.
     pub fn join(&mut self, server: &Path, name: &str, peer_url: &str, initial: &str) -> usize {
         let port = free_port();
         let client = format!("http://127.0.0.1:{port}");
@@ -112,27 +111,25 @@ impl Cluster {
         at
     }
 
-    /// The folder with a folder of each member's name.
+    /// The directory that holds each member's data directory.
     pub fn folder(&self) -> &Path {
         self.folder.path()
     }
 
-    /// The member's client endpoint.
     pub fn endpoint(&self, at: usize) -> String {
         format!("127.0.0.1:{}", self.members[at].port)
     }
 
-    /// All endpoints.
     pub fn endpoints(&self) -> Vec<String> {
         (0..self.members.len()).map(|at| self.endpoint(at)).collect()
     }
 
     /// Kills a member as a crash would.
     pub fn kill(&mut self, at: usize) {
-        self.members[at].process.kill().expect("the process is ours");
+        self.members[at].process.kill().expect("the process can be signalled");
     }
 
-    /// Stops a member as an operator would.
+    /// Stops a member gracefully.
     pub fn stop(&mut self, at: usize) {
         self.members[at].process.stop(START_LIMIT).expect("it stops");
     }
@@ -143,25 +140,24 @@ impl Cluster {
         self.wait_until_serving(at);
     }
 
-    /// Starts a member and does not wait: one alone serves only when a majority runs.
+    /// Starts a member without waiting, since it only serves once a quorum is running.
     pub fn start_member(&mut self, at: usize) {
         self.members[at].process.start().expect("the server starts");
     }
 
-    /// Stops a member without ending it: it answers nothing, but its connections stay open.
+    /// Suspends a member with SIGSTOP: it stops responding, but its connections stay open.
     pub fn pause(&self, at: usize) {
-        self.members[at].process.signal(Signal::STOP).expect("the process is ours");
+        self.members[at].process.signal(Signal::STOP).expect("the process can be signalled");
     }
 
-    /// Lets a paused member go on.
     pub fn resume(&self, at: usize) {
-        self.members[at].process.signal(Signal::CONT).expect("the process is ours");
+        self.members[at].process.signal(Signal::CONT).expect("the process can be signalled");
     }
 
-    /// Waits until a member takes requests.
+    /// Waits until a member serves requests.
     pub fn wait_until_serving(&self, at: usize) {
         let deadline = Instant::now() + START_LIMIT;
-        // What 3.4 to 3.7 all say.
+        // etcd 3.4 to 3.7 all log this.
         while !self.members[at].process.log_text().contains("serving client traffic") {
             let end = self.members[at].process.log_end();
             assert!(Instant::now() < deadline, "n{} does not start:\n{end}", at + 1);

@@ -1,5 +1,4 @@
-//! Whatever members are among the endpoints, a command finds one that can take it: beside a learner, one that hangs and one that was
-//! removed, with plans as without.
+//! Requests and plans find a usable member even if the endpoints include a learner, a hung member or a removed one.
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Config, WatchOptions};
@@ -12,8 +11,8 @@ use crate::cluster::{Cluster, Setup, free_port};
 use crate::liveness::servers;
 use crate::{is_healthy, wait_for, watch};
 
-/// What people do all day, each time with a new client, which begins with any endpoint.
-async fn all_day(endpoints: &[String], times: usize) -> Result<(), ClientError> {
+/// Runs everyday requests, each with a new client that may start at any endpoint.
+async fn everyday_requests(endpoints: &[String], times: usize) -> Result<(), ClientError> {
     for n in 0..times {
         let client = || Client::connect(Config::new(endpoints.to_vec()));
         client().await?.kv().get("k").await?;
@@ -43,7 +42,7 @@ async fn all_day(endpoints: &[String], times: usize) -> Result<(), ClientError> 
     Ok(())
 }
 
-/// A learner among four endpoints, then a member that hangs, then one that was removed.
+/// The endpoints include a learner, then also a hung member, then a removed one.
 #[tokio::test(flavor = "multi_thread")]
 async fn any_endpoints_will_do() {
     let rounds = thorough(3, 8);
@@ -52,7 +51,7 @@ async fn any_endpoints_will_do() {
         let mut cluster = Cluster::start_as(setup);
         let first = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
         let collector = watch(cluster.endpoints());
-        wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
+        wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
         let peer = format!("http://127.0.0.1:{}", free_port());
         let mut added = first.cluster().member_add_learner(vec![peer.clone()]).await;
         while matches!(&added, Err(error) if error.message().contains("unhealthy")) {
@@ -66,39 +65,48 @@ async fn any_endpoints_will_do() {
             others.map(|member| format!("{}={}", member.name, member.peer_ur_ls[0])).collect();
         initial.push(format!("n4={peer}"));
         cluster.join(&server, "n4", &peer, &initial.join(","));
-        all_day(&cluster.endpoints(), rounds).await.expect("beside a learner");
+        everyday_requests(&cluster.endpoints(), rounds).await.expect("beside a learner");
         let config = Config::new(cluster.endpoints());
         for _ in 0..4 {
-            let picture = Collector::look(config.clone(), Duration::from_secs(10)).await;
-            let plan = plan(&picture, &Act::Compact { revision: None });
+            let snapshot = Collector::look(config.clone(), Duration::from_secs(10)).await;
+            let plan = plan(&snapshot, &Act::Compact { revision: None });
             let client = Client::connect(config.clone()).await.expect("endpoints");
-            plan.confirm().expect("all is well").run(&client, |_, _| {}).await.expect("compacted");
+            plan.confirm()
+                .expect("the plan is not blocked")
+                .run(&client, |_, _| {})
+                .await
+                .expect("compacted");
             let put = pb::PutRequest { key: "more".into(), ..Default::default() };
             client.kv().put(put).await.expect("a write");
         }
-        let picture = wait_for(&collector, "a leader", |picture| {
-            picture.leader_member().is_some() && picture.members.len() == 4
+        let snapshot = wait_for(&collector, "a leader", |snapshot| {
+            snapshot.leader_member().is_some() && snapshot.members.len() == 4
         })
         .await;
-        let leader = picture.leader_member().expect("just seen").name.clone();
+        let leader = snapshot.leader_member().expect("present in the previous match").name.clone();
         let follower = (0..3).find(|at| format!("n{}", at + 1) != leader).expect("a follower");
         cluster.pause(follower);
-        all_day(&cluster.endpoints(), 2).await.expect("beside a member that hangs");
+        everyday_requests(&cluster.endpoints(), 2).await.expect("beside a member that hangs");
         cluster.resume(follower);
-        wait_for(&collector, "all well again", |picture| is_healthy(picture)).await;
+        wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
         let name = format!("n{}", follower + 1);
-        let gone = picture.members.iter().find(|member| member.name == name).expect("it").id;
+        let gone = snapshot.members.iter().find(|member| member.name == name).expect("it").id;
         let act = Act::Remove { member: gone };
-        let picture = Collector::look(config.clone(), Duration::from_secs(10)).await;
-        let removal = plan(&picture, &act).confirm().expect("two are left");
+        let snapshot = Collector::look(config.clone(), Duration::from_secs(10)).await;
+        let removal = plan(&snapshot, &act).confirm().expect("two are left");
         removal.run(&first, |_, _| {}).await.expect("removed");
-        // While it ends, nobody can tell what became of the writes that it has taken.
+        // Wait for it to exit. Writes that it accepts while shutting down have an unknown outcome.
         let address = cluster.endpoint(follower);
         let began = std::time::Instant::now();
         while std::net::TcpStream::connect(&address).is_ok() {
-            assert!(began.elapsed() < Duration::from_secs(30), "the removed member goes on");
+            assert!(
+                began.elapsed() < Duration::from_secs(30),
+                "the removed member is still running"
+            );
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        all_day(&cluster.endpoints(), rounds).await.expect("beside a member that was removed");
+        everyday_requests(&cluster.endpoints(), rounds)
+            .await
+            .expect("beside a member that was removed");
     }
 }

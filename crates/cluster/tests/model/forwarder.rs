@@ -1,4 +1,4 @@
-//! The way from here to a member, which can be cut: a forwarder on loopback, as a tunnel, a VPN or a firewall would stand there.
+//! A loopback TCP forwarder that can drop traffic, standing in for a tunnel, VPN or firewall.
 
 use std::net::SocketAddr;
 
@@ -7,28 +7,27 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// What the way does with connections.
+/// How the forwarder treats connections.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Passage {
-    /// Forwards.
+pub enum ForwardMode {
     Open,
-    /// Takes connections and lets nothing through, in neither direction.
+    /// Accepts connections but passes no data in either direction.
     Silent,
 }
 
-/// A port that leads to another one. Dropping it closes the port and all connections.
-pub struct Way {
+/// Forwards one port to another. Dropping it closes the port and all connections.
+pub struct Forwarder {
     port: u16,
-    passage: watch::Sender<Passage>,
+    passage: watch::Sender<ForwardMode>,
     task: JoinHandle<()>,
 }
 
-impl Way {
-    /// Opens a way from `port` to `target`, `host:port`.
+impl Forwarder {
+    /// Forwards `port` to `target`, given as `host:port`.
     pub async fn open(port: u16, target: &str) -> Self {
         let listener = TcpListener::bind(("127.0.0.1", port)).await.expect("the port is free");
         let target: SocketAddr = target.parse().expect("an address");
-        let (passage, watched) = watch::channel(Passage::Open);
+        let (passage, watched) = watch::channel(ForwardMode::Open);
         let task = tokio::spawn(async move {
             let mut connections = tokio::task::JoinSet::new();
             while let Ok((from, _)) = listener.accept().await {
@@ -38,25 +37,28 @@ impl Way {
         Self { port, passage, task }
     }
 
-    /// As an endpoint.
     pub fn endpoint(&self) -> String {
         format!("http://127.0.0.1:{}", self.port)
     }
 
-    /// Changes what happens to all connections, old and new.
-    pub fn set(&self, passage: Passage) {
+    /// Applies to existing and new connections.
+    pub fn set(&self, passage: ForwardMode) {
         self.passage.send_replace(passage);
     }
 }
 
-impl Drop for Way {
+impl Drop for Forwarder {
     fn drop(&mut self) {
         self.task.abort();
     }
 }
 
-async fn forward(mut from: TcpStream, target: SocketAddr, mut passage: watch::Receiver<Passage>) {
-    while *passage.borrow_and_update() == Passage::Silent {
+async fn forward(
+    mut from: TcpStream,
+    target: SocketAddr,
+    mut passage: watch::Receiver<ForwardMode>,
+) {
+    while *passage.borrow_and_update() == ForwardMode::Silent {
         if passage.changed().await.is_err() {
             return;
         }
@@ -64,10 +66,10 @@ async fn forward(mut from: TcpStream, target: SocketAddr, mut passage: watch::Re
     let Ok(mut to) = TcpStream::connect(target).await else { return };
     let is_cut = tokio::select! {
         _ = copy_bidirectional(&mut from, &mut to) => false,
-        cut = passage.wait_for(|passage| *passage == Passage::Silent) => cut.is_ok(),
+        cut = passage.wait_for(|passage| *passage == ForwardMode::Silent) => cut.is_ok(),
     };
     if is_cut {
-        // The connections stay open, and nothing comes any more.
-        let _ = passage.wait_for(|passage| *passage == Passage::Open).await;
+        // Keep the connections open without passing data.
+        let _ = passage.wait_for(|passage| *passage == ForwardMode::Open).await;
     }
 }

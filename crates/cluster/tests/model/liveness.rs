@@ -1,5 +1,5 @@
-//! What silence means: members that are dead, hang, cannot be reached from here, refuse us or never started are told apart, and
-//! nothing that destroys is proposed for one that may live. On real members, of etcd and of Quorate.
+//! Checks on real etcd and Quorate members that dead, hung, unreachable, inaccessible and unstarted members are told
+//! apart, and that nothing destructive is proposed for a member that may be alive.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -12,10 +12,10 @@ use quorate_cluster::model::{
 use testbed::{Leaf, Pki, Plan, Version, reference};
 
 use crate::cluster::{Cluster, Setup, free_port};
-use crate::forwarder::{Passage, Way};
+use crate::forwarder::{ForwardMode, Forwarder};
 use crate::{is_healthy, named, wait_for, watch, watch_with};
 
-/// Both servers; quorate-server lies beside the test programs' folder.
+/// Both server binaries. quorate-server is in the parent of the test binaries' directory.
 pub fn servers() -> [PathBuf; 2] {
     let tests = std::env::current_exe().expect("this program has a path");
     let quorate = tests.ancestors().nth(2).expect("target/PROFILE").join("quorate-server");
@@ -23,11 +23,11 @@ pub fn servers() -> [PathBuf; 2] {
     [reference(Version::V3_7_4, "etcd"), quorate]
 }
 
-fn report(picture: &ClusterSnapshot) -> Report {
-    evaluate(picture, &Thresholds::default())
+fn report(snapshot: &ClusterSnapshot) -> Report {
+    evaluate(snapshot, &Thresholds::default())
 }
 
-/// Whether any remedy would take a member away or give the cluster up.
+/// Whether any remedy would remove a member or start a disaster recovery.
 fn destroys(report: &Report) -> bool {
     report.findings.iter().flat_map(|finding| &finding.remedies).any(|remedy| {
         let lines = remedy.commands.join("\n");
@@ -35,46 +35,46 @@ fn destroys(report: &Report) -> bool {
     })
 }
 
-/// A killed member is dead within two seconds, as its machine refuses and the others have lost it; a stopped one hangs.
+/// A killed member is reported dead within two seconds, and a suspended one is reported hung.
 #[tokio::test]
 async fn killed_and_stopped() {
     for server in servers() {
         let setup = Setup { server, n_members: 3, flags: vec![] };
         let mut cluster = Cluster::start_as(setup);
         let collector = watch(cluster.endpoints());
-        let picture = wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
-        let leader = picture.leader_member().expect("a leader").name.clone();
+        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let leader = snapshot.leader_member().expect("a leader").name.clone();
         let follower = (0..3).find(|at| format!("n{}", at + 1) != leader).expect("a follower");
         let name = format!("n{}", follower + 1);
         cluster.kill(follower);
         let start = Instant::now();
-        let picture = wait_for(&collector, "a dead member", |picture| {
-            matches!(named(picture, &name).state, MemberState::Dead { .. })
+        let snapshot = wait_for(&collector, "a dead member", |snapshot| {
+            matches!(named(snapshot, &name).state, MemberState::Dead { .. })
         })
         .await;
         assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
-        assert_eq!(report(&picture).state, ClusterState::Degraded);
+        assert_eq!(report(&snapshot).state, ClusterState::Degraded);
         cluster.restart(follower);
-        wait_for(&collector, "all well again", |picture| is_healthy(picture)).await;
-        // The leader: the others elect another one, who does not hear it.
+        wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
+        // Suspend the leader. The others elect a new one, which has no contact with it.
         let at = leader.trim_start_matches('n').parse::<usize>().expect("a number") - 1;
         cluster.pause(at);
-        let picture = wait_for(&collector, "a member that hangs", |picture| {
-            matches!(named(picture, &leader).state, MemberState::Hung { .. })
+        let snapshot = wait_for(&collector, "a member that hangs", |snapshot| {
+            matches!(named(snapshot, &leader).state, MemberState::Hung { .. })
         })
         .await;
         let lost = |word: &Hearing| matches!(word, Hearing::HasLost { .. });
-        let reports = &named(&picture, &leader).peer_reports;
+        let reports = &named(&snapshot, &leader).peer_reports;
         assert!(reports.iter().any(|word| lost(&word.says)), "{reports:?}");
         cluster.resume(at);
-        wait_for(&collector, "all well at last", |picture| is_healthy(picture)).await;
+        wait_for(&collector, "all healthy after the resume", |snapshot| is_healthy(snapshot)).await;
     }
 }
 
-/// The way from here to members is cut: they are heard by the one that is reached, keep their votes, and nothing is proposed
-/// that would destroy them. With all ways cut nothing is claimed at all.
+/// Members cut off only from us still count toward quorum, because the leader can reach them, and nothing destructive
+/// is proposed. With all members cut off, the state is unknown.
 #[tokio::test]
-async fn a_cut_way_kills_nobody() {
+async fn partition_from_client_does_not_mean_dead() {
     for server in servers() {
         let ports = [free_port(), free_port(), free_port()];
         let setup = Setup { server, n_members: 3, flags: vec![] };
@@ -84,55 +84,55 @@ async fn a_cut_way_kills_nobody() {
         (0..3).for_each(|at| cluster.wait_until_serving(at));
         let mut ways = Vec::new();
         for (at, port) in ports.iter().enumerate() {
-            ways.push(Way::open(*port, &cluster.endpoint(at)).await);
+            ways.push(Forwarder::open(*port, &cluster.endpoint(at)).await);
         }
-        let collector = watch(ways.iter().map(Way::endpoint).collect());
-        let picture = wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
-        let leader = picture.leader_member().expect("a leader").name.clone();
+        let collector = watch(ways.iter().map(Forwarder::endpoint).collect());
+        let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+        let leader = snapshot.leader_member().expect("a leader").name.clone();
         let is_led = |at: &usize| format!("n{}", at + 1) != leader;
         let cut: Vec<usize> = (0..3).filter(is_led).collect();
-        cut.iter().for_each(|at| ways[*at].set(Passage::Silent));
-        let picture = wait_for(&collector, "two members out of reach", |picture| {
-            let out = picture.members.iter().filter(|member| {
+        cut.iter().for_each(|at| ways[*at].set(ForwardMode::Silent));
+        let snapshot = wait_for(&collector, "two unreachable members", |snapshot| {
+            let out = snapshot.members.iter().filter(|member| {
                 matches!(member.state, MemberState::Unreachable { is_heard: true, .. })
             });
             out.count() == 2
         })
         .await;
-        let found = report(&picture);
-        assert_eq!(picture.quorum.known().map(|quorum| quorum.up), Some(3), "{picture:#?}");
+        let found = report(&snapshot);
+        assert_eq!(snapshot.quorum.known().map(|quorum| quorum.up), Some(3), "{snapshot:#?}");
         assert!(!destroys(&found), "{found:#?}");
-        ways.iter().for_each(|way| way.set(Passage::Silent));
-        let picture = wait_for(&collector, "nobody in sight", |picture| {
-            report(picture).state == ClusterState::OutOfSight
+        ways.iter().for_each(|way| way.set(ForwardMode::Silent));
+        let snapshot = wait_for(&collector, "no member reachable", |snapshot| {
+            report(snapshot).state == ClusterState::OutOfSight
         })
         .await;
-        assert!(!destroys(&report(&picture)), "{:#?}", report(&picture));
-        let settled = wait_for(&collector, "a while", |p| p.round > picture.round + 30).await;
+        assert!(!destroys(&report(&snapshot)), "{:#?}", report(&snapshot));
+        let settled = wait_for(&collector, "a while", |p| p.round > snapshot.round + 30).await;
         assert!(!destroys(&report(&settled)), "{:#?}", report(&settled));
-        ways.iter().for_each(|way| way.set(Passage::Open));
-        wait_for(&collector, "all well again", |picture| is_healthy(picture)).await;
+        ways.iter().for_each(|way| way.set(ForwardMode::Open));
+        wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
     }
 }
 
-/// One endpoint that is a tunnel, and it goes: the members are asked at their own addresses.
+/// When the only configured endpoint is a tunnel that closes, the members are polled at their own addresses.
 #[tokio::test]
-async fn a_tunnel_that_goes() {
+async fn closed_tunnel_falls_back_to_advertised_urls() {
     let cluster = Cluster::start(3);
-    let tunnel = Way::open(free_port(), &cluster.endpoint(0)).await;
+    let tunnel = Forwarder::open(free_port(), &cluster.endpoint(0)).await;
     let collector = watch(vec![tunnel.endpoint()]);
-    wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
+    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
     drop(tunnel);
-    let picture = wait_for(&collector, "the member's own address", |picture| {
-        let member = named(picture, "n1");
+    let snapshot = wait_for(&collector, "the member's own address", |snapshot| {
+        let member = named(snapshot, "n1");
         member.endpoint.as_deref() == Some(&*format!("http://{}", cluster.endpoint(0)))
-            && is_healthy(picture)
+            && is_healthy(snapshot)
     })
     .await;
-    assert!(report(&picture).findings.iter().all(|finding| finding.rule != "member-up"));
+    assert!(report(&snapshot).findings.iter().all(|finding| finding.rule != "member-up"));
 }
 
-/// A member that tells clients two addresses, of which the first leads nowhere.
+/// A member advertises two client URLs, and the first does not work.
 #[tokio::test]
 async fn the_second_address() {
     let setup = Setup { server: reference(Version::V3_7_4, "etcd"), n_members: 3, flags: vec![] };
@@ -145,30 +145,30 @@ async fn the_second_address() {
     (0..3).for_each(|at| cluster.start_member(at));
     (0..3).for_each(|at| cluster.wait_until_serving(at));
     let collector = watch(vec![cluster.endpoint(0)]);
-    let picture = wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
-    assert_eq!(named(&picture, "n2").addresses.len(), 2, "{:?}", named(&picture, "n2").addresses);
+    let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    assert_eq!(named(&snapshot, "n2").addresses.len(), 2, "{:?}", named(&snapshot, "n2").addresses);
 }
 
-/// A voter that never came up is a finding, and is not asked for ever.
+/// A voter that never started produces a finding instead of staying undecided.
 #[tokio::test]
-async fn a_voter_that_never_came() {
+async fn voter_that_never_started() {
     for server in servers() {
         let setup = Setup { server, n_members: 3, flags: vec![] };
         let mut cluster = Cluster::lay_out(&setup, |_, client| client.to_owned());
         (0..2).for_each(|at| cluster.start_member(at));
         (0..2).for_each(|at| cluster.wait_until_serving(at));
         let collector = watch(vec![cluster.endpoint(0), cluster.endpoint(1)]);
-        let picture = wait_for(&collector, "the missing voter", |picture| {
-            picture.members.iter().any(|member| member.state == MemberState::NeverStarted)
+        let snapshot = wait_for(&collector, "the missing voter", |snapshot| {
+            snapshot.members.iter().any(|member| member.state == MemberState::NeverStarted)
         })
         .await;
-        let found = report(&picture);
+        let found = report(&snapshot);
         assert!(found.findings.iter().any(|finding| finding.rule == "member-started"), "{found:?}");
         assert_eq!(found.state, ClusterState::Degraded);
     }
 }
 
-/// Authentication on, and a learner: it is asked with a voter's token.
+/// With authentication enabled, a learner is polled with a token from a voter.
 #[tokio::test]
 async fn a_learner_with_authentication() {
     for server in servers() {
@@ -188,21 +188,21 @@ async fn a_learner_with_authentication() {
         let credentials = Credentials::Password { user: "root".into(), password: "secret".into() };
         let config = Config { credentials: Some(credentials), ..Config::new(cluster.endpoints()) };
         let collector = watch_with(config);
-        let picture = wait_for(&collector, "both members", |picture| {
-            picture.members.len() == 2 && is_healthy(picture)
+        let snapshot = wait_for(&collector, "both members", |snapshot| {
+            snapshot.members.len() == 2 && is_healthy(snapshot)
         })
         .await;
-        assert!(named(&picture, "n2").is_learner);
-        assert!(named(&picture, "n2").db_size.known().is_some());
+        assert!(named(&snapshot, "n2").is_learner);
+        assert!(named(&snapshot, "n2").db_size.known().is_some());
     }
 }
 
-/// Slips with endpoints and certificates are each called by their name.
+/// Each endpoint and certificate mistake gets its own diagnosis.
 #[tokio::test]
-async fn slips_are_named() {
+async fn connection_mistakes_are_diagnosed() {
     for server in servers() {
-        let folder = tempfile::tempdir().expect("a folder");
-        let pki = Pki::new(&folder.path().join("pki")).expect("an authority");
+        let folder = tempfile::tempdir().expect("a directory");
+        let pki = Pki::new(&folder.path().join("pki")).expect("a CA");
         let plan = Plan { program: &server, members: 1, folder: folder.path(), extra: &[] };
         let secure = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
         let plain = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
@@ -231,22 +231,23 @@ async fn slips_are_named() {
         ];
         for (config, expected) in slips {
             let collector = watch_with(config);
-            let picture = wait_for(&collector, expected.word(), |picture| {
-                picture.strangers.iter().any(|stranger| {
+            let snapshot = wait_for(&collector, expected.word(), |snapshot| {
+                snapshot.strangers.iter().any(|stranger| {
                     matches!(&stranger.state, StrangerState::Refused { refusal, .. } if *refusal == expected)
                 })
             })
             .await;
-            assert_eq!(report(&picture).findings[0].advice, expected.advice());
+            assert_eq!(report(&snapshot).findings[0].advice, expected.advice());
         }
         let collector = watch_with(with(&url, Some(tls(Some(&good), true))));
-        let picture = wait_for(&collector, "the right flags", |picture| is_healthy(picture)).await;
-        let ends = &picture.members[0].certificate_ends;
+        let snapshot =
+            wait_for(&collector, "the right flags", |snapshot| is_healthy(snapshot)).await;
+        let ends = &snapshot.members[0].certificate_ends;
         assert!(matches!(ends, Value::Known(_)), "{ends:?}");
     }
 }
 
-/// A wrong password and a missing login are two things.
+/// A wrong password is distinguished from missing credentials.
 #[tokio::test]
 async fn passwords() {
     let cluster = Cluster::start(1);
@@ -258,33 +259,33 @@ async fn passwords() {
     let credentials = Credentials::Password { user: "root".into(), password: "wrong".into() };
     let config = Config { credentials: Some(credentials), ..Config::new(cluster.endpoints()) };
     let collector = watch_with(config);
-    let picture = wait_for(&collector, "the refusal", |picture| {
-        let titles = report(picture).findings;
+    let snapshot = wait_for(&collector, "the refusal", |snapshot| {
+        let titles = report(snapshot).findings;
         titles.iter().any(|finding| finding.title.contains("wrong user or password"))
     })
     .await;
-    assert!(!destroys(&report(&picture)));
+    assert!(!destroys(&report(&snapshot)));
 }
 
-/// Certificates are renewed while we watch, by another authority: the new files are read.
+/// When certificates are rotated to a new CA during a session, the new files are loaded.
 #[tokio::test]
 async fn renewed_certificates() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     let server = reference(Version::V3_7_4, "etcd");
-    let pki = Pki::new(&folder.path().join("pki")).expect("an authority");
+    let pki = Pki::new(&folder.path().join("pki")).expect("a CA");
     let plan = Plan { program: &server, members: 1, folder: folder.path(), extra: &[] };
     let mut cluster = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
     let good = pki.client("root").expect("a certificate");
     let (ca, cert, key) = (Some(pki.ca()), Some(good.cert.clone()), Some(good.key.clone()));
     let tls = Tls { ca, cert, key, ..Tls::default() };
     let collector = watch_with(Config { tls: Some(tls), ..Config::new(cluster.client_urls()) });
-    wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
+    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
     cluster.members[0].process.stop(Duration::from_secs(10)).expect("it stops");
-    // The same files with new content, as a renewal leaves them.
-    let pki = Pki::new(&folder.path().join("pki")).expect("another authority");
+    // Overwrite the same files, as a renewal does.
+    let pki = Pki::new(&folder.path().join("pki")).expect("another CA");
     pki.server_flags().expect("a server certificate");
     pki.client("root").expect("a certificate");
     cluster.members[0].process.start().expect("it starts");
     cluster.wait_ready().expect("it serves");
-    wait_for(&collector, "all well with the new files", |picture| is_healthy(picture)).await;
+    wait_for(&collector, "all healthy with the new files", |snapshot| is_healthy(snapshot)).await;
 }

@@ -1,4 +1,4 @@
-//! A session that is played again shows what was seen.
+//! A replayed session shows the same data as the live one.
 
 use std::io::Write as _;
 use std::sync::Arc;
@@ -9,46 +9,53 @@ use quorate_cluster::model::{ClusterSnapshot, MemberState, Played, Replay, Repla
 use crate::cluster::Cluster;
 use crate::{is_healthy, named, wait_for, watch};
 
-fn pictures(record: Vec<u8>) -> Vec<Arc<ClusterSnapshot>> {
-    let replay = Replay::new(record).expect("a record");
-    let pictures = replay.filter_map(|played| match played {
-        Played::Picture(picture) => Some(picture),
+fn snapshots(record: Vec<u8>) -> Vec<Arc<ClusterSnapshot>> {
+    let replay = Replay::new(record).expect("a recording");
+    let snapshots = replay.filter_map(|played| match played {
+        Played::Snapshot(snapshot) => Some(snapshot),
         Played::Act(_) | Played::Note { .. } => None,
     });
-    pictures.collect()
+    snapshots.collect()
 }
 
-/// From memory and from a file: a member's death is in both, with the figures of that time. A file that was cut off plays up to
-/// there, one of a later release is refused by its version.
+/// A member's failure appears in both the in-memory and the file recording, with the values from that time. A truncated
+/// file plays up to the cut, and one with a newer format version is rejected.
 #[tokio::test]
-async fn a_session_is_played_again() {
-    let folder = tempfile::tempdir().expect("a folder");
+async fn session_is_replayed() {
+    let folder = tempfile::tempdir().expect("a directory");
     let file = folder.path().join("incident.gz");
     let mut cluster = Cluster::start(3);
     let collector = watch(cluster.endpoints());
-    collector.tape().write_to(&file, 1 << 20).expect("a new file");
-    wait_for(&collector, "all well", |picture| is_healthy(picture)).await;
+    collector.recorder().write_to(&file, 1 << 20).expect("a new file");
+    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
     cluster.kill(2);
-    let seen = wait_for(&collector, "a dead member", |picture| {
-        matches!(named(picture, "n3").state, MemberState::Dead { .. })
+    let seen = wait_for(&collector, "a dead member", |snapshot| {
+        matches!(named(snapshot, "n3").state, MemberState::Dead { .. })
     })
     .await;
     tokio::time::sleep(Duration::from_millis(600)).await;
-    let played = pictures(collector.tape().last_hour().expect("a record"));
-    let same = played.iter().find(|picture| picture.at == seen.at).expect("the same moment");
-    let figures = |picture: &ClusterSnapshot| {
+    let played = snapshots(collector.recorder().last_hour().expect("a recording"));
+    let same = played.iter().find(|snapshot| snapshot.at == seen.at).expect("the same moment");
+    let figures = |snapshot: &ClusterSnapshot| {
         let of = |m: &quorate_cluster::model::MemberSnapshot| {
             (m.state.clone(), m.commit_index.clone(), m.db_size.clone(), m.fsync_p99.clone())
         };
-        (picture.round, picture.leader.clone(), picture.members.iter().map(of).collect::<Vec<_>>())
+        (
+            snapshot.round,
+            snapshot.leader.clone(),
+            snapshot.members.iter().map(of).collect::<Vec<_>>(),
+        )
     };
     assert_eq!(figures(same), figures(&seen));
-    collector.tape().flush().expect("the file is whole");
+    collector.recorder().flush().expect("the file is flushed");
     let whole = std::fs::read(&file).expect("the file");
-    assert!(pictures(whole.clone()).iter().any(|picture| picture.at == seen.at));
-    assert!(collector.tape().write_to(&file, 1 << 20).is_err(), "a record is never overwritten");
-    let cut = Replay::new(whole[..whole.len() / 2].to_vec()).expect("it begins well");
-    assert!(cut.count() < pictures(whole).len());
+    assert!(snapshots(whole.clone()).iter().any(|snapshot| snapshot.at == seen.at));
+    assert!(
+        collector.recorder().write_to(&file, 1 << 20).is_err(),
+        "a recording is never overwritten"
+    );
+    let cut = Replay::new(whole[..whole.len() / 2].to_vec()).expect("the header is valid");
+    assert!(cut.count() < snapshots(whole).len());
     let mut newer = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
     writeln!(newer, r#"{{"format":"quorate-record","version":99}}"#).expect("memory");
     let refused = Replay::new(newer.finish().expect("memory")).expect_err("it is newer");
@@ -59,7 +66,8 @@ async fn a_session_is_played_again() {
 /// Every line of a release's recording is still understood.
 #[test]
 fn recordings_of_every_release_replay() {
-    let releases = std::fs::read_dir(testbed::repository().join("testing/released")).expect("the releases");
+    let releases =
+        std::fs::read_dir(testbed::repository().join("testing/released")).expect("the releases");
     let paths = releases.map(|release| release.expect("a release").path());
     let recordings = paths.map(|path| path.join("dashboard-recording.gz"));
     // The first release could not record.
@@ -70,8 +78,8 @@ fn recordings_of_every_release_replay() {
         let mut replay = Replay::new(recording.clone()).expect("a recording");
         replay.by_ref().for_each(drop);
         assert_eq!(replay.n_skipped(), 0, "{}", path.display());
-        let pictures = pictures(recording);
-        let last = pictures.last().expect("a snapshot of the cluster");
-        assert!(pictures.len() > 1 && is_healthy(last), "{}: {last:#?}", path.display());
+        let snapshots = snapshots(recording);
+        let last = snapshots.last().expect("a snapshot of the cluster");
+        assert!(snapshots.len() > 1 && is_healthy(last), "{}: {last:#?}", path.display());
     }
 }

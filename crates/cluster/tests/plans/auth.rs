@@ -1,11 +1,11 @@
-//! Users, roles and the login.
+//! Plans for users, roles and authentication.
 
 use quorate_client::{Credentials, EtcdError};
 use quorate_cluster::plan::{AccountChange as C, Permission, Reach};
 
 use super::*;
 
-/// From no login to a user who may read one prefix, by plans alone; the passwords stand in no record.
+/// Enables authentication and sets up a read-only user using only plans. No record contains a password.
 #[tokio::test(flavor = "multi_thread")]
 async fn users_and_roles() {
     for server in both() {
@@ -41,8 +41,8 @@ async fn users_and_roles() {
             Client::connect(config).await.expect("endpoints")
         };
         let mara = as_user("mara", "second-secret").await;
-        mara.kv().get("app/x").await.expect("she may");
-        let denied = mara.kv().get("other").await.expect_err("she may not");
+        mara.kv().get("app/x").await.expect("the read is allowed");
+        let denied = mara.kv().get("other").await.expect_err("the read is denied");
         assert_eq!(denied.etcd(), Some(EtcdError::PermissionDenied));
         let root = as_user("root", "first-secret").await;
         let change = C::Revoke { role: name("reader"), permission };

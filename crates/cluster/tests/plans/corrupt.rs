@@ -1,4 +1,4 @@
-//! The way out of CORRUPT: one member holds other data than the rest.
+//! Recovery from a CORRUPT alarm, where one member's data differs from the rest.
 
 use std::ops::ControlFlow;
 
@@ -12,7 +12,7 @@ use super::*;
 
 const SOUND: &[u8] = b"a-sound-value-that-is-nowhere-else";
 
-/// Changes the value in the stopped member's data, and nothing else: in etcd's file, or in ours.
+/// Changes only the marked value in a stopped member's data, in etcd's or Quorate's format.
 fn damage(member: &Path) {
     let file = member.join("member/snap/db");
     if file.exists() {
@@ -44,10 +44,10 @@ fn damage(member: &Path) {
     backend.close().expect("closed");
 }
 
-/// The odd member is shown to be the only one, replaced, and the alarm ends when all agree. A member that holds the same as the
-/// others is not taken away.
+/// The corrupt member is identified and replaced, and the alarm is disarmed once all hashes agree. A member whose data
+/// matches the others is not removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_odd_member_is_replaced() {
+async fn corrupt_member_is_replaced() {
     let checks = [
         ["--corrupt-check-time=1s"].as_slice(),
         &["--corrupt-check-time=500ms", "--feature-gates=InitialCorruptCheck=false"],
@@ -59,22 +59,22 @@ async fn the_odd_member_is_replaced() {
             put(&client, &format!("k{n}"), vec![n]).await.expect("a write");
         }
         put(&client, "marked", SOUND.to_vec()).await.expect("a write");
-        let picture = settled(&client).await;
-        let odd = picture.members.iter().find(|member| member.name == "n3").expect("n3").id;
+        let snapshot = settled(&client).await;
+        let odd = snapshot.members.iter().find(|member| member.name == "n3").expect("n3").id;
         cluster.stop(2);
         damage(&cluster.folder().join("n3"));
         cluster.restart(2);
-        let mut picture = look(&client).await;
+        let mut snapshot = look(&client).await;
         for _ in 0..100 {
-            if picture.alarms.known().is_some_and(|alarms| !alarms.is_empty()) {
+            if snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty()) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
-            picture = look(&client).await;
+            snapshot = look(&client).await;
         }
-        let alarms = picture.alarms.known().expect("alarms are known");
-        assert!(alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt), "{picture:#?}");
-        let innocent = picture.members.iter().find(|member| member.id != odd).expect("another").id;
+        let alarms = snapshot.alarms.known().expect("alarms are known");
+        assert!(alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt), "{snapshot:#?}");
+        let innocent = snapshot.members.iter().find(|member| member.id != odd).expect("another").id;
         let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
         let cure = |member| Act::CureCorruption {
             member,
@@ -84,9 +84,9 @@ async fn the_odd_member_is_replaced() {
         let (record, refused) = run(&client, &cure(innocent)).await;
         assert!(refused.is_err() && record.steps.len() == 1, "{record:#?}");
         run_with_start(&mut cluster, &client, server, &cure(odd)).await;
-        let picture = look(&client).await;
-        assert_eq!(picture.alarms.known(), Some(&Vec::new()));
-        assert!(picture.member(odd).is_none());
-        put(&client, "after", vec![1]).await.expect("writes are taken again");
+        let snapshot = look(&client).await;
+        assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
+        assert!(snapshot.member(odd).is_none());
+        put(&client, "after", vec![1]).await.expect("writes succeed again");
     }
 }

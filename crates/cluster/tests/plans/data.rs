@@ -1,12 +1,12 @@
-//! Keys, leases and snapshots.
+//! Plans for keys, leases and snapshots.
 
 use quorate_cluster::plan::Reach;
 
 use super::*;
 
-/// A put and a deletion that compare first; whoever was quicker keeps what he wrote.
+/// Puts and deletes are conditional, so a concurrent write is never lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn nobodys_value_is_lost() {
+async fn concurrent_writes_are_not_lost() {
     for server in both() {
         let cluster = start(&server, 1, &[]);
         let client = client(&cluster).await;
@@ -18,15 +18,17 @@ async fn nobodys_value_is_lost() {
         let first = read().await[0].clone();
         assert_eq!(first.value[..], b"one"[..]);
         let (_, refused) = run(&client, &put(value("two"), 0)).await;
-        assert!(refused.expect_err("it exists").to_string().contains("another client changed the data"));
+        assert!(
+            refused.expect_err("it exists").to_string().contains("another client changed the data")
+        );
         done(&client, &put(value("two"), first.mod_revision)).await;
         let second = read().await[0].clone();
-        // The same by hand: the line writes only if the key is as it was read.
-        let by_hand =
+        // The printed command is conditional too.
+        let manual =
             plan(&*look(&client).await, &put(value("--by 'hand'\t\u{1b}"), second.mod_revision));
-        shell(&by_hand.steps[0].command);
+        shell(&manual.steps[0].command);
         assert_eq!(read().await[0].value[..], *"--by 'hand'\t\u{1b}".as_bytes());
-        shell(&by_hand.steps[0].command);
+        shell(&manual.steps[0].command);
         let third = read().await[0].clone();
         assert_eq!(third.version, 3, "the second time the line changes nothing");
         let delete =
@@ -38,11 +40,11 @@ async fn nobodys_value_is_lost() {
     }
 }
 
-/// Several keys are saved before they are deleted, and a key that was changed meanwhile stops it all.
+/// A prefix is saved before it is deleted, and a concurrent change aborts the deletion.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_is_deleted() {
     for server in both() {
-        let folder = tempfile::tempdir().expect("a folder");
+        let folder = tempfile::tempdir().expect("a directory");
         let cluster = start(&server, 1, &[]);
         let client = client(&cluster).await;
         let mut revision = 0;
@@ -63,7 +65,12 @@ async fn a_prefix_is_deleted() {
             place.clone_from(&file);
         }
         put(&client, "app/new", vec![1]).await.expect("a write");
-        let refused = recipe.clone().confirm().expect("all is well").run(&client, |_, _| {}).await;
+        let refused = recipe
+            .clone()
+            .confirm()
+            .expect("the plan is not blocked")
+            .run(&client, |_, _| {})
+            .await;
         let error = refused.expect_err("a key is newer").to_string();
         assert!(error.contains("another client changed the data"), "{error}");
         let saved = std::fs::read_to_string(&file).expect("the file is there");
@@ -71,7 +78,7 @@ async fn a_prefix_is_deleted() {
         use std::os::unix::fs::PermissionsExt as _;
         let mode = std::fs::metadata(&file).expect("the file").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
-        std::fs::remove_file(&file).expect("ours");
+        std::fs::remove_file(&file).expect("the file can be removed");
         let now = look(&client).await;
         let revision = *now.revision.known().expect("a revision");
         let mut recipe = plan(&now, &act(revision));
@@ -80,12 +87,17 @@ async fn a_prefix_is_deleted() {
         {
             place.clone_from(&file);
         }
-        recipe.confirm().expect("all is well").run(&client, |_, _| {}).await.expect("deleted");
+        recipe
+            .confirm()
+            .expect("the plan is not blocked")
+            .run(&client, |_, _| {})
+            .await
+            .expect("deleted");
         assert!(client.kv().get("app/001").await.expect("a read").kvs.is_empty());
     }
 }
 
-/// A lease goes with its keys.
+/// Revoking a lease deletes its keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lease_is_revoked() {
     for server in both() {
@@ -94,26 +106,30 @@ async fn a_lease_is_revoked() {
         let lease = client.lease().grant(600, 0).await.expect("a lease").id;
         let request = pb::PutRequest { key: "k".into(), lease, ..Default::default() };
         client.kv().put(request).await.expect("a write");
-        // Somebody has hung a key on it since it was counted.
+        // A key was attached after the keys were counted.
         let (_, refused) = run(&client, &Act::RevokeLease { lease, n_keys: 0 }).await;
-        assert!(refused.expect_err("one more").to_string().contains("the lease now has 1 keys"), "");
+        assert!(
+            refused.expect_err("one more").to_string().contains("the lease now has 1 keys"),
+            ""
+        );
         done(&client, &Act::RevokeLease { lease, n_keys: 1 }).await;
         assert!(client.kv().get("k").await.expect("a read").kvs.is_empty());
     }
 }
 
-/// A snapshot is a file that etcdutl takes; an existing file stays.
+/// etcdutl accepts the saved snapshot, and an existing file is not overwritten.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_is_saved() {
-    let folder = tempfile::tempdir().expect("a folder");
+    let folder = tempfile::tempdir().expect("a directory");
     for (n, server) in all().iter().enumerate() {
         let cluster = start(server, 1, &[]);
         let client = client(&cluster).await;
         put(&client, "k", vec![7; 5000]).await.expect("a write");
         let file = folder.path().join(format!("{n} it's.db"));
         let act = Act::SaveSnapshot { file: file.clone(), member: None };
-        // It only reads, so it runs read-only, too.
-        let confirmed = plan(&*look(&client).await, &act).confirm().expect("all is well");
+        // Saving a snapshot only reads, so it also runs in read-only mode.
+        let confirmed =
+            plan(&*look(&client).await, &act).confirm().expect("the plan is not blocked");
         let (progress, _heard) = mpsc::channel(100);
         let (_keep, stop) = watch::channel(false);
         let runner = Runner::new(&client).read_only();
@@ -123,7 +139,7 @@ async fn a_snapshot_is_saved() {
         assert!(status.expect("etcdutl runs").status.success());
         assert!(!file.with_extension("db.part").exists());
         assert!(plan(&*look(&client).await, &act).is_blocked(), "the file exists");
-        std::fs::remove_file(&file).expect("ours");
+        std::fs::remove_file(&file).expect("the file can be removed");
         shell(&plan(&*look(&client).await, &act).steps[0].command);
         assert!(file.exists());
     }

@@ -1,5 +1,5 @@
-//! Every plan on real members, of etcd 3.4.23, 3.5.1 and 3.7.4 and of Quorate: made to its end, refused where it must be, stopped
-//! between two steps. And every line that a plan prints does the same when a shell runs it.
+//! Runs every plan on real members of etcd 3.4.23, 3.5.1, 3.7.4 and Quorate: to completion, blocked, and stopped
+//! between steps. Also checks that the printed commands have the same effect in a shell.
 
 mod auth;
 #[path = "../model/cluster.rs"]
@@ -23,10 +23,10 @@ use tokio::sync::{mpsc, watch};
 
 use cluster::{Cluster, Setup};
 
-/// A look at a cluster on a busy machine.
+/// The snapshot timeout, allowing for a busy host.
 const LOOK: Duration = Duration::from_secs(20);
 
-/// quorate-server lies beside the test programs' folder.
+/// quorate-server is in the parent of the test binaries' directory.
 fn quorate() -> PathBuf {
     let tests = std::env::current_exe().expect("this program has a path");
     let quorate = tests.ancestors().nth(2).expect("target/PROFILE").join("quorate-server");
@@ -34,12 +34,12 @@ fn quorate() -> PathBuf {
     quorate
 }
 
-/// The newest etcd and ours.
+/// The newest etcd, and Quorate.
 fn both() -> [PathBuf; 2] {
     [reference(Version::V3_7_4, "etcd"), quorate()]
 }
 
-/// All that the recipes have to work with.
+/// Every server that the plans must support.
 fn all() -> [PathBuf; 4] {
     let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4];
     let [a, b, c] = etcd.map(|version| reference(version, "etcd"));
@@ -55,15 +55,15 @@ async fn client(cluster: &Cluster) -> Client {
     Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints")
 }
 
-/// The cluster when every member is well.
+/// Waits until every member is healthy, and returns that snapshot.
 async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
     for _ in 0..60 {
-        let picture = Collector::look(client.config().clone(), LOOK).await;
+        let snapshot = Collector::look(client.config().clone(), LOOK).await;
         let is_well = |member: &quorate_cluster::model::MemberSnapshot| {
             matches!(member.state, MemberState::Well)
         };
-        if !picture.members.is_empty() && picture.members.iter().all(is_well) {
-            return picture;
+        if !snapshot.members.is_empty() && snapshot.members.iter().all(is_well) {
+            return snapshot;
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
@@ -74,7 +74,7 @@ async fn look(client: &Client) -> Arc<ClusterSnapshot> {
     Collector::look(client.config().clone(), LOOK).await
 }
 
-/// Plans the act on a fresh picture and runs it.
+/// Plans the action on a fresh snapshot and runs it.
 async fn run(client: &Client, act: &Act) -> (ActRecord, Result<(), PlanError>) {
     run_on(client, &*look(client).await, act).await
 }
@@ -94,7 +94,7 @@ async fn run_on(
         begun += usize::from(matches!(progress, Progress::Begun { .. }));
     }
     if result.1.is_ok() {
-        assert_eq!(begun, plan.steps.len(), "each step is told once");
+        assert_eq!(begun, plan.steps.len(), "each step is reported once");
         assert_eq!(result.0.steps.len(), plan.steps.len());
     }
     result
@@ -108,10 +108,10 @@ async fn done(client: &Client, act: &Act) -> ActRecord {
     record
 }
 
-/// Runs a line as an operator would who has copied it.
+/// Runs a command as an operator would after pasting it.
 fn shell(line: &str) -> String {
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
-    let folder = etcdctl.parent().expect("a folder").display().to_string();
+    let folder = etcdctl.parent().expect("a directory").display().to_string();
     let path = format!("{folder}:{}", std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash").args(["-c", line]).env("PATH", path).output();
     let output = output.expect("bash runs");

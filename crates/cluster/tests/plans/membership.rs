@@ -1,10 +1,10 @@
-//! Members that come, go and are replaced.
+//! Plans that add, remove and replace members.
 
 use super::*;
 use crate::cluster::free_port;
 use quorate_cluster::plan::Action;
 
-/// Runs a plan in which a person has to start a member, and starts it when the plan says so.
+/// Runs a plan with a manual start step, and starts the member when the plan asks for it.
 pub async fn run_with_start(
     cluster: &mut Cluster,
     client: &Client,
@@ -13,7 +13,7 @@ pub async fn run_with_start(
 ) -> ActRecord {
     let recipe = plan(&*look(client).await, act);
     let waits = recipe.steps.iter().find(|step| matches!(step.action, Action::WaitForStart { .. }));
-    let line = waits.expect("a step for a person").command.clone();
+    let line = waits.expect("a manual step").command.clone();
     let word = |flag: &str| {
         let start = line.find(flag).expect("the flag is in the line") + flag.len();
         let rest = &line[start..];
@@ -40,9 +40,9 @@ pub async fn run_with_start(
     record
 }
 
-/// A member is added as a learner, started when the plan asks for it, and votes at the end; then it is removed again.
+/// A member is added as a learner, started on request, promoted, and then removed.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_member_comes_and_goes() {
+async fn member_is_added_and_removed() {
     for server in both() {
         let mut cluster = start(&server, 3, &[]);
         let client = client(&cluster).await;
@@ -50,39 +50,42 @@ async fn a_member_comes_and_goes() {
         let peer_urls = vec![format!("http://127.0.0.1:{}", free_port())];
         let act = Act::AddMember { name: "n4".into(), peer_urls };
         run_with_start(&mut cluster, &client, &server, &act).await;
-        let picture = settled(&client).await;
-        let new = picture.members.iter().find(|member| member.name == "n4").expect("it is there");
+        let snapshot = settled(&client).await;
+        let new = snapshot.members.iter().find(|member| member.name == "n4").expect("it is there");
         assert!(!new.is_learner);
         done(&client, &Act::Remove { member: new.id }).await;
         assert_eq!(look(&client).await.members.len(), 3);
     }
 }
 
-/// A dead member is replaced by a new one with another name; the data are there.
+/// A dead member is replaced by one with a new name, which receives the data.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_dead_member_is_replaced() {
     for server in both() {
         let mut cluster = start(&server, 3, &[]);
         let client = client(&cluster).await;
         put(&client, "kept", b"value".to_vec()).await.expect("a write");
-        let picture = settled(&client).await;
-        let gone = picture.members[2].id;
+        let snapshot = settled(&client).await;
+        let gone = snapshot.members[2].id;
         let lives = Act::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
-        assert_eq!(plan(&picture, &lives).confirmation, quorate_cluster::plan::Confirmation::Typed);
+        assert_eq!(
+            plan(&snapshot, &lives).confirmation,
+            quorate_cluster::plan::Confirmation::Typed
+        );
         cluster.kill(2);
         let act = Act::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
         let record = run_with_start(&mut cluster, &client, &server, &act).await;
         assert_eq!(record.steps.len(), 5);
-        let picture = look(&client).await;
-        assert!(picture.member(gone).is_none(), "{picture:#?}");
-        let new = picture.members.iter().find(|member| member.name == "n4").expect("it is there");
+        let snapshot = look(&client).await;
+        assert!(snapshot.member(gone).is_none(), "{snapshot:#?}");
+        let new = snapshot.members.iter().find(|member| member.name == "n4").expect("it is there");
         assert!(!new.is_learner);
         let own = client.at(new.endpoint.as_deref().expect("it answers")).expect("an endpoint");
         assert_eq!(own.kv().get("kept").await.expect("a read").kvs[0].value[..], b"value"[..]);
     }
 }
 
-/// The others are told a new address, and the line does the same.
+/// Both the plan and its printed command update the peer URLs.
 #[tokio::test(flavor = "multi_thread")]
 async fn peer_urls() {
     for server in both() {

@@ -1,4 +1,4 @@
-//! Defragmentation, compaction, and the way out of NOSPACE.
+//! Plans for defragmentation, compaction, NOSPACE recovery and leadership transfer.
 
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
@@ -15,8 +15,8 @@ async fn rolling_defragmentation_under_load() {
     for server in both() {
         let cluster = start(&server, 3, &[]);
         let client = client(&cluster).await;
-        let picture = settled(&client).await;
-        let leader = picture.leader_member().expect("a leader").name.clone();
+        let snapshot = settled(&client).await;
+        let leader = snapshot.leader_member().expect("a leader").name.clone();
         let is_over = Arc::new(AtomicBool::new(false));
         let n_written = Arc::new(AtomicUsize::new(0));
         let writing = tokio::spawn({
@@ -36,28 +36,28 @@ async fn rolling_defragmentation_under_load() {
         let n_meanwhile = n_written.load(Ordering::Relaxed) - n_before;
         is_over.store(true, Ordering::Relaxed);
         writing.await.expect("no write has failed");
-        // One may have been on its way before.
+        // One write may already have been in flight.
         assert!(n_meanwhile > 1, "{n_meanwhile} writes");
         assert_eq!(record.steps.len(), 3);
         assert!(record.steps[2].what.contains(&format!("{leader} (leader)")), "{record:#?}");
     }
 }
 
-/// With a member that hangs nothing is begun; told to stop, it stops before the next step.
+/// A plan does not start when it is stopped, in read-only mode, or with a member down.
 #[tokio::test(flavor = "multi_thread")]
 async fn refused_and_stopped() {
     let server = quorate();
     let mut cluster = start(&server, 3, &[]);
     let client = client(&cluster).await;
-    let picture = settled(&client).await;
+    let snapshot = settled(&client).await;
     let act = Act::Defragment { members: vec![] };
-    let confirmed = plan(&picture, &act).confirm().expect("all are well");
+    let confirmed = plan(&snapshot, &act).confirm().expect("the plan is not blocked");
     let (progress, _heard) = mpsc::channel(100);
     let (_keep, stop) = watch::channel(true);
     let (record, result) = Runner::new(&client).run(confirmed, progress.clone(), stop).await;
     assert!(matches!(result, Err(PlanError::Stopped { number: 1, .. })), "{result:?}");
     assert_eq!(record.steps[0].outcome, Outcome::NotDone);
-    let confirmed = plan(&picture, &act).confirm().expect("all are well");
+    let confirmed = plan(&snapshot, &act).confirm().expect("the plan is not blocked");
     let (_keep, stop) = watch::channel(false);
     let read_only = Runner::new(&client).read_only();
     let (record, result) = read_only.run(confirmed, progress, stop).await;
@@ -66,7 +66,7 @@ async fn refused_and_stopped() {
     assert!(plan(&*look(&client).await, &act).is_blocked());
 }
 
-/// History goes, present values stay.
+/// Compaction discards the history and keeps the current values.
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction() {
     for server in both() {
@@ -85,7 +85,7 @@ async fn compaction() {
     }
 }
 
-/// The quota is filled with history, and the recipe ends with writes that work. The way is that of the finding.
+/// With the quota filled by history, the finding's remedy makes writes work again.
 #[tokio::test(flavor = "multi_thread")]
 async fn out_of_space_and_back() {
     for server in thorough(both().to_vec(), all().to_vec()) {
@@ -100,23 +100,23 @@ async fn out_of_space_and_back() {
         }
         let refused = refused.unwrap_or_else(|| panic!("{} has no quota", server.display()));
         assert!(refused.message().contains("space"), "{refused}");
-        let mut picture = look(&client).await;
-        while picture.alarms.known().is_none_or(Vec::is_empty) {
-            picture = look(&client).await;
+        let mut snapshot = look(&client).await;
+        while snapshot.alarms.known().is_none_or(Vec::is_empty) {
+            snapshot = look(&client).await;
         }
-        let report = evaluate(&picture, &Thresholds::default());
+        let report = evaluate(&snapshot, &Thresholds::default());
         let alarm = report.findings.iter().find(|finding| finding.rule == "alarm").expect("it");
         let act = alarm.remedies[0].act.clone().expect("a plan");
         assert_eq!(act, Act::MakeRoom, "{}: {report:#?}", server.display());
         done(&client, &act).await;
-        put(&client, "after", vec![7; 1000]).await.expect("writes are taken again");
+        put(&client, "after", vec![7; 1000]).await.expect("writes succeed again");
         assert_eq!(look(&client).await.alarms.known(), Some(&Vec::new()));
     }
 }
 
-/// The same recipe by hand: each line copied into a shell, in the order of the steps.
+/// The same recovery works when its commands are pasted into a shell in order.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_recipe_by_hand() {
+async fn nospace_recovery_from_printed_commands() {
     for server in both() {
         let cluster = start(&server, 1, &["--quota-backend-bytes=16777216"]);
         let client = client(&cluster).await;
@@ -125,11 +125,11 @@ async fn the_recipe_by_hand() {
         for step in &recipe.steps {
             shell(&step.command);
         }
-        put(&client, "after", vec![7]).await.expect("writes are taken again");
+        put(&client, "after", vec![7]).await.expect("writes succeed again");
     }
 }
 
-/// A hundred keys of a kilobyte, which fill pages well.
+/// A transaction of 100 one-kilobyte keys, which pack pages densely.
 fn many(n: usize) -> pb::TxnRequest {
     let put = |at: usize| {
         let key = format!("live-{n}-{at}").into();
@@ -139,10 +139,10 @@ fn many(n: usize) -> pb::TxnRequest {
     pb::TxnRequest { success: (0..100).map(put).collect(), ..Default::default() }
 }
 
-/// Filled again and again with live data, until there is nothing to win: then the recipe stops before it allows writes, the finding
-/// proposes it no more, and the plan is refused with what helps. Deleting keys helps.
+/// The quota is refilled with live data until no space can be reclaimed. The plan then stops before disarming, the
+/// finding no longer proposes it, and it is blocked with advice. Deleting keys fixes it.
 #[tokio::test(flavor = "multi_thread")]
-async fn nothing_to_win() {
+async fn no_space_to_reclaim() {
     for version in [Version::V3_5_1, Version::V3_7_4] {
         let server = reference(version, "etcd");
         let cluster = start(&server, 1, &["--quota-backend-bytes=16777216"]);
@@ -152,16 +152,17 @@ async fn nothing_to_win() {
             while client.kv().txn(many(n)).await.is_ok() {
                 n += 1;
             }
-            let picture = look(&client).await;
-            let report = evaluate(&picture, &Thresholds::default());
+            let snapshot = look(&client).await;
+            let report = evaluate(&snapshot, &Thresholds::default());
             let alarm = report.findings.into_iter().find(|finding| finding.rule == "alarm");
             let Some(alarm) = alarm else { continue };
             if alarm.remedies.iter().all(|remedy| remedy.act.is_none()) {
-                let refused = plan(&picture, &Act::MakeRoom).confirm().expect_err("no space to reclaim");
+                let refused =
+                    plan(&snapshot, &Act::MakeRoom).confirm().expect_err("no space to reclaim");
                 assert!(refused.to_string().contains("no space to reclaim"), "{refused}");
                 break alarm;
             }
-            if let (_, Err(error)) = run_on(&client, &picture, &Act::MakeRoom).await {
+            if let (_, Err(error)) = run_on(&client, &snapshot, &Act::MakeRoom).await {
                 assert!(error.to_string().contains("delete keys or raise the quota"), "{error}");
             }
         };
@@ -172,7 +173,7 @@ async fn nothing_to_win() {
             read_at: 0,
             n_keys: 1,
         };
-        assert!(!plan(&*look(&client).await, &half).is_blocked(), "deleting goes on");
+        assert!(!plan(&*look(&client).await, &half).is_blocked(), "deletes are still allowed");
         for first in 0..=9 {
             let key = format!("live-{first}");
             let range_end = quorate_client::prefix_end(key.as_bytes());
@@ -181,23 +182,23 @@ async fn nothing_to_win() {
             client.kv().delete(request).await.expect("deleting is allowed");
         }
         done(&client, &Act::MakeRoom).await;
-        client.kv().txn(many(0)).await.expect("writes are taken again");
+        client.kv().txn(many(0)).await.expect("writes succeed again");
     }
 }
 
-/// Leadership goes to the voter named.
+/// Leadership moves to the chosen voter.
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership() {
     for server in thorough(both().to_vec(), all().to_vec()) {
         let cluster = start(&server, 3, &[]);
         let client = client(&cluster).await;
-        let picture = settled(&client).await;
+        let snapshot = settled(&client).await;
         let is_follower =
             |m: &&quorate_cluster::model::MemberSnapshot| m.role.known() == Some(&Role::Follower);
-        let to = picture.members.iter().find(is_follower).expect("a follower").id;
+        let to = snapshot.members.iter().find(is_follower).expect("a follower").id;
         done(&client, &Act::MoveLeader { to }).await;
         assert_eq!(look(&client).await.leader.known(), Some(&Some(to)));
-        let back = picture.leader.known().copied().flatten().expect("a leader");
+        let back = snapshot.leader.known().copied().flatten().expect("a leader");
         shell(&plan(&*settled(&client).await, &Act::MoveLeader { to: back }).steps[0].command);
         assert_eq!(settled(&client).await.leader.known(), Some(&Some(back)));
     }

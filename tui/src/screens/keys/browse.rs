@@ -1,18 +1,18 @@
-//! Moving through the tree: reads what comes in sight, and forgets what lies far behind.
+//! Scrolling through the key tree: loads rows as they become visible, and evicts those far away.
 
 use super::screen::Keys;
 use super::tree::Node;
 use crate::app::{Effect, Request, World};
-use crate::query::Entry;
 use crate::keymap::Action;
+use crate::query::Entry;
 
-/// Lines around the selected one that are kept in memory; on high terminals two screenfuls.
+/// Rows kept in memory on each side of the selection. Tall terminals keep two screens' worth.
 const LINES_KEPT: usize = 600;
 
-/// Only when there is so much more than these in memory is anything forgotten.
+/// Eviction starts only when this many times as many rows are loaded.
 const SLACK: usize = 4;
 
-/// Lines of the screen that are no rows.
+/// Screen rows not available to the tree.
 const LINES_AROUND: u16 = 8;
 
 fn kept(world: &World) -> usize {
@@ -20,9 +20,9 @@ fn kept(world: &World) -> usize {
 }
 
 impl Keys {
-    /// Asks for the gaps in sight, from the side that the selection comes from.
-    pub(super) fn read_in_sight(&mut self, world: &mut World) -> Vec<Request> {
-        // Sorted or filtered, near and far mean nothing: what was read stays, and no more is read than fits.
+    /// Queries the visible gaps, starting from the side that the selection is coming from.
+    pub(super) fn load_visible_gaps(&mut self, world: &mut World) -> Vec<Request> {
+        // Distance is meaningless in a sorted or filtered list, so nothing is evicted and loading stops at the limit.
         if self.is_rearranged() && self.root.n_nodes() > SLACK * kept(world) {
             return Vec::new();
         }
@@ -31,7 +31,7 @@ impl Keys {
         let selected = self.list.at(&shown);
         let room = usize::from(world.size.1.saturating_sub(LINES_AROUND)).max(1);
         let window = self.list.scroll.window_at(selected, shown.len(), room);
-        let in_sight: Vec<(String, bool)> = shown[window.clone()]
+        let visible: Vec<(String, bool)> = shown[window.clone()]
             .iter()
             .enumerate()
             .filter(|(_, row)| row.id.starts_with("gap "))
@@ -46,7 +46,7 @@ impl Keys {
         for line in self.root.lines() {
             let id = line.id();
             if let Node::Gap(gap) = line.node
-                && let Some((_, is_from_end)) = in_sight.iter().find(|(other, _)| *other == id)
+                && let Some((_, is_from_end)) = visible.iter().find(|(other, _)| *other == id)
             {
                 gaps.push((gap.from().to_vec(), *is_from_end));
             }
@@ -64,10 +64,10 @@ impl Keys {
 
     fn is_rearranged(&self) -> bool {
         let order = self.list.order;
-        order.column.is_some() || order.is_turned || !self.list.filter.is_empty()
+        order.column.is_some() || order.is_reversed || !self.list.filter.is_empty()
     }
 
-    /// Moves through the rows. A page ends at a gap: there may be any number of keys in it.
+    /// Moves the selection. Paging stops at a gap, which may hold any number of keys.
     pub(super) fn go(&mut self, action: Action, world: &World) {
         let rows = self.rows(world);
         let before = self.list.at(&self.list.shown(&rows));
@@ -88,7 +88,7 @@ impl Keys {
         }
     }
 
-    /// Puts an answer into the tree; the selected row stays where it is on the screen. `false` if nobody waits for it.
+    /// Inserts a reply into the tree, keeping the selected row in place. Returns `false` if no gap was waiting for it.
     pub(super) fn fill(
         &mut self,
         ticket: u64,
@@ -110,8 +110,8 @@ impl Keys {
         let shown = self.list.shown(&rows);
         let selected = self.list.selected.as_ref();
         let now = if from_end.is_some() && from_end.as_ref() == selected {
-            // The gap itself was selected, from below: on with the key next to where we came from. What is left of the gap
-            // has the same id.
+            // The gap itself was selected from below, so select the key next to where we came from. The rest of the
+            // gap keeps the same ID.
             (before + shown.len()).saturating_sub(n_before)
         } else {
             shown.iter().position(|row| Some(&row.id) == selected).unwrap_or(before)
@@ -124,8 +124,8 @@ impl Keys {
         true
     }
 
-    /// Keeps memory level: forgets what lies far from the selected row.
-    pub(super) fn forget_what_is_far(&mut self, world: &World) {
+    /// Bounds memory by evicting rows far from the selection.
+    pub(super) fn evict_distant_rows(&mut self, world: &World) {
         let kept = kept(world);
         if self.root.n_nodes() <= SLACK * kept || self.is_rearranged() {
             return;

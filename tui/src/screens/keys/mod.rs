@@ -1,4 +1,4 @@
-//! What is stored, as a tree that reads only what is shown, and what fills the database.
+//! The keys screen: a lazily loaded key tree, and space usage by prefix.
 
 mod browse;
 mod screen;

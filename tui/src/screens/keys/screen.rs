@@ -1,4 +1,4 @@
-//! State, keys and drawing of the key screen.
+//! State, key handling and drawing of the keys screen.
 
 use std::time::Duration;
 
@@ -10,17 +10,17 @@ use ratatui::text::{Line, Span};
 use super::space::{self, Space};
 use super::tree::{self, Folder, Node};
 use crate::app::{Hint, Place, Request, Screen, World};
-use crate::query::{Reply, reason};
-use crate::keymap::Action;
-use crate::style::{Align, Area, ago, count, printable, several};
-use crate::overlays::{Menu, MenuEntry};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 use crate::commands::quoted;
+use crate::keymap::Action;
+use crate::overlays::{Menu, MenuEntry};
+use crate::query::{Reply, reason};
+use crate::style::{Align, Area, ago, count, printable, several};
+use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 
-/// From here on tree and space lie side by side.
+/// From this width on, the tree and the space pane are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 130;
 
-/// From here on the tree says how long ago it was read.
+/// A tree older than this shows its age.
 const OLD: Duration = Duration::from_secs(10);
 
 const COLUMNS: [Column; 4] = [
@@ -30,16 +30,15 @@ const COLUMNS: [Column; 4] = [
     Column::figures("REVISION", 12, 2),
 ];
 
-/// The screen.
 #[derive(Debug)]
 pub struct Keys {
     pub(super) root: Folder,
     pub(super) list: List,
     space: Space,
     is_in_space: bool,
-    /// The last row is wanted, whatever is read on the way.
+    /// Keep the last row selected while more rows load.
     pub(super) wants_last: bool,
-    /// Whether the selection came from below: a gap is then read from its end.
+    /// Whether the selection is moving up, in which case gaps are read from their end.
     pub(super) is_going_up: bool,
     /// When the first rows were read.
     read: Option<Timestamp>,
@@ -97,7 +96,7 @@ impl Keys {
                 }
             }
             (Action::Left, _) => {
-                // To the folder around.
+                // Select the parent.
                 let parent = selected.map(|line| line.parent.escape_ascii().to_string());
                 if let Some(parent) = parent {
                     let id = format!("folder {parent}");
@@ -113,7 +112,7 @@ impl Keys {
             }
             (action, _) => self.go(action, world),
         }
-        self.read_in_sight(world)
+        self.load_visible_gaps(world)
     }
 
     fn draw_tree(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
@@ -131,7 +130,7 @@ impl Keys {
             true => "   local read, may be stale",
             false => "",
         };
-        // Rows do not change by themselves.
+        // The rows do not refresh automatically, so show their age.
         let age = world.age(self.read);
         let age = if age < OLD { String::new() } else { format!("   read {} ago", ago(age)) };
         area.line(&Line::from(vec![
@@ -222,7 +221,7 @@ impl Screen for Keys {
         Place::Keys(self.root.prefix.clone())
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         if self.root.prefix.is_empty() {
             "keys".into()
         } else {
@@ -253,7 +252,7 @@ impl Screen for Keys {
         {
             *self = Self { root: Folder::new(prefix.clone(), None), ..Self::default() };
         }
-        self.read_in_sight(world)
+        self.load_visible_gaps(world)
     }
 
     fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
@@ -266,7 +265,7 @@ impl Screen for Keys {
                 let (prefix, list) = (self.root.prefix.clone(), self.list.clone());
                 (self.root, self.read) = (Folder::new(prefix, None), None);
                 self.list = list;
-                self.read_in_sight(world)
+                self.load_visible_gaps(world)
             }
             Action::Copy if !self.is_in_space && self.list.has_marks() => {
                 let rows = self.rows(world);
@@ -293,13 +292,13 @@ impl Screen for Keys {
         }
     }
 
-    fn hear(
+    fn on_reply(
         &mut self,
         ticket: u64,
         reply: &Result<Reply, String>,
         world: &mut World,
     ) -> Vec<Request> {
-        self.space.hear(ticket, reply);
+        self.space.on_reply(ticket, reply);
         let answer = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),
             Ok(_) => return Vec::new(),
@@ -309,15 +308,15 @@ impl Screen for Keys {
             return Vec::new();
         }
         self.read.get_or_insert(world.now);
-        self.forget_what_is_far(world);
-        self.read_in_sight(world)
+        self.evict_distant_rows(world);
+        self.load_visible_gaps(world)
     }
 
-    fn look(&mut self, world: &mut World) -> Vec<Request> {
+    fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         self.space.look(world.now)
     }
 
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self, _world: &mut World) -> bool {
         std::mem::take(&mut self.is_in_space)
     }
 
@@ -344,10 +343,8 @@ impl Screen for Keys {
             let edit = MenuEntry::new("edit the value", "y", format!("edit {word}"));
             entries.splice(0..0, [open, edit]);
         } else {
-            entries.insert(
-                0,
-                MenuEntry::new("browse only this prefix", "", format!("keys {word}")),
-            );
+            entries
+                .insert(0, MenuEntry::new("browse only this prefix", "", format!("keys {word}")));
         }
         Some(Menu::new(printable(name.as_bytes()), entries))
     }

@@ -1,4 +1,4 @@
-//! What fills the database, and who writes: measured only when it is asked for.
+//! The space pane: size and write rate per prefix, measured only on request.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -6,14 +6,13 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::app::{Effect, Request, World};
-use crate::query::{News, Question, Reply, Share};
+use crate::query::{Query, Reply, Share, WatchUpdate};
 use crate::style::{bytes, count, percent, printable, rate};
 use crate::widgets::{Cell, Column, List, Row};
 
-/// Writers are counted for so long.
+/// How long writes are counted.
 const WATCH_SPAN: Duration = Duration::from_secs(10);
 
-/// The columns.
 pub const COLUMNS: [Column; 5] = [
     Column::growing("PREFIX", 18),
     Column::figures("KEYS", 9, 3),
@@ -22,10 +21,8 @@ pub const COLUMNS: [Column; 5] = [
     Column::figures("WRITES", 7, 1),
 ];
 
-/// The measurement.
 #[derive(Debug, Default)]
 pub struct Space {
-    /// The list.
     pub list: List,
     shares: Option<Vec<Share>>,
     writes: BTreeMap<Vec<u8>, u64>,
@@ -36,27 +33,25 @@ pub struct Space {
 }
 
 impl Space {
-    /// Measures anew.
     pub fn measure(&mut self, prefix: &[u8], world: &mut World) -> Vec<Request> {
         let mut requests = self.stop();
-        let (ticket, request) = world.ask(Question::Space { prefix: prefix.to_vec() });
+        let (ticket, request) = world.ask(Query::Space { prefix: prefix.to_vec() });
         *self = Self { sizing: Some(ticket), ..Self::default() };
         requests.push(request);
-        let (ticket, request) = world.ask(Question::Watch { prefix: prefix.to_vec(), from: 0 });
+        let (ticket, request) = world.ask(Query::Watch { prefix: prefix.to_vec(), from: 0 });
         self.watching = Some((ticket, world.now));
         requests.push(request);
         requests
     }
 
-    /// Ends what is under way.
+    /// Cancels the running queries.
     pub fn stop(&mut self) -> Vec<Request> {
         let watching = self.watching.take().map(|(ticket, _)| ticket);
         let tickets = self.sizing.take().into_iter().chain(watching);
         tickets.map(|ticket| Request::Do(Effect::Forget(ticket))).collect()
     }
 
-    /// Takes an answer.
-    pub fn hear(&mut self, ticket: u64, reply: &Result<Reply, String>) {
+    pub fn on_reply(&mut self, ticket: u64, reply: &Result<Reply, String>) {
         if self.sizing == Some(ticket) {
             self.sizing = None;
             match reply {
@@ -66,7 +61,7 @@ impl Space {
             }
         }
         if self.watching.is_some_and(|(own, _)| own == ticket)
-            && let Ok(Reply::Watch(News::Changes(changes))) = reply
+            && let Ok(Reply::Watch(WatchUpdate::Changes(changes))) = reply
         {
             for change in changes {
                 *self.writes.entry(change.key.clone()).or_default() += 1;
@@ -74,7 +69,7 @@ impl Space {
         }
     }
 
-    /// Ends the counting when its time is over.
+    /// Stops counting writes once the time is up.
     pub fn look(&mut self, now: Timestamp) -> Vec<Request> {
         match self.watching {
             Some((ticket, since)) if now.duration_since(since).unsigned_abs() >= WATCH_SPAN => {
@@ -86,15 +81,13 @@ impl Space {
         }
     }
 
-    /// Where the measurement is.
+    /// The status line of the measurement.
     pub fn state(&self) -> String {
         if let Some(error) = &self.error {
             return format!("measurement failed: {error}");
         }
         match (&self.shares, self.sizing, self.watching) {
-            (None, None, _) => {
-                "Enter samples 20 values per prefix and 10 s of writes".into()
-            }
+            (None, None, _) => "Enter samples 20 values per prefix and 10 s of writes".into(),
             (None, ..) => "sampling".into(),
             (Some(shares), _, watching) => {
                 let n: u64 = shares.iter().map(|share| share.n_sampled).sum();

@@ -1,63 +1,55 @@
-//! The tree of keys as far as it was read. What was not read is a gap with a count; the gaps in sight are read next, and what
-//! lies far from them becomes a gap again, so that memory stays level however far one scrolls.
+//! The partially loaded key tree. Unread ranges are gaps with a key count. Visible gaps are loaded next, and distant
+//! rows turn back into gaps, so memory stays bounded however far the operator scrolls.
 
 use std::ops::Range;
 
 use quorate_client::prefix_end;
 
-use crate::query::{Entry, KeyRow, Question};
+use crate::query::{Entry, KeyRow, Query};
 
-/// One place of the tree.
 #[derive(Debug)]
 pub enum Node {
-    /// Keys with a common beginning.
+    /// Keys with a common prefix.
     Folder(Folder),
-    /// A key.
     Key(KeyRow),
-    /// Keys that were not read.
+    /// A range that has not been read.
     Gap(Gap),
 }
 
-/// Keys that were not read.
+/// A range of keys that has not been read.
 #[derive(Debug)]
 pub struct Gap {
     from: Vec<u8>,
     to: Vec<u8>,
-    /// How many; not known before the first answer.
+    /// Unknown until the first reply.
     pub n_keys: Option<u64>,
-    /// The question under way.
+    /// The query in flight.
     ticket: Option<u64>,
-    /// Whether it asks for the last keys.
+    /// Whether that query reads from the end of the gap.
     is_from_end: bool,
     /// Why it could not be read.
     pub error: Option<String>,
 }
 
-/// A folder.
 #[derive(Debug)]
 pub struct Folder {
-    /// All its keys begin with it.
     pub prefix: Vec<u8>,
-    /// How many there are.
     pub n_keys: u64,
-    /// Whether its content is shown.
     pub is_open: bool,
     nodes: Vec<Node>,
 }
 
-/// A node in sight with its depth.
+/// A visible node and its depth.
 #[derive(Debug, Clone, Copy)]
 pub struct Line<'a> {
-    /// How deep it lies.
     pub depth: usize,
-    /// The prefix of the folder around it.
+    /// The parent's prefix.
     pub parent: &'a [u8],
-    /// The node.
     pub node: &'a Node,
 }
 
 impl Line<'_> {
-    /// What the line is about, for the selection.
+    /// A stable ID for the selection.
     pub fn id(&self) -> String {
         match self.node {
             Node::Folder(folder) => format!("folder {}", folder.prefix.escape_ascii()),
@@ -68,14 +60,14 @@ impl Line<'_> {
 }
 
 impl Folder {
-    /// A folder of which nothing was read.
+    /// A folder with nothing loaded yet.
     pub fn new(prefix: Vec<u8>, n_keys: Option<u64>) -> Self {
         let gap = Gap::new(prefix.clone(), prefix_end(&prefix).to_vec(), n_keys);
         let nodes = vec![Node::Gap(gap)];
         Self { prefix, n_keys: n_keys.unwrap_or(0), is_open: false, nodes }
     }
 
-    /// The keys below it, as far as they were counted.
+    /// The number of keys, or `None` if some gap has not been counted.
     pub fn count(&self) -> Option<u64> {
         let counts = self.nodes.iter().map(|node| match node {
             Node::Folder(folder) => Some(folder.n_keys),
@@ -85,12 +77,12 @@ impl Folder {
         counts.sum()
     }
 
-    /// Whether it was read and holds nothing.
+    /// Whether it has been read and has no keys.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
 
-    /// All lines that are unfolded.
+    /// The rows of the expanded tree.
     pub fn lines(&self) -> Vec<Line<'_>> {
         let mut lines = Vec::new();
         self.unfold(0, &mut lines);
@@ -108,7 +100,7 @@ impl Folder {
         }
     }
 
-    /// The folder with this prefix, which lies in this one.
+    /// Finds the descendant folder with this prefix.
     pub fn find(&mut self, prefix: &[u8]) -> Option<&mut Folder> {
         let around = self.nodes.iter_mut().find_map(|node| match node {
             Node::Folder(folder) if prefix.starts_with(&folder.prefix) => Some(folder),
@@ -117,7 +109,7 @@ impl Folder {
         if around.prefix == prefix { Some(around) } else { around.find(prefix) }
     }
 
-    /// The first gap that is meant, with the prefix it belongs to.
+    /// The first gap that matches, and its parent's prefix.
     fn gap(&mut self, is_it: &dyn Fn(&Gap) -> bool) -> Option<(&[u8], &mut Gap)> {
         let at = self.nodes.iter().position(|node| match node {
             Node::Gap(gap) => is_it(gap),
@@ -139,22 +131,22 @@ impl Folder {
         })
     }
 
-    /// The question for a gap, unless it is being read; the ticket is noted.
-    pub fn question(&mut self, from: &[u8], ticket: u64, is_from_end: bool) -> Option<Question> {
+    /// Assigns the ticket to a gap and returns its query, unless the gap is already being read.
+    pub fn question(&mut self, from: &[u8], ticket: u64, is_from_end: bool) -> Option<Query> {
         let is_it = |gap: &Gap| gap.from == from && gap.ticket.is_none() && gap.error.is_none();
         let (prefix, gap) = self.gap(&is_it)?;
         (gap.ticket, gap.is_from_end) = (Some(ticket), is_from_end);
         let (from, to) = (gap.from.clone(), gap.to.clone());
-        Some(Question::Folder { prefix: prefix.to_vec(), from, to, is_from_end })
+        Some(Query::Folder { prefix: prefix.to_vec(), from, to, is_from_end })
     }
 
-    /// The line of the gap whose last keys the question with this ticket asks for.
+    /// The row ID of the gap that this ticket reads from the end.
     pub fn read_from_end(&mut self, ticket: u64) -> Option<String> {
         let (_, gap) = self.gap(&|gap| gap.ticket == Some(ticket) && gap.is_from_end)?;
         Some(gap.id())
     }
 
-    /// How much is kept in memory, in sight or not.
+    /// The number of nodes in memory, visible or not.
     pub fn n_nodes(&self) -> usize {
         let inside = |node: &Node| match node {
             Node::Folder(folder) => folder.n_nodes(),
@@ -163,7 +155,7 @@ impl Folder {
         self.nodes.len() + self.nodes.iter().map(inside).sum::<usize>()
     }
 
-    /// Makes gaps of all that was read outside of these lines, and of what closed folders hold.
+    /// Turns everything outside these rows, and the contents of collapsed folders, back into gaps.
     pub fn forget_outside(&mut self, kept: &Range<usize>) {
         self.forget(&mut 0, kept);
     }
@@ -193,7 +185,7 @@ impl Folder {
         self.nodes = nodes;
     }
 
-    /// Puts an answer into its gap; `false` if no gap waits for it.
+    /// Replaces a gap with its reply. Returns `false` if no gap has this ticket.
     pub fn fill(&mut self, ticket: u64, answer: Result<Vec<Entry>, String>) -> bool {
         let is_it = |node: &Node| matches!(node, Node::Gap(gap) if gap.ticket == Some(ticket));
         if let Some(at) = self.nodes.iter().position(is_it) {
@@ -223,7 +215,6 @@ impl Folder {
 }
 
 impl Node {
-    /// Its prefix or key.
     pub fn key(&self) -> Option<&[u8]> {
         match self {
             Self::Folder(folder) => Some(&folder.prefix),
@@ -232,7 +223,7 @@ impl Node {
         }
     }
 
-    /// The gap that takes the node's place; `None` for what is being read, or open.
+    /// The gap that would replace this node. `None` if the node is expanded or being read.
     fn as_gap(&self) -> Option<Gap> {
         match self {
             Self::Key(row) => {
@@ -260,12 +251,11 @@ impl Gap {
         format!("gap {}", self.from.escape_ascii())
     }
 
-    /// Whether nobody reads it, and nobody has tried in vain.
+    /// Whether it has neither a query in flight nor an error.
     fn is_quiet(&self) -> bool {
         self.ticket.is_none() && self.error.is_none()
     }
 
-    /// Where it begins.
     pub fn from(&self) -> &[u8] {
         &self.from
     }
@@ -287,7 +277,7 @@ mod tests {
         Entry::Key(KeyRow { key: name.into(), version: 1, mod_revision: 1, lease: 0 })
     }
 
-    /// An answer takes the place of its gap, also deep in the tree; the counts stay exact.
+    /// A reply replaces its gap, at any depth, and the counts stay exact.
     #[test]
     fn gaps_are_filled() {
         let mut root = Folder::new(Vec::new(), None);
@@ -303,12 +293,12 @@ mod tests {
         assert!(root.fill(3, Ok(vec![key("/a/1"), key("/a/2"), key("/a/3")])));
         assert_eq!(root.lines().len(), 6);
         assert_eq!(root.count(), Some(9));
-        assert!(!root.fill(3, Ok(vec![])), "nobody waits for it any more");
+        assert!(!root.fill(3, Ok(vec![])), "the ticket is no longer pending");
     }
 
-    /// What lies far away becomes gaps that cover the same keys; what is open, in sight or being read stays.
+    /// Distant nodes become gaps that cover the same keys. Expanded, visible and loading nodes stay.
     #[test]
-    fn what_is_far_is_forgotten() {
+    fn distant_rows_are_evicted() {
         let mut root = Folder::new(Vec::new(), None);
         root.question(b"", 1, false);
         let folder = |name: &str, n_keys| Entry::Folder { prefix: name.into(), n_keys };
@@ -324,7 +314,7 @@ mod tests {
         assert_eq!(root.count(), Some(19));
         assert_eq!(
             root.question(b"/c", 3, true),
-            Some(Question::Folder {
+            Some(Query::Folder {
                 prefix: vec![],
                 from: b"/c".into(),
                 to: vec![0],

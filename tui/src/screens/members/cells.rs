@@ -9,7 +9,7 @@ use quorate_cluster::model::{MemberSnapshot, MemberState, Role, Value};
 use super::columns::{Column, STATE_WIDTH};
 use crate::style::{Look, ago, bytes, count, milliseconds, percent};
 
-/// The word for a member's state: its role while it is well, else what is the matter and since when.
+/// The STATE cell: the role of a healthy member, otherwise the problem and its duration.
 pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
     let state = &member.state;
     let word = match state {
@@ -19,13 +19,13 @@ pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
         state => state.word(),
     };
     match state.silence().map(|since| format!("{word} {}", ago(since))) {
-        // Where it is narrow the age goes before the word.
+        // In a narrow column, drop the duration.
         Some(text) if text.len() <= width => text,
         _ => word.to_owned(),
     }
 }
 
-/// The sign before a member's name.
+/// The symbol before a member's name.
 pub fn mark(member: &MemberSnapshot, look: &Look) -> (&'static str, Style) {
     let (symbols, theme) = (&look.symbols, &look.theme);
     match &member.state {
@@ -37,13 +37,13 @@ pub fn mark(member: &MemberSnapshot, look: &Look) -> (&'static str, Style) {
             (symbols.critical, theme.critical)
         }
         MemberState::Unreachable { .. } => (symbols.unsure, theme.info),
-        // It keeps its role until somebody else was asked.
+        // Undecided until a peer has been polled.
         MemberState::Silent { .. } => (symbols.stale, theme.quiet),
         MemberState::NeverStarted | MemberState::NotAsked => (symbols.waiting, theme.quiet),
     }
 }
 
-/// The text of a cell that is not the bar.
+/// The text of any cell except the database bar.
 pub fn text(column: Column, member: &MemberSnapshot, look: &Look) -> (String, Style) {
     let theme = &look.theme;
     let is_down = !member.state.is_reached();
@@ -73,13 +73,13 @@ pub fn text(column: Column, member: &MemberSnapshot, look: &Look) -> (String, St
     }
 }
 
-/// The share of the quota that the database file takes.
+/// The database size as a fraction of the quota.
 fn share(member: &MemberSnapshot) -> Option<f64> {
     let (size, quota) = (*member.db_size.last()?, *member.db_quota.last()?);
     (quota > 0).then(|| size as f64 / quota as f64)
 }
 
-/// What a column of figures is ordered by.
+/// The sort key of a numeric column.
 pub fn number(column: Column, member: &MemberSnapshot) -> Option<f64> {
     let size = |value: &Value<u64>| value.last().map(|number| *number as f64);
     let time = |value: &Value<Duration>| value.known().map(Duration::as_secs_f64);
@@ -103,7 +103,7 @@ pub fn number(column: Column, member: &MemberSnapshot) -> Option<f64> {
     }
 }
 
-/// A figure of now, of before (marked), or the sign for "not known".
+/// Formats a value as fresh, stale (marked) or unknown.
 pub fn figure<T>(value: &Value<T>, look: &Look, text: impl Fn(&T) -> String) -> String {
     match value {
         Value::Known(known) => text(known),
@@ -129,7 +129,7 @@ fn lag(lag: &Value<u64>, look: &Look) -> (String, Style) {
     }
 }
 
-/// A latency of now; what a member took before it went down helps nobody.
+/// Shows only fresh latencies. A latency from before a member went down is of no use.
 fn latency(value: &Value<Duration>, limit: Duration, look: &Look) -> (String, Style) {
     match value.known() {
         Some(took) if *took > limit => (milliseconds(*took), look.theme.warning),
@@ -153,7 +153,7 @@ mod tests {
     use crate::style::{Colours, ThemeName};
     use quorate_cluster::model::AlarmKind;
 
-    /// A silent member's alarm is marked as old, like every figure, and keeps its colour.
+    /// An unresponsive member's alarm is marked as stale like any other value, and keeps its colour.
     #[test]
     fn an_old_alarm_is_marked() {
         let look = Look::new(ThemeName::Dark, Colours::Many, true);

@@ -1,5 +1,5 @@
-//! Which columns of the member table fit, and how wide each is. Depends on names and the terminal's width only,
-//! never on figures that change every second, so that the table stands still.
+//! The column layout of the member table. It depends only on names and the terminal width, not on rapidly changing
+//! values, so the table does not jitter.
 
 use quorate_cluster::model::MemberSnapshot;
 use unicode_width::UnicodeWidthStr;
@@ -9,21 +9,16 @@ use crate::style::{Align, count};
 /// A column of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum Column {
-    /// Name, or id of a member that has none.
+    /// The name, or the ID if the member has none.
     Name,
-    /// Role while it answers, else what is wrong.
+    /// The role, or the member's problem.
     State,
-    /// Member id.
     Id,
-    /// Server version.
     Version,
-    /// Raft term.
     Term,
-    /// Applied index.
     Index,
-    /// Entries behind the leader.
     Lag,
-    /// In use, allocated and quota as a bar, and the share as a number.
+    /// A bar of used, allocated and remaining space, and the percentage of the quota.
     Database,
     /// Bytes in use.
     InUse,
@@ -31,30 +26,24 @@ pub enum Column {
     Size,
     /// Bytes allowed.
     Quota,
-    /// Alarms.
     Alarms,
     /// Fsync p99.
     Fsync,
-    /// Duration of Status.
     RoundTrip,
     /// Duration of a linearizable read.
     Read,
-    /// The URL asked.
     Endpoint,
 }
 
-/// A column in its place.
+/// A column with its position.
 #[derive(Debug, Clone, Copy)]
 pub struct Placed {
-    /// Which.
     pub column: Column,
-    /// Its first cell.
     pub x: usize,
-    /// Its width in cells.
     pub width: usize,
 }
 
-/// Columns in the order in which they give way, the last first.
+/// Columns by importance. On narrow terminals the last are dropped first.
 const BY_IMPORTANCE: [Column; 16] = [
     Column::Name,
     Column::State,
@@ -74,7 +63,7 @@ const BY_IMPORTANCE: [Column; 16] = [
     Column::Read,
 ];
 
-/// The first cell of the first column: a margin, the selection mark, the health mark.
+/// Where the first column starts, after the margin, the selection marker and the health symbol.
 pub const LEFT: usize = 5;
 /// Room for `unreachable` and `never started`.
 pub const STATE_WIDTH: usize = 13;
@@ -82,7 +71,7 @@ const GAP: usize = 2;
 const BAR_MAX: usize = 24;
 
 impl Column {
-    /// Columns in the order in which they are shown.
+    /// Columns in display order.
     pub const BY_PLACE: [Self; 16] = [
         Column::Name,
         Column::State,
@@ -102,7 +91,7 @@ impl Column {
         Column::Endpoint,
     ];
 
-    /// The heading.
+    /// The CSV header. [`crate::style::heading`] maps it to the on-screen heading.
     pub fn heading(self) -> &'static str {
         match self {
             Self::Name => "MEMBER",
@@ -124,7 +113,7 @@ impl Column {
         }
     }
 
-    /// Words to the left, figures to the right.
+    /// Text is left-aligned and numbers are right-aligned.
     pub fn align(self) -> Align {
         match self {
             Self::Term
@@ -152,7 +141,7 @@ impl Column {
             longest.clamp(at_least, at_most)
         };
         match self {
-            // A quarter of the screen; longer names are cut so that they stay apart.
+            // At most a quarter of the screen. Longer names are shortened so that they stay distinct.
             Self::Name => longest(MemberSnapshot::label, 6, (screen / 4).max(12)),
             Self::State if screen < 100 => STATE_WIDTH - 2,
             Self::State => STATE_WIDTH,
@@ -170,12 +159,12 @@ impl Column {
     }
 }
 
-/// The index at its longest, the mark for a stale one included; it gains a digit so rarely that the table may move for it.
+/// The index at its widest, with the stale marker. It gains a digit so rarely that the table may shift when it does.
 fn index(member: &MemberSnapshot) -> String {
     member.applied_index.last().map(|index| format!("~{}", count(*index))).unwrap_or_default()
 }
 
-/// The columns that fit into `width`, placed.
+/// Lays out the columns that fit in `width`.
 pub fn place(members: &[MemberSnapshot], width: usize) -> Vec<Placed> {
     let room = width.saturating_sub(LEFT + 1);
     let mut used = 0;
@@ -209,7 +198,7 @@ mod tests {
     use super::*;
     use quorate_cluster::model::samples;
 
-    /// What an operator needs first is there at 80 columns, everything at 200, and nothing passes the edge.
+    /// The essential columns fit in 80 characters and all fit in 200, and none overflows.
     #[test]
     fn columns_fit() {
         let members = samples::healthy().members;

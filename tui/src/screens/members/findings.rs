@@ -1,4 +1,4 @@
-//! The findings panel: what is wrong, how it is known, what to do. Short forms when there is little room.
+//! The findings panel of the overview. It collapses findings to one line when space is short.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -13,14 +13,14 @@ use crate::style::{Align, Area, Look, wrap};
 
 const INDENT: usize = 5;
 
-/// Lines the panel would take with everything spelled out.
+/// The rows needed with every finding expanded.
 pub fn lines_wanted(world: &World, width: usize) -> usize {
     let width = width.saturating_sub(INDENT + 1).max(1);
     let findings = world.report.findings.iter();
     1 + findings.map(|finding| 1 + body(finding, width, &world.look).len()).sum::<usize>().max(1)
 }
 
-/// Draws the panel into all of `rect`; `selected` is the finding that the arrows are at.
+/// Draws the panel into all of `rect`. `selected` is the highlighted finding.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usize>) {
     let look = &world.look;
     let mut area = Area::new(buffer, rect, &look.symbols);
@@ -61,15 +61,14 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usi
     }
 }
 
-/// Which findings get their evidence and advice spelled out: the most urgent ones, as long as every title keeps its
-/// line.
+/// Which findings to expand: the most severe ones, as long as every title still gets a row.
 fn expanded(bodies: &[Vec<(String, Style)>], room: usize) -> Vec<bool> {
     let mut spare = room.saturating_sub(bodies.len());
     let mut is_tight = false;
     bodies
         .iter()
         .map(|body| {
-            // After the first that does not fit none is spelled out, so that the list reads from long to short.
+            // Once one does not fit, collapse all later ones, so the expanded findings stay at the top.
             is_tight |= body.len() > spare;
             spare -= if is_tight { 0 } else { body.len() };
             !is_tight

@@ -1,5 +1,4 @@
-//! The figures of the cluster that one looks for first, in places that never move. How many members are left is in the
-//! first line of every screen.
+//! The key cluster metrics at the top of the overview, in fixed positions. The header also shows the voter count.
 
 use std::time::Duration;
 
@@ -14,25 +13,25 @@ use super::cells::figure;
 use crate::app::World;
 use crate::style::{Align, Area, Look, ago, count, rate};
 
-/// On lower terminals labels and figures share one line.
+/// On shorter terminals, labels and values share one row.
 const HEIGHT_FOR_TWO_LINES: u16 = 26;
 
-/// The limit of the agent's own `check`.
+/// The default maximum age of the backup agent's `check` command.
 const BACKUP_AGE_MAX: Duration = Duration::from_hours(26);
 
-/// Draws the figures and gives what is below them.
+/// Draws the metrics and returns the area below them.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
     let look = &world.look;
     let mut area = Area::new(buffer, rect, &look.symbols);
     let mut tiles = tiles(world);
     if rect.height < HEIGHT_FOR_TWO_LINES {
         let mut x = 1;
-        // The revision is the first to give way, and how many are alive is in the first line.
+        // The revision is dropped first. The quorum is omitted, because the header shows it.
         let by_weight = ["LEADER", "WRITES", "ALARMS", "BACKUP", "TERM", "REVISION"];
         let tiles = by_weight.iter().filter_map(|label| tiles.iter().find(|t| t.label == *label));
         for tile in tiles {
             let label = tile.label.width() + 1;
-            // Label and figure go together or not at all.
+            // Show a label and its value together or not at all.
             if x + label + tile.width > area.width() {
                 break;
             }
@@ -43,13 +42,13 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
         return super::page::below(rect, 2);
     }
     let width_of = |tiles: &[Tile]| tiles.iter().map(|tile| tile.width).sum::<usize>();
-    // Where it is narrow whole tiles give way; their figures are in the table or its details as well.
+    // On narrow terminals, drop whole tiles whose values are also in the table or the details.
     for label in ["TERM", "REVISION"] {
         if width_of(&tiles) >= area.width() {
             tiles.retain(|tile| tile.label != label);
         }
     }
-    // Free columns widen the gaps; they depend on the terminal alone, so nothing moves when figures change.
+    // Spare width goes into the gaps. It depends only on the terminal, so nothing moves when values change.
     let spare = area.width().saturating_sub(width_of(&tiles) + 1) / tiles.len();
     let gap = spare.min(6);
     for is_value in [false, true] {
@@ -99,7 +98,7 @@ fn tiles(world: &World) -> Vec<Tile> {
     tiles
 }
 
-/// How old the last backup is. A day without one is too long for anybody.
+/// The age of the last backup, highlighted after about a day.
 fn backup(world: &World) -> (String, Style) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     match &world.last_backup {
@@ -143,7 +142,7 @@ fn name(cluster: &ClusterSnapshot, id: MemberId) -> String {
     cluster.member(id).map_or_else(|| id.to_string(), |member| member.label())
 }
 
-/// Puts, or revisions where no metrics tell the puts; the unit says which.
+/// Puts per second, or revisions per second if metrics are unavailable. The unit says which.
 fn writes(cluster: &ClusterSnapshot, look: &Look) -> String {
     match (cluster.puts_per_second.known(), cluster.revisions_per_second.known()) {
         (Some(puts), _) => format!("{} puts/s", rate(*puts)),

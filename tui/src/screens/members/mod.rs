@@ -1,4 +1,4 @@
-//! The opening screen: a few figures of the cluster, a row per member, the selected member's rest, findings, trend.
+//! The overview screen: cluster metrics, the member table, the selected member's details, findings and trends.
 
 mod cells;
 mod columns;

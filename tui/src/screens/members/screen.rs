@@ -1,4 +1,4 @@
-//! State and keys of the opening screen.
+//! State and key handling of the overview screen.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,19 +9,16 @@ use super::cells::{self, state_word};
 use super::columns::Column;
 use super::page;
 use crate::app::{Hint, Place, Request, Screen, World};
+use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::widgets::{Cell, List, Listing, Row, Scroll};
-use crate::commands::quoted;
 
-/// The screen.
 #[derive(Debug, Default)]
 pub struct Members {
-    /// The table.
     pub(super) list: List,
-    /// The selected finding.
     pub(super) finding: Scroll,
-    /// Whether the arrows move in the findings.
+    /// Whether the findings panel has the focus.
     pub(super) is_in_findings: bool,
 }
 
@@ -55,7 +52,7 @@ impl Screen for Members {
         Place::Members
     }
 
-    fn crumb(&self, _world: &World) -> String {
+    fn breadcrumb(&self, _world: &World) -> String {
         "members".into()
     }
 
@@ -80,7 +77,7 @@ impl Screen for Members {
         hints.extend([Action::Up, Action::Down, Action::First, Action::Last].map(|a| (a, "")));
         if !self.is_in_findings {
             hints.extend(
-                [Action::Mark, Action::MarkAll, Action::Sort, Action::TurnSort].map(|a| (a, "")),
+                [Action::Mark, Action::MarkAll, Action::Sort, Action::ReverseSort].map(|a| (a, "")),
             );
             hints.extend([Action::Copy, Action::CopyRow].map(|a| (a, "")));
         }
@@ -118,11 +115,11 @@ impl Screen for Members {
         Vec::new()
     }
 
-    fn look(&mut self, world: &mut World) -> Vec<Request> {
+    fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let n_findings = world.report.findings.len();
         self.finding.at = self.finding.at.min(n_findings.saturating_sub(1));
         self.is_in_findings &= n_findings > 0;
-        // A click selects in the list; the selection is the same on all screens.
+        // A click changes the list's selection, which must be shared with the other screens.
         if let Some(id) =
             self.list.selected.as_ref().and_then(|id| u64::from_str_radix(id, 16).ok())
         {
@@ -131,7 +128,7 @@ impl Screen for Members {
         Vec::new()
     }
 
-    fn take_back(&mut self, _world: &mut World) -> bool {
+    fn go_back(&mut self, _world: &mut World) -> bool {
         std::mem::take(&mut self.is_in_findings)
     }
 
@@ -161,7 +158,7 @@ impl Screen for Members {
     }
 }
 
-/// What can be done with a member; what a plan would refuse says why.
+/// The action menu for a member. Entries that a plan would block are disabled, with the reason.
 pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let name = quoted(&member.label());
     let id = member.id;
@@ -169,8 +166,7 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let answers = member.state.is_reached();
     let silent = || (!answers).then(|| "not responding".to_owned());
     let voter = (!member.is_learner).then(|| "already a voter".to_owned());
-    let heard = (!member.state.may_be_given_up() && !answers)
-        .then(|| "not confirmed down".to_owned());
+    let heard = (!member.state.is_removable() && !answers).then(|| "not confirmed down".to_owned());
     let leads = || is_leader.then(|| "already the leader".to_owned());
     let learner = || member.is_learner.then(|| "a learner cannot lead".to_owned());
     let alarms = world.cluster.alarms.last().into_iter().flatten();
@@ -182,12 +178,8 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
         MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(silent()),
         MenuEntry::new("make leader", "y", format!("move-leader {name}"))
             .unless(leads().or_else(learner).or_else(silent)),
-        MenuEntry::new(
-            "save a snapshot",
-            "y",
-            format!("snapshot {}.db {name}", member.label()),
-        )
-        .unless(silent()),
+        MenuEntry::new("save a snapshot", "y", format!("snapshot {}.db {name}", member.label()))
+            .unless(silent()),
         MenuEntry::new("disarm alarm", "y", format!("disarm {name}")).unless(no_alarm),
         MenuEntry::new("promote to voter", "y", format!("member-promote {name}"))
             .unless(voter.or_else(silent)),

@@ -1,4 +1,4 @@
-//! Two lines with what the table had no room for, of the selected member. Wide terminals do not need it.
+//! Two rows with the selected member's values that do not fit in the table. Omitted on wide terminals.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -12,7 +12,7 @@ use super::columns::{Column, place};
 use crate::app::World;
 use crate::style::{Area, Look, bytes, milliseconds};
 
-/// Draws the strip, unless every column fits, and gives what is below it.
+/// Draws the strip unless every column fits, and returns the area below it.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
     let look = &world.look;
     let Some(member) = world.selected() else { return rect };
@@ -43,7 +43,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
     super::page::below(rect, 3)
 }
 
-/// Why a member is not well, as its addresses or the other members tell it.
+/// Why a member is unhealthy.
 pub fn reason(member: &MemberSnapshot) -> Option<String> {
     match &member.state {
         MemberState::Well | MemberState::NotAsked => None,
@@ -60,7 +60,7 @@ pub fn reason(member: &MemberSnapshot) -> Option<String> {
     }
 }
 
-/// Space and times; what does not fit is left out whole.
+/// Space usage and latencies. Items that do not fit are dropped whole.
 fn second(member: &MemberSnapshot, look: &Look, width: usize) -> Line<'static> {
     let theme = &look.theme;
     let space = format!(

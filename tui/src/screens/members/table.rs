@@ -1,4 +1,4 @@
-//! The member table: a row per member, then the endpoints that belong to none.
+//! The member table: one row per member, then the endpoints that match no member.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -12,10 +12,10 @@ use crate::app::World;
 use crate::style::{Align, Area, Look, bytes, distinct, percent};
 use crate::widgets::Drawn;
 
-/// Lines kept below the table when there are many members: an empty one, and a finding under its heading.
+/// Rows reserved below a long table: a blank row, the findings heading and one finding.
 const LINES_BELOW: usize = 3;
 
-/// Draws the table and gives what is below it. `is_live` shows the selection.
+/// Draws the table and returns the area below it. The selection is shown only if `is_live`.
 pub fn draw(
     screen: &Members,
     world: &World,
@@ -32,7 +32,7 @@ pub fn draw(
         for placed in &columns {
             let align = placed.column.align();
             let heading = crate::style::heading(placed.column.heading());
-area.cell(placed.x, placed.width, align, heading, look.theme.quiet);
+            area.cell(placed.x, placed.width, align, heading, look.theme.quiet);
         }
         area.skip();
     }
@@ -44,7 +44,7 @@ area.cell(placed.x, placed.width, align, heading, look.theme.quiet);
     let rows = rows(world);
     let shown = screen.list.shown(&rows);
     let room = area.lines_left().saturating_sub(LINES_BELOW).max(1);
-    // With more members than lines the selected one stays in sight.
+    // If the members do not all fit, keep the selected one visible.
     let selected = screen.list.at(&shown);
     let window = screen.list.scroll.window_at(selected, shown.len(), room);
     let mut n_lines = usize::from(!members.is_empty());
@@ -80,7 +80,7 @@ area.cell(placed.x, placed.width, align, heading, look.theme.quiet);
     super::page::below(rect, n_lines + 1)
 }
 
-/// Where the headings and their columns are, for the mouse.
+/// The positions of the headings, for mouse clicks.
 fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
     let heading = |placed: &Placed| {
         let x = left + placed.x as u16;
@@ -94,7 +94,7 @@ fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
     }
 }
 
-/// An endpoint that answers for no member of the cluster.
+/// Draws an endpoint that matches no member.
 fn stranger(stranger: &StrangerEndpoint, look: &Look, area: &mut Area<'_>) {
     let state = match &stranger.state {
         StrangerState::Silent { reason } => reason.clone(),
@@ -102,7 +102,9 @@ fn stranger(stranger: &StrangerEndpoint, look: &Look, area: &mut Area<'_>) {
             format!("no access: {}: {reason}", refusal.word())
         }
         StrangerState::OtherCluster { cluster_id } => format!("belongs to cluster {cluster_id}"),
-        StrangerState::NotListed { member_id } => format!("member {member_id} is not in the member list"),
+        StrangerState::NotListed { member_id } => {
+            format!("member {member_id} is not in the member list")
+        }
     };
     let width = area.width().saturating_sub(LEFT);
     area.cell(3, 1, Align::Left, look.symbols.critical, look.theme.critical);
@@ -151,7 +153,7 @@ fn bar(member: &MemberSnapshot, placed: &Placed, look: &Look, area: &mut Area<'_
     };
     let stale = if is_fresh { "" } else { look.symbols.stale };
     let Some(&quota) = member.db_quota.last() else {
-        // Without a quota there is nothing to be a share of.
+        // Without a quota there is no percentage, so show the size.
         let text = format!("{stale}{}", bytes(size));
         return area.cell(placed.x, placed.width, Align::Left, &text, base);
     };

@@ -1,4 +1,4 @@
-//! The last minutes as small charts, for terminals tall enough: load, and what makes it slow.
+//! Sparklines of recent load and latency, shown on tall terminals.
 
 use std::time::Duration;
 
@@ -11,15 +11,13 @@ use quorate_cluster::model::Measure;
 use crate::app::World;
 use crate::style::{Align, Area, Look, measure_text};
 
-/// Lines the panel takes.
 pub const LINES: u16 = 5;
-/// Terminals lower than this keep their lines for the findings.
+/// Shorter terminals keep their rows for the findings.
 pub const SCREEN_HEIGHT_MIN: u16 = 30;
 
 const CHART_LEFT: usize = 12;
 const FIGURES_WIDTH: usize = 28;
 
-/// Draws the panel.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     let look = &world.look;
     let mut area = Area::new(buffer, rect, &look.symbols);
@@ -52,17 +50,17 @@ fn row(label: &str, measure: Measure, world: &World, area: &mut Area<'_>) {
     area.skip();
 }
 
-/// The last rounds, a column each: the highest figure of all members.
+/// One column per recent round, with the maximum over all members.
 fn highest_of_all(world: &World, measure: Measure, width: usize) -> Vec<Option<f64>> {
     let interval = world.interval.max(Duration::from_millis(250));
     let width_ms = interval.as_millis() as i64;
-    // Whole rounds: the past does not move while the newest is asked.
+    // Align to whole rounds, so that older columns do not shift while the newest is polled.
     let end = (world.cluster.at.as_millisecond() / width_ms + 1) * width_ms;
     let time = |ms| Timestamp::from_millisecond(ms).unwrap_or(world.cluster.at);
     let span = (time(end - width_ms * width as i64), time(end));
     let mut all = vec![None; width];
     for member in &world.cluster.members {
-        let columns = world.chronicle.series().columns(measure, member.id, span, width);
+        let columns = world.timeline.series().columns(measure, member.id, span, width);
         for (highest, figure) in all.iter_mut().zip(columns) {
             *highest = match (*highest, figure) {
                 (Some(a), Some(b)) => Some(f64::max(a, b)),
@@ -73,7 +71,7 @@ fn highest_of_all(world: &World, measure: Measure, width: usize) -> Vec<Option<f
     all
 }
 
-/// The symbol for one sample; a gap where nothing was known, the lowest level for zero.
+/// The symbol for one sample: blank if it is unknown, and the lowest level for zero.
 fn level(sample: Option<f64>, highest: f64, look: &Look) -> &'static str {
     let levels = &look.symbols.levels;
     let Some(value) = sample else { return " " };
