@@ -1,5 +1,5 @@
-//! Measures the state engines through the backend, as the server uses them; prints the table of
-//! `docs/adr/0002-state-engine.md`. A tool for that page, not a benchmark suite.
+//! Measures the storage engines through the backend, as the server uses them, and prints the table in
+//! `docs/adr/0002-state-engine.md`. It is not a general benchmark suite.
 //!
 //! `cargo run --release -p quorate-server --example engine_figures [ROWS]`
 
@@ -33,18 +33,18 @@ fn key(main: u64) -> Bytes {
     Bytes::from([&main.to_be_bytes()[..], b"_", &[0; 8]].concat())
 }
 
-/// Spreads numbers over `0..limit` without a pattern that a cache could like.
+/// Scatters numbers over `0..limit` in a cache-unfriendly order.
 fn spread(number: u64, limit: u64) -> u64 {
     number.wrapping_mul(0x9E37_79B9_7F4A_7C15).rotate_left(17) % limit
 }
 
-fn tell(what: &str, figure: String) {
+fn print_row(what: &str, figure: String) {
     println!("  {what:<44} {figure}");
 }
 
 fn per_item(what: &str, items: u64, elapsed: Duration) {
     let micros = elapsed.as_secs_f64() * 1e6 / items as f64;
-    tell(what, format!("{micros:.2} us each"));
+    print_row(what, format!("{micros:.2} us each"));
 }
 
 fn mib(bytes: u64) -> String {
@@ -54,7 +54,7 @@ fn mib(bytes: u64) -> String {
 fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
     let backend = open(engine, path)?;
     let (elapsed, longest) = load(&backend, 0, n_rows)?;
-    tell(
+    print_row(
         "load, flushed",
         format!(
             "{:.2} s, {:.0} rows/s",
@@ -62,8 +62,8 @@ fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
             n_rows as f64 / elapsed.as_secs_f64()
         ),
     );
-    tell("longest write of a batch", format!("{:.1} ms", longest.as_secs_f64() * 1e3));
-    tell_disk("disk after load", &backend, path)?;
+    print_row("longest write of a batch", format!("{:.1} ms", longest.as_secs_f64() * 1e3));
+    print_disk_row("disk after load", &backend, path)?;
     open_after_crash(engine, path)?;
     reads(&backend, n_rows)?;
 
@@ -86,10 +86,13 @@ fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
         backend.write(batch)?;
     }
     backend.flush()?;
-    tell("remove every second row, flushed", format!("{:.2} s", start.elapsed().as_secs_f64()));
-    tell_disk("disk after it", &backend, path)?;
+    print_row(
+        "remove every second row, flushed",
+        format!("{:.2} s", start.elapsed().as_secs_f64()),
+    );
+    print_disk_row("disk after it", &backend, path)?;
     let report = backend.defragment()?;
-    tell(
+    print_row(
         "defragment",
         format!(
             "{:.2} s, pause {:.1} ms",
@@ -97,19 +100,19 @@ fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
             report.pause.as_secs_f64() * 1e3
         ),
     );
-    tell_disk("disk after it", &backend, path)?;
+    print_disk_row("disk after it", &backend, path)?;
 
     backend.close()?;
     drop(backend);
     let start = Instant::now();
     let backend = open(engine, path)?;
-    tell("open after a clean close", format!("{:.0} ms", start.elapsed().as_secs_f64() * 1e3));
+    print_row("open after a clean close", format!("{:.0} ms", start.elapsed().as_secs_f64() * 1e3));
     drop(backend);
-    tell("resident memory at the end", mib(resident_bytes()?));
+    print_row("resident memory at the end", mib(resident_bytes()?));
     Ok(())
 }
 
-/// Opens a copy of the files as they lie while the backend is open: what a kill would leave.
+/// Opens a copy of the files taken while the backend is open, which is what a crash would leave.
 fn open_after_crash(engine: EngineKind, path: &Path) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let copy = directory.path().join("state");
@@ -117,7 +120,7 @@ fn open_after_crash(engine: EngineKind, path: &Path) -> anyhow::Result<()> {
     anyhow::ensure!(status.success(), "cp failed");
     let start = Instant::now();
     drop(open(engine, &copy)?);
-    tell("open after a kill", format!("{:.0} ms", start.elapsed().as_secs_f64() * 1e3));
+    print_row("open after a kill", format!("{:.0} ms", start.elapsed().as_secs_f64() * 1e3));
     Ok(())
 }
 
@@ -145,7 +148,7 @@ fn reads(backend: &Backend, n_rows: u64) -> anyhow::Result<()> {
     }
     per_item("get from the engine, random", GETS, start.elapsed());
 
-    // These stay in the buffer: they are read before the interval is over.
+    // These are read before the flush interval ends, so they come from the write buffer.
     let start = Instant::now();
     load_without_flush(backend, n_rows)?;
     per_item("write to the buffer, 5,000 rows in batches", 5_000, start.elapsed());
@@ -170,7 +173,7 @@ fn reads(backend: &Backend, n_rows: u64) -> anyhow::Result<()> {
             let values = backend.get_many(Keyspace::Key, keys)?;
             anyhow::ensure!(values.iter().all(Option::is_some), "a row is missing");
         }
-        tell(what, format!("{:.0} us", start.elapsed().as_secs_f64() * 1e6 / rounds as f64));
+        print_row(what, format!("{:.0} us", start.elapsed().as_secs_f64() * 1e6 / rounds as f64));
         Ok(())
     };
     many("get_many of 1,000 neighbours", &|round, number| round * 1_000 + number)?;
@@ -190,11 +193,11 @@ fn load_without_flush(backend: &Backend, first: u64) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn tell_disk(what: &str, backend: &Backend, path: &Path) -> anyhow::Result<()> {
+fn print_disk_row(what: &str, backend: &Backend, path: &Path) -> anyhow::Result<()> {
     let sizes = backend.sizes();
     let (total, in_use) = (mib(sizes.total_bytes), mib(sizes.in_use_bytes));
     let blocks = mib(allocated_bytes(path)?);
-    tell(what, format!("{total} (in use {in_use}, blocks taken {blocks})"));
+    print_row(what, format!("{total} (in use {in_use}, blocks taken {blocks})"));
     Ok(())
 }
 

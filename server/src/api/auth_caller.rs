@@ -4,7 +4,7 @@
 
 use super::context::Context;
 use super::jwt::Jwt;
-use crate::apply::{Judge, Reply};
+use crate::apply::{Authorizer, Reply};
 use crate::auth::{Caller, token_index};
 use crate::raft::Draft;
 use futures::future::Either;
@@ -156,14 +156,14 @@ impl Context {
     pub async fn authorize(
         &self,
         credentials: &Credentials,
-        judge: impl FnOnce(&Judge<'_>) -> Result<(), EtcdError>,
+        judge: impl FnOnce(&Authorizer<'_>) -> Result<(), EtcdError>,
     ) -> Result<Caller, Status> {
         if !self.state.auth.is_enabled() {
             return Ok(Caller::default());
         }
         let caller = self.caller(credentials).await?;
         let view = self.state.auth.view();
-        judge(&Judge { view: &view, lessor: &self.state.lessor, caller: &caller })?;
+        judge(&Authorizer { view: &view, lessor: &self.state.lessor, caller: &caller })?;
         Ok(caller)
     }
 

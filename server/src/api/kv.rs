@@ -5,7 +5,7 @@ use super::context::SharedContext;
 use super::slow_log::{RequestStats, SlowApply};
 use super::status;
 use super::validation;
-use crate::apply::{Judge, Reply, read_only_txn};
+use crate::apply::{Authorizer, Reply, read_only_txn};
 use crate::auth::{Access, Caller};
 use crate::metrics::RequestKind;
 use crate::mvcc::{RangeResult, ReadView};
@@ -202,7 +202,7 @@ impl KvApi {
     ) -> Result<Caller, Status> {
         let (key, range_end) = (&request.key, &request.range_end);
         let judge =
-            |judge: &Judge<'_>| judge.view.check(judge.caller, Access::Read, key, range_end);
+            |judge: &Authorizer<'_>| judge.view.check(judge.caller, Access::Read, key, range_end);
         self.context.authorize(credentials, judge).await
     }
 

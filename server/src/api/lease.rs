@@ -4,7 +4,7 @@ use super::auth_caller::Credentials;
 use super::context::{Context, SharedContext};
 use super::forward::{self, ForwardKind};
 use super::status;
-use crate::apply::{Judge, Reply};
+use crate::apply::{Authorizer, Reply};
 use crate::auth::Access;
 use crate::lease::{Renewal, checkpoint_request};
 use prost::Message;
@@ -122,7 +122,7 @@ async fn authorize_renewal(
             return Err(EtcdError::TimeoutWaitAppliedIndex.into());
         }
     }
-    let judge = move |judge: &Judge<'_>| {
+    let judge = move |judge: &Authorizer<'_>| {
         judge.view.check_known(judge.caller)?;
         judge.lease(id)
     };
@@ -238,7 +238,7 @@ impl Lease for LeaseApi {
             // Check exactly the keys that will be returned.
             let keys = Arc::new(std::mem::take(&mut response.keys));
             let shown = keys.clone();
-            let judge = move |judge: &Judge<'_>| judge.keys(&shown, Access::Read);
+            let judge = move |judge: &Authorizer<'_>| judge.keys(&shown, Access::Read);
             let caller = self.context.authorize_keys(&credentials, Some(keys.len()), judge).await?;
             response.keys = Arc::unwrap_or_clone(keys);
             self.context.check_unchanged(&caller)?;
@@ -255,7 +255,7 @@ impl Lease for LeaseApi {
         let ids =
             Arc::new(self.context.visit(state.lessor.len(), move || state.lessor.ids()).await?);
         let shown = ids.clone();
-        let judge = move |judge: &Judge<'_>| {
+        let judge = move |judge: &Authorizer<'_>| {
             judge.view.check_known(judge.caller)?;
             shown.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
         };

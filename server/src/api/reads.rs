@@ -11,7 +11,7 @@
 use super::auth_caller::Credentials;
 use super::context::Context;
 use super::status;
-use crate::apply::Judge;
+use crate::apply::Authorizer;
 use crate::auth::Caller;
 use crate::mvcc::{BoundedRead, MvccError, ReadView};
 use prost::Message;
@@ -89,7 +89,7 @@ impl Context {
         &self,
         credentials: &Credentials,
         n_keys: Option<usize>,
-        judge: impl FnOnce(&Judge<'_>) -> Result<(), EtcdError> + Send + 'static,
+        judge: impl FnOnce(&Authorizer<'_>) -> Result<(), EtcdError> + Send + 'static,
     ) -> Result<Caller, Status> {
         if !self.state.auth.is_enabled() {
             return Ok(Caller::default());
@@ -97,7 +97,8 @@ impl Context {
         let (caller, state) = (self.caller(credentials).await?, self.state.clone());
         let check = move || {
             let view = state.auth.view();
-            judge(&Judge { view: &view, lessor: &state.lessor, caller: &caller }).map(|()| caller)
+            judge(&Authorizer { view: &view, lessor: &state.lessor, caller: &caller })
+                .map(|()| caller)
         };
         let checked = match n_keys {
             Some(n_keys) => self.visit(n_keys, check).await?,

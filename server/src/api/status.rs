@@ -61,7 +61,7 @@ pub fn from_mvcc(error: &MvccError) -> Status {
 /// The status of a failed storage operation.
 pub(super) fn from_storage(error: &StorageError) -> Status {
     match error {
-        StorageError::BrokenOff => Status::unavailable(error.to_string()),
+        StorageError::Cancelled => Status::unavailable(error.to_string()),
         _ => Status::unknown(error.to_string()),
     }
 }

@@ -143,7 +143,7 @@ impl Member {
     /// Ends the remaining requests, the background tasks and raft. The backend stays open.
     pub(super) async fn halt(&mut self) {
         self.stop.send_replace(true);
-        self.context.state.backend.break_rewrites_off();
+        self.context.state.backend.cancel_rewrites();
         self.tasks.shutdown().await;
         self.context.raft.shutdown().await;
     }

@@ -1,7 +1,7 @@
-//! etcd's six published vulnerabilities of 2026, each as an attack: refused here, and successful against etcd 3.5.1 where
-//! that has the hole.
+//! Regression tests for etcd's six published vulnerabilities of 2026. Each exploit fails against Quorate, and succeeds
+//! against etcd 3.5.1 if that release is affected.
 
-use super::stage::{PATIENCE, Stage, always, nested, old_etcd, ours, permission, put, range};
+use super::fixture::{Fixture, TIMEOUT, always, nested, old_etcd, ours, permission, put, range};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
@@ -14,11 +14,11 @@ use std::time::Duration;
 use testbed::{Leaf, Pair, Pki, Process, Version, free_ports, reference};
 use tokio_stream::StreamExt;
 
-/// Which of these calls are answered to somebody who brings no token.
-async fn answered_to_nobody(program: &Path) -> Vec<&'static str> {
-    let stage = Stage::start(program, 1, &[]);
-    stage.with_alice(&[]).await;
-    let nobody = stage.nobody();
+/// Returns the RPCs that succeed without a token.
+async fn allowed_without_a_token(program: &Path) -> Vec<&'static str> {
+    let fixture = Fixture::start(program, 1, &[]);
+    fixture.with_alice(&[]).await;
+    let nobody = fixture.nobody();
     let alarm = |action| pb::AlarmRequest { action, member_id: 1, alarm: 1 };
     let mut answered = Vec::new();
     let mut note = |name, is_answered| {
@@ -37,27 +37,27 @@ async fn answered_to_nobody(program: &Path) -> Vec<&'static str> {
     note("LeaseRevoke", nobody.lease().lease_revoke(revoke).await.is_ok());
     let compact = pb::CompactionRequest { revision: 1, physical: false };
     note("Compact", nobody.kv().compact(compact).await.is_ok());
-    // Last: an alarm that is on stops others.
+    // Last, because an active alarm blocks other requests.
     note("Alarm get", nobody.maintenance().alarm(alarm(0)).await.is_ok());
     note("Alarm off", nobody.maintenance().alarm(alarm(2)).await.is_ok());
     note("Alarm on", nobody.maintenance().alarm(alarm(1)).await.is_ok());
     answered
 }
 
-/// GHSA-q8m4-xhhv-38mg, CVE-2026-33413: calls that ask nobody who calls.
+/// GHSA-q8m4-xhhv-38mg, CVE-2026-33413: RPCs without an authorization check.
 #[tokio::test]
 async fn ghsa_q8m4_xhhv_38mg_calls_without_authorisation() {
-    assert_eq!(answered_to_nobody(&ours()).await, Vec::<&str>::new());
-    let old = answered_to_nobody(&old_etcd()).await;
+    assert_eq!(allowed_without_a_token(&ours()).await, Vec::<&str>::new());
+    let old = allowed_without_a_token(&old_etcd()).await;
     for name in ["MemberList", "Alarm on", "LeaseGrant", "Compact"] {
         assert!(old.contains(&name), "the attack does not work: {old:?}");
     }
 }
 
-/// What alice, who may do all with `a` and nothing else, reaches by transactions inside transactions.
+/// Returns what alice, who has access only to `a`, can reach through nested transactions.
 async fn reached_by_nesting(program: &Path) -> Vec<String> {
-    let stage = Stage::start(program, 1, &[]);
-    let (root, alice) = stage.with_alice(&[permission(Readwrite, "a", "")]).await;
+    let fixture = Fixture::start(program, 1, &[]);
+    let (root, alice) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     let mut reached = Vec::new();
     for levels in [1, 2, 5] {
         let read = nested(always(vec![Op::RequestRange(range("secret", ""))]), levels);
@@ -76,18 +76,18 @@ async fn reached_by_nesting(program: &Path) -> Vec<String> {
     reached
 }
 
-/// GHSA-rfx7-8w68-q57q, CVE-2026-33343: transactions inside transactions are not judged.
+/// GHSA-rfx7-8w68-q57q, CVE-2026-33343: nested transactions skip the permission check.
 #[tokio::test]
 async fn ghsa_rfx7_8w68_q57q_nested_transactions() {
     assert_eq!(reached_by_nesting(&ours()).await, Vec::<String>::new());
     assert_eq!(reached_by_nesting(&old_etcd()).await.len(), 6);
 }
 
-/// What alice, who may write `w` and not read it, gets out of a put in a transaction: the value before, and a key of her
-/// own on root's lease, with which root's key would go.
+/// Returns what alice, who can write but not read `w`, gains from a put in a transaction: the previous value, or her key
+/// attached to root's lease, whose revocation would also delete root's key.
 async fn gained_by_put(program: &Path) -> Vec<&'static str> {
-    let stage = Stage::start(program, 1, &[]);
-    let (root, alice) = stage.with_alice(&[permission(Write, "w", "")]).await;
+    let fixture = Fixture::start(program, 1, &[]);
+    let (root, alice) = fixture.with_alice(&[permission(Write, "w", "")]).await;
     root.put("w", "treasure").await.unwrap();
     let grant = pb::LeaseGrantRequest { ttl: 1000, id: 77 };
     root.lease().lease_grant(root.request(grant)).await.unwrap();
@@ -107,17 +107,17 @@ async fn gained_by_put(program: &Path) -> Vec<&'static str> {
     gained
 }
 
-/// CVE-2026-44283: a put inside a transaction is judged by less than a put alone.
+/// CVE-2026-44283: a put inside a transaction gets fewer permission checks than a plain put.
 #[tokio::test]
 async fn cve_2026_44283_put_inside_a_transaction() {
     assert_eq!(gained_by_put(&ours()).await, Vec::<&str>::new());
     assert_eq!(gained_by_put(&old_etcd()).await, ["previous value", "lease"]);
 }
 
-/// Whether alice, who may read `b` and nothing else, is shown what happens behind it.
-async fn sees_behind_her_key(program: &Path, range_end: &'static [u8]) -> bool {
-    let stage = Stage::start(program, 1, &[]);
-    let (root, alice) = stage.with_alice(&[permission(Read, "b", "")]).await;
+/// Whether alice, who can read only `b`, receives events for later keys.
+async fn sees_later_keys(program: &Path, range_end: &'static [u8]) -> bool {
+    let fixture = Fixture::start(program, 1, &[]);
+    let (root, alice) = fixture.with_alice(&[permission(Read, "b", "")]).await;
     let create = pb::WatchCreateRequest {
         key: "b".into(),
         range_end: range_end.into(),
@@ -126,14 +126,14 @@ async fn sees_behind_her_key(program: &Path, range_end: &'static [u8]) -> bool {
     let request = pb::WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
     let requests = tokio_stream::iter([request]).chain(tokio_stream::pending());
     let mut answers = alice.watch().watch(alice.request(requests)).await.unwrap().into_inner();
-    let first = tokio::time::timeout(PATIENCE, answers.message()).await.unwrap().unwrap().unwrap();
+    let first = tokio::time::timeout(TIMEOUT, answers.message()).await.unwrap().unwrap().unwrap();
     if first.canceled {
         return false;
     }
     root.put("secret", "new treasure").await.unwrap();
     root.put("b", "x").await.unwrap();
     loop {
-        let answer = tokio::time::timeout(PATIENCE, answers.message()).await.unwrap();
+        let answer = tokio::time::timeout(TIMEOUT, answers.message()).await.unwrap();
         let events = answer.unwrap().unwrap().events;
         let keys: Vec<_> = events.into_iter().map(|event| event.kv.unwrap().key).collect();
         if keys.iter().any(|key| key == "secret") {
@@ -145,16 +145,15 @@ async fn sees_behind_her_key(program: &Path, range_end: &'static [u8]) -> bool {
     }
 }
 
-/// GHSA-xg4h-6gfc-h4m8: the right to one key is taken for the right to everything behind it, when a watch asks for an
-/// open end.
+/// GHSA-xg4h-6gfc-h4m8: permission for one key allows an open-ended watch from that key.
 #[tokio::test]
 async fn ghsa_xg4h_6gfc_h4m8_watch_without_end() {
-    assert!(!sees_behind_her_key(&ours(), b"\0").await);
-    assert!(!sees_behind_her_key(&ours(), b"t").await);
-    assert!(sees_behind_her_key(&old_etcd(), b"\0").await, "the attack does not work");
+    assert!(!sees_later_keys(&ours(), b"\0").await);
+    assert!(!sees_later_keys(&ours(), b"t").await);
+    assert!(sees_later_keys(&old_etcd(), b"\0").await, "the attack does not work");
 }
 
-/// A single member with these flags, `{}` in them its client port and `{2}` another one.
+/// A single member. In `flags`, `{}` is replaced by its client port and `{2}` by a second port.
 fn lone(program: &Path, folder: &Path, name: &str, flags: &[String]) -> (Process, u16, u16) {
     let ports = free_ports(3).unwrap();
     let fill = |flag: &String| {
@@ -173,11 +172,11 @@ fn lone(program: &Path, folder: &Path, name: &str, flags: &[String]) -> (Process
     arguments.extend(flags.iter().map(fill));
     let mut process = Process::new(name, folder, program, &arguments);
     process.start().unwrap();
-    process.wait_ready(PATIENCE).unwrap();
+    process.wait_ready(TIMEOUT).unwrap();
     (process, ports[0], ports[1])
 }
 
-/// Whether a certificate gets an answer over gRPC, and over HTTP.
+/// Whether a certificate is accepted over gRPC and over HTTP.
 fn is_served(pki: &Pki, pair: &Pair, grpc: u16, http: u16) -> (bool, bool) {
     let etcdctl = Command::new(reference(Version::V3_7_4, "etcdctl"))
         .arg(format!("--endpoints=https://127.0.0.1:{grpc}"))
@@ -199,8 +198,8 @@ fn is_served(pki: &Pki, pair: &Pair, grpc: u16, http: u16) -> (bool, bool) {
     (etcdctl.status.success(), curl.status.success())
 }
 
-/// GHSA-3wh4-j44w-pg92: with an address of its own for HTTP, the one for gRPC forgets the revocation list. No etcd at
-/// hand has that flag and the hole; without the list the very same certificate is let in.
+/// GHSA-3wh4-j44w-pg92: with a separate HTTP address, the gRPC listener ignores the revocation list. No available etcd
+/// binary has both the flag and the bug, so the control is that the same certificate is accepted without the list.
 #[test]
 fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
     let folder = tempfile::tempdir().unwrap();
@@ -224,8 +223,7 @@ fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
     assert_eq!(is_served(&pki, &revoked, grpc, http), (false, false));
 }
 
-/// GHSA-6vch-q96h-7gc3: handshakes that are begun and never ended are kept for ever. Here they are ended, and by then the
-/// old etcd still holds its own.
+/// GHSA-6vch-q96h-7gc3: unfinished TLS handshakes are kept forever. Quorate closes them while the old etcd still holds its own.
 #[test]
 fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
     let folder = tempfile::tempdir().unwrap();
@@ -245,30 +243,30 @@ fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
     let mut held = begun(port);
     let (_ours, port, _) = lone(&ours(), folder.path(), "ours", &flags);
     let mut ended = begun(port);
-    ended.set_read_timeout(Some(PATIENCE)).unwrap();
-    // An alert may come before the end.
-    ended.read_to_end(&mut Vec::new()).expect("the handshake is held for ever");
+    ended.set_read_timeout(Some(TIMEOUT)).unwrap();
+    // A TLS alert may arrive before the connection closes.
+    ended.read_to_end(&mut Vec::new()).expect("the handshake is never closed");
     held.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
     let still = held.read(&mut [0]).unwrap_err();
     assert_eq!(still.kind(), std::io::ErrorKind::WouldBlock, "the attack does not work");
 }
 
-/// PR #22147: a body without end for the handlers of the peer port that etcd reads whole.
+/// PR #22147: an endless request body on the peer port, where etcd reads bodies completely.
 #[test]
 fn pr_22147_endless_body_on_the_peer_port() {
-    let stage = Stage::start(&ours(), 1, &[]);
-    let log = stage.cluster.members[0].process.log_text();
+    let fixture = Fixture::start(&ours(), 1, &[]);
+    let log = fixture.cluster.members[0].process.log_text();
     let at = log.find("m1=http://127.0.0.1:").unwrap() + "m1=http://127.0.0.1:".len();
     let peer: String = log[at..].chars().take_while(char::is_ascii_digit).collect();
     for path in ["/leases", "/leases/internal", "/raft/snapshot", "/members/promote/1"] {
         let mut stream = TcpStream::connect(("127.0.0.1", peer.parse().unwrap())).unwrap();
-        stream.set_write_timeout(Some(PATIENCE)).unwrap();
+        stream.set_write_timeout(Some(TIMEOUT)).unwrap();
         let head = format!("POST {path} HTTP/1.1\r\nHost: x\r\nTransfer-Encoding: chunked\r\n\r\n");
         stream.write_all(head.as_bytes()).unwrap();
         let chunk = [b"100000\r\n".as_slice(), &vec![b'x'; 1 << 20], b"\r\n"].concat();
-        // 256 MiB, unless the server has heard enough before.
+        // 256 MiB, unless the server closes the connection first.
         let _ = (0..256).try_for_each(|_| stream.write_all(&chunk));
     }
-    let peak = stage.cluster.usage().unwrap().peak_rss_bytes;
+    let peak = fixture.cluster.usage().unwrap().peak_rss_bytes;
     assert!(peak < 200 << 20, "{} MiB", peak >> 20);
 }

@@ -1,6 +1,6 @@
-//! Rights across crashes, snapshots and leaders: what was switched on stays on, and nobody gets in meanwhile.
+//! Authentication stays enforced across crashes, snapshots and leader changes.
 
-use super::stage::{Caller, PATIENCE, Stage, ours, permission, range};
+use super::fixture::{Caller, Fixture, TIMEOUT, ours, permission, range};
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
@@ -11,8 +11,8 @@ async fn auth_revision(caller: &Caller) -> (bool, u64) {
     (status.enabled, status.auth_revision)
 }
 
-/// What alice may and may not do, and that nobody may do anything.
-async fn check_rights(nobody: &Caller) {
+/// Checks alice's permissions, and that anonymous requests are rejected.
+async fn check_permissions(nobody: &Caller) {
     let refused = nobody.put("a", "x").await.unwrap_err();
     assert_eq!(refused.message(), "etcdserver: user name is empty");
     let alice = nobody.login("alice").await;
@@ -21,79 +21,82 @@ async fn check_rights(nobody: &Caller) {
     assert_eq!(refused.message(), "etcdserver: permission denied");
 }
 
-/// A member that is killed the moment authentication is on, before anything of it is in its state file, starts again with
-/// it on: same users, same rights, same revision.
+/// A member is killed right after authentication is enabled, before the change is flushed. It restarts with the same users,
+/// permissions and auth revision.
 #[tokio::test]
-async fn killed_the_moment_it_is_on() {
-    let mut stage = Stage::start(&ours(), 1, &[]);
-    stage.with_alice(&[permission(Readwrite, "a", "")]).await;
+async fn auth_survives_a_kill_right_after_it_is_enabled() {
+    let mut fixture = Fixture::start(&ours(), 1, &[]);
+    fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     for _ in 0..3 {
-        let before = auth_revision(&stage.nobody()).await;
+        let before = auth_revision(&fixture.nobody()).await;
         assert!(before.0);
-        let process = &mut stage.cluster.members[0].process;
+        let process = &mut fixture.cluster.members[0].process;
         process.kill().unwrap();
         process.start().unwrap();
-        process.wait_ready(PATIENCE).unwrap();
-        assert_eq!(auth_revision(&stage.nobody()).await, before);
-        check_rights(&stage.nobody()).await;
-        let root = stage.nobody().login("root").await;
+        process.wait_ready(TIMEOUT).unwrap();
+        assert_eq!(auth_revision(&fixture.nobody()).await, before);
+        check_permissions(&fixture.nobody()).await;
+        let root = fixture.nobody().login("root").await;
         root.auth().auth_disable(root.request(pb::AuthDisableRequest {})).await.unwrap();
-        stage.nobody().auth().auth_enable(pb::AuthEnableRequest {}).await.unwrap();
+        fixture.nobody().auth().auth_enable(pb::AuthEnableRequest {}).await.unwrap();
     }
 }
 
-/// A member that was away while authentication was switched on, and gets the state as a snapshot, lets nobody read: not
-/// before it has it, for nobody is told more than the old state had, and not after.
+/// A member that was down while authentication was enabled catches up by snapshot. Before that it reveals nothing beyond
+/// its old state, and afterwards it rejects anonymous reads.
 #[tokio::test]
-async fn rights_arrive_with_a_snapshot() {
+async fn permissions_arrive_with_a_snapshot() {
     let flags = ["--snapshot-count=20", "--experimental-snapshot-catchup-entries=5"];
-    let mut stage = Stage::start(&ours(), 3, &flags);
-    stage.cluster.members[2].process.kill().unwrap();
-    let (root, _) = stage.with_alice(&[permission(Readwrite, "a", "")]).await;
+    let mut fixture = Fixture::start(&ours(), 3, &flags);
+    fixture.cluster.members[2].process.kill().unwrap();
+    let (root, _) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     for n in 0..200 {
         root.put("filler", &n.to_string()).await.unwrap();
     }
-    let process = &mut stage.cluster.members[2].process;
+    let process = &mut fixture.cluster.members[2].process;
     process.start().unwrap();
-    process.wait_ready(PATIENCE).unwrap();
-    let late = stage.nobody_at(2);
+    process.wait_ready(TIMEOUT).unwrap();
+    let late = fixture.nobody_at(2);
     let local = pb::RangeRequest { serializable: true, ..range("secret", "") };
     let start = Instant::now();
     loop {
         match late.kv().range(late.request(local.clone())).await {
             Err(status) if status.message() == "etcdserver: user name is empty" => break,
-            Ok(answer) => assert!(answer.into_inner().kvs.is_empty(), "told before it knew"),
+            Ok(answer) => assert!(
+                answer.into_inner().kvs.is_empty(),
+                "served data before it had the permissions"
+            ),
             Err(_) => {}
         }
-        assert!(start.elapsed() < PATIENCE, "the member never learned of it");
+        assert!(start.elapsed() < TIMEOUT, "the member never learned of it");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
-    check_rights(&late).await;
+    check_permissions(&late).await;
     assert_eq!(auth_revision(&late).await, auth_revision(&root).await);
-    let log = stage.cluster.members[2].process.log_text();
-    assert!(log.contains("applied snapshot"), "{}", stage.cluster.members[2].process.log_end());
+    let log = fixture.cluster.members[2].process.log_text();
+    assert!(log.contains("applied snapshot"), "{}", fixture.cluster.members[2].process.log_end());
 }
 
-/// A simple token made by one leader is good under the next, and one of a user that was deleted meanwhile is not.
+/// A simple token stays valid after a leader change, unless its user was deleted.
 #[tokio::test]
 async fn tokens_outlive_their_leader() {
-    let mut stage = Stage::start(&ours(), 3, &[]);
-    let (root, alice) = stage.with_alice(&[permission(Readwrite, "a", "")]).await;
+    let mut fixture = Fixture::start(&ours(), 3, &[]);
+    let (root, alice) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     root.add_user("mallory").await;
     root.grant_role("mallory", "r").await;
-    let mallory = stage.nobody().login("mallory").await;
+    let mallory = fixture.nobody().login("mallory").await;
     let delete = pb::AuthUserDeleteRequest { name: "mallory".into() };
     root.auth().user_delete(root.request(delete)).await.unwrap();
     let status = root.maintenance().status(root.request(pb::StatusRequest {})).await.unwrap();
     let leader = status.into_inner().leader;
     let mut others = Vec::new();
     for member in 0..3 {
-        let there = Caller { token: root.token.clone(), ..stage.nobody_at(member) };
+        let there = Caller { token: root.token.clone(), ..fixture.nobody_at(member) };
         let status = there.maintenance().status(there.request(pb::StatusRequest {})).await.unwrap();
         if status.into_inner().header.unwrap().member_id == leader {
-            stage.cluster.members[member].process.kill().unwrap();
+            fixture.cluster.members[member].process.kill().unwrap();
         } else {
-            others.push(stage.nobody_at(member));
+            others.push(fixture.nobody_at(member));
         }
     }
     assert_eq!(others.len(), 2);
@@ -102,7 +105,7 @@ async fn tokens_outlive_their_leader() {
         let start = Instant::now();
         while let Err(status) = alice.put("a", "x").await {
             let text = status.message();
-            assert!(!text.contains("token") && start.elapsed() < PATIENCE, "{text}");
+            assert!(!text.contains("token") && start.elapsed() < TIMEOUT, "{text}");
         }
         let mallory = Caller { token: mallory.token.clone(), ..nobody };
         let refused = mallory.put("a", "x").await.unwrap_err();

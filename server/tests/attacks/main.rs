@@ -1,11 +1,10 @@
-//! Attacks on real processes: etcd's published vulnerabilities of 2026, ways around authentication, requests that are made
-//! to cost more than they are worth, and crashes while rights change. Where an old etcd has the hole, it is shown there.
-#![allow(missing_docs)]
-// Helpers of tests may end a test as tests themselves may.
+//! Security tests against real processes: etcd's published vulnerabilities of 2026, authentication bypasses, expensive
+//! requests, and crashes during permission changes. Where an old etcd is vulnerable, it serves as the control.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used)]
 
 mod advisories;
-mod costly;
 mod crash;
-mod stage;
-mod uncalled;
+mod expensive_requests;
+mod fixture;
+mod unauthenticated;

@@ -1,5 +1,4 @@
-//! The commands of `docs/kubernetes.md`, run as they stand there by a shell, on three machines that are three addresses of the
-//! loopback interface.
+//! Runs the commands of `docs/kubernetes.md` verbatim in a shell. Three loopback addresses act as the three hosts.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -12,7 +11,7 @@ use testbed::{Version, reference, shell_blocks};
 pub const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
 const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 
-/// Stands in for systemd: a unit is the program with the settings file as its environment.
+/// A fake systemctl that runs the server with the config file as its environment.
 const SYSTEMCTL: &str = r#"#!/usr/bin/env bash
 set -euo pipefail
 case "$*" in
@@ -35,7 +34,7 @@ case "$*" in
 esac
 "#;
 
-/// The machines on which the guide is followed.
+/// The hosts on which the guide is followed.
 pub struct Machines {
     pub folder: tempfile::TempDir,
     pub hosts: [String; 3],
@@ -50,7 +49,7 @@ impl Machines {
         let systemctl = folder.path().join("bin/systemctl");
         fs::write(&systemctl, SYSTEMCTL).unwrap();
         fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
-        // The guide's ports are etcd's: runs that share a network have addresses of their own.
+        // The guide uses etcd's fixed ports, so concurrent runs need different addresses.
         let [.., high, low] = std::process::id().to_be_bytes();
         Machines { folder, hosts: [1, 2, 3].map(|n| format!("127.{high}.{low}.{n}")) }
     }
@@ -64,7 +63,7 @@ impl Machines {
         all.collect::<Vec<_>>().join(between)
     }
 
-    /// Types commands in on the `n`th machine.
+    /// Runs commands on host `n`.
     pub fn run(&self, n: usize, commands: &str) -> String {
         let (all, own) = (self.folder.path(), self.folder(n));
         let etcdctl = reference(Version::V3_7_4, "etcdctl");
@@ -90,7 +89,7 @@ impl Machines {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Does what a section says: on the first machine, or on all at once.
+    /// Runs a section's commands on the first host, or on all hosts concurrently.
     pub fn follow(&self, heading: &str) {
         for block in shell_blocks(GUIDE, heading) {
             let machines = if block.note == "each" { 1..=3 } else { 1..=1 };
@@ -103,7 +102,7 @@ impl Machines {
         }
     }
 
-    /// An etcdctl of the API server's rights.
+    /// Runs etcdctl with the API server's credentials.
     fn etcdctl(&self, words: &str) -> String {
         let flags = "--endpoints $ENDPOINTS --cacert $CERTS/ca.crt \
                      --cert $CERTS/apiserver-etcd-client.crt --key $CERTS/apiserver-etcd-client.key";
@@ -116,7 +115,7 @@ impl Machines {
         answer["header"]["revision"].as_u64().unwrap()
     }
 
-    /// kill -9 on every machine, as far as a member runs there.
+    /// Sends SIGKILL to every running member.
     fn lose_all(&self) {
         for n in 1..=3 {
             if let Ok(pid) = fs::read_to_string(self.folder(n).join("pid")) {
@@ -136,7 +135,7 @@ impl Drop for Machines {
     }
 }
 
-/// From nothing to a cluster that has been lost and restored; whoever watched it is told to list again.
+/// Installs a cluster, loses it and restores it. Existing watchers are told to list again.
 #[test]
 fn the_guide_works() {
     let machines = Machines::new();

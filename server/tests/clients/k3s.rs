@@ -1,10 +1,10 @@
-//! k3s before the members, with the flags of `docs/kubernetes.md`: by the library that it talks to its store with.
+//! Tests k3s's datastore library against Quorate, with the flags from `docs/kubernetes.md`.
 
 use testbed::Client;
 
 use super::guide::{GUIDE, Machines};
 
-/// The manual's flags, with the machines of the test in the place of its own.
+/// The guide's flags with the test's addresses.
 fn flags(machines: &Machines) -> Vec<String> {
     let (_, rest) = GUIDE.split_once("k3s server ").unwrap();
     let (manual, _) = rest.split_once("```").unwrap();
@@ -14,9 +14,9 @@ fn flags(machines: &Machines) -> Vec<String> {
     manual.replace("/etc/quorate", &certs).split_whitespace().map(str::to_owned).collect()
 }
 
-/// The endpoints are taken for the members themselves, and the authorities are stored once, whichever server is first.
+/// k3s uses the endpoints directly, and stores its CAs once, whichever server starts first.
 #[test]
-fn k3s_takes_the_members() {
+fn k3s_uses_the_cluster() {
     let machines = Machines::new();
     machines.follow("Three members");
     let output = Client::K3s.command().args(flags(&machines)).output().unwrap();

@@ -1,5 +1,5 @@
-//! kubeadm itself with the configuration of `docs/kubernetes.md`: how it finds the members, and how the API server that it plans
-//! reaches them.
+//! Runs kubeadm with the configuration from `docs/kubernetes.md`, and checks that it and the API server it configures can
+//! reach the members.
 
 use std::fs;
 use std::path::PathBuf;
@@ -8,15 +8,15 @@ use testbed::Client;
 
 use super::guide::{GUIDE, Machines};
 
-/// A control plane beside the members.
+/// A control plane host.
 struct Plane<'a> {
     machines: &'a Machines,
-    /// Stands for `/etc/kubernetes`.
+    /// Replaces `/etc/kubernetes`.
     folder: PathBuf,
 }
 
 impl<'a> Plane<'a> {
-    /// With the client's files in the places that the manual names.
+    /// Puts the client certificates where the guide says.
     fn new(machines: &'a Machines) -> Self {
         let folder = machines.folder.path().join("kubernetes");
         fs::create_dir_all(folder.join("pki/etcd")).unwrap();
@@ -30,8 +30,8 @@ impl<'a> Plane<'a> {
         plane
     }
 
-    /// The manual's, and what it leaves to the machine: kubeadm would ask the Internet for the newest version, a name server for
-    /// the machine's name, and containerd for its version.
+    /// The guide's configuration, plus settings that stop kubeadm from querying the Internet for the latest version, DNS for the
+    /// host name, and containerd for its version.
     fn configuration(&self) -> String {
         let (_, rest) = GUIDE.split_once("```yaml\n").unwrap();
         let (manual, _) = rest.split_once("```").unwrap();
@@ -46,7 +46,7 @@ impl<'a> Plane<'a> {
         )
     }
 
-    /// What a phase of `kubeadm init` says. Without a kubelet no phase of a whole one would succeed.
+    /// Runs one phase of `kubeadm init` and returns its output. A full run would need a kubelet.
     fn phase(&self, words: &[&str]) -> String {
         let mut kubeadm = Client::Kubeadm.command();
         kubeadm.args(["init", "phase"]).args(words).arg("--dry-run");
@@ -55,7 +55,7 @@ impl<'a> Plane<'a> {
         [output.stdout, output.stderr].map(|part| String::from_utf8(part).unwrap()).concat()
     }
 
-    /// The API server's flags for its store, as etcdctl has them.
+    /// The API server's etcd flags, converted to etcdctl's.
     fn store_flags(&self) -> String {
         self.phase(&["control-plane", "apiserver"]);
         let manifest = fs::read_to_string(self.folder.join("kube-apiserver.yaml")).unwrap();
@@ -76,7 +76,7 @@ impl<'a> Plane<'a> {
 }
 
 #[test]
-fn kubeadm_takes_the_members() {
+fn kubeadm_uses_the_cluster() {
     let machines = Machines::new();
     machines.follow("Three members");
     let plane = Plane::new(&machines);

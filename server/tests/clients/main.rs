@@ -1,17 +1,16 @@
-//! Other people's client libraries, as their users use them, against three members with TLS: each program asserts by
-//! itself, and what it prints is compared with what it prints against real etcd. The programs know nothing of
-//! Quorate; their sources lie beside this file, one folder per language, and `cargo xtask clients` makes them.
-#![allow(missing_docs)]
-// Helpers of tests may end a test as tests themselves may.
+//! Tests third-party client libraries against three members with TLS. Each program makes its own assertions, and its output
+//! is compared with its output against etcd. The programs contain nothing specific to Quorate. Their sources are next to
+//! this file, one directory per language, and `cargo xtask clients` builds them.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used)]
 
-mod beside;
+mod comparison;
+mod fixture;
 mod guide;
 mod k3s;
 mod kubeadm;
-mod stage;
 
-use beside::compare;
+use comparison::compare;
 use testbed::Client;
 
 /// Go's clientv3 3.7.4: its whole API, its helper packages, and the requests of a Kubernetes API server.
@@ -20,26 +19,26 @@ fn go_3_7_4() {
     compare(Client::Go37);
 }
 
-/// The same program with the library that is still built into most of what runs today.
+/// The same program with clientv3 3.5.0, which most deployed software still uses.
 #[test]
 #[ignore = "in full runs: 3.7.4 makes the same calls in each"]
 fn go_3_5_0() {
     compare(Client::Go35);
 }
 
-/// Python's etcd3, which leaves to its user what other libraries do: to resume watches, to keep leases alive.
+/// Python's etcd3, which leaves resuming watches and renewing leases to its user.
 #[test]
 fn python() {
     compare(Client::Python);
 }
 
-/// python-etcd, which old applications have for the v2 API: keys, conditions, queues, waits, locks.
+/// python-etcd, the v2 client of older applications: keys, conditions, queues, watches and locks.
 #[test]
 fn python_v2() {
     compare(Client::PythonV2);
 }
 
-/// The crate etcd-client: every call that it offers, the services Lock and Election among them.
+/// The etcd-client crate: every RPC that it offers, including Lock and Election.
 #[test]
 fn rust() {
     compare(Client::Rust);
@@ -51,13 +50,13 @@ fn java() {
     compare(Client::Java);
 }
 
-/// Node's etcd3, over `@grpc/grpc-js`: locks, elections and software transactions of its own.
+/// Node's etcd3, over `@grpc/grpc-js`, including its own locks, elections and software transactions.
 #[test]
 fn node() {
     compare(Client::Node);
 }
 
-/// Two API servers of Kubernetes: objects, pages, watches, conflicts and compactions as `kube-apiserver` has them.
+/// Two Kubernetes API servers: objects, pagination, watches, conflicts and compaction.
 #[test]
 fn kubernetes() {
     compare(Client::Kubernetes);

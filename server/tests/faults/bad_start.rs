@@ -1,4 +1,4 @@
-//! Starts on bad input: one clear line that says what to do, a non-zero exit, and the data as they were.
+//! Startup with bad input must print one clear line that says what to do, exit non-zero, and leave the data unchanged.
 
 use std::collections::BTreeMap;
 use std::fs;
@@ -12,18 +12,18 @@ use std::time::Duration;
 use tempfile::TempDir;
 use testbed::{Process, free_ports};
 
-use super::stage::{READY_MAX, SERVER};
+use super::fixture::{READY_MAX, SERVER};
 
 const ENDS_WITHIN: Duration = Duration::from_secs(60);
 
-/// A member of a cluster of one, with flags that a test can overrule (the last one wins).
-pub struct Lone {
+/// A single-node cluster. A test can override its flags, because the last one wins.
+pub struct SingleNode {
     folder: TempDir,
     flags: Vec<String>,
 }
 
-impl Lone {
-    pub fn new() -> Lone {
+impl SingleNode {
+    pub fn new() -> SingleNode {
         let folder = tempfile::tempdir().unwrap();
         let ports = free_ports(2).unwrap();
         let (client, peer) =
@@ -38,10 +38,10 @@ impl Lone {
             ("initial-cluster", format!("m1={peer}")),
         ];
         let flags = flags.map(|(flag, value)| format!("--{flag}={value}")).into();
-        Lone { folder, flags }
+        SingleNode { folder, flags }
     }
 
-    /// Where clients are served.
+    /// The client address.
     pub fn client(&self) -> &str {
         let flag =
             self.flags.iter().find_map(|flag| flag.strip_prefix("--listen-client-urls=http://"));
@@ -58,7 +58,7 @@ impl Lone {
         Process::new("m1", self.folder.path(), Path::new(SERVER), &flags)
     }
 
-    /// A process that takes requests.
+    /// Starts the member and waits until it is ready.
     pub fn running(&self, extra: &[&str]) -> Process {
         let mut process = self.process(extra);
         process.start().unwrap();
@@ -66,9 +66,9 @@ impl Lone {
         process
     }
 
-    /// Data of a member that has run and was stopped.
-    pub fn with_data() -> Lone {
-        let lone = Lone::new();
+    /// A stopped member that has data.
+    pub fn with_data() -> SingleNode {
+        let lone = SingleNode::new();
         lone.run_once();
         lone
     }
@@ -79,27 +79,27 @@ impl Lone {
         fs::remove_file(&process.log).unwrap();
     }
 
-    /// Wants the start to be refused, and the data left as they were.
+    /// Asserts that startup fails and leaves the data unchanged.
     fn refuses(&self, extra: &[&str], words: &[&str]) {
         let before = tree(&self.data());
         self.is_refused(extra, words);
         assert!(before == tree(&self.data()), "the data have changed");
     }
 
-    /// Starts, and wants the start to fail with one line that holds `words`.
+    /// Asserts that startup fails with one line that contains `words`.
     pub fn is_refused(&self, extra: &[&str], words: &[&str]) {
         let text = self.fails(extra, words);
         assert!(!text.contains("panicked"), "{text}");
     }
 
-    /// The same, whatever stands before that line.
+    /// The same, but allows other output before that line.
     fn fails(&self, extra: &[&str], words: &[&str]) -> String {
         let text = self.ends(extra, words);
         assert!(!text.contains("ready to serve client requests"), "{text}");
         text
     }
 
-    /// The same, where the fault may show only after the member has begun to serve.
+    /// The same, but the failure may occur after the member has started serving.
     fn ends(&self, extra: &[&str], words: &[&str]) -> String {
         let mut process = self.process(extra);
         process.start().unwrap();
@@ -109,18 +109,18 @@ impl Lone {
         std::thread::spawn(move || sender.send(process.wait()));
         let Ok(status) = ended.recv_timeout(ENDS_WITHIN) else {
             Command::new("kill").args(["-9", &pid.to_string()]).status().unwrap();
-            panic!("it goes on:\n{}", fs::read_to_string(log).unwrap());
+            panic!("the member is still running:\n{}", fs::read_to_string(log).unwrap());
         };
         assert!(!status.unwrap().success());
         let text = fs::read_to_string(&log).unwrap();
         fs::remove_file(&log).unwrap();
         let lines: Vec<String> = text.lines().filter_map(fatal_error).collect();
-        let [line] = &lines[..] else { panic!("not one line that tells:\n{text}") };
+        let [line] = &lines[..] else { panic!("expected exactly one error line:\n{text}") };
         println!("{line}");
         for word in words {
             assert!(line.contains(word), "{word:?} is missing in: {line}");
         }
-        assert_eq!(repeated(line), None, "said twice in: {line}");
+        assert_eq!(repeated(line), None, "repeated in: {line}");
         text
     }
 }
@@ -134,7 +134,7 @@ fn fatal_error(line: &str) -> Option<String> {
     line["error"].as_str().filter(|_| line["level"] == "fatal").map(str::to_owned)
 }
 
-/// A run of five words, none of them a number, that comes twice: a cause or a hint that was given before.
+/// Finds five consecutive non-numeric words that occur twice, which indicates a repeated cause or hint.
 fn repeated(line: &str) -> Option<String> {
     let words: Vec<&str> =
         line.split_whitespace().map(|word| word.trim_matches([',', ';', ':', '.'])).collect();
@@ -145,7 +145,7 @@ fn repeated(line: &str) -> Option<String> {
     twice.map(|(_, run)| run.clone()).or_else(|| (restarts > 1).then(|| "restart".to_owned()))
 }
 
-/// Every file below a folder with its content.
+/// Every file under a directory, with its contents.
 fn tree(folder: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(folder).into_iter().flatten() {
@@ -173,39 +173,38 @@ fn first_file(folder: &Path, extension: &str) -> PathBuf {
     all.keys().find(is_wanted).unwrap_or_else(|| panic!("no .{extension} in {folder:?}")).clone()
 }
 
-/// A flag that nobody knows.
 #[test]
 fn unknown_flag() {
-    Lone::new().refuses(&["--no-such-flag=1"], &["no-such-flag", "--help"]);
+    SingleNode::new().refuses(&["--no-such-flag=1"], &["no-such-flag", "--help"]);
 }
 
-/// A port that somebody else has: it is named, and a directory with data stays as it was.
+/// The error names the port, and existing data is unchanged.
 #[test]
 fn used_port() {
-    let lone = Lone::with_data();
+    let lone = SingleNode::with_data();
     let held = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = held.local_addr().unwrap().port();
     let url = format!("--listen-client-urls=http://127.0.0.1:{port}");
     lone.refuses(&[&url], &[&port.to_string(), "choose another port"]);
 }
 
-/// `--initial-cluster` without this member, or with another peer URL.
+/// `--initial-cluster` lacks this member or lists a different peer URL for it.
 #[test]
 fn mismatched_initial_cluster() {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     lone.refuses(&["--initial-cluster=other=http://127.0.0.1:1"], &["initial-cluster", "Make"]);
     lone.refuses(&["--initial-cluster=m1=http://127.0.0.1:1"], &["initial-cluster", "Make"]);
     assert!(!lone.data().exists(), "a refused start leaves no trace");
 }
 
-/// A peer of another cluster, which has not been told of this member: nothing is made.
+/// Joining a cluster to which this member was not added creates no files.
 #[test]
 fn wrong_cluster() {
-    let (lone, other) = (Lone::new(), Lone::new());
+    let (lone, other) = (SingleNode::new(), SingleNode::new());
     let mut running = other.process(&[]);
     running.start().unwrap();
     running.wait_ready(READY_MAX).unwrap();
-    let peer = |lone: &Lone| {
+    let peer = |lone: &SingleNode| {
         let flag =
             lone.flags.iter().find_map(|flag| flag.strip_prefix("--initial-advertise-peer-urls="));
         flag.unwrap().to_owned()
@@ -217,20 +216,20 @@ fn wrong_cluster() {
     assert!(running.is_running());
 }
 
-/// A flipped byte in the log, behind its first frame: where it is and what to do is told.
+/// A byte is flipped after the WAL's first frame. The error says where and what to do.
 #[test]
 fn damaged_log() {
-    let lone = Lone::with_data();
+    let lone = SingleNode::with_data();
     let log = first_file(&lone.data(), "wal");
-    // The CRC record fills the first 16 bytes or so; the metadata come next.
+    // The CRC record takes about the first 16 bytes, and the metadata follows.
     flip(&log, 40);
     lone.refuses(&[], &[&log.file_name().unwrap().to_string_lossy(), "offset", "Restore"]);
 }
 
-/// State that is not readable as such.
+/// The database is unreadable.
 #[test]
 fn damaged_state() {
-    let lone = Lone::with_data();
+    let lone = SingleNode::with_data();
     let files = tree(&lone.data().join("member/snap"));
     let state = files.iter().filter(|(_, content)| content.is_some());
     let (state, _) = state.max_by_key(|(_, content)| content.as_ref().map(Vec::len)).unwrap();
@@ -240,11 +239,11 @@ fn damaged_state() {
     lone.refuses(&[], &["snap", "restore from a snapshot"]);
 }
 
-/// A log of one cluster and the state of another. Nothing is lost by the mistake: with its own log it starts again.
+/// The WAL and the database are from different clusters. Nothing is lost: the member starts again with its own WAL.
 #[test]
 fn mixed_data_dirs() {
-    let (one, other) = (Lone::with_data(), Lone::with_data());
-    // Each start writes entries and has a later leader than the one before: the longer log, and the later one.
+    let (one, other) = (SingleNode::with_data(), SingleNode::with_data());
+    // Each start appends entries and raises the term, which gives one WAL that is both longer and newer.
     for _ in 0..2 {
         one.run_once();
     }
@@ -252,13 +251,13 @@ fn mixed_data_dirs() {
     refuse_log_of(&other, &one);
 }
 
-fn refuse_log_of(one: &Lone, other: &Lone) {
+fn refuse_log_of(one: &SingleNode, other: &SingleNode) {
     let (log, aside) = (one.data().join("member/wal"), one.folder.path().join("wal-aside"));
     fs::rename(&log, &aside).unwrap();
     let mut copy = Command::new("cp");
     copy.arg("-r").arg(other.data().join("member/wal")).arg(&log);
     assert!(copy.status().unwrap().success());
-    one.is_refused(&[], &["does not fit", "restore a snapshot"]);
+    one.is_refused(&[], &["does not match", "restore a snapshot"]);
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&aside, &log).unwrap();
     let mut process = one.process(&[]);
@@ -266,10 +265,10 @@ fn refuse_log_of(one: &Lone, other: &Lone) {
     process.wait_ready(READY_MAX).unwrap();
 }
 
-/// A state whose log is gone, as behind a forgotten mount: a member that no longer knows what it promised must not vote.
+/// The WAL is missing, as with a forgotten mount. A member that has lost its votes and acknowledgements must not vote.
 #[test]
 fn lost_log() {
-    let lone = Lone::with_data();
+    let lone = SingleNode::with_data();
     let (log, aside) = (lone.data().join("member/wal"), lone.folder.path().join("wal-aside"));
     fs::rename(&log, &aside).unwrap();
     lone.refuses(&[], &["no WAL", "--wal-dir", "add it again"]);
@@ -277,21 +276,21 @@ fn lost_log() {
     lone.refuses(&[], &["no WAL"]);
 }
 
-/// An empty directory that was made for the log beforehand is used, as etcd does.
+/// As in etcd, an existing empty WAL directory is used.
 #[test]
 fn empty_wal_dir() {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let log = lone.folder.path().join("log");
     fs::create_dir(&log).unwrap();
     let _process = lone.running(&[&format!("--wal-dir={}", log.display())]);
     first_file(&log, "wal");
 }
 
-/// A log of the same member that is older than its state, as from a copy of the disk or after a loss of its end: what it
-/// had on disk is missing, so the member refuses to vote and answer without it.
+/// The WAL is older than the database, as after restoring a disk copy or losing its tail. Synced entries are missing, so the
+/// member must neither vote nor serve.
 #[test]
 fn older_log() {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let starts = |times: usize| {
         for _ in 0..times {
             let mut process = lone.running(&[]);
@@ -306,19 +305,19 @@ fn older_log() {
     starts(2);
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&older, &log).unwrap();
-    lone.is_refused(&[], &["has lost its end", "add it again"]);
+    lone.is_refused(&[], &["has lost its tail", "add it again"]);
 }
 
-/// A sector in the middle of the log that reads as zeros looks like a write that a crash has torn. The entries behind it
-/// were acknowledged: the member refuses to go on without them.
+/// A zeroed sector in the middle of the WAL looks like a torn write. The entries after it were acknowledged, so the member
+/// must not start without them.
 #[test]
 fn zeroed_sector() {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let mut process = lone.running(&[]);
     for _ in 0..100 {
         put_by_json(lone.client());
     }
-    // Long enough for the state to have been flushed after the last of them.
+    // Long enough for the database to be flushed after the last write.
     std::thread::sleep(Duration::from_secs(1));
     process.kill().unwrap();
     fs::remove_file(&process.log).unwrap();
@@ -342,18 +341,18 @@ pub fn put_by_json(address: &str) {
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");
 }
 
-/// What a killed restore has left: an empty member must not take the place of the data that were to come.
+/// After an interrupted restore, the member must not start empty in place of the restored data.
 #[test]
-fn broken_off_restore() {
-    let lone = Lone::new();
+fn interrupted_restore() {
+    let lone = SingleNode::new();
     fs::create_dir_all(lone.data().join("member.tmp/snap")).unwrap();
     lone.refuses(&[], &["was interrupted", "restore again"]);
 }
 
-/// A directory that a running member holds.
+/// Another running member holds the directory.
 #[test]
 fn data_dir_in_use() {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let mut process = lone.running(&[]);
     let ports = free_ports(2).unwrap();
     let [client, peer] = ["client", "peer"].map(|kind| {
@@ -367,10 +366,10 @@ fn data_dir_in_use() {
     assert!(process.is_running());
 }
 
-/// A file system without room for the state, which is first written while the member begins to serve.
+/// The file system has no room for the database, which is first written as the member starts serving.
 #[test]
 fn full_disk() {
-    let mut lone = Lone::new();
+    let mut lone = SingleNode::new();
     let mount = lone.folder.path().join("small");
     fs::create_dir(&mount).unwrap();
     let mounted =

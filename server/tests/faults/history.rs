@@ -1,4 +1,4 @@
-//! What clients were told: every call with its times and its answer, and every acknowledged write with its revision.
+//! The client history: every request with its timing and response, and every acknowledged write with its revision.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -6,30 +6,29 @@ use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 
-/// What a client did to a register, a key that holds a number or nothing, and what it was told.
+/// An operation on a register (a key that holds a number or nothing), with its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Act {
+pub enum Operation {
     Put(u64),
-    /// Found this.
+    /// A read, with the value returned.
     Get(Option<u64>),
-    /// Where it is `from`, it becomes `to`. `was_so` is the answer.
+    /// Compare-and-swap from `from` to `to`. `succeeded` is the result.
     Swap {
         from: Option<u64>,
         to: u64,
-        was_so: bool,
+        succeeded: bool,
     },
-    /// The answer tells whether there was anything.
+    /// The result says whether the key existed.
     Delete {
         existed: bool,
     },
 }
 
-/// One call.
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
-    pub act: Act,
+    pub act: Operation,
     pub began: Duration,
-    /// `None` where no answer came: it may have happened at any time since, or never, and `act`'s answer says nothing.
+    /// `None` without a response. The operation may then take effect at any later time or never, and its result is meaningless.
     pub ended: Option<Duration>,
 }
 
@@ -41,15 +40,15 @@ pub struct Acknowledged {
     pub revision: i64,
 }
 
-/// What all clients of a run were told.
+/// The history of all clients in a run.
 pub struct History {
     origin: Instant,
     next_value: AtomicU64,
-    told: Mutex<Told>,
+    told: Mutex<Recorded>,
 }
 
 #[derive(Default)]
-struct Told {
+struct Recorded {
     calls: BTreeMap<String, Vec<Call>>,
     writes: Vec<Acknowledged>,
     unknown: usize,
@@ -66,16 +65,16 @@ impl History {
         self.origin.elapsed()
     }
 
-    /// A value that nobody has written yet.
+    /// Returns a unique value.
     pub fn new_value(&self) -> u64 {
         self.next_value.fetch_add(1, Ordering::Relaxed)
     }
 
-    /// A call on a register has ended, or given up waiting.
-    pub fn record(&self, key: &str, act: Act, began: Duration, is_answered: bool) {
+    /// Records an operation that has completed or timed out.
+    pub fn record(&self, key: &str, act: Operation, began: Duration, is_answered: bool) {
         let ended = is_answered.then(|| self.now());
-        // A read without an answer tells nothing.
-        if is_answered || !matches!(act, Act::Get(_)) {
+        // A read without a response carries no information.
+        if is_answered || !matches!(act, Operation::Get(_)) {
             let mut told = self.told.lock();
             told.calls.entry(key.to_owned()).or_default().push(Call { act, began, ended });
         }

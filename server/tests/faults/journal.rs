@@ -1,5 +1,5 @@
-//! The history of the whole store as watchers from revision 1 on see it: ordered, unique, gapless, atomic, and holding
-//! every acknowledged write at its revision, once.
+//! Checks the store's history as seen by a watch from revision 1: ordered, unique, gapless, atomic, and containing every
+//! acknowledged write exactly once at its revision.
 
 use std::collections::HashMap;
 
@@ -124,9 +124,9 @@ mod tests {
         WatchResponse { events, ..WatchResponse::default() }
     }
 
-    /// What a watch promises is accepted; each broken promise is named.
+    /// A valid history is accepted, and each violated guarantee is named.
     #[test]
-    fn broken_promises_are_named() {
+    fn violated_guarantees_are_named() {
         let good = [
             answer(vec![put(2, "a", 1, 1, 2), put(2, "b", 1, 1, 2)]),
             answer(vec![put(3, "a", 2, 2, 2)]),
@@ -145,9 +145,9 @@ mod tests {
         }
     }
 
-    /// A lost, a moved and a doubled write are seen.
+    /// Lost, moved and duplicated writes are detected.
     #[test]
-    fn losses_are_seen() {
+    fn lost_writes_are_detected() {
         let journal = read(&[answer(vec![put(2, "a", 1, 1, 2), put(3, "a", 2, 2, 2)])]).unwrap();
         let write =
             |value, revision| Acknowledged { key: "a".to_owned(), value: Some(value), revision };

@@ -13,20 +13,20 @@ use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
 use super::disk::Component;
+use super::fixture::{Fixture, TIMEOUT};
 use super::pause::put;
-use super::stage::{PATIENCE, Stage};
-use super::{ask, rpc};
+use super::{query, rpc};
 
 /// Hangs the leader's WAL, and returns when a sync is blocked in it.
-async fn hang_wal(stage: &Stage, leader: usize) {
+async fn hang_wal(fixture: &Fixture, leader: usize) {
     // A single small write to an idle, fast WAL is the case that invites a sync on raft's thread.
-    put(&stage.urls[leader], "k", "fast").await;
+    put(&fixture.urls[leader], "k", "fast").await;
     sleep(Duration::from_millis(200)).await;
-    let disk = stage.disk(leader, Component::Wal);
+    let disk = fixture.disk(leader, Component::Wal);
     disk.hang();
-    let mut kv = ask::kv(&stage.urls[leader], PATIENCE);
+    let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     tokio::spawn(async move { kv.put(rpc::put_request("k", "hung")).await });
-    ask::until("a blocked sync", PATIENCE, async || disk.delayed_syncs().pop()).await;
+    query::until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
 }
 
 /// Fails if a keep-alive or TimeToLive reports a revoked lease as alive. Errors and timeouts are allowed.
@@ -49,12 +49,12 @@ async fn a_lock_has_one_holder_when_the_leaders_disk_hangs() {
     const TTL: i64 = 3;
     /// Long enough for an election and for the new leader to expire the lease.
     const RENEWING: Duration = Duration::from_secs(10);
-    let stage = Stage::with_faulty_disks(3, &[]);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-    let first = rpc::connect(&stage.urls[leader]).await;
-    let second = ask::channel(&stage.urls_except(leader)[0], RENEWING + PATIENCE);
-    let second_lease = rpc::grant(&stage.urls[leader], 600).await;
-    let first_lease = rpc::grant(&stage.urls[leader], TTL).await;
+    let fixture = Fixture::with_faulty_disks(3, &[]);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+    let first = rpc::connect(&fixture.urls[leader]).await;
+    let second = query::channel(&fixture.urls_except(leader)[0], RENEWING + TIMEOUT);
+    let second_lease = rpc::grant(&fixture.urls[leader], 600).await;
+    let first_lease = rpc::grant(&fixture.urls[leader], TTL).await;
     let request = |lease| LockRequest { name: "job".into(), lease };
     LockClient::new(first.clone()).lock(request(first_lease)).await.unwrap();
 
@@ -73,10 +73,10 @@ async fn a_lock_has_one_holder_when_the_leaders_disk_hangs() {
         held_until
     };
     let second_holder = async {
-        hang_wal(&stage, leader).await;
+        hang_wal(&fixture, leader).await;
         let mut client = LockClient::new(second);
         let lock = async || client.lock(request(second_lease)).await.ok();
-        ask::until("the lock", RENEWING + PATIENCE, lock).await;
+        query::until("the lock", RENEWING + TIMEOUT, lock).await;
         Instant::now()
     };
     let (held_until, acquired) = tokio::join!(first_holder, second_holder);
@@ -85,14 +85,14 @@ async fn a_lock_has_one_holder_when_the_leaders_disk_hangs() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_hung_disk_does_not_renew_a_revoked_lease() {
-    let stage = Stage::with_faulty_disks(3, &[]);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-    let channel = rpc::connect(&stage.urls[leader]).await;
-    let lease = rpc::grant(&stage.urls[leader], 600).await;
+    let fixture = Fixture::with_faulty_disks(3, &[]);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+    let channel = rpc::connect(&fixture.urls[leader]).await;
+    let lease = rpc::grant(&fixture.urls[leader], 600).await;
     rpc::renew(channel.clone(), lease).await.unwrap();
-    hang_wal(&stage, leader).await;
-    let others = stage.urls_except(leader);
-    let (new_leader, _) = ask::leader(&others, PATIENCE).await;
+    hang_wal(&fixture, leader).await;
+    let others = fixture.urls_except(leader);
+    let (new_leader, _) = query::leader(&others, TIMEOUT).await;
     rpc::revoke(&others[new_leader], lease).await;
     assert_not_alive(&channel, lease).await;
 }
@@ -101,23 +101,23 @@ async fn a_leader_with_a_hung_disk_does_not_renew_a_revoked_lease() {
 /// etcd can report a TTL here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_resumed_leader_does_not_renew_a_revoked_lease() {
-    let stage = Stage::start(&[]);
+    let fixture = Fixture::start(&[]);
     for _ in 0..2 {
-        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-        let channels = join_all((0..8).map(|_| rpc::connect(&stage.urls[leader]))).await;
-        let lease = rpc::grant(&stage.urls[leader], 600).await;
+        let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+        let channels = join_all((0..8).map(|_| rpc::connect(&fixture.urls[leader]))).await;
+        let lease = rpc::grant(&fixture.urls[leader], 600).await;
         rpc::renew(channels[0].clone(), lease).await.unwrap();
-        stage.process(leader).signal(Signal::STOP).unwrap();
-        let others = stage.urls_except(leader);
-        let (new_leader, _) = ask::leader(&others, PATIENCE).await;
+        fixture.process(leader).signal(Signal::STOP).unwrap();
+        let others = fixture.urls_except(leader);
+        let (new_leader, _) = query::leader(&others, TIMEOUT).await;
         rpc::revoke(&others[new_leader], lease).await;
         let resume = async {
             sleep(Duration::from_millis(100)).await;
-            stage.process(leader).signal(Signal::CONT).unwrap();
+            fixture.process(leader).signal(Signal::CONT).unwrap();
         };
         let checks = channels.iter().map(|channel| assert_not_alive(channel, lease));
         tokio::join!(join_all(checks), resume);
-        ask::same_revision(&stage.urls, PATIENCE).await;
+        query::same_revision(&fixture.urls, TIMEOUT).await;
     }
 }
 
@@ -131,7 +131,7 @@ enum LeaseRequest {
 impl LeaseRequest {
     /// Returns the TTL in the response, or the error.
     async fn send(self, url: &str, lease: i64) -> Result<i64, String> {
-        let channel = ask::channel(url, PATIENCE);
+        let channel = query::channel(url, TIMEOUT);
         let result = match self {
             LeaseRequest::KeepAlive => rpc::renew(channel, lease).await,
             LeaseRequest::TimeToLive => rpc::time_to_live(channel, lease).await,
@@ -150,14 +150,14 @@ impl LeaseRequest {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lease_requests_on_a_follower_wait_for_the_next_leader() {
     use LeaseRequest::{GatewayKeepAlive, KeepAlive, TimeToLive};
-    let mut stage = Stage::start(&[]);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-    let followers = stage.urls_except(leader);
-    let lease = rpc::grant(&stage.urls[leader], 600).await;
+    let mut fixture = Fixture::start(&[]);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+    let followers = fixture.urls_except(leader);
+    let lease = rpc::grant(&fixture.urls[leader], 600).await;
     for url in &followers {
         KeepAlive.send(url, lease).await.unwrap();
     }
-    stage.kill(&[leader]);
+    fixture.kill(&[leader]);
     let mut requests = Vec::new();
     for delay in (0..3000).step_by(200).map(Duration::from_millis) {
         for kind in [KeepAlive, GatewayKeepAlive, TimeToLive] {
@@ -175,8 +175,8 @@ async fn lease_requests_on_a_follower_wait_for_the_next_leader() {
 /// etcd reports a win here, although the candidate's key is gone and the next candidate wins too.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_candidate_whose_lease_expired_does_not_win() {
-    let stage = Stage::with_members(1, &[]);
-    let url = &stage.urls[0];
+    let fixture = Fixture::with_members(1, &[]);
+    let url = &fixture.urls[0];
     let channel = rpc::connect(url).await;
     let mut client = ElectionClient::new(channel.clone());
     let request = |lease| CampaignRequest { name: "office".into(), lease, value: "v".into() };
@@ -187,13 +187,13 @@ async fn a_candidate_whose_lease_expired_does_not_win() {
     let campaign = tokio::spawn(async move { candidate.campaign(request(lease)).await });
     let range = RangeRequest { key: format!("office/{lease:x}").into(), ..RangeRequest::default() };
     let is_queued =
-        async || ask::kv(url, PATIENCE).range(range.clone()).await.unwrap().get_ref().count == 1;
-    ask::until("the candidate's key", PATIENCE, async || {
+        async || query::kv(url, TIMEOUT).range(range.clone()).await.unwrap().get_ref().count == 1;
+    query::until("the candidate's key", TIMEOUT, async || {
         rpc::renew(channel.clone(), lease).await.unwrap();
         is_queued().await.then_some(())
     })
     .await;
-    ask::until("the lease to expire", PATIENCE, async || (!is_queued().await).then_some(())).await;
+    query::until("the lease to expire", TIMEOUT, async || (!is_queued().await).then_some(())).await;
 
     client.resign(ResignRequest { leader: won.leader }).await.unwrap();
     let error = campaign.await.unwrap().expect_err("a candidate without a lease won the election");

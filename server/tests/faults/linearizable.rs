@@ -1,29 +1,31 @@
-//! Is there an order of the calls on one key that fits both their times and their answers? The search of Wing and Gong
-//! with the memory of Lowe: a set of calls done and the value they leave is looked at once. Keys are judged one by one,
-//! which is as strict as all together (linearizability is local).
+//! A linearizability checker: searches for an order of the operations on one key that matches their timing and results. It
+//! uses Wing and Gong's algorithm with Lowe's memoization, which visits each (completed set, value) pair once. Checking keys
+//! separately is sufficient because linearizability is a local property.
 
 use std::collections::{BTreeMap, HashSet};
 use std::time::Duration;
 
-use super::history::{Act, Call};
+use super::history::{Call, Operation};
 
 /// What a key holds.
 type Value = Option<u64>;
 
-/// Stands for every value that no answer tells of. Real ones begin at 1.
+/// Represents every value that no response contains. Real values start at 1.
 const UNSEEN: u64 = 0;
 
-/// The value after a call; `None` where its answer does not fit the value before.
+/// The value after an operation, or `None` if its result contradicts the value before.
 fn after(call: &Call, value: Value) -> Option<Value> {
     let is_answered = call.ended.is_some();
     match call.act {
-        Act::Put(new) => Some(Some(new)),
-        Act::Get(found) => (found == value).then_some(value),
-        Act::Swap { from, to, was_so } => {
+        Operation::Put(new) => Some(Some(new)),
+        Operation::Get(found) => (found == value).then_some(value),
+        Operation::Swap { from, to, succeeded } => {
             let is_so = from == value;
-            (!is_answered || is_so == was_so).then_some(if is_so { Some(to) } else { value })
+            (!is_answered || is_so == succeeded).then_some(if is_so { Some(to) } else { value })
         }
-        Act::Delete { existed } => (!is_answered || existed == value.is_some()).then_some(None),
+        Operation::Delete { existed } => {
+            (!is_answered || existed == value.is_some()).then_some(None)
+        }
     }
 }
 
@@ -43,18 +45,18 @@ impl Done {
     }
 }
 
-/// The calls in order of their beginning, with every value that no answer tells of turned into [`UNSEEN`]: such values
-/// cannot be told apart, and writes of them that have no answer can stand for each other.
+/// Sorts the operations by start time and replaces every unobserved value with [`UNSEEN`]. Such values are indistinguishable,
+/// so unanswered writes of them are interchangeable.
 fn simplified(calls: &[Call]) -> Vec<Call> {
     let seen_by = |call: &Call| match call.act {
-        Act::Get(found) => found,
-        Act::Swap { from, .. } => from,
-        Act::Put(_) | Act::Delete { .. } => None,
+        Operation::Get(found) => found,
+        Operation::Swap { from, .. } => from,
+        Operation::Put(_) | Operation::Delete { .. } => None,
     };
     let seen: HashSet<u64> = calls.iter().filter_map(seen_by).collect();
     let mut calls = calls.to_vec();
     for call in &mut calls {
-        if let Act::Put(value) | Act::Swap { to: value, .. } = &mut call.act
+        if let Operation::Put(value) | Operation::Swap { to: value, .. } = &mut call.act
             && !seen.contains(value)
         {
             *value = UNSEEN;
@@ -64,14 +66,14 @@ fn simplified(calls: &[Call]) -> Vec<Call> {
     calls
 }
 
-/// Whether the answer says that nothing was written. (A put of what is there already is not that: it may be needed
-/// later, behind a deletion.)
-fn only_looks(call: &Call) -> bool {
-    use Act::{Delete, Get, Swap};
-    matches!(call.act, Get(_) | Swap { was_so: false, .. } | Delete { existed: false })
+/// Whether the result shows that nothing was written. A put of the current value does not count, because it may be needed
+/// later, after a deletion.
+fn is_read_only(call: &Call) -> bool {
+    use Operation::{Delete, Get, Swap};
+    matches!(call.act, Get(_) | Swap { succeeded: false, .. } | Delete { existed: false })
 }
 
-/// The calls of `left` that may come next and the value after each; the likeliest last.
+/// The operations in `left` that can come next, each with the resulting value. The most likely one is last.
 fn next_steps(
     calls: &[Call],
     left: &[usize],
@@ -84,13 +86,13 @@ fn next_steps(
     for n in may_come {
         let call = &calls[n];
         let Some(new) = after(call, value) else { continue };
-        if call.ended.is_some() && only_looks(call) {
-            // What never changes anything takes nothing from the others by coming at once.
+        if call.ended.is_some() && is_read_only(call) {
+            // A read-only operation can go first without ruling out any other order.
             return vec![(n, new)];
         }
         let has_twin =
             |(m, _): &(usize, Value)| calls[*m].ended.is_none() && calls[*m].act == call.act;
-        // A lost call that changes nothing might as well not have happened; of equal ones the first is as good as all.
+        // Skip an unanswered operation that changes nothing, and try only the first of several identical ones.
         if call.ended.is_some() || (new != value && !steps.iter().any(has_twin)) {
             steps.push((n, new));
         }
@@ -99,7 +101,7 @@ fn next_steps(
     steps
 }
 
-/// Whether the calls on a key, which holds nothing at first, are linearizable.
+/// Whether the operations on an initially absent key are linearizable.
 pub fn is_linearizable(calls: &[Call]) -> bool {
     let calls = simplified(calls);
     let start = (Done(vec![0; calls.len().div_ceil(64)]), None);
@@ -107,7 +109,7 @@ pub fn is_linearizable(calls: &[Call]) -> bool {
     let mut open = vec![start];
     while let Some((done, value)) = open.pop() {
         let left: Vec<usize> = (0..calls.len()).filter(|n| !done.has(*n)).collect();
-        // What has no answer need not have happened.
+        // Unanswered operations may never have happened.
         let Some(first_end) = left.iter().filter_map(|n| calls[*n].ended).min() else {
             return true;
         };
@@ -121,7 +123,7 @@ pub fn is_linearizable(calls: &[Call]) -> bool {
     false
 }
 
-/// Fails with the calls of the first key whose history is not linearizable; returns how many calls were judged.
+/// Panics with the first non-linearizable key history. Returns the number of operations checked.
 pub fn judge(histories: &BTreeMap<String, Vec<Call>>) -> usize {
     for (key, calls) in histories {
         assert!(is_linearizable(calls), "{key} is not linearizable:\n{calls:#?}");
@@ -129,14 +131,14 @@ pub fn judge(histories: &BTreeMap<String, Vec<Call>>) -> usize {
     histories.values().map(Vec::len).sum()
 }
 
-fn call(act: Act, began: u64, ended: Option<u64>) -> Call {
+fn call(act: Operation, began: u64, ended: Option<u64>) -> Call {
     Call { act, began: Duration::from_millis(began), ended: ended.map(Duration::from_millis) }
 }
 
-/// Calls that overlap may take effect in any order, and an answer that was lost in either way.
+/// Overlapping operations may take effect in any order, and an unanswered one may or may not take effect.
 #[test]
-fn lawful_histories_pass() {
-    use Act::*;
+fn valid_histories_pass() {
+    use Operation::*;
     let both_orders =
         [call(Put(1), 0, Some(10)), call(Put(2), 0, Some(10)), call(Get(Some(1)), 11, Some(12))];
     assert!(is_linearizable(&both_orders));
@@ -145,9 +147,9 @@ fn lawful_histories_pass() {
         assert!(is_linearizable(&lost), "{found:?}");
     }
     let swaps = [
-        call(Swap { from: None, to: 1, was_so: true }, 0, Some(5)),
-        call(Swap { from: None, to: 2, was_so: false }, 1, Some(6)),
-        call(Swap { from: Some(1), to: 3, was_so: false }, 7, None),
+        call(Swap { from: None, to: 1, succeeded: true }, 0, Some(5)),
+        call(Swap { from: None, to: 2, succeeded: false }, 1, Some(6)),
+        call(Swap { from: Some(1), to: 3, succeeded: false }, 7, None),
         call(Delete { existed: true }, 8, Some(9)),
         call(Delete { existed: false }, 10, Some(11)),
         call(Get(None), 12, Some(13)),
@@ -155,14 +157,14 @@ fn lawful_histories_pass() {
     assert!(is_linearizable(&swaps));
 }
 
-/// A read of what had been overwritten before it began is seen.
+/// The value was overwritten before the read began.
 #[test]
 fn a_stale_read_is_caught() {
-    use Act::*;
+    use Operation::*;
     let calls =
         [call(Put(1), 0, Some(1)), call(Put(2), 2, Some(3)), call(Get(Some(1)), 4, Some(5))];
     assert!(!is_linearizable(&calls));
-    // The same where a later read sees an older value than an earlier one, while the write has no answer.
+    // A later read returns an older value than an earlier read, while the write is unanswered.
     let calls = [
         call(Put(1), 0, Some(1)),
         call(Put(2), 2, None),
@@ -172,23 +174,22 @@ fn a_stale_read_is_caught() {
     assert!(!is_linearizable(&calls));
 }
 
-/// A write that was acknowledged and is gone is seen.
 #[test]
 fn a_lost_write_is_caught() {
-    use Act::*;
+    use Operation::*;
     assert!(!is_linearizable(&[call(Put(1), 0, Some(1)), call(Get(None), 2, Some(3))]));
     let calls = [
         call(Put(1), 0, Some(1)),
-        call(Swap { from: Some(1), to: 2, was_so: true }, 2, Some(3)),
-        call(Swap { from: Some(1), to: 3, was_so: true }, 4, Some(5)),
+        call(Swap { from: Some(1), to: 2, succeeded: true }, 2, Some(3)),
+        call(Swap { from: Some(1), to: 3, succeeded: true }, 4, Some(5)),
     ];
     assert!(!is_linearizable(&calls));
 }
 
-/// A write that takes effect a second time, over a later one, is seen; so is a deletion that does.
+/// A write or a deletion takes effect a second time, over a later write.
 #[test]
 fn a_double_apply_is_caught() {
-    use Act::*;
+    use Operation::*;
     let calls = [
         call(Put(1), 0, None),
         call(Get(Some(1)), 2, Some(3)),
@@ -205,40 +206,39 @@ fn a_double_apply_is_caught() {
     assert!(!is_linearizable(&calls));
 }
 
-/// Every order, one after the other.
-fn is_linearizable_by_trying(calls: &[Call], done: u32, value: Value) -> bool {
+/// The brute-force reference, which tries every order.
+fn is_linearizable_brute_force(calls: &[Call], done: u32, value: Value) -> bool {
     let left = || (0..calls.len()).filter(|n| done >> n & 1 == 0);
     let Some(first_end) = left().filter_map(|n| calls[n].ended).min() else { return true };
     left().filter(|n| calls[*n].began <= first_end).any(|n| {
         let new = after(&calls[n], value);
-        new.is_some_and(|new| is_linearizable_by_trying(calls, done | 1 << n, new))
+        new.is_some_and(|new| is_linearizable_brute_force(calls, done | 1 << n, new))
     })
 }
 
-/// The shortcuts of the search change no verdict: on thousands of small random histories, lawful and not, it says what
-/// trying every order says.
+/// The optimized search agrees with brute force on thousands of small random histories, both valid and invalid.
 #[test]
 fn shortcuts_change_no_verdict() {
     use rand::{Rng as _, SeedableRng as _};
-    let mut dice = rand::rngs::StdRng::seed_from_u64(1);
+    let mut rng = rand::rngs::StdRng::seed_from_u64(1);
     let mut verdicts = [0, 0];
     for _ in 0..20_000 {
-        let calls: Vec<Call> = (1..=dice.random_range(2..8_u64))
+        let calls: Vec<Call> = (1..=rng.random_range(2..8_u64))
             .map(|to| {
-                let from = Some(dice.random_range(0..5_u64)).filter(|value| *value > 0);
-                let yes = dice.random_bool(0.5);
-                let act = match dice.random_range(0..6) {
-                    0 | 1 => Act::Put(to),
-                    2 | 3 => Act::Get(from),
-                    4 => Act::Swap { from, to, was_so: yes },
-                    _ => Act::Delete { existed: yes },
+                let from = Some(rng.random_range(0..5_u64)).filter(|value| *value > 0);
+                let yes = rng.random_bool(0.5);
+                let act = match rng.random_range(0..6) {
+                    0 | 1 => Operation::Put(to),
+                    2 | 3 => Operation::Get(from),
+                    4 => Operation::Swap { from, to, succeeded: yes },
+                    _ => Operation::Delete { existed: yes },
                 };
-                let began = dice.random_range(0..12);
-                let is_lost = !matches!(act, Act::Get(_)) && dice.random_bool(0.2);
-                call(act, began, (!is_lost).then(|| began + dice.random_range(1..8)))
+                let began = rng.random_range(0..12);
+                let is_lost = !matches!(act, Operation::Get(_)) && rng.random_bool(0.2);
+                call(act, began, (!is_lost).then(|| began + rng.random_range(1..8)))
             })
             .collect();
-        let wanted = is_linearizable_by_trying(&calls, 0, None);
+        let wanted = is_linearizable_brute_force(&calls, 0, None);
         assert_eq!(is_linearizable(&calls), wanted, "{calls:#?}");
         verdicts[usize::from(wanted)] += 1;
     }

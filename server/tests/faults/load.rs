@@ -1,5 +1,5 @@
-//! Clients that put, get, compare-and-put, delete and write pairs at random, each call to a random member, and write
-//! down what they are told.
+//! A random workload of puts, gets, compare-and-swaps, deletes and two-key transactions. Each request goes to a random member
+//! and is recorded in the history.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -17,18 +17,18 @@ use rand::{Rng as _, SeedableRng as _};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use super::ask;
-use super::history::{Act, History};
+use super::history::{History, Operation};
+use super::query;
 
 const CLIENTS: usize = 6;
-/// Keys that all clients share. Every epoch has new ones, so that their histories stay short.
+/// Keys shared by all clients. Each epoch uses new ones, to keep the histories short.
 const KEYS: usize = 5;
-/// How long a client waits for an answer.
+/// The request timeout.
 const ANSWER_MAX: Duration = Duration::from_millis(1500);
 const REST: Duration = Duration::from_millis(4);
 const REST_AFTER_ERROR: Duration = Duration::from_millis(60);
 
-/// Clients at work.
+/// A running workload.
 pub struct Load {
     pub history: Arc<History>,
     epoch: Arc<AtomicUsize>,
@@ -37,7 +37,7 @@ pub struct Load {
 }
 
 impl Load {
-    pub fn start(urls: &[String], dice: &mut StdRng) -> Load {
+    pub fn start(urls: &[String], rng: &mut StdRng) -> Load {
         let mut load = Load {
             history: Arc::default(),
             epoch: Arc::default(),
@@ -47,8 +47,8 @@ impl Load {
         for name in 0..CLIENTS {
             let client = Client {
                 name,
-                dice: StdRng::seed_from_u64(dice.random()),
-                members: urls.iter().map(|url| ask::kv(url, ANSWER_MAX)).collect(),
+                rng: StdRng::seed_from_u64(rng.random()),
+                members: urls.iter().map(|url| query::kv(url, ANSWER_MAX)).collect(),
                 history: load.history.clone(),
                 last_seen: None,
             };
@@ -66,10 +66,10 @@ impl Load {
     pub async fn more_writes(&self, n: usize) {
         let before = self.history.acknowledged();
         let wanted = async || (self.history.acknowledged() >= before + n).then_some(());
-        ask::until("acknowledged writes", Duration::from_secs(60), wanted).await;
+        query::until("acknowledged writes", Duration::from_secs(60), wanted).await;
     }
 
-    /// Lets every client finish its call.
+    /// Stops the clients after their current request.
     pub async fn stop(mut self) -> Arc<History> {
         self.is_over.store(true, Ordering::Relaxed);
         while let Some(client) = self.clients.join_next().await {
@@ -81,23 +81,22 @@ impl Load {
 
 struct Client {
     name: usize,
-    dice: StdRng,
+    rng: StdRng,
     members: Vec<KvClient<Channel>>,
     history: Arc<History>,
-    /// A value of the register that it worked on last, to swap.
+    /// The last register value that this client saw, for the next swap.
     last_seen: Option<(String, Option<u64>)>,
 }
 
-/// Whether there was an answer.
 type Answer<T> = Result<T, tonic::Status>;
 
 impl Client {
     async fn work(mut self, epoch: Arc<AtomicUsize>, is_over: Arc<AtomicBool>) {
         while !is_over.load(Ordering::Relaxed) {
             let epoch = epoch.load(Ordering::Relaxed);
-            let key = format!("register/{epoch}/{}", self.dice.random_range(0..KEYS));
+            let key = format!("register/{epoch}/{}", self.rng.random_range(0..KEYS));
             let began = self.history.now();
-            let is_answered = match self.dice.random_range(0..100) {
+            let is_answered = match self.rng.random_range(0..100) {
                 0..35 => self.put(&key, began).await,
                 35..65 => self.get(&key, began).await,
                 65..85 => self.swap(key, began).await,
@@ -107,20 +106,20 @@ impl Client {
             if is_answered.is_err() {
                 self.history.lose();
             }
-            // A dead member refuses at once; clients that only collect refusals judge nothing.
+            // A dead member fails requests instantly. Back off, because errors alone verify nothing.
             tokio::time::sleep(if is_answered.is_err() { REST_AFTER_ERROR } else { REST }).await;
         }
     }
 
     fn member(&mut self) -> KvClient<Channel> {
-        let n = self.dice.random_range(0..self.members.len());
+        let n = self.rng.random_range(0..self.members.len());
         self.members[n].clone()
     }
 
     async fn put(&mut self, key: &str, began: Duration) -> Answer<()> {
         let value = self.history.new_value();
         let answer = self.member().put(put_request(key, value)).await;
-        self.history.record(key, Act::Put(value), began, answer.is_ok());
+        self.history.record(key, Operation::Put(value), began, answer.is_ok());
         let revision = revision(answer?.into_inner().header.as_ref());
         self.history.acknowledge(key, Some(value), revision);
         Ok(())
@@ -130,7 +129,7 @@ impl Client {
         let range = RangeRequest { key: key.to_owned().into(), ..RangeRequest::default() };
         let answer = self.member().range(range).await?.into_inner();
         let found = answer.kvs.first().map(|kv| number(&kv.value));
-        self.history.record(key, Act::Get(found), began, true);
+        self.history.record(key, Operation::Get(found), began, true);
         self.last_seen = Some((key.to_owned(), found));
         Ok(())
     }
@@ -156,10 +155,10 @@ impl Client {
             failure: Vec::new(),
         };
         let answer = self.member().txn(txn).await;
-        let was_so = answer.as_ref().is_ok_and(|answer| answer.get_ref().succeeded);
-        self.history.record(&key, Act::Swap { from, to, was_so }, began, answer.is_ok());
+        let succeeded = answer.as_ref().is_ok_and(|answer| answer.get_ref().succeeded);
+        self.history.record(&key, Operation::Swap { from, to, succeeded }, began, answer.is_ok());
         let answer = answer?.into_inner();
-        if was_so {
+        if succeeded {
             self.history.acknowledge(&key, Some(to), revision(answer.header.as_ref()));
             self.last_seen = Some((key, Some(to)));
         }
@@ -171,7 +170,7 @@ impl Client {
             DeleteRangeRequest { key: key.to_owned().into(), ..DeleteRangeRequest::default() };
         let answer = self.member().delete_range(delete).await;
         let existed = answer.as_ref().is_ok_and(|answer| answer.get_ref().deleted == 1);
-        self.history.record(key, Act::Delete { existed }, began, answer.is_ok());
+        self.history.record(key, Operation::Delete { existed }, began, answer.is_ok());
         let answer = answer?.into_inner();
         if existed {
             self.history.acknowledge(key, None, revision(answer.header.as_ref()));

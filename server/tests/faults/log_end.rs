@@ -1,4 +1,4 @@
-//! Logs of stopped members whose end is not what the member left: a record lost, or one too many.
+//! Starts a member whose WAL has lost its last record or gained an unknown one.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -9,11 +9,11 @@ use quorate_etcd_files::wal::{EntryParts, Options, Reader, Replay, Writer};
 use quorate_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use quorate_proto::raftpb::HardState;
 
-use super::bad_start::{Lone, put_by_json};
+use super::bad_start::{SingleNode, put_by_json};
 
-/// A cluster of one, stopped after some writes.
-fn stopped() -> Lone {
-    let lone = Lone::new();
+/// A single-node cluster, stopped after some writes.
+fn stopped() -> SingleNode {
+    let lone = SingleNode::new();
     let mut process = lone.running(&[]);
     for _ in 0..5 {
         put_by_json(lone.client());
@@ -23,8 +23,8 @@ fn stopped() -> Lone {
     lone
 }
 
-/// A log without the last entry that was applied: the entries by which `--force-new-cluster` removes the others would stand
-/// in the place of applied ones, and never be applied. It is refused, as any other start is, and says what is left to do.
+/// The WAL lacks the last applied entry. `--force-new-cluster` would append its removals at applied indexes, where they would
+/// never be applied. It fails like any other start, and the error says what to do.
 #[test]
 fn lost_last_entry() {
     let lone = stopped();
@@ -38,13 +38,12 @@ fn lost_last_entry() {
     let file = disk.open(path).unwrap();
     file.set_len(from).unwrap();
     file.set_len(length).unwrap();
-    let words = ["has lost its end", "quoratectl snapshot export"];
+    let words = ["has lost its tail", "quoratectl snapshot export"];
     lone.is_refused(&["--force-new-cluster"], &words);
     lone.is_refused(&[], &words);
 }
 
-/// An entry of a kind that only a newer release knows: the member stops at it. One that passed over it would have another
-/// state than the others from there on, and nobody would notice.
+/// A member stops at an entry type from a newer release. Skipping the entry would make its state diverge silently.
 #[test]
 fn entry_of_a_newer_release() {
     let lone = stopped();

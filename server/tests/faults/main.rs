@@ -1,19 +1,19 @@
-//! Whole members as real processes, broken on purpose: killed, cut off, paused, told to stop, started on bad input. What
-//! clients were told is written down and judged afterwards. What works while nothing is broken is the `it` suite's part.
+//! Fault injection against real processes: kills, partitions, pauses, shutdowns and bad startup input. Client histories are
+//! recorded and checked afterwards. Behaviour without faults is covered by the `it` suite.
 //!
-//! `FAULT_SEED=N` repeats the choices of a run. The partitions need root (network namespaces).
-//! `FAULT_SERVER=PATH` runs the tests that use `Stage` against another binary, such as etcd or an older release.
+//! `FAULT_SEED=N` repeats the random choices of a run. The partition tests need root for network namespaces.
+//! `FAULT_SERVER=PATH` runs the tests that use `Fixture` against another binary, such as etcd or an older release.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod ask;
 mod bad_start;
 mod catch_up;
 mod crash;
 mod disk;
-mod handover;
+mod fixture;
 mod history;
 mod journal;
+mod leader_transfer;
 mod leases;
 mod linearizable;
 mod load;
@@ -23,8 +23,8 @@ mod namespaces;
 mod partition;
 mod pause;
 mod power_loss;
+mod query;
 mod raft_logging;
 mod rpc;
 mod slow_disk;
-mod stage;
 mod stalled_disk;

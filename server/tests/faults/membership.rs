@@ -15,9 +15,9 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::disk::Component;
+use super::fixture::{Fixture, READY_MAX, TIMEOUT, unused_url};
 use super::pause::put;
-use super::stage::{PATIENCE, READY_MAX, Stage, unused_url};
-use super::{ask, rpc};
+use super::{query, rpc};
 
 /// The strict check rejects changes until all members have been connected for five seconds.
 const FLAGS: &[&str] = &["--strict-reconfig-check=false"];
@@ -35,18 +35,18 @@ async fn peer_urls(url: &str, id: u64) -> Vec<String> {
 }
 
 /// Adds a learner through the leader, starts it and waits until it has caught up. Returns its index and id.
-async fn start_learner(stage: &mut Stage, leader: usize) -> (usize, u64) {
-    let added = rpc::add_member(&stage.urls[leader], true).await;
+async fn start_learner(fixture: &mut Fixture, leader: usize) -> (usize, u64) {
+    let added = rpc::add_member(&fixture.urls[leader], true).await;
     let id = added.member.as_ref().unwrap().id;
     // The new member compares its flags with the member list of any peer.
-    for url in &stage.urls {
+    for url in &fixture.urls {
         let is_listed = async || member_ids(url).await.contains(&id).then_some(());
-        ask::until("the learner to be listed", PATIENCE, is_listed).await;
+        query::until("the learner to be listed", TIMEOUT, is_listed).await;
     }
-    let n = stage.join(&added, FLAGS);
-    stage.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
-    put(&stage.urls[leader], "k", "v").await;
-    ask::same_revision(&stage.urls, PATIENCE).await;
+    let n = fixture.join(&added, FLAGS);
+    fixture.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
+    put(&fixture.urls[leader], "k", "v").await;
+    query::same_revision(&fixture.urls, TIMEOUT).await;
     (n, id)
 }
 
@@ -55,13 +55,13 @@ async fn start_learner(stage: &mut Stage, leader: usize) -> (usize, u64) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_leader_of_two_serves_no_stale_read() {
     for _ in 0..3 {
-        let stage = Stage::with_members(2, FLAGS);
-        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-        let url = &stage.urls[leader];
+        let fixture = Fixture::with_members(2, FLAGS);
+        let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+        let url = &fixture.urls[leader];
         put(url, "k", "old").await;
         let channels = join_all((0..8).map(|_| rpc::connect(url))).await;
         let id = rpc::member_id(url).await;
-        let survivor = stage.urls_except(leader);
+        let survivor = fixture.urls_except(leader);
         let mut observer = ClusterClient::new(rpc::connect(&survivor[0]).await);
         // A member that is shutting down may lose the response to its own removal.
         let _ = rpc::cluster(url).member_remove(MemberRemoveRequest { id }).await;
@@ -70,9 +70,9 @@ async fn a_removed_leader_of_two_serves_no_stale_read() {
             let request = MemberListRequest { linearizable: false };
             while observer.member_list(request).await.unwrap().get_ref().members.len() > 1 {}
         };
-        timeout(PATIENCE, removal_is_applied).await.expect("the other member applies the removal");
-        stage.process(leader).signal(Signal::STOP).unwrap();
-        ask::leader(&survivor, PATIENCE).await;
+        timeout(TIMEOUT, removal_is_applied).await.expect("the other member applies the removal");
+        fixture.process(leader).signal(Signal::STOP).unwrap();
+        query::leader(&survivor, TIMEOUT).await;
         put(&survivor[0], "k", "new").await;
         let reads = channels.into_iter().map(|channel| async {
             let request = RangeRequest { key: "k".into(), ..RangeRequest::default() };
@@ -80,7 +80,7 @@ async fn a_removed_leader_of_two_serves_no_stale_read() {
         });
         let resume = async {
             sleep(Duration::from_millis(100)).await;
-            stage.process(leader).signal(Signal::CONT).unwrap();
+            fixture.process(leader).signal(Signal::CONT).unwrap();
         };
         let (reads, ()) = tokio::join!(join_all(reads), resume);
         for response in reads.into_iter().flatten().flatten() {
@@ -91,18 +91,18 @@ async fn a_removed_leader_of_two_serves_no_stale_read() {
 
 /// Adds a third voter to two, and kills one of the two before the third starts.
 async fn replace_one_of_two(kills_leader: bool) {
-    let mut stage = Stage::with_members(2, FLAGS);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let mut fixture = Fixture::with_members(2, FLAGS);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let (killed, survivor) = if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
-    let added = rpc::add_member(&stage.urls[leader], false).await;
-    let is_listed = async || (member_ids(&stage.urls[survivor]).await.len() == 3).then_some(());
-    ask::until("the new member to be listed", PATIENCE, is_listed).await;
-    stage.kill(&[killed]);
-    stage.join(&added, FLAGS);
-    let mut kv = ask::kv(&stage.urls[survivor], rpc::ATTEMPT);
+    let added = rpc::add_member(&fixture.urls[leader], false).await;
+    let is_listed = async || (member_ids(&fixture.urls[survivor]).await.len() == 3).then_some(());
+    query::until("the new member to be listed", TIMEOUT, is_listed).await;
+    fixture.kill(&[killed]);
+    fixture.join(&added, FLAGS);
+    let mut kv = query::kv(&fixture.urls[survivor], rpc::ATTEMPT);
     let write = async || kv.put(rpc::put_request("k", "v")).await.ok();
-    ask::until("a write with two of three voters running", PATIENCE, write).await;
-    ask::members_agree(&stage.urls_except(killed)).await;
+    query::until("a write with two of three voters running", TIMEOUT, write).await;
+    query::members_agree(&fixture.urls_except(killed)).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -118,43 +118,43 @@ async fn a_new_voter_restores_quorum_after_the_follower_died() {
 /// Grows a cluster from one member to three, since the second voter is a special case.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promoted_member_can_lead_at_once() {
-    let mut stage = Stage::with_members(1, FLAGS);
+    let mut fixture = Fixture::with_members(1, FLAGS);
     for _ in 0..2 {
-        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-        let (n, id) = start_learner(&mut stage, leader).await;
-        let mut client = rpc::cluster(&stage.urls[leader]);
+        let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+        let (n, id) = start_learner(&mut fixture, leader).await;
+        let mut client = rpc::cluster(&fixture.urls[leader]);
         let promote = async || client.member_promote(MemberPromoteRequest { id }).await.ok();
-        ask::until("the promotion", PATIENCE, promote).await;
-        rpc::move_leader(&stage.urls[leader], id).await.unwrap();
-        assert_eq!(ask::leader(&stage.urls, PATIENCE).await.0, n);
+        query::until("the promotion", TIMEOUT, promote).await;
+        rpc::move_leader(&fixture.urls[leader], id).await.unwrap();
+        assert_eq!(query::leader(&fixture.urls, TIMEOUT).await.0, n);
     }
 }
 
 /// etcd loses quorum here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_single_member_stays_writable_if_the_second_never_starts() {
-    let mut stage = Stage::with_members(1, &[]);
-    let id = rpc::add_member(&stage.urls[0], false).await.member.unwrap().id;
-    put(&stage.urls[0], "k", "after the addition").await;
-    stage.kill(&[0]);
-    stage.start_again(&[0]);
-    put(&stage.urls[0], "k", "after a restart").await;
-    rpc::cluster(&stage.urls[0]).member_remove(MemberRemoveRequest { id }).await.unwrap();
+    let mut fixture = Fixture::with_members(1, &[]);
+    let id = rpc::add_member(&fixture.urls[0], false).await.member.unwrap().id;
+    put(&fixture.urls[0], "k", "after the addition").await;
+    fixture.kill(&[0]);
+    fixture.start_again(&[0]);
+    put(&fixture.urls[0], "k", "after a restart").await;
+    rpc::cluster(&fixture.urls[0]).member_remove(MemberRemoveRequest { id }).await.unwrap();
 }
 
 /// Queues the removal of `id` and then `change` behind a slow, unrelated membership change.
 ///
 /// Both pass validation while the member still exists, and `change` is ordered after the removal.
 async fn race_with_removal<T>(
-    stage: &Stage,
+    fixture: &Fixture,
     id: u64,
     change: impl Future<Output = Result<T, Status>>,
 ) {
-    let url = &stage.urls[0];
+    let url = &fixture.urls[0];
     let own_id = rpc::member_id(url).await;
     let unrelated = MemberUpdateRequest { id: own_id, peer_ur_ls: peer_urls(url, own_id).await };
     let remove = async || rpc::cluster(url).member_remove(MemberRemoveRequest { id }).await;
-    let disk = stage.disk(0, Component::Wal);
+    let disk = fixture.disk(0, Component::Wal);
     disk.slow_down(Duration::from_millis(900));
     put(url, "k", "before").await;
     let (_, removal, change) = tokio::join!(
@@ -183,29 +183,29 @@ async fn assert_not_contacted(peer_url: &str) {
 /// If the member came back as a voter, the cluster would lose quorum.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn an_update_does_not_bring_back_a_removed_member() {
-    let stage = Stage::with_faulty_disks(1, FLAGS);
-    let id = rpc::add_member(&stage.urls[0], true).await.member.unwrap().id;
+    let fixture = Fixture::with_faulty_disks(1, FLAGS);
+    let id = rpc::add_member(&fixture.urls[0], true).await.member.unwrap().id;
     let peer_url = unused_url();
     let update = MemberUpdateRequest { id, peer_ur_ls: vec![peer_url.clone()] };
-    race_with_removal(&stage, id, rpc::cluster(&stage.urls[0]).member_update(update)).await;
-    let write = ask::kv(&stage.urls[0], PATIENCE).put(rpc::put_request("k", "after")).await;
+    race_with_removal(&fixture, id, rpc::cluster(&fixture.urls[0]).member_update(update)).await;
+    let write = query::kv(&fixture.urls[0], TIMEOUT).put(rpc::put_request("k", "after")).await;
     write.expect("the only member must have quorum");
     assert_not_contacted(&peer_url).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_does_not_bring_back_a_removed_member() {
-    let mut stage = Stage::with_faulty_disks(1, FLAGS);
-    let (n, id) = start_learner(&mut stage, 0).await;
-    let mut client = rpc::cluster(&stage.urls[0]);
-    let peer_url = peer_urls(&stage.urls[0], id).await.remove(0);
+    let mut fixture = Fixture::with_faulty_disks(1, FLAGS);
+    let (n, id) = start_learner(&mut fixture, 0).await;
+    let mut client = rpc::cluster(&fixture.urls[0]);
+    let peer_url = peer_urls(&fixture.urls[0], id).await.remove(0);
     // A learner counts as caught up with 90% of the log, so the log must dwarf the entries in flight.
     for _ in 0..50 {
-        put(&stage.urls[0], "k", "v").await;
+        put(&fixture.urls[0], "k", "v").await;
     }
-    race_with_removal(&stage, id, client.member_promote(MemberPromoteRequest { id })).await;
-    stage.kill(&[n]);
-    let write = ask::kv(&stage.urls[0], PATIENCE).put(rpc::put_request("k", "after")).await;
+    race_with_removal(&fixture, id, client.member_promote(MemberPromoteRequest { id })).await;
+    fixture.kill(&[n]);
+    let write = query::kv(&fixture.urls[0], TIMEOUT).put(rpc::put_request("k", "after")).await;
     write.expect("the only member must have quorum");
     assert_not_contacted(&peer_url).await;
 }

@@ -1,5 +1,5 @@
-//! Three members in network namespaces of their own, with one link to their peers and one to clients, so that a member
-//! can be cut off from its peers (its packets vanish, nothing is refused) while clients still reach it.
+//! Three members in separate network namespaces, each with a peer link and a client link. A member can be partitioned from its
+//! peers (packets are dropped, not rejected) while clients still reach it.
 
 use std::path::Path;
 use std::process::Command;
@@ -7,19 +7,19 @@ use std::process::Command;
 use tempfile::TempDir;
 use testbed::Process;
 
-use super::stage::{READY_MAX, SERVER};
+use super::fixture::{READY_MAX, SERVER};
 
 /// One member in its namespace.
-pub struct Island {
+pub struct IsolatedMember {
     pub process: Process,
     namespace: String,
-    /// The end of its peer link that is on our side.
+    /// The host's end of the peer link.
     peer_link: String,
 }
 
-/// The members and the two bridges that join them. All of it is taken down when it is dropped.
-pub struct Archipelago {
-    pub islands: Vec<Island>,
+/// The members and the two bridges that connect them. Dropping it removes all of them.
+pub struct IsolatedCluster {
+    pub islands: Vec<IsolatedMember>,
     pub urls: Vec<String>,
     peer_bridge: String,
     client_bridge: String,
@@ -35,22 +35,22 @@ fn run(command: &str) {
     assert!(output.status.success(), "{command}: {errors}. Partitions are tested as root.");
 }
 
-impl Archipelago {
-    /// Three members, started and ready. `mark` (at most three letters) keeps the names of tests apart.
-    pub fn start(mark: &str) -> Archipelago {
+impl IsolatedCluster {
+    /// Starts three members and waits until they are ready. `mark` (up to three letters) makes the names unique per test.
+    pub fn start(mark: &str) -> IsolatedCluster {
         let way_out = Command::new("ip").args(["route", "show", "default"]).output().unwrap();
-        // Once its bridge is gone, what a client still sends to a member would go out to whoever has that address.
+        // Once a bridge is removed, client traffic would be routed to whichever real host has that address.
         assert!(
             way_out.stdout.is_empty(),
             "partitions are tested as root, in a network without a way out: `cargo xtask test` makes one"
         );
         let folder = tempfile::tempdir().unwrap();
-        // Interface names have at most 15 bytes; networks are told apart by our process id too.
+        // Interface names are limited to 15 bytes. The process ID also keeps the subnets of concurrent runs apart.
         let id = std::process::id() % 10_000;
         let net = std::process::id() % 200 + 20;
         let third = mark.bytes().map(u32::from).sum::<u32>() % 250;
         let (peer_bridge, client_bridge) = (format!("qp{mark}{id}"), format!("qc{mark}{id}"));
-        let mut all = Archipelago {
+        let mut all = IsolatedCluster {
             islands: Vec::new(),
             urls: Vec::new(),
             peer_bridge,
@@ -65,7 +65,7 @@ impl Archipelago {
             run(&format!("ip link set {bridge} up"));
         }
         run(&format!("ip addr add {client}.254/24 dev {}", all.client_bridge));
-        // Their names are the machine's, and stay after a run that was killed.
+        // Namespace names are global and survive a killed run.
         let run_at = std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
         for n in 1..=3 {
             let namespace = format!("q{mark}{id}-{run_at}-{n}");
@@ -82,7 +82,7 @@ impl Archipelago {
                 &url,
             );
             all.urls.push(url);
-            all.islands.push(Island { process, namespace, peer_link });
+            all.islands.push(IsolatedMember { process, namespace, peer_link });
         }
         for island in &mut all.islands {
             island.process.start().unwrap();
@@ -93,7 +93,7 @@ impl Archipelago {
         all
     }
 
-    /// A cable from a namespace to one of the bridges; returns our end.
+    /// Connects a namespace to a bridge with a veth pair, and returns the host's end.
     fn join(&self, namespace: &str, n: usize, kind: char, address: &str) -> String {
         let bridge = if kind == 'p' { &self.peer_bridge } else { &self.client_bridge };
         let (ours, theirs) = (format!("{bridge}{n}"), format!("eth{kind}"));
@@ -123,7 +123,7 @@ impl Archipelago {
             ("initial-advertise-peer-urls", peer.to_owned()),
             ("initial-cluster", initial.to_owned()),
         ];
-        // `ip netns exec` becomes the server: signals reach it.
+        // `ip netns exec` execs the server, so signals reach it.
         let enter = ["netns", "exec", namespace, SERVER].map(str::to_owned);
         let arguments: Vec<String> = enter
             .into_iter()
@@ -132,7 +132,7 @@ impl Archipelago {
         Process::new(&format!("m{n}"), folder, Path::new("ip"), &arguments)
     }
 
-    /// From now on the member's packets to its peers, and theirs to it, vanish.
+    /// Drops all packets between the member and its peers.
     pub fn cut_off(&self, n: usize) {
         run(&format!("ip link set {} nomaster", self.islands[n].peer_link));
     }
@@ -142,7 +142,7 @@ impl Archipelago {
     }
 }
 
-impl Drop for Archipelago {
+impl Drop for IsolatedCluster {
     fn drop(&mut self) {
         for island in &mut self.islands {
             island.process.kill().ok();

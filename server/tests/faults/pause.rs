@@ -1,50 +1,50 @@
-//! A leader that stands still (SIGSTOP) and wakes up as if nothing had happened.
+//! A leader is paused with SIGSTOP and resumes without knowing that it was replaced.
 
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 
+use super::fixture::{Fixture, seeded_rng};
 use super::load::Load;
-use super::stage::{Stage, dice};
-use super::{ask, crash};
+use super::{crash, query};
 
 const ROUNDS: usize = 5;
 const PAUSED_READS: usize = 8;
 
-/// Reads that wait at a paused leader, and reads sent as it wakes, do not see what was overwritten meanwhile.
+/// Neither reads queued at the paused leader nor reads sent as it resumes return an overwritten value.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn woken_leader_serves_no_stale_read() {
-    let mut dice = dice("pause");
-    let stage = Stage::start(&[]);
-    let load = Load::start(&stage.urls, &mut dice);
+    let mut rng = seeded_rng("pause");
+    let fixture = Fixture::start(&[]);
+    let load = Load::start(&fixture.urls, &mut rng);
     let limit = Duration::from_secs(8);
     for round in 0..ROUNDS {
         load.next_epoch();
         load.more_writes(30).await;
-        let (n, term) = ask::leader(&stage.urls, Duration::from_secs(20)).await;
-        put(&stage.urls[n], "canary", &format!("{round} before")).await;
-        stage.cluster.members[n].process.signal(Signal::STOP).unwrap();
+        let (n, term) = query::leader(&fixture.urls, Duration::from_secs(20)).await;
+        put(&fixture.urls[n], "canary", &format!("{round} before")).await;
+        fixture.cluster.members[n].process.signal(Signal::STOP).unwrap();
         let others: Vec<String> =
-            (0..3).filter(|m| *m != n).map(|m| stage.urls[m].clone()).collect();
-        let new_term = ask::leader(&others, Duration::from_secs(20)).await.1;
+            (0..3).filter(|m| *m != n).map(|m| fixture.urls[m].clone()).collect();
+        let new_term = query::leader(&others, Duration::from_secs(20)).await.1;
         assert!(new_term > term);
         let after = format!("{round} after");
         put(&others[0], "canary", &after).await;
         // These begin after the put was acknowledged, so that `before` is stale.
-        let url = stage.urls[n].clone();
+        let url = fixture.urls[n].clone();
         let reads: Vec<_> = (0..PAUSED_READS)
             .map(|_| {
                 tokio::spawn({
                     let url = url.clone();
-                    async move { ask::get(&url, "canary", false, limit).await }
+                    async move { query::get(&url, "canary", false, limit).await }
                 })
             })
             .collect();
         tokio::time::sleep(Duration::from_millis(50)).await;
-        stage.cluster.members[n].process.signal(Signal::CONT).unwrap();
+        fixture.cluster.members[n].process.signal(Signal::CONT).unwrap();
         let woken = Instant::now();
         while woken.elapsed() < Duration::from_millis(300) {
-            if let Ok(found) = ask::get(&url, "canary", false, limit).await {
+            if let Ok(found) = query::get(&url, "canary", false, limit).await {
                 assert_eq!(found.as_deref(), Some(after.as_str()));
             }
         }
@@ -56,18 +56,18 @@ async fn woken_leader_serves_no_stale_read() {
     }
     load.more_writes(30).await;
     let history = load.stop().await;
-    crash::judge(&stage, &history).await;
+    crash::judge(&fixture, &history).await;
 }
 
-/// Puts until it is acknowledged: the election may be just over.
+/// Retries a put until it is acknowledged, because an election may have just ended.
 pub async fn put(url: &str, key: &str, value: &str) {
     let request = quorate_proto::etcdserverpb::PutRequest {
         key: key.to_owned().into(),
         value: value.to_owned().into(),
         ..Default::default()
     };
-    ask::until("a put", Duration::from_secs(30), async || {
-        ask::kv(url, Duration::from_secs(5)).put(request.clone()).await.ok()
+    query::until("a put", Duration::from_secs(30), async || {
+        query::kv(url, Duration::from_secs(5)).put(request.clone()).await.ok()
     })
     .await;
 }

@@ -1,6 +1,6 @@
-//! A whole member, log and state on one disk that loses what was not synced. In this process, because the disk is ours.
-//! The crates `raft` and `storage` prove their halves; this is about the two together: the state's mark and the log must
-//! fit, whatever part of either was lost.
+//! Simulates power loss for a whole member, with WAL and database on a disk that drops unsynced writes. It runs in-process
+//! because the disk is simulated. `raft` and `storage` test their own halves; this checks that the database's applied index
+//! and the WAL stay consistent, whichever writes were lost.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -23,21 +23,21 @@ use quorate_server::tls::TlsDialer;
 use rand::Rng as _;
 use tokio::task::JoinSet;
 
-use super::ask;
-use super::stage::dice;
+use super::fixture::seeded_rng;
+use super::query;
 
 const WAL: &str = "/data/member/wal";
 const SNAP: &str = "/data/member/snap";
 const ROUNDS: usize = 12;
 const WRITERS: usize = 8;
 
-/// A member of a cluster of one on a disk of ours.
+/// A single-node cluster on the simulated disk.
 struct Member {
     raft: Raft<Outcome>,
     state: Arc<State>,
 }
 
-/// The member's log, as a first start writes it.
+/// Creates the WAL as a first start would.
 fn bootstrap(disk: &LossyDisk) -> Identity {
     let urls = [("m1".to_owned(), vec!["http://127.0.0.1:1".to_owned()])].into();
     let cluster = InitialCluster::new(&urls, "power").unwrap();
@@ -55,7 +55,7 @@ impl Member {
         is_sync_off: bool,
     ) -> Result<Member, String> {
         let sync = if is_sync_off { SyncPolicy::Never } else { SyncPolicy::Always };
-        // Flushed often, so that the power goes in the middle of flushes too.
+        // Flush often, so that power losses also hit flushes.
         let flush_interval = Duration::from_millis(5);
         let options = BackendOptions {
             sync,
@@ -120,7 +120,7 @@ fn put(key: &str) -> Draft {
     InternalRaftRequest { put: Some(put), ..Default::default() }.into()
 }
 
-/// Writers until the member breaks; returns keys with the revisions that were acknowledged.
+/// Writes until the member fails. Returns the acknowledged keys with their revisions.
 fn write(
     raft: &Raft<Outcome>,
     round: usize,
@@ -154,18 +154,18 @@ fn missing(state: &State, acknowledged: &[(String, i64)]) -> usize {
     acknowledged.len() - acknowledged.iter().filter(is_there).count()
 }
 
-/// Lives that end with the power.
+/// Repeatedly starts the member and cuts the power.
 ///
 /// # Errors
-/// What was lost, or why the member does not come back.
+/// Data was lost, or the member did not restart.
 async fn lose_power(is_sync_off: bool) -> Result<usize, String> {
-    let mut dice = dice("power_loss");
+    let mut rng = seeded_rng("power_loss");
     let disk = LossyDisk::default();
     let identity = bootstrap(&disk);
     let mut acknowledged = Vec::new();
     for round in 0..ROUNDS {
         let member = Member::start(&disk, identity, is_sync_off).await?;
-        // What was synced but not known to be committed is applied with the new leader's first entry.
+        // Entries that were synced but not known to be committed are applied with the new leader's first entry.
         member.raft.read_index().await.map_err(|error| error.to_string())?;
         let lost = missing(&member.state, &acknowledged);
         if lost > 0 {
@@ -176,16 +176,16 @@ async fn lose_power(is_sync_off: bool) -> Result<usize, String> {
         }
         let count = Arc::new(AtomicUsize::new(0));
         let writers = write(&member.raft, round, &count);
-        let enough = dice.random_range(20..200);
+        let enough = rng.random_range(20..200);
         let reached = async || (count.load(Ordering::Relaxed) > enough).then_some(());
-        ask::until("writes", Duration::from_secs(60), reached).await;
-        let is_whole = dice.random_bool(0.3);
+        query::until("writes", Duration::from_secs(60), reached).await;
+        let is_whole = rng.random_bool(0.3);
         disk.power_loss(if is_whole {
             PowerLoss::All
         } else {
-            PowerLoss::RandomBlocks(dice.random())
+            PowerLoss::RandomBlocks(rng.random())
         });
-        // Without syncs the member may not notice: it is ended.
+        // Without syncs the member may not notice the power loss, so stop it.
         member.raft.shutdown().await;
         for done in writers.join_all().await {
             acknowledged.extend(done);
@@ -194,7 +194,7 @@ async fn lose_power(is_sync_off: bool) -> Result<usize, String> {
     Ok(acknowledged.len())
 }
 
-/// Nothing acknowledged is lost, and the member starts by itself from whatever the power left.
+/// No acknowledged write is lost, and the member restarts unaided.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn member_survives_power_losses() {
     let written = lose_power(false).await.unwrap();
@@ -203,7 +203,7 @@ async fn member_survives_power_losses() {
 
 /// The control: with `--unsafe-no-fsync` the same test must fail, or it would prove nothing.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn without_syncs_it_does_not() {
+async fn without_syncs_a_power_loss_loses_data() {
     let lost = lose_power(true).await.unwrap_err();
     println!("{lost}");
 }

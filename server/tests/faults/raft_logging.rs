@@ -8,13 +8,13 @@ use serde_json::{Value, json};
 use tokio::time::sleep;
 
 use super::disk::Component;
+use super::fixture::{Fixture, TIMEOUT};
 use super::pause::put;
-use super::stage::{PATIENCE, Stage};
-use super::{ask, rpc};
+use super::{query, rpc};
 
-async fn hex_ids(stage: &Stage) -> Vec<String> {
+async fn hex_ids(fixture: &Fixture) -> Vec<String> {
     let mut ids = Vec::new();
-    for url in &stage.urls {
+    for url in &fixture.urls {
         ids.push(format!("{:x}", rpc::member_id(url).await));
     }
     ids
@@ -36,40 +36,40 @@ fn assert_duration(record: &Value, name: &str) {
 }
 
 /// Waits until member `n` has logged a message that starts with `start` and ends with one of `ends`.
-async fn wait_for_message(stage: &Stage, n: usize, start: &str, ends: &[String]) {
+async fn wait_for_message(fixture: &Fixture, n: usize, start: &str, ends: &[String]) {
     let matches = |line: &str| {
         let record: Value = serde_json::from_str(line).unwrap_or_default();
         let message = record["msg"].as_str().unwrap_or_default();
         message.starts_with(start) && ends.iter().any(|end| message.ends_with(end))
     };
-    let is_logged = async || stage.process(n).log_text().lines().any(matches).then_some(());
-    ask::until(&format!("`{start}` with one of {ends:?}"), PATIENCE, is_logged).await;
+    let is_logged = async || fixture.process(n).log_text().lines().any(matches).then_some(());
+    query::until(&format!("`{start}` with one of {ends:?}"), TIMEOUT, is_logged).await;
 }
 
 /// Waits until the current leader and the `running` members have logged its election. Returns the leader.
-async fn election_is_logged(stage: &Stage, ids: &[String], running: &[usize]) -> usize {
-    let (leader, term) = ask::leader(&stage.urls, PATIENCE).await;
+async fn election_is_logged(fixture: &Fixture, ids: &[String], running: &[usize]) -> usize {
+    let (leader, term) = query::leader(&fixture.urls, TIMEOUT).await;
     let id = &ids[leader];
-    stage.wait_for_log(leader, &format!("{id} became leader at term {term}")).await;
+    fixture.wait_for_log(leader, &format!("{id} became leader at term {term}")).await;
     let changed =
         ids.iter().map(|old| format!(" changed leader from {old} to {id} at term {term}"));
     let ends: Vec<_> = changed.chain([format!(" elected leader {id} at term {term}")]).collect();
     for &n in running {
-        wait_for_message(stage, n, &format!("raft.node: {}", ids[n]), &ends).await;
+        wait_for_message(fixture, n, &format!("raft.node: {}", ids[n]), &ends).await;
     }
     leader
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_failover_is_logged() {
-    let mut stage = Stage::start(&[]);
-    let ids = hex_ids(&stage).await;
-    let old = election_is_logged(&stage, &ids, &[0, 1, 2]).await;
-    stage.kill(&[old]);
+    let mut fixture = Fixture::start(&[]);
+    let ids = hex_ids(&fixture).await;
+    let old = election_is_logged(&fixture, &ids, &[0, 1, 2]).await;
+    fixture.kill(&[old]);
     let survivors = [(old + 1) % 3, (old + 2) % 3];
-    election_is_logged(&stage, &ids, &survivors).await;
+    election_is_logged(&fixture, &ids, &survivors).await;
     for n in survivors {
-        let (id, old_id, log) = (&ids[n], &ids[old], stage.process(n).log_text());
+        let (id, old_id, log) = (&ids[n], &ids[old], fixture.process(n).log_text());
         let lost = format!("raft.node: {id} lost leader {old_id} at term ");
         let changed = format!("raft.node: {id} changed leader from {old_id} to ");
         assert!(log.contains(&format!("raft.node: {id} elected leader ")), "{log}");
@@ -79,24 +79,24 @@ async fn a_failover_is_logged() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn membership_changes_are_logged_by_every_member() {
-    let stage = Stage::start(&["--strict-reconfig-check=false"]);
-    let ids = hex_ids(&stage).await;
-    let added = rpc::add_member(&stage.urls[0], true).await;
+    let fixture = Fixture::start(&["--strict-reconfig-check=false"]);
+    let ids = hex_ids(&fixture).await;
+    let added = rpc::add_member(&fixture.urls[0], true).await;
     let (header, learner) = (added.header.unwrap(), added.member.unwrap());
     let (cluster_id, learner_id) =
         (format!("{:x}", header.cluster_id), format!("{:x}", learner.id));
     let removal = MemberRemoveRequest { id: learner.id };
-    rpc::cluster(&stage.urls[0]).member_remove(removal).await.unwrap();
+    rpc::cluster(&fixture.urls[0]).member_remove(removal).await.unwrap();
 
     for (n, id) in ids.iter().enumerate() {
-        let removed = stage.wait_for_log(n, "removed member").await;
+        let removed = fixture.wait_for_log(n, "removed member").await;
         let expected = json!({
             "removed-remote-peer-id": learner_id,
             "removed-remote-peer-urls": learner.peer_ur_ls,
         });
         assert_fields(&removed, &expected);
         // The initial members may have been logged before it.
-        let added = stage.logged(n, "added member").pop().expect("`added member` is logged");
+        let added = fixture.logged(n, "added member").pop().expect("`added member` is logged");
         let expected = json!({
             "added-peer-id": learner_id,
             "added-peer-peer-urls": learner.peer_ur_ls,
@@ -104,7 +104,7 @@ async fn membership_changes_are_logged_by_every_member() {
         });
         assert_fields(&added, &expected);
         let published =
-            stage.wait_for_log(n, "published local member to cluster through raft").await;
+            fixture.wait_for_log(n, "published local member to cluster through raft").await;
         for record in [removed, added, published] {
             assert_fields(&record, &json!({"cluster-id": cluster_id, "local-member-id": id}));
         }
@@ -115,17 +115,17 @@ async fn membership_changes_are_logged_by_every_member() {
 async fn a_late_heartbeat_is_logged() {
     const LATE: &str = "leader failed to send out heartbeat on time; took too long, \
                         leader is overloaded likely from slow disk";
-    let stage = Stage::start(&[]);
-    let ids = hex_ids(&stage).await;
+    let fixture = Fixture::start(&[]);
+    let ids = hex_ids(&fixture).await;
     // Repeated because a loaded host can stretch the pause until the leader is replaced.
-    let (leader, record) = ask::until(&format!("`{LATE}`"), PATIENCE, async || {
-        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let (leader, record) = query::until(&format!("`{LATE}`"), TIMEOUT, async || {
+        let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
         sleep(Duration::from_millis(300)).await;
-        stage.process(leader).signal(Signal::STOP).unwrap();
+        fixture.process(leader).signal(Signal::STOP).unwrap();
         sleep(Duration::from_millis(500)).await;
-        stage.process(leader).signal(Signal::CONT).unwrap();
+        fixture.process(leader).signal(Signal::CONT).unwrap();
         sleep(Duration::from_millis(500)).await;
-        Some((leader, stage.logged(leader, LATE).pop()?))
+        Some((leader, fixture.logged(leader, LATE).pop()?))
     })
     .await;
     let expected =
@@ -138,23 +138,23 @@ async fn a_late_heartbeat_is_logged() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_read_index_is_logged() {
     // With two members the follower cannot elect another leader, so the read keeps waiting.
-    let stage = Stage::with_members(2, &[]);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-    let url = stage.urls[1 - leader].clone();
+    let fixture = Fixture::with_members(2, &[]);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+    let url = fixture.urls[1 - leader].clone();
     put(&url, "k", "v").await;
-    stage.process(leader).signal(Signal::STOP).unwrap();
-    tokio::spawn(async move { ask::get(&url, "k", false, PATIENCE).await });
+    fixture.process(leader).signal(Signal::STOP).unwrap();
+    tokio::spawn(async move { query::get(&url, "k", false, TIMEOUT).await });
     let message = "waiting for ReadIndex response took too long, retrying";
-    let record = stage.wait_for_log(1 - leader, message).await;
+    let record = fixture.wait_for_log(1 - leader, message).await;
     assert_fields(&record, &json!({"level": "warn", "retry-timeout": "500ms"}));
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_slow_sync_is_logged_once() {
-    let stage = Stage::with_faulty_disks(1, &[]);
-    let url = &stage.urls[0];
+    let fixture = Fixture::with_faulty_disks(1, &[]);
+    let url = &fixture.urls[0];
     put(url, "k", "fast").await;
-    let disk = stage.disk(0, Component::Wal);
+    let disk = fixture.disk(0, Component::Wal);
     disk.slow_down(Duration::from_millis(1200));
     put(url, "k", "first").await;
     put(url, "k", "second").await;
@@ -165,8 +165,8 @@ async fn a_slow_sync_is_logged_once() {
 
     // Preallocating the next segment also syncs, but no write waits for that.
     let syncs = disk.delayed_syncs().iter().filter(|path| path.ends_with(".wal")).count();
-    stage.wait_for_log(0, "slow fdatasync").await;
-    let records = stage.logged(0, "slow fdatasync");
+    fixture.wait_for_log(0, "slow fdatasync").await;
+    let records = fixture.logged(0, "slow fdatasync");
     for record in &records {
         println!("{record}");
     }
@@ -174,5 +174,9 @@ async fn a_slow_sync_is_logged_once() {
     for record in &records {
         assert_fields(record, &json!({"level": "warn", "expected-duration": "1s"}));
         assert_duration(record, "took");
+        // The field name of earlier Quorate releases. etcd does not log it.
+        if std::env::var_os("FAULT_SERVER").is_none() {
+            assert!(record["took-ms"].as_u64().is_some_and(|took| took >= 1000), "{record}");
+        }
     }
 }

@@ -16,21 +16,21 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::ask;
-use super::stage::{PATIENCE, unused_url};
+use super::fixture::{TIMEOUT, unused_url};
+use super::query;
 
 /// Time limit of one attempt of a request that is retried.
 pub const ATTEMPT: Duration = Duration::from_secs(3);
 
 /// A channel that is already connected, so that its requests need no accept or handshake.
 pub async fn connect(url: &str) -> Channel {
-    let channel = ask::channel(url, PATIENCE);
+    let channel = query::channel(url, TIMEOUT);
     MaintenanceClient::new(channel.clone()).status(StatusRequest {}).await.unwrap();
     channel
 }
 
 pub async fn member_id(url: &str) -> u64 {
-    ask::until("a status", PATIENCE, async || ask::status(url).await?.header).await.member_id
+    query::until("a status", TIMEOUT, async || query::status(url).await?.header).await.member_id
 }
 
 pub fn put_request(key: &str, value: impl Into<Bytes>) -> PutRequest {
@@ -39,16 +39,16 @@ pub fn put_request(key: &str, value: impl Into<Bytes>) -> PutRequest {
 
 /// Grants a lease of `ttl` seconds, retrying through leader changes.
 pub async fn grant(url: &str, ttl: i64) -> i64 {
-    let mut client = LeaseClient::new(ask::channel(url, ATTEMPT));
+    let mut client = LeaseClient::new(query::channel(url, ATTEMPT));
     let request = LeaseGrantRequest { ttl, id: 0 };
-    let granted = ask::until("a lease", PATIENCE, async || client.lease_grant(request).await.ok());
+    let granted = query::until("a lease", TIMEOUT, async || client.lease_grant(request).await.ok());
     granted.await.into_inner().id
 }
 
 /// Returns once the lease no longer exists, whether it was revoked or had expired.
 pub async fn revoke(url: &str, id: i64) {
-    let mut client = LeaseClient::new(ask::channel(url, ATTEMPT));
-    ask::until("a revocation", PATIENCE, async || {
+    let mut client = LeaseClient::new(query::channel(url, ATTEMPT));
+    query::until("a revocation", TIMEOUT, async || {
         match client.lease_revoke(LeaseRevokeRequest { id }).await {
             Ok(_) => Some(()),
             Err(status) => (status.code() == Code::NotFound).then_some(()),
@@ -72,7 +72,7 @@ pub async fn time_to_live(channel: Channel, id: i64) -> Result<i64, Status> {
 }
 
 pub fn cluster(url: &str) -> ClusterClient<Channel> {
-    ClusterClient::new(ask::channel(url, PATIENCE))
+    ClusterClient::new(query::channel(url, TIMEOUT))
 }
 
 /// Adds a member with an unused peer URL, without starting it.
@@ -82,15 +82,15 @@ pub async fn add_member(url: &str, is_learner: bool) -> MemberAddResponse {
 }
 
 pub async fn move_leader(leader_url: &str, target_id: u64) -> Result<(), Status> {
-    let mut client = MaintenanceClient::new(ask::channel(leader_url, PATIENCE));
+    let mut client = MaintenanceClient::new(query::channel(leader_url, TIMEOUT));
     client.move_leader(MoveLeaderRequest { target_id }).await.map(drop)
 }
 
 /// Transfers leadership to member `n` unless it already leads.
 pub async fn make_leader(urls: &[String], n: usize) {
     let id = member_id(&urls[n]).await;
-    ask::until("a leadership transfer", PATIENCE, async || {
-        let (leader, _) = ask::leader(urls, PATIENCE).await;
+    query::until("a leadership transfer", TIMEOUT, async || {
+        let (leader, _) = query::leader(urls, TIMEOUT).await;
         if leader != n {
             move_leader(&urls[leader], id).await.ok()?;
         }
@@ -107,7 +107,7 @@ pub async fn http(url: &str, method: &str, path: &str, body: &str) -> (u16, Stri
     let request = format!("{method} {path} HTTP/1.1\r\n{headers}\r\n\r\n{body}");
     stream.write_all(request.as_bytes()).await.unwrap();
     let mut response = String::new();
-    let read = tokio::time::timeout(PATIENCE, stream.read_to_string(&mut response)).await;
+    let read = tokio::time::timeout(TIMEOUT, stream.read_to_string(&mut response)).await;
     read.unwrap_or_else(|_| panic!("{method} {path} got no response")).unwrap();
     let (headers, body) = response.split_once("\r\n\r\n").unwrap();
     (headers.split(' ').nth(1).unwrap().parse().unwrap(), body.to_owned())
@@ -115,7 +115,7 @@ pub async fn http(url: &str, method: &str, path: &str, body: &str) -> (u16, Stri
 
 /// Sends small puts, ignoring errors, until the result is dropped.
 pub fn keep_writing(url: &str) -> JoinSet<()> {
-    let mut kv = ask::kv(url, ATTEMPT);
+    let mut kv = query::kv(url, ATTEMPT);
     let mut writer = JoinSet::new();
     writer.spawn(async move {
         loop {

@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use super::disk::Component;
-use super::stage::{PATIENCE, Stage};
-use super::{ask, rpc};
+use super::fixture::{Fixture, TIMEOUT};
+use super::{query, rpc};
 
 const TRANSFERRING: &str =
     "transferring leadership: this member's disk is much slower than its followers'";
@@ -16,15 +16,15 @@ const SLOW_SYNC: Duration = Duration::from_millis(80);
 /// Keeps member `n` the leader for `duration`, or until it has logged `transfers` transfers.
 ///
 /// A loaded host can cause an ordinary election at any time, so leadership is moved back when it is lost.
-async fn lead(stage: &Stage, n: usize, duration: Duration, transfers: usize) {
+async fn lead(fixture: &Fixture, n: usize, duration: Duration, transfers: usize) {
     let start = Instant::now();
     while start.elapsed() < duration {
-        let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
-        if stage.logged(n, TRANSFERRING).len() >= transfers {
+        let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+        if fixture.logged(n, TRANSFERRING).len() >= transfers {
             return;
         }
         if leader != n {
-            rpc::make_leader(&stage.urls, n).await;
+            rpc::make_leader(&fixture.urls, n).await;
         }
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -32,30 +32,30 @@ async fn lead(stage: &Stage, n: usize, duration: Duration, transfers: usize) {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_leader_with_a_slow_disk_transfers_leadership_once() {
-    let stage = Stage::with_faulty_disks(3, FLAGS);
-    let (slow, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let fixture = Fixture::with_faulty_disks(3, FLAGS);
+    let (slow, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let start = Instant::now();
-    stage.disk(slow, Component::Wal).slow_down(SLOW_SYNC);
-    let _writer = rpc::keep_writing(&stage.urls[slow]);
-    lead(&stage, slow, PATIENCE, 1).await;
-    assert_eq!(stage.logged(slow, TRANSFERRING).len(), 1, "the slow leader kept leading");
+    fixture.disk(slow, Component::Wal).slow_down(SLOW_SYNC);
+    let _writer = rpc::keep_writing(&fixture.urls[slow]);
+    lead(&fixture, slow, TIMEOUT, 1).await;
+    assert_eq!(fixture.logged(slow, TRANSFERRING).len(), 1, "the slow leader kept leading");
     assert!(start.elapsed() > WINDOW / 2, "transferred after only {:?}", start.elapsed());
-    ask::leader(&stage.urls_except(slow), PATIENCE).await;
+    query::leader(&fixture.urls_except(slow), TIMEOUT).await;
 
-    lead(&stage, slow, 2 * WINDOW, 2).await;
-    assert_eq!(stage.logged(slow, TRANSFERRING).len(), 1, "transferred again too soon");
+    lead(&fixture, slow, 2 * WINDOW, 2).await;
+    assert_eq!(fixture.logged(slow, TRANSFERRING).len(), 1, "transferred again too soon");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn equally_slow_disks_cause_no_transfer() {
-    let stage = Stage::with_faulty_disks(3, FLAGS);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let fixture = Fixture::with_faulty_disks(3, FLAGS);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     for n in 0..3 {
-        stage.disk(n, Component::Wal).slow_down(SLOW_SYNC);
+        fixture.disk(n, Component::Wal).slow_down(SLOW_SYNC);
     }
-    let _writer = rpc::keep_writing(&stage.urls[leader]);
-    lead(&stage, leader, 2 * WINDOW, 1).await;
+    let _writer = rpc::keep_writing(&fixture.urls[leader]);
+    lead(&fixture, leader, 2 * WINDOW, 1).await;
     for n in 0..3 {
-        assert!(stage.logged(n, TRANSFERRING).is_empty(), "member {n} transferred leadership");
+        assert!(fixture.logged(n, TRANSFERRING).is_empty(), "member {n} transferred leadership");
     }
 }

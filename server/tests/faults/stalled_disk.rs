@@ -6,52 +6,52 @@ use bytes::Bytes;
 use quorate_proto::etcdserverpb::PutRequest;
 
 use super::disk::Component;
-use super::stage::{PATIENCE, READY_MAX, Stage};
-use super::{ask, rpc};
+use super::fixture::{Fixture, READY_MAX, TIMEOUT};
+use super::{query, rpc};
 
 const MIB: u64 = 1 << 20;
 
 /// A new lease can be renewed, and expires with its key once the renewals stop.
 async fn assert_leases_work(url: &str) {
-    let mut kv = ask::kv(url, rpc::ATTEMPT);
+    let mut kv = query::kv(url, rpc::ATTEMPT);
     // On a loaded host a short lease can expire before its first use.
-    ask::until("a lease to be renewed", PATIENCE, async || {
+    query::until("a lease to be renewed", TIMEOUT, async || {
         let lease = rpc::grant(url, 2).await;
         kv.put(PutRequest { lease, ..rpc::put_request("leased", "v") }).await.ok()?;
-        rpc::renew(ask::channel(url, rpc::ATTEMPT), lease).await.ok().filter(|ttl| *ttl > 0)
+        rpc::renew(query::channel(url, rpc::ATTEMPT), lease).await.ok().filter(|ttl| *ttl > 0)
     })
     .await;
-    ask::until("the lease to expire", PATIENCE, async || {
-        ask::get(url, "leased", false, rpc::ATTEMPT).await.ok()?.is_none().then_some(())
+    query::until("the lease to expire", TIMEOUT, async || {
+        query::get(url, "leased", false, rpc::ATTEMPT).await.ok()?.is_none().then_some(())
     })
     .await;
 }
 
 async fn wait_until_ready(url: &str) {
     let is_ready = async || (rpc::http(url, "GET", "/readyz", "").await.0 == 200).then_some(());
-    ask::until("/readyz to succeed", READY_MAX, is_ready).await;
+    query::until("/readyz to succeed", READY_MAX, is_ready).await;
 }
 
 async fn leader_steps_aside_and_recovers(component: Component) {
-    let stage = Stage::with_faulty_disks(3, &[]);
-    let (stalled, _) = ask::leader(&stage.urls, PATIENCE).await;
-    let (url, healthy) = (&stage.urls[stalled], stage.urls_except(stalled));
+    let fixture = Fixture::with_faulty_disks(3, &[]);
+    let (stalled, _) = query::leader(&fixture.urls, TIMEOUT).await;
+    let (url, healthy) = (&fixture.urls[stalled], fixture.urls_except(stalled));
     wait_until_ready(url).await;
-    let disk = stage.disk(stalled, component);
+    let disk = fixture.disk(stalled, component);
     disk.hang();
     // Too large for any shortcut for small writes: the sync blocks a writer thread, and heartbeats continue.
-    let mut kv = ask::kv(&healthy[0], rpc::ATTEMPT);
+    let mut kv = query::kv(&healthy[0], rpc::ATTEMPT);
     let _ = kv.put(rpc::put_request("large", vec![b'x'; MIB as usize])).await;
     let writer = rpc::keep_writing(&healthy[0]);
 
-    ask::until("a blocked sync", PATIENCE, async || disk.delayed_syncs().pop()).await;
+    query::until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
     let is_replaced = async || {
-        let status = ask::status(&healthy[0]).await?;
+        let status = query::status(&healthy[0]).await?;
         let ids = [status.header?.member_id, rpc::member_id(&healthy[1]).await];
         ids.contains(&status.leader).then_some(())
     };
-    ask::until("the stalled leader to give up leadership", PATIENCE, is_replaced).await;
-    let record = stage.wait_for_log(stalled, "disk is stalled").await;
+    query::until("the stalled leader to give up leadership", TIMEOUT, is_replaced).await;
+    let record = fixture.wait_for_log(stalled, "disk is stalled").await;
     assert_eq!(record["level"], "warn", "{record}");
     assert_eq!(record["component"], component.name(), "{record}");
     let ((ready, checks), (live, _), ()) = tokio::join!(
@@ -61,13 +61,13 @@ async fn leader_steps_aside_and_recovers(component: Component) {
     );
     assert_eq!((ready, live), (503, 200), "{checks}");
     assert!(checks.contains("[-]disk_progress failed"), "{checks}");
-    assert!(stage.logged(stalled, "disk has recovered").is_empty());
+    assert!(fixture.logged(stalled, "disk has recovered").is_empty());
 
     drop(writer);
     disk.recover();
-    stage.wait_for_log(stalled, "disk has recovered").await;
+    fixture.wait_for_log(stalled, "disk has recovered").await;
     wait_until_ready(url).await;
-    ask::members_agree(&stage.urls).await;
+    query::members_agree(&fixture.urls).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -81,11 +81,11 @@ async fn a_leader_with_a_hung_backend_steps_aside_and_recovers() {
 }
 
 async fn write_mebibytes(url: &str, count: u64) {
-    let mut kv = ask::kv(url, Duration::from_secs(10));
+    let mut kv = query::kv(url, Duration::from_secs(10));
     let value = Bytes::from(vec![b'x'; MIB as usize]);
     for _ in 0..count {
         let write = async || kv.put(rpc::put_request("large", value.clone())).await.ok();
-        ask::until("a large write", PATIENCE, write).await;
+        query::until("a large write", TIMEOUT, write).await;
     }
 }
 
@@ -94,12 +94,12 @@ async fn memory_is_bounded(hangs_leader: bool) {
     /// Twice the limit for unsynced entries, which fills every queue.
     const FILL_MIB: u64 = 64;
     const MEASURED_MIB: u64 = 96;
-    let stage = Stage::with_faulty_disks(3, &[]);
-    let (leader, _) = ask::leader(&stage.urls, PATIENCE).await;
+    let fixture = Fixture::with_faulty_disks(3, &[]);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let stalled = if hangs_leader { leader } else { (leader + 1) % 3 };
-    let healthy = &stage.urls[(leader + 2) % 3];
-    let resident_mib = || stage.process(stalled).usage().unwrap().rss_bytes / MIB;
-    let disk = stage.disk(stalled, Component::Wal);
+    let healthy = &fixture.urls[(leader + 2) % 3];
+    let resident_mib = || fixture.process(stalled).usage().unwrap().rss_bytes / MIB;
+    let disk = fixture.disk(stalled, Component::Wal);
     disk.hang();
 
     let idle = resident_mib();
@@ -110,11 +110,11 @@ async fn memory_is_bounded(hangs_leader: bool) {
     let sizes = format!("{idle} MiB when idle, {filled} MiB with full queues, then {end} MiB");
     println!("{sizes}");
     assert!(end < filled + MEASURED_MIB / 2, "memory grows with every write: {sizes}");
-    assert_eq!(stage.wait_for_log(stalled, "disk is stalled").await["component"], "wal");
+    assert_eq!(fixture.wait_for_log(stalled, "disk is stalled").await["component"], "wal");
 
     disk.recover();
-    wait_until_ready(&stage.urls[stalled]).await;
-    ask::same_revision(&stage.urls, READY_MAX).await;
+    wait_until_ready(&fixture.urls[stalled]).await;
+    query::same_revision(&fixture.urls, READY_MAX).await;
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,7 +1,6 @@
-//! Quorate beside real etcd 3.7.4: the same requests in the same order, answers equal field by field, errors equal in
-//! code and text.
+//! Sends the same requests to Quorate and etcd 3.7.4. Responses must match field by field, and errors by code and message.
 //!
-//! Long because it is one table: a request that is told apart from its neighbours only by a field should stand by them.
+//! Long because it is one table: requests that differ in a single field are easier to read next to each other.
 
 use crate::wire::{Call, Wire, b, mask};
 use quorate_proto::etcdserverpb as pb;
@@ -12,7 +11,7 @@ use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::path::Path;
 use testbed::{Cluster, Plan, Version, reference};
 
-/// What must be told apart in the report.
+/// Requests, each with a label for the report.
 type Table = Vec<(&'static str, Call)>;
 
 fn put(key: &str, value: &str) -> pb::PutRequest {
@@ -51,7 +50,7 @@ fn compare(
     }
 }
 
-/// Keys to look at, written in several revisions with one deleted and rewritten.
+/// Writes test keys over several revisions, deleting and recreating one.
 fn writes() -> Table {
     let mut table: Table = Vec::new();
     for (key, value) in
@@ -253,7 +252,7 @@ fn txns() -> Table {
             }
         }
     }
-    // Enumerators of a client that is newer than the server.
+    // Enum values from a client that is newer than the server.
     for (target, result) in [(0, 9), (0, -1), (9, 0), (9, 1), (9, 2), (9, 3), (-1, 0)] {
         for key in ["b", "missing"] {
             let known = compare(key, CompareTarget::Version, Equal, TargetUnion::Version(77));

@@ -1,5 +1,4 @@
-//! Locks and elections: each call beside real etcd 3.7.4, the blocking ones cancelled, and both through the death of
-//! the cluster's leader.
+//! Locks and elections: every RPC compared with etcd 3.7.4, cancellation of blocking requests, and leader failure.
 
 use crate::wire::{Wire, b, mask};
 use quorate_proto::etcdserverpb as pb;
@@ -15,8 +14,8 @@ use testbed::{Cluster, Plan, Version, reference};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
-/// Longest time that anything here may take on a loaded machine.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for any single step on a loaded host.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(program: &Path, folder: &Path, members: usize) -> Cluster {
     std::fs::create_dir_all(folder).unwrap();
@@ -64,7 +63,7 @@ impl Client {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
-        let reached = tokio::time::timeout(PATIENCE, reached).await;
+        let reached = tokio::time::timeout(TIMEOUT, reached).await;
         assert!(reached.is_ok(), "wanted {wanted:?}, there are {:?}", self.keys().await);
     }
 }
@@ -80,7 +79,7 @@ fn leader(name: &str, key: &str, rev: i64, lease: i64) -> Option<epb::LeaderKey>
     Some(epb::LeaderKey { name: b(name), key: b(key), rev, lease })
 }
 
-/// What both services answer to a series of calls, errors included.
+/// The responses of both services to a series of requests, including errors.
 async fn answers(client: &Client) -> Vec<String> {
     let (mut lock, mut election) = (client.lock(), client.election());
     let mut out = Vec::new();
@@ -123,7 +122,7 @@ async fn answers(client: &Client) -> Vec<String> {
     out
 }
 
-/// Locks, elections and their errors are those of etcd 3.7.4, code, text and header.
+/// Codes, messages and headers must all match.
 #[tokio::test]
 async fn answers_equal_those_of_etcd() {
     let folder = tempfile::tempdir().unwrap();
@@ -138,9 +137,9 @@ async fn answers_equal_those_of_etcd() {
     assert_eq!(our.len(), their.len());
 }
 
-/// Lease 0 makes the server grant a lease of 60 seconds, whose id is in the key.
+/// With lease 0 the server grants a 60-second lease and puts its ID in the key.
 #[tokio::test]
-async fn no_lease_is_one_of_sixty_seconds() {
+async fn lease_zero_grants_a_sixty_second_lease() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = ours(folder.path(), 1);
     let client = Client::open(&cluster.client_urls()[0]).await;
@@ -152,8 +151,7 @@ async fn no_lease_is_one_of_sixty_seconds() {
     assert_eq!((lease.granted_ttl, lease.keys.len()), (60, 1));
 }
 
-/// A caller that goes while it waits leaves no key behind, neither in a lock nor in an election; the next in the queue
-/// gets its turn.
+/// Cancelling a waiting lock or campaign deletes its key, and the next waiter gets its turn.
 #[tokio::test]
 async fn a_cancelled_wait_leaves_nothing() {
     let folder = tempfile::tempdir().unwrap();
@@ -174,7 +172,7 @@ async fn a_cancelled_wait_leaves_nothing() {
     second.abort();
     client.wait_keys(&["l/1", "l/3"]).await;
     client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await.unwrap();
-    let owned = tokio::time::timeout(PATIENCE, third).await.unwrap().unwrap().unwrap();
+    let owned = tokio::time::timeout(TIMEOUT, third).await.unwrap().unwrap().unwrap();
     assert_eq!(owned.into_inner().key, "l/3");
     client.lock().unlock(lpb::UnlockRequest { key: b("l/3") }).await.unwrap();
 
@@ -190,9 +188,9 @@ async fn a_cancelled_wait_leaves_nothing() {
     client.wait_keys(&["e/1"]).await;
 }
 
-/// A waiter whose lease ends before its turn is told so, in etcd's words.
+/// A waiter whose lease expires before its turn gets etcd's error.
 #[tokio::test]
-async fn an_expired_waiter_is_told() {
+async fn an_expired_waiter_gets_an_error() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = ours(folder.path(), 1);
     let client = Client::open(&cluster.client_urls()[0]).await;
@@ -207,7 +205,7 @@ async fn an_expired_waiter_is_told() {
     client.wait_keys(&["l/1", "l/2"]).await;
     client.wire.lease().lease_revoke(pb::LeaseRevokeRequest { id: 2 }).await.unwrap();
     client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await.unwrap();
-    let status = tokio::time::timeout(PATIENCE, second).await.unwrap().unwrap().unwrap_err();
+    let status = tokio::time::timeout(TIMEOUT, second).await.unwrap().unwrap().unwrap_err();
     assert_eq!(status.message(), "mutex: session is expired");
 }
 
@@ -229,7 +227,7 @@ async fn observed(client: &Client) -> Vec<String> {
     let mut seen = Vec::new();
     let campaign =
         |lease, value: &str| epb::CampaignRequest { name: b("e"), lease, value: b(value) };
-    // etcd answers an observer only once there is something to tell.
+    // etcd responds to an observer only once there is a leader.
     let mut observer = client.election();
     let stream =
         tokio::spawn(async move { observer.observe(epb::LeaderRequest { name: b("e") }).await });
@@ -250,12 +248,11 @@ async fn observed(client: &Client) -> Vec<String> {
 }
 
 async fn next(stream: &mut tonic::Streaming<epb::LeaderResponse>) -> String {
-    let message = tokio::time::timeout(PATIENCE, stream.message()).await.unwrap();
+    let message = tokio::time::timeout(TIMEOUT, stream.message()).await.unwrap();
     mask(&format!("{message:?}"))
 }
 
-/// The member that leads is killed while a lock is held and waited for: the waiter on another member goes on waiting,
-/// and gets the lock when its holder gives it back.
+/// The raft leader is killed while a lock is held. A waiter on another member keeps waiting, and gets the lock when it is released.
 #[tokio::test]
 async fn waiters_outlive_the_leader() {
     let folder = tempfile::tempdir().unwrap();
@@ -286,13 +283,13 @@ async fn waiters_outlive_the_leader() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, given_back).await.unwrap();
-    let owned = tokio::time::timeout(PATIENCE, waiter).await.unwrap().unwrap().unwrap();
+    tokio::time::timeout(TIMEOUT, given_back).await.unwrap();
+    let owned = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap().unwrap();
     assert_eq!(owned.into_inner().key, "l/2");
 }
 
-/// A stream that asked for a leader ends with etcd's error once its member has had none for three elections; a call
-/// that asks for one is refused at once.
+/// A stream that requires a leader ends with etcd's error after three election timeouts without one. A unary request that
+/// requires one fails immediately.
 #[tokio::test]
 async fn streams_that_want_a_leader_end_without_one() {
     let folder = tempfile::tempdir().unwrap();
@@ -313,8 +310,8 @@ async fn streams_that_want_a_leader_end_without_one() {
         member.process.kill().unwrap();
     }
     for status in [
-        tokio::time::timeout(PATIENCE, kept.message()).await.unwrap().unwrap_err(),
-        tokio::time::timeout(PATIENCE, watch.message()).await.unwrap().unwrap_err(),
+        tokio::time::timeout(TIMEOUT, kept.message()).await.unwrap().unwrap_err(),
+        tokio::time::timeout(TIMEOUT, watch.message()).await.unwrap().unwrap_err(),
     ] {
         assert_eq!(
             (status.code(), status.message()),
@@ -327,7 +324,7 @@ async fn streams_that_want_a_leader_end_without_one() {
     assert_eq!(status.message(), "etcdserver: no leader");
 }
 
-/// Runs etcdctl until `wanted` stands in what it prints.
+/// Starts etcdctl in the background.
 fn etcdctl(endpoints: &str, args: &[&str]) -> Child {
     let mut command = Command::new(reference(Version::V3_7_4, "etcdctl"));
     command.env_clear().env("ETCDCTL_COMMAND_TIMEOUT", "60s");

@@ -1,11 +1,10 @@
-//! The stock `etcdctl` in three versions drives a three-member cluster; what 3.7.4 prints equals what it prints for real
-//! etcd 3.7.4.
+//! Runs three releases of `etcdctl` against a three-member cluster. The output of 3.7.4 must match its output against etcd 3.7.4.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use testbed::{Cluster, Plan, Version, reference};
 
-/// A line of etcdctl's arguments, and what to give it on standard input.
+/// etcdctl's arguments and standard input.
 pub struct Line {
     pub args: Vec<String>,
     pub input: &'static str,
@@ -27,7 +26,7 @@ pub fn run(program: &Path, endpoints: &str, line: &Line) -> (i32, String, String
     command
         .env_clear()
         .env("ETCDCTL_API", "3")
-        // The machine may be busy. By a flag: etcdctl 3.5 cannot move a leader with the variable.
+        // The host may be loaded. Use a flag, because etcdctl 3.5 cannot move a leader if the variable is set.
         .args([format!("--endpoints={endpoints}"), "--command-timeout=60s".to_owned()])
         .args(&line.args);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -39,7 +38,7 @@ pub fn run(program: &Path, endpoints: &str, line: &Line) -> (i32, String, String
     (output.status.code().unwrap_or(-1), text(&output.stdout), errors)
 }
 
-/// What standard error says beside log lines.
+/// Standard error without the log lines.
 pub fn error_line(errors: &str) -> &str {
     errors.lines().rfind(|line| line.starts_with("Error")).unwrap_or_default()
 }
@@ -74,7 +73,7 @@ pub fn mask(text: &str) -> String {
     while out.contains("  ") {
         out = out.replace("  ", " ");
     }
-    // Lists of ids come in the order of the ids.
+    // Lists are sorted by ID, which differs between clusters.
     let mut lines: Vec<&str> = out.lines().collect();
     if lines.iter().all(|line| line.starts_with('X') || line.starts_with(['│', '┌', '├', '└']))
     {
@@ -83,7 +82,7 @@ pub fn mask(text: &str) -> String {
     lines.join("\n")
 }
 
-/// What is run. Lease ids cannot be chosen with etcdctl, so leases are made by the suite's other half.
+/// The commands to run. etcdctl cannot choose lease IDs, so leases are tested elsewhere in this suite.
 fn lines() -> Vec<Line> {
     let mut lines: Vec<Line> = [
         "put k1 v1",
@@ -155,7 +154,7 @@ fn lines() -> Vec<Line> {
     lines
 }
 
-/// Every line prints and exits the same with Quorate as with etcd.
+/// Every command has the same output and exit code with Quorate as with etcd.
 #[test]
 fn output_equals_that_for_etcd() {
     let folder = tempfile::tempdir().unwrap();
@@ -171,7 +170,7 @@ fn output_equals_that_for_etcd() {
     };
     for line in lines() {
         let (mut our, mut their) = (ask(&our_urls, &line), ask(&their_urls, &line));
-        // etcdctl asks any member: one that lags behind on either side is asked again.
+        // etcdctl picks any member, so retry if a lagging one responded on either side.
         let changes_nothing = ["get", "endpoint"].contains(&line.args[0].as_str());
         for _ in 0..5 {
             if our == their || !changes_nothing {
@@ -192,7 +191,7 @@ fn output_equals_that_for_etcd() {
 
 fn expect(program: &Path, endpoints: &str, args: &str, wanted: &str) -> String {
     let (code, out, error) = run(program, endpoints, &line(args));
-    // 3.4 writes the good news about health to standard error.
+    // 3.4 prints the healthy result to standard error.
     let is_there = out.contains(wanted) || error.contains(wanted);
     assert!(code == 0 && is_there, "{args}: exit {code}, {error}\n{out}");
     out
@@ -239,7 +238,7 @@ fn drive(etcdctl: PathBuf) {
 /// Starts a watch, puts, and returns what the watch printed.
 fn watch_one(etcdctl: &Path, endpoints: &str) -> String {
     use std::io::{BufRead, BufReader};
-    // A revision below the compacted one ends the watch, so it begins above it.
+    // Start above the compacted revision, or the watch would be cancelled.
     let (_, out, _) = run(etcdctl, endpoints, &line("get a -w json"));
     let revision: u64 =
         out.split("\"revision\":").nth(1).unwrap().split(',').next().unwrap().parse().unwrap();
@@ -255,10 +254,10 @@ fn watch_one(etcdctl: &Path, endpoints: &str) -> String {
     text
 }
 
-/// Moves leadership to each member in turn; the one that leads already refuses nothing either.
+/// Moves leadership to each member in turn, including the current leader.
 fn move_leader(etcdctl: &Path, endpoints: &str, members: &str) {
     let ids: Vec<&str> = members.lines().map(|line| line.split(',').next().unwrap()).collect();
-    // On a busy machine a transfer may run out of its time: then it is asked for again.
+    // A transfer can time out on a loaded host, so retry.
     let moves = |id: &&&str| {
         (0..10).any(|_| {
             let (code, out, error) = run(etcdctl, endpoints, &line(&format!("move-leader {id}")));
@@ -270,19 +269,16 @@ fn move_leader(etcdctl: &Path, endpoints: &str, members: &str) {
     assert!(moved >= 2, "leadership moved {moved} times");
 }
 
-/// etcdctl 3.7.4 works with a cluster of Quorate.
 #[test]
 fn etcdctl_3_7_drives_a_cluster() {
     drive(reference(Version::V3_7_4, "etcdctl"));
 }
 
-/// etcdctl 3.5.1 works with a cluster of Quorate.
 #[test]
 fn etcdctl_3_5_drives_a_cluster() {
     drive(reference(Version::V3_5_1, "etcdctl"));
 }
 
-/// etcdctl 3.4.23 works with a cluster of Quorate.
 #[test]
 fn etcdctl_3_4_drives_a_cluster() {
     drive(reference(Version::V3_4_23, "etcdctl"));

@@ -1,13 +1,12 @@
-//! The server's suites against real processes: compared with real etcd, crashed, cut off, watched. One binary for all.
-#![allow(missing_docs)]
-// Helpers of tests may end a test as tests themselves may.
+//! The server's integration tests, which run real processes and compare them with etcd. They share one test binary.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used)]
 
-mod as_sent;
 mod auth;
 mod compare;
 mod concurrency;
 mod etcdctl;
 mod http;
 mod range_stream;
+mod request_bytes;
 mod wire;

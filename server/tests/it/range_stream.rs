@@ -1,4 +1,4 @@
-//! `KV.RangeStream` beside real etcd 3.7.4: every order and target, filters, limits and counts.
+//! Compares `KV.RangeStream` with etcd 3.7.4 for every sort order and target, filters, limits and counts.
 
 use crate::wire::{Call, Wire, b, mask};
 use quorate_proto::etcdserverpb as pb;
@@ -34,9 +34,8 @@ fn requests() -> Vec<pb::RangeRequest> {
     requests
 }
 
-/// Chunks, headers and refusals are those of etcd, but for one fault of etcd 3.7.4: with a sort target and no order it
-/// sorts every chunk for itself, so that pairs come twice and the count is too high. Here such a stream is one chunk:
-/// the answer of `Range`, sorted as a whole.
+/// Chunks, headers and errors match etcd's, except for one bug in etcd 3.7.4. With a sort target and no order, it sorts each
+/// chunk separately, which duplicates keys and inflates the count. Quorate returns one chunk, sorted like `Range`.
 #[tokio::test]
 async fn streams_equal_those_of_etcd() {
     let folder = tempfile::tempdir().unwrap();
@@ -45,7 +44,7 @@ async fn streams_equal_those_of_etcd() {
     let theirs = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"));
     let our = Wire::connect(&ours.client_urls()[0]).await;
     let their = Wire::connect(&theirs.client_urls()[0]).await;
-    // The last rewrites make the order of revisions another one than that of keys.
+    // The final rewrites make revision order differ from key order.
     for n in (0..25).chain([3, 17, 8]) {
         let put =
             pb::PutRequest { key: b(&format!("k{n:02}")), value: b("v"), ..Default::default() };

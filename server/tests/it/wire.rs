@@ -1,5 +1,5 @@
-//! Requests as data, sent over gRPC to any server of etcd's API, and answers as text that two servers can be compared
-//! by: ids, terms and addresses masked.
+//! Sends table-driven gRPC requests to any etcd-compatible server, and renders the responses as comparable text with IDs, terms
+//! and addresses masked.
 
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
@@ -15,7 +15,7 @@ use std::time::Duration;
 use tonic::Status;
 use tonic::transport::Channel;
 
-/// One call.
+/// One request.
 #[derive(Clone, Debug)]
 pub enum Call {
     Range(pb::RangeRequest),
@@ -41,7 +41,7 @@ pub enum Call {
     Status,
     Hash,
     Defragment,
-    /// Only whether it begins: what it holds differs.
+    /// Checks only that the stream starts, because the contents differ.
     Snapshot,
     Auth(AuthCall),
     /// Requests on one stream, and how many messages to wait for.
@@ -81,7 +81,7 @@ pub struct Wire {
     token: Option<String>,
 }
 
-/// Time that a watch has to say what it has to say.
+/// Timeout for the expected messages of a watch.
 const WATCH_TIME: Duration = Duration::from_secs(5);
 
 fn text<T: Debug>(answer: Result<tonic::Response<T>, Status>) -> String {
@@ -91,7 +91,7 @@ fn text<T: Debug>(answer: Result<tonic::Response<T>, Status>) -> String {
     }
 }
 
-/// Only whether it was answered, where what is answered differs between servers.
+/// Reports only success or failure, for responses that differ between servers.
 fn outcome<T>(answer: Result<tonic::Response<T>, Status>) -> String {
     match answer {
         Ok(_) => "answered".to_owned(),
@@ -109,7 +109,7 @@ impl Wire {
         Wire { channel, token: None }
     }
 
-    /// The same over a connection that was made in another way.
+    /// Uses an existing channel.
     pub fn over(channel: Channel) -> Wire {
         Wire { channel, token: None }
     }
@@ -124,7 +124,7 @@ impl Wire {
         self.channel.clone()
     }
 
-    /// A request with the token, for calls that are not in the list.
+    /// A request with the token, for RPCs that `Call` does not cover.
     pub fn request<T>(&self, message: T) -> tonic::Request<T> {
         let mut request = tonic::Request::new(message);
         if let Some(token) = &self.token {
@@ -173,7 +173,7 @@ impl Wire {
             Call::KeepAlive(id) => self.keep_alive(id).await,
             Call::TimeToLive(request) => {
                 let mut answer = self.lease().lease_time_to_live(self.request(request)).await;
-                // etcd lists them as its map gives them, each time in another order.
+                // etcd lists them in random map order.
                 if let Ok(answer) = &mut answer {
                     answer.get_mut().keys.sort_unstable();
                 }
@@ -333,9 +333,9 @@ impl Wire {
         }
     }
 
-    /// All messages of the stream until `n` have come, merged where a server was free to cut.
+    /// Collects `n` messages, merging those that a server is free to split.
     async fn watch(&self, requests: Vec<pb::WatchRequest>, n: usize) -> String {
-        // etcd answers a request for progress on another way than the others, which it may overtake.
+        // etcd handles progress requests on a separate path, so their responses can overtake others.
         let is_progress = |request: &pb::WatchRequest| {
             matches!(request.request_union, Some(RequestUnion::ProgressRequest(_)))
         };
@@ -367,7 +367,7 @@ impl Wire {
     }
 }
 
-/// Hides what two servers may differ in: the values of these fields.
+/// Masks the fields whose values may differ between servers.
 pub fn mask(text: &str) -> String {
     const FIELDS: [&str; 3] = ["cluster_id: ", "member_id: ", "raft_term: "];
     let mut masked = text.to_owned();

@@ -1,6 +1,6 @@
-//! Input that means harm or makes no sense: the member stays up, small and in service.
+//! Malicious and malformed input. The member must stay up, keep serving and bound its memory.
 
-use super::ask::{Answer, Lone, etcd, etcdctl, ours, run, until};
+use super::fixture::{Answer, SingleNode, etcd, etcdctl, ours, run, until};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -11,13 +11,13 @@ use std::path::Path;
 use std::time::Duration;
 use testbed::{Leaf, Pki, Version};
 
-/// Memory that a member may ever have had resident in this suite.
+/// The limit on a member's peak resident memory.
 const PEAK_MAX: u64 = 400 << 20;
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
-/// Somebody else is served, and the member has stayed small.
+/// Asserts that another client is served and that memory stayed within the limit.
 #[track_caller]
-fn is_well(member: &mut Lone, after: &str) {
+fn assert_healthy(member: &mut SingleNode, after: &str) {
     let flags = vec![format!("--endpoints=http://127.0.0.1:{}", member.client)];
     let answer = etcdctl(Version::V3_7_4, &flags, "put well yes");
     assert_eq!(answer.code, 0, "after {after}: {answer:?}");
@@ -26,15 +26,15 @@ fn is_well(member: &mut Lone, after: &str) {
     assert!(peak < PEAK_MAX, "after {after} the member had {} MiB", peak >> 20);
 }
 
-/// The peer port, as the log tells it.
-fn peer_port(member: &Lone) -> u16 {
+/// Reads the peer port from the log.
+fn peer_port(member: &SingleNode) -> u16 {
     let log = member.process.log_text();
     let at = log.find("m1=http://127.0.0.1:").unwrap() + "m1=http://127.0.0.1:".len();
     let peer: String = log[at..].chars().take_while(char::is_ascii_digit).collect();
     peer.parse().unwrap()
 }
 
-/// The GOAWAY that a client gets for these pings; nothing when it may go on.
+/// Returns the GOAWAY that these pings provoke, if any.
 fn after_pings(port: u16, with_call: bool, pings: usize) -> Option<String> {
     let mut wire = Wire::open(port);
     if with_call {
@@ -59,31 +59,35 @@ fn after_pings(port: u16, with_call: bool, pings: usize) -> Option<String> {
     None
 }
 
-/// Too many pings end a connection with etcd's GOAWAY, with a call under way and without; a lower
+/// Too many pings close a connection with etcd's GOAWAY, with or without an active RPC. A lower
 /// `--grpc-keepalive-min-time` allows more.
 #[test]
 fn too_many_pings() {
     let folder = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let member = Lone::plain(&program, folder.path(), kind, &[]);
+        let member = SingleNode::plain(&program, folder.path(), kind, &[]);
         for with_call in [false, true] {
             assert_eq!(after_pings(member.client, with_call, 3), None, "{kind} {with_call}");
             let told = after_pings(member.client, with_call, 6);
             assert_eq!(told.as_deref(), Some("11 too_many_pings"), "{kind} {with_call}");
         }
         let lenient = format!("{kind}-lenient");
-        let member =
-            Lone::plain(&program, folder.path(), &lenient, &["--grpc-keepalive-min-time=1ns"]);
+        let member = SingleNode::plain(
+            &program,
+            folder.path(),
+            &lenient,
+            &["--grpc-keepalive-min-time=1ns"],
+        );
         assert_eq!(after_pings(member.client, true, 20), None, "{kind}");
     }
 }
 
-/// Floods of frames that only make work: each ends its own connection and hurts nobody else.
+/// A flood of useless frames closes its own connection and affects no other.
 #[test]
 fn floods_end_their_own_connection() {
     let folder = tempfile::tempdir().unwrap();
-    let mut member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     let headers = call_headers(RANGE, "application/grpc");
     let rapid_reset = |n: u32| {
         let stream = 2 * n + 1;
@@ -110,7 +114,7 @@ fn floods_end_their_own_connection() {
         0 => frame(HEADERS, END_HEADERS, 1, &headers),
         _ => frame(DATA, 0, 1, &[]),
     };
-    // A block that never ends: with CONTINUATION frames that hold something, and with empty ones.
+    // An endless header block, with non-empty and with empty CONTINUATION frames.
     let endless = |n: u32| match n {
         0 => frame(HEADERS, 0, 1, &headers),
         _ => frame(CONTINUATION, 0, 1, &[0, 1, b'a', 1, b'b'].repeat(2000)),
@@ -149,15 +153,15 @@ fn floods_end_their_own_connection() {
         assert!(is_ended, "{name}: {n} frames were taken");
         drop(wire);
         reading.join().unwrap();
-        is_well(&mut member, name);
+        assert_healthy(&mut member, name);
     }
 }
 
-/// A small header block that unpacks to a large one is refused, and nothing of it is kept.
+/// A small header block that decompresses to a large one is rejected and not retained.
 #[test]
 fn header_bombs_are_refused() {
     let folder = tempfile::tempdir().unwrap();
-    let mut member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     // One long header into the table, then a thousand references to it.
     let mut block = vec![0x40, 1, b'a', 0x7f, 0xe1, 0x1e];
     block.extend_from_slice(&[b'x'; 4064]);
@@ -169,13 +173,12 @@ fn header_bombs_are_refused() {
             break;
         }
     }
-    is_well(&mut member, "header bombs");
+    assert_healthy(&mut member, "header bombs");
 }
 
-/// Bytes that are nothing, cut-off frames, frames that are too long, calls that are none: on the client and the peer
-/// port, plain and TLS.
+/// Garbage, truncated frames, oversized frames and invalid RPCs, on the client and peer ports, with and without TLS.
 #[test]
-fn nonsense_hurts_nobody() {
+fn garbage_input_does_not_affect_other_clients() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
@@ -184,7 +187,7 @@ fn nonsense_hurts_nobody() {
         format!("--key-file={}", server.key.display()),
     );
     let both = "--listen-client-urls=http://127.0.0.1:{client},https://127.0.0.1:{client}";
-    let mut member = Lone::plain(&ours(), folder.path(), "m1", &[both, &cert, &key]);
+    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[both, &cert, &key]);
     let peer = peer_port(&member);
     let headers = call_headers(RANGE, "application/grpc");
     let open = frame(HEADERS, END_HEADERS, 1, &headers);
@@ -218,40 +221,40 @@ fn nonsense_hurts_nobody() {
         for (name, input) in &inputs {
             for _ in 0..20 {
                 let mut stream = TcpStream::connect(("127.0.0.1", port)).unwrap();
-                // The server may be gone before all is written; that is one of the right answers.
+                // The server may close the connection before everything is written, which is correct.
                 stream.write_all(input).ok();
                 stream.shutdown(std::net::Shutdown::Write).ok();
                 stream.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
                 stream.read_to_end(&mut Vec::new()).ok();
             }
-            is_well(&mut member, &format!("{name} on {port}"));
+            assert_healthy(&mut member, &format!("{name} on {port}"));
         }
     }
     let log = member.process.log_text();
     assert!(!log.contains("panicked"), "{log}");
 }
 
-/// A call with another content type than gRPC's is turned away with 415, as by etcd.
+/// As in etcd, an RPC with a non-gRPC content type gets 415.
 #[test]
-fn other_content_types_are_turned_away() {
+fn other_content_types_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let member = Lone::plain(&program, folder.path(), kind, &[]);
+        let member = SingleNode::plain(&program, folder.path(), kind, &[]);
         let flags = ["-sS", "--http2-prior-knowledge", "-o", "/dev/null", "-w", "%{http_code}"];
         let url = format!("http://127.0.0.1:{}{RANGE}", member.client);
         let args = [&flags[..], &["-H", "content-type: text/plain", "-d", "x", &url]].concat();
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-        // etcd ends the stream before it has read the body, which curl takes for an error (92) now and then; ours reads it.
+        // etcd ends the stream before reading the body, which curl sometimes reports as error 92. Quorate reads it.
         let is_early = |answer: &Answer| kind == "etcd" && answer.code == 92;
         let answer = (0..100).map(|_| run(Path::new("curl"), &args)).find(|said| !is_early(said));
         assert_eq!(answer.unwrap().good(), "415", "{kind}");
     }
 }
 
-/// Handshakes that never end (GHSA-6vch-q96h-7gc3) and requests that never end (PR #22143) keep nobody else out.
+/// Unfinished handshakes (GHSA-6vch-q96h-7gc3) and unfinished requests (PR #22143) do not block other clients.
 #[test]
-fn half_open_connections_keep_nobody_out() {
+fn half_open_connections_do_not_block_other_clients() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
@@ -263,7 +266,8 @@ fn half_open_connections_keep_nobody_out() {
         "--listen-client-urls=https://127.0.0.1:{client}",
         "--advertise-client-urls=https://127.0.0.1:{client}",
     ];
-    let mut member = Lone::plain(&ours(), folder.path(), "m1", &[urls[0], urls[1], &cert, &key]);
+    let mut member =
+        SingleNode::plain(&ours(), folder.path(), "m1", &[urls[0], urls[1], &cert, &key]);
     let flags = vec![
         format!("--endpoints=https://127.0.0.1:{}", member.client),
         format!("--cacert={}", pki.ca().display()),
@@ -281,7 +285,7 @@ fn half_open_connections_keep_nobody_out() {
         }
     }
     etcdctl(Version::V3_7_4, &flags, "put a b").good();
-    // All but the newest have been told to go, and soon those too.
+    // All but the newest have been closed, and those follow soon.
     until("the half-open ones are gone", || {
         held.retain_mut(|stream| {
             stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
@@ -297,27 +301,27 @@ fn half_open_connections_keep_nobody_out() {
     assert!(member.process.is_running() && peak < PEAK_MAX, "{} MiB", peak >> 20);
 }
 
-/// A thousand requests that stop in the middle of their head leave room for others.
+/// A thousand requests that stall in their headers do not block other clients.
 #[test]
-fn slow_heads_keep_nobody_out() {
+fn slow_headers_do_not_block_other_clients() {
     let folder = tempfile::tempdir().unwrap();
-    let mut member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     let mut held = Vec::new();
     for _ in 0..1000 {
         let mut stream = TcpStream::connect(("127.0.0.1", member.client)).unwrap();
         stream.write_all(b"GET /health HTTP/1.1\r\nHost: a\r\nX-Slow: ").unwrap();
         held.push(stream);
     }
-    is_well(&mut member, "a thousand slow heads");
+    assert_healthy(&mut member, "a thousand slow heads");
     drop(held);
 }
 
-/// On the peer port such requests are cut after ten seconds. (On the client port etcd gives them five minutes;
-/// `slow_heads_are_cut` beside the code shows that cut with a shorter time.)
+/// On the peer port such requests time out after ten seconds. The client port allows five minutes, as in etcd; a unit test in
+/// `quorate_http` covers that with a shorter timeout.
 #[test]
-fn slow_heads_on_the_peer_port_are_cut() {
+fn slow_headers_on_the_peer_port_time_out() {
     let folder = tempfile::tempdir().unwrap();
-    let member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     let mut stream = TcpStream::connect(("127.0.0.1", peer_port(&member))).unwrap();
     stream.write_all(b"GET /members HTTP/1.1\r\nHost: a\r\nX-Slow: ").unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();

@@ -1,4 +1,4 @@
-//! gRPC calls frame by frame, for clients that do not finish, do not read, or choose their own encoding.
+//! A low-level gRPC client, for tests that leave requests unfinished, do not read, or choose their own encoding.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use h2::SendStream;
@@ -20,7 +20,7 @@ pub fn flagged(flag: u8, bytes: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// A connection that takes this many bytes of each answer before anybody reads it.
+/// Connects with a flow control window of `window` bytes per stream.
 pub async fn connect(port: u16, window: u32) -> SendRequest<Bytes> {
     let socket = tokio::net::TcpStream::connect(("127.0.0.1", port)).await.unwrap();
     let mut builder = h2::client::Builder::new();
@@ -30,7 +30,7 @@ pub async fn connect(port: u16, window: u32) -> SendRequest<Bytes> {
     send
 }
 
-/// Opens a call and sends nothing yet.
+/// Opens an RPC without sending a message.
 pub async fn open(
     client: &SendRequest<Bytes>,
     path: &str,
@@ -46,7 +46,7 @@ pub async fn open(
     client.clone().ready().await.unwrap().send_request(request, false).unwrap()
 }
 
-/// Sends all of it, unless the server does not want it.
+/// Sends all bytes, unless the server resets the stream.
 pub async fn send(stream: &mut SendStream<Bytes>, mut bytes: Bytes, is_end: bool) {
     while !bytes.is_empty() {
         stream.reserve_capacity(bytes.len());

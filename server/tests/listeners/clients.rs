@@ -1,14 +1,14 @@
-//! Clients that may come in: etcdctl of three versions with certificates, our own tools, both protocols on one port.
+//! Clients that must be accepted: three etcdctl releases with certificates, and both protocols on one port.
 
-use super::ask::{Lone, etcd, etcdctl, flags, ours, run, secure_cluster};
+use super::fixture::{SingleNode, etcd, etcdctl, flags, ours, run, secure_cluster};
 use std::path::Path;
 use testbed::{Pki, Version};
 
 const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23];
 
-/// Three members, TLS and certificates on both sides: every etcdctl writes and reads through every member.
+/// With client and peer TLS, every etcdctl release writes and reads through each of three members.
 #[test]
-fn etcdctl_comes_in_with_a_certificate() {
+fn etcdctl_connects_with_a_certificate() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let cluster = secure_cluster(&ours(), 3, folder.path(), &pki);
@@ -27,17 +27,16 @@ fn etcdctl_comes_in_with_a_certificate() {
     assert_eq!(members.matches("https://127.0.0.1").count(), 6, "{members}");
 }
 
-/// Without a certificate nobody is served where one is demanded, and everybody where none is; etcdctl says the same of
-/// etcd.
+/// A client without a certificate is rejected only if certificates are required. etcd behaves the same.
 #[test]
-fn a_certificate_is_demanded_only_where_asked() {
+fn a_certificate_is_required_only_if_configured() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
     let (cert, key) = (server.cert.display(), server.key.display());
     for (name, extra, is_served) in [
         ("open", String::new(), true),
-        // A trusted authority alone demands a certificate.
+        // Setting a trusted CA is enough to require a certificate.
         ("ca", format!("--trusted-ca-file={}", pki.ca().display()), false),
     ] {
         for program in [ours(), etcd()] {
@@ -53,8 +52,8 @@ fn a_certificate_is_demanded_only_where_asked() {
             ];
             args.extend(Some(extra.clone()).filter(|extra| !extra.is_empty()));
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
-            let member =
-                Lone::new(&program, folder.path(), &format!("{name}-{kind}"), &args).started();
+            let member = SingleNode::new(&program, folder.path(), &format!("{name}-{kind}"), &args)
+                .started();
             let url = format!("https://127.0.0.1:{}", member.client);
             let mut flags = flags(&[url], &pki, None);
             flags[1] = "--dial-timeout=2s".to_owned();
@@ -82,10 +81,10 @@ fn curl(args: &[&str]) -> String {
     run(Path::new("curl"), &args).good()
 }
 
-/// One address under both schemes is one port that speaks plain text and TLS, gRPC and HTTP/1.1 and HTTP/2; the metrics
-/// port speaks TLS and shows metrics and health only.
+/// An address listed under both schemes serves plaintext and TLS, with gRPC, HTTP/1.1 and HTTP/2. The metrics port uses TLS
+/// and serves only metrics and health.
 #[test]
-fn one_port_speaks_both() {
+fn one_port_serves_plaintext_and_tls() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
@@ -106,7 +105,7 @@ fn one_port_speaks_both() {
             format!("--listen-metrics-urls=https://localhost:{metrics}"),
         ];
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = Lone::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
         for scheme in ["http", "https"] {
             let url = format!("{scheme}://localhost:{}", member.client);
             let flags = match scheme {
@@ -135,10 +134,10 @@ fn one_port_speaks_both() {
     }
 }
 
-/// With `--listen-client-http-urls` the client URLs take calls alone, over HTTP/2, and pages are elsewhere; revoked
-/// certificates are refused at both (GHSA-3wh4-j44w-pg92).
+/// With `--listen-client-http-urls`, the client URLs serve only gRPC over HTTP/2. Both listeners reject revoked certificates
+/// (GHSA-3wh4-j44w-pg92).
 #[test]
-fn calls_and_pages_may_have_ports_of_their_own() {
+fn grpc_and_http_can_use_separate_ports() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let (good, revoked) = (pki.client("good").unwrap(), pki.client("revoked").unwrap());
@@ -158,7 +157,7 @@ fn calls_and_pages_may_have_ports_of_their_own() {
         ];
         args.extend(pki.server_flags().unwrap());
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = Lone::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
         let calls = format!("https://127.0.0.1:{}", member.client);
         let pages = format!("https://127.0.0.1:{http}/health");
         let ask = |pair: &testbed::Pair| {
@@ -189,7 +188,7 @@ fn calls_and_pages_may_have_ports_of_their_own() {
     }
 }
 
-/// With `--client-cert-auth` the CommonName is the user's name: root may, a name without a user may not.
+/// With `--client-cert-auth`, the common name is the user name. root is allowed, and an unknown name is not.
 #[test]
 fn common_names_are_users() {
     let folder = tempfile::tempdir().unwrap();

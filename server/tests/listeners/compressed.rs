@@ -1,7 +1,7 @@
-//! Calls whose messages are compressed: taken and answered as by etcd 3.7.4, and never larger than others once unpacked.
+//! Compressed RPCs behave as in etcd 3.7.4, and the size limit applies after decompression.
 
-use super::ask::{Lone, etcd, ours};
 use super::calls::{connect, flagged, open, send};
+use super::fixture::{SingleNode, etcd, ours};
 use bytes::{Bytes, BytesMut};
 use flate2::Compression;
 use flate2::read::GzDecoder;
@@ -15,7 +15,7 @@ use std::path::Path;
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
-fn member(program: &Path, folder: &Path, name: &str) -> Lone {
+fn member(program: &Path, folder: &Path, name: &str) -> SingleNode {
     let initial = format!("--initial-cluster={name}=http://127.0.0.1:{{peer}}");
     let args = [
         "--listen-client-urls=http://127.0.0.1:{client}",
@@ -24,7 +24,7 @@ fn member(program: &Path, folder: &Path, name: &str) -> Lone {
         "--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
         &initial,
     ];
-    Lone::new(program, folder, name, &args).started()
+    SingleNode::new(program, folder, name, &args).started()
 }
 
 fn zipped(bytes: &[u8]) -> Vec<u8> {
@@ -38,10 +38,9 @@ fn put(bytes: usize) -> Vec<u8> {
     PutRequest { key: "key".into(), value, ..PutRequest::default() }.encode_to_vec()
 }
 
-/// What a client hears: the encoding of the answer, the flag of its first message, the length of that once it is
-/// unpacked, and status and text.
+/// What a client observes: the response encoding, the first message's compression flag and decompressed length, and the status.
 #[derive(Debug, PartialEq, Eq)]
-struct Heard {
+struct Observed {
     encoding: Option<String>,
     flag: Option<u8>,
     is_sound: bool,
@@ -53,7 +52,7 @@ fn text(headers: &http::HeaderMap, name: &str) -> Option<String> {
     headers.get(name).map(|value| value.to_str().unwrap().to_owned())
 }
 
-/// A status text as clients show it: which characters are escaped on the wire is each server's own affair.
+/// Decodes a status message, because servers may differ in which characters they escape.
 fn unescaped(text: &str) -> String {
     let mut parts = text.split('%');
     let mut plain = parts.next().unwrap_or_default().to_owned();
@@ -66,7 +65,7 @@ fn unescaped(text: &str) -> String {
 }
 
 /// Sends one message and reads to the end, or, on a stream, to the first message.
-async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) -> Heard {
+async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) -> Observed {
     let client = connect(port, 1 << 20).await;
     let (response, mut stream) = open(&client, path, headers).await;
     let is_stream = path.ends_with("/Watch");
@@ -91,7 +90,7 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) ->
         Some(0) => true,
         Some(_) => GzDecoder::new(&bytes[5..]).read_to_end(&mut Vec::new()).is_ok(),
     };
-    Heard {
+    Observed {
         encoding: text(&head, "grpc-encoding"),
         flag,
         is_sound,
@@ -100,7 +99,7 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) ->
     }
 }
 
-/// Compressed requests, good and bad, and what a client says of itself, have etcd's answers.
+/// Covers valid and invalid compressed requests, and the client's encoding headers.
 #[tokio::test]
 async fn compressed_calls_equal_etcds() {
     let folder = tempfile::tempdir().unwrap();
@@ -146,7 +145,7 @@ async fn compressed_calls_equal_etcds() {
     }
 }
 
-/// A client library that compresses by itself is served on every service.
+/// A client library with compression enabled works with every service.
 #[tokio::test]
 async fn a_client_that_compresses() {
     use quorate_proto::etcdserverpb as pb;

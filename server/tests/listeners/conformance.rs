@@ -1,22 +1,22 @@
-//! h2spec, which tries every sentence of HTTP/2 and HPACK that can be tried from outside, on the client port.
+//! Runs h2spec, the HTTP/2 and HPACK conformance suite, against the client port.
 
-use super::ask::{Lone, ours};
+use super::fixture::{SingleNode, ours};
 use testbed::Client;
 
-/// What fails on purpose.
+/// Tests that fail by design.
 const KNOWN: [&str; 3] = [
-    // The port speaks HTTP/1.1 too: who does not begin with HTTP/2 is answered in that.
+    // The port also serves HTTP/1.1, so an invalid preface gets an HTTP/1.1 response.
     "Sends invalid connection preface",
-    // Headers on a stream that has ended cost the client that stream, and not all its calls.
+    // HEADERS on a closed stream reset only that stream, not the whole connection.
     "closed: Sends a HEADERS frame",
     "Sends stream identifier that is numerically smaller than previous",
 ];
 
-/// All but three of its hundred and forty-five tests pass.
+/// All but three of its 145 tests pass.
 #[test]
 fn http2_is_what_it_should_be() {
     let folder = tempfile::tempdir().unwrap();
-    let member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     let mut command = Client::H2spec.command();
     command.arg(format!("--port={}", member.client)).arg("--path=/version");
     let output = command.output().unwrap();

@@ -1,7 +1,7 @@
-//! Crowds: ten thousand connections that do nothing, a hundred thousand watchers, many leases. The member stays up and
-//! its memory is bounded; the figures are printed.
+//! Scale tests: 10,000 idle connections, 100,000 watchers and many leases. The member must stay up with bounded memory. The
+//! measurements are printed.
 
-use super::ask::{Lone, etcdctl, ours, until};
+use super::fixture::{SingleNode, etcdctl, ours, until};
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
@@ -21,19 +21,19 @@ const LEASES: usize = 30_000;
 /// Grants at a time.
 const LEASE_WORKERS: usize = 500;
 
-fn member(folder: &std::path::Path) -> Lone {
-    Lone::plain(&ours(), folder, "m1", &[])
+fn member(folder: &std::path::Path) -> SingleNode {
+    SingleNode::plain(&ours(), folder, "m1", &[])
 }
 
 /// Resident memory in bytes.
-fn resident(member: &Lone) -> u64 {
+fn resident(member: &SingleNode) -> u64 {
     let status = format!("/proc/{}/status", member.process.pid().unwrap());
     let status = std::fs::read_to_string(status).unwrap();
     let line = status.lines().find_map(|line| line.strip_prefix("VmRSS:")).unwrap();
     line.split_whitespace().next().unwrap().parse::<u64>().unwrap() << 10
 }
 
-/// As many descriptors as the system lets this process have, less those for other things.
+/// The process's file descriptor limit, minus a reserve.
 fn descriptors() -> usize {
     use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
     let maximum = getrlimit(Resource::Nofile).maximum;
@@ -41,7 +41,7 @@ fn descriptors() -> usize {
     usize::try_from(maximum.unwrap_or(1 << 20)).unwrap() - 300
 }
 
-/// Connections that have begun HTTP/2 and then do nothing; half of them not even that.
+/// Half of the connections send the HTTP/2 preface, and the rest send nothing.
 #[test]
 fn idle_connections() {
     let folder = tempfile::tempdir().unwrap();
@@ -69,7 +69,7 @@ fn idle_connections() {
     drop(held);
 }
 
-/// Watchers of one key over a few streams: all of them get the event of a put, and memory stays in bounds.
+/// All watchers of one key, spread over a few streams, receive a put, and memory stays bounded.
 #[test]
 fn watchers() {
     let folder = tempfile::tempdir().unwrap();
@@ -98,7 +98,7 @@ fn watchers() {
     let peak = member.process.usage().unwrap().peak_rss_bytes;
     let each = with_all.saturating_sub(before) / WATCHERS as u64;
     println!(
-        "{WATCHERS} watchers: {} MiB before, {each} bytes each, {} MiB at most; all told of a put in {took:?}",
+        "{WATCHERS} watchers: {} MiB before, {each} bytes each, {} MiB at most; all received a put in {took:?}",
         before >> 20,
         peak >> 20
     );
@@ -106,7 +106,7 @@ fn watchers() {
     assert!(member.process.is_running() && peak < 1 << 30, "{} MiB", peak >> 20);
 }
 
-/// Thirty thousand leases, some of them with a key: all are there, and known again after a crash; what one costs is printed.
+/// 30,000 leases, some with a key, all survive a crash. Prints the memory per lease.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_leases() {
     let folder = tempfile::tempdir().unwrap();
@@ -121,7 +121,7 @@ async fn many_leases() {
             for id in (worker + 1..=LEASES).step_by(LEASE_WORKERS) {
                 let id = i64::try_from(id).unwrap();
                 lease.lease_grant(LeaseGrantRequest { ttl: 3600, id }).await.unwrap();
-                // Few keys: theirs is another story.
+                // Few keys, because this test measures leases.
                 if id % 100 == 0 {
                     let key = format!("leased/{id}").into();
                     let put = PutRequest { key, lease: id, ..Default::default() };
@@ -156,7 +156,7 @@ type Streams = (
     tonic::Streaming<quorate_proto::etcdserverpb::WatchResponse>,
 );
 
-/// A stream with its watchers, all created.
+/// Opens a stream and creates all of its watchers.
 async fn watch_many(url: &str) -> Streams {
     let channel = tonic::transport::Endpoint::new(url.to_owned()).unwrap().connect().await.unwrap();
     let (sender, requests) = tokio::sync::mpsc::channel(64);

@@ -1,8 +1,8 @@
-//! Requests that never end and answers that nobody takes, more of both than fits into memory: the member stays small and
-//! serves others, at once what is small, and what is large as soon as those who do nothing have given way.
+//! Floods of unfinished requests and unread responses that would exceed memory. The member must bound its memory, serve small
+//! requests immediately, and serve large ones once the stalled clients have been dropped.
 
-use super::ask::{Lone, metric, ours, until};
 use super::calls::{connect, framed, open, send};
+use super::fixture::{SingleNode, metric, ours, until};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
@@ -18,19 +18,19 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-/// What the member may take for requests or answers in flight, and what it may need in all.
+/// The budget for in-flight requests or responses, and the limit on total memory.
 const BUDGET: usize = 32 << 20;
 const PEAK_MAX: u64 = 500 << 20;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 
-fn member(folder: &Path) -> Lone {
+fn member(folder: &Path) -> SingleNode {
     let (requests, answers) = (
         format!("--max-request-bytes-in-flight={BUDGET}"),
         format!("--max-answer-bytes-in-flight={BUDGET}"),
     );
-    Lone::plain(&ours(), folder, "m1", &[&requests, &answers])
+    SingleNode::plain(&ours(), folder, "m1", &[&requests, &answers])
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
@@ -42,14 +42,14 @@ fn all() -> RangeRequest {
     RangeRequest { key: "k".into(), range_end: "l".into(), ..RangeRequest::default() }
 }
 
-/// A whole call, up to the head of its answer.
+/// Sends a request and waits for the response headers.
 async fn begin(client: &SendRequest<Bytes>, path: &str, message: &impl Message) -> RecvStream {
     let (response, mut stream) = open(client, path, &[]).await;
     send(&mut stream, framed(message), true).await;
     response.await.unwrap().into_body()
 }
 
-/// The status of a call, and how many bytes it answered.
+/// Returns an RPC's status and response size.
 async fn call(port: u16, path: &str, message: &impl Message) -> (String, usize) {
     let client = connect(port, 1 << 20).await;
     let (response, mut stream) = open(&client, path, &[]).await;
@@ -71,27 +71,27 @@ async fn call(port: u16, path: &str, message: &impl Message) -> (String, usize) 
     (trailers.as_ref().and_then(status).unwrap_or_else(|| "reset".to_owned()), bytes)
 }
 
-/// Calls until the call is good.
+/// Retries until the RPC succeeds.
 async fn until_good(port: u16, path: &str, message: &impl Message) -> usize {
     let start = Instant::now();
     loop {
         match call(port, path, message).await {
             (status, bytes) if status == "0" => return bytes,
-            (status, _) => assert!(start.elapsed() < PATIENCE, "{path} is still refused: {status}"),
+            (status, _) => assert!(start.elapsed() < TIMEOUT, "{path} is still refused: {status}"),
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
 }
 
 #[track_caller]
-fn is_small(member: &mut Lone, after: &str) {
+fn is_small(member: &mut SingleNode, after: &str) {
     let peak = member.process.usage().unwrap().peak_rss_bytes;
     println!("after {after}: {} MiB at most", peak >> 20);
     assert!(member.process.is_running() && peak < PEAK_MAX, "{after}: {} MiB", peak >> 20);
 }
 
-/// Six hundred gRPC requests of which 900 KiB come and then nothing more: most are refused at once, the others when they
-/// stand in the way; a small write is served all the time and a large one again in the end.
+/// 600 gRPC requests stall after 900 KiB. Most are rejected immediately, and the rest when their memory is needed. Small writes
+/// succeed throughout, and large ones again at the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_requests_that_never_end() {
     let folder = tempfile::tempdir().unwrap();
@@ -119,9 +119,9 @@ async fn grpc_requests_that_never_end() {
     until("nothing is held", || metric(port, "quorate_request_bytes_in_flight") == 0);
 }
 
-/// Calls that only begin are counted too: a stream costs memory before its first byte.
+/// RPCs that send only headers count too, because a stream uses memory before its first byte.
 #[tokio::test(flavor = "multi_thread")]
-async fn calls_that_never_ask() {
+async fn rpcs_without_a_message() {
     let folder = tempfile::tempdir().unwrap();
     let mut member = member(folder.path());
     let port = member.client;
@@ -136,7 +136,7 @@ async fn calls_that_never_ask() {
     is_small(&mut member, "calls without a request");
 }
 
-/// Whether a request was refused, by now, for its place in memory.
+/// Whether the request has been rejected for lack of memory yet.
 fn is_refused(socket: &TcpStream) -> bool {
     let mut head = [0; 12];
     socket.set_nonblocking(true).unwrap();
@@ -144,7 +144,7 @@ fn is_refused(socket: &TcpStream) -> bool {
     [&b"HTTP/1.1 429"[..], b"HTTP/1.1 504"].contains(&&head[..n])
 }
 
-/// The same on the JSON gateway and over websockets.
+/// The same for the JSON gateway and WebSockets.
 #[test]
 fn json_that_never_ends() {
     let folder = tempfile::tempdir().unwrap();
@@ -152,8 +152,8 @@ fn json_that_never_ends() {
     let port = member.client;
     let connect = || {
         let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
-        socket.set_write_timeout(Some(PATIENCE)).unwrap();
-        socket.set_read_timeout(Some(PATIENCE)).unwrap();
+        socket.set_write_timeout(Some(TIMEOUT)).unwrap();
+        socket.set_read_timeout(Some(TIMEOUT)).unwrap();
         socket
     };
     let begun = ["{\"key\":\"", &"Y".repeat(2 << 20)].concat();
@@ -161,14 +161,14 @@ fn json_that_never_ends() {
         .map(|_| {
             let mut socket = connect();
             let head = "POST /v3/kv/put HTTP/1.1\r\nHost: a\r\nContent-Length: 9999999\r\n\r\n";
-            // A refused one is closed while it sends.
+            // A rejected connection is closed during the write.
             let _ = socket.write_all([head, &begun].concat().as_bytes());
             socket
         })
         .collect();
     is_small(&mut member, "unfinished JSON");
-    // Which ones depends on how fast they came: those that found no room, or those that stood in the way of others.
-    until("somebody is told why", || posts.iter().any(is_refused));
+    // Which requests are rejected depends on timing: those that found the budget full, or those that were evicted.
+    until("a request is rejected", || posts.iter().any(is_refused));
     drop(posts);
     until("nothing is held", || metric(port, "quorate_request_bytes_in_flight") == 0);
     let sockets: Vec<_> = (0..30)
@@ -178,7 +178,7 @@ fn json_that_never_ends() {
                         Sec-WebSocket-Version: 13\r\nSec-WebSocket-Key: dGhlIHNhbXBsZSBub25jZQ==\r\n\r\n";
             socket.write_all(head.as_bytes()).unwrap();
             socket.read_exact(&mut [0; 12]).unwrap();
-            // One frame of nine million bytes, masked with nothing.
+            // One frame of nine million bytes, with a zero mask.
             let mut frame = vec![0x81, 0xff];
             frame.extend_from_slice(&9_000_000_u64.to_be_bytes());
             frame.extend_from_slice(&[0; 4]);
@@ -192,10 +192,10 @@ fn json_that_never_ends() {
     until("nothing is held", || metric(port, "quorate_request_bytes_in_flight") == 0);
 }
 
-/// Clients that ask for five megabytes two hundred times and read none of it, by reads, by streams and by writes: the
-/// memory stays in bounds, and whoever reads what he asks for is served again as soon as theirs has given way.
+/// Clients request 5 MB 200 times, through reads, streams and writes, and read nothing. Memory stays bounded, and a client that
+/// does read is served once they have been dropped.
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_that_nobody_takes() {
+async fn unread_responses() {
     let folder = tempfile::tempdir().unwrap();
     let mut member = member(folder.path());
     let port = member.client;
@@ -206,7 +206,7 @@ async fn answers_that_nobody_takes() {
     let write = RequestOp { request: Some(Op::RequestPut(put("other", 1))) };
     let txn = TxnRequest { success: vec![write, range], ..TxnRequest::default() };
     let delete = DeleteRangeRequest { key: "k00".into(), prev_kv: true, ..Default::default() };
-    // Not even the first byte of an answer is wanted here, and a little of it there.
+    // The first window blocks the whole response, and the second lets a little through.
     for window in [0, 100] {
         let greedy = connect(port, window).await;
         let mut unread = Vec::new();
@@ -227,11 +227,11 @@ async fn answers_that_nobody_takes() {
         assert!(whole > 4_000_000, "{whole}");
         assert!(until_good(port, "/etcdserverpb.KV/RangeStream", &all()).await > 4_000_000);
         assert!(metric(port, "quorate_answers_dropped_total") > 0);
-        is_small(&mut member, "answers that nobody takes");
+        is_small(&mut member, "unread responses");
         drop(greedy);
         unread.iter().for_each(tokio::task::JoinHandle::abort);
     }
-    // The values that a delete shows are counted too, and are told to whoever takes them.
+    // The previous values of a delete count too, and reach a client that reads them.
     assert!(until_good(port, "/etcdserverpb.KV/DeleteRange", &delete).await > 400_000);
     until("nothing is held", || metric(port, "quorate_answer_bytes_in_flight") == 0);
 }
@@ -242,15 +242,14 @@ fn watch_from(start_revision: i64) -> WatchRequest {
     WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) }
 }
 
-/// Two hundred watchers take nothing of eighty megabytes of events each, which would be sixteen gigabytes: memory stays in
-/// bounds, writes go on, and a watcher that reads gets all of them.
+/// 200 watchers each leave 80 MB of events unread, 16 GB in total. Memory stays bounded, writes continue, and a watcher that
+/// reads gets every event.
 #[tokio::test(flavor = "multi_thread")]
-async fn events_that_nobody_takes() {
+async fn unread_watch_events() {
     unread_events(200, 200, 200_000, PEAK_MAX).await;
 }
 
-/// The same with events of nearly three megabytes, of which one for each of four hundred streams, made and encoded, would be
-/// more than two gigabytes.
+/// The same with events of almost 3 MB. Building and encoding just one for each of 400 streams would take over 2 GB.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_events_that_nobody_takes() {
     unread_events(400, 5, 1_400_000, 1 << 30).await;
@@ -262,7 +261,7 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
     let mut member = member(folder.path());
     let port = member.client;
     let mut held = Vec::new();
-    // Not even the first byte is wanted here, and a little of it there.
+    // The first window blocks all events, and the second lets a little through.
     for window in [0, 100_000] {
         for _ in 0..n_streams / 200 {
             let client = connect(port, window).await;
@@ -282,9 +281,9 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
     send(&mut stream, framed(&watch_from(1)), false).await;
     let mut body = response.await.unwrap().into_body();
     let mut bytes = 0;
-    // Each event but the first has the value before it too.
+    // Every event but the first also carries the previous value.
     while bytes < (2 * n_events - 1) * value_bytes {
-        let data = tokio::time::timeout(PATIENCE, body.data()).await.unwrap().unwrap().unwrap();
+        let data = tokio::time::timeout(TIMEOUT, body.data()).await.unwrap().unwrap().unwrap();
         bytes += data.len();
         body.flow_control().release_capacity(data.len()).unwrap();
     }
@@ -292,5 +291,5 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
     println!("{n_streams} streams, events of {value_bytes} bytes: {} MiB at most", peak >> 20);
     assert!(member.process.is_running() && peak < peak_max, "{} MiB", peak >> 20);
     drop(held);
-    until("they are gone", || metric(port, "etcd_debugging_mvcc_watcher_total") <= 1);
+    until("the watchers are removed", || metric(port, "etcd_debugging_mvcc_watcher_total") <= 1);
 }

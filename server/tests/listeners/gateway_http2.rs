@@ -1,8 +1,7 @@
-//! The JSON gateway over HTTP/2, as curl and browsers speak it: under TLS as by etcd 3.7.4, and without TLS too, which
-//! etcd keeps for gRPC.
+//! The JSON gateway over HTTP/2. With TLS it matches etcd 3.7.4. It also works without TLS, where etcd serves only gRPC.
 
-use super::ask::{Lone, etcd, ours, run};
 use super::calls;
+use super::fixture::{SingleNode, etcd, ours, run};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use std::io::{Read, Write};
@@ -11,7 +10,7 @@ use std::path::Path;
 use std::time::Duration;
 use testbed::{Leaf, Pki};
 
-/// Path, body; none for a GET.
+/// Path and body. A request without a body is a GET.
 const ASKED: &[(&str, Option<&str>)] = &[
     ("/v3/kv/put", Some(r#"{"key":"Zm9v","value":"YmFy"}"#)),
     ("/v3/kv/range", Some(r#"{"key":"Zm9v","count_only":true}"#)),
@@ -25,7 +24,7 @@ const ASKED: &[(&str, Option<&str>)] = &[
     ("/nothing", None),
 ];
 
-/// Status, version of HTTP, content type and body without what differs between two clusters.
+/// The status, HTTP version, content type and body, with cluster-specific values masked.
 fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
     let format = "\n%{http_version} %{http_code} %{content_type}";
     let mut args = vec!["-sS", "--max-time", "30", "-w", format];
@@ -35,7 +34,7 @@ fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
     }
     args.push(url);
     let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
-    // Where there is no answer at all, that is what is compared.
+    // If there is no response, the empty output is compared.
     let said = run(Path::new("curl"), &args).out;
     let lines = said.lines().map(|line| match serde_json::from_str(line) {
         Ok(serde_json::Value::Object(mut object)) => {
@@ -51,7 +50,7 @@ fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
     lines.collect::<Vec<_>>().join("\n")
 }
 
-/// The same answers over HTTP/2 as etcd gives, with TLS; without it, ours answers as with it.
+/// With TLS the responses match etcd's, and without TLS they are the same as with it.
 #[test]
 fn the_gateway_speaks_http2() {
     let folder = tempfile::tempdir().unwrap();
@@ -72,7 +71,7 @@ fn the_gateway_speaks_http2() {
             format!("--key-file={}", server.key.display()),
         ];
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = Lone::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
         let over = |flags: &[&str], scheme: &str| -> Vec<String> {
             let url = |path: &str| format!("{scheme}://127.0.0.1:{}{path}", member.client);
             ASKED.iter().map(|(path, body)| answer(flags, &url(path), *body)).collect()
@@ -85,7 +84,7 @@ fn the_gateway_speaks_http2() {
     for (n, (our, their)) in our_tls.iter().zip(their_tls).enumerate() {
         assert!(their.contains("\n2 ") || their.starts_with("2 "), "no HTTP/2: {their}");
         assert_eq!(our, their, "{:?}", ASKED[n]);
-        // What is asked for without TLS is the same here; etcd takes all of it for gRPC.
+        // etcd cannot be compared here, because it treats all plaintext HTTP/2 as gRPC.
         assert_eq!(&our_plain[n], our, "{:?}", ASKED[n]);
         assert!(
             !their_plain[n].contains(" application/json"),
@@ -96,14 +95,14 @@ fn the_gateway_speaks_http2() {
     }
 }
 
-/// Asks with a body that is sent only after the head of the answer has come; gives status and body of the answer.
+/// Sends the body only after the response headers have arrived. Returns the response's status and body.
 async fn asked_late(client: &SendRequest<Bytes>, path: &str) -> (u16, Bytes) {
     let request = http::Request::post(format!("http://localhost{path}"));
     let request = request.header("content-length", "2").body(()).unwrap();
     let mut client = client.clone().ready().await.unwrap();
     let (answer, mut sender) = client.send_request(request, false).unwrap();
     let (head, mut body) = answer.await.unwrap().into_parts();
-    // Where the stream was over already, this is what curl 7.88 fails of.
+    // curl 7.88 fails here if the stream is already closed.
     sender.send_data(Bytes::from_static(b"{}"), true).unwrap();
     let mut all = BytesMut::new();
     while let Some(data) = body.data().await {
@@ -112,11 +111,11 @@ async fn asked_late(client: &SendRequest<Bytes>, path: &str) -> (u16, Bytes) {
     (head.status.as_u16(), all.freeze())
 }
 
-/// A request that is refused for its head alone may still send its body, over HTTP/2 and over HTTP/1.1.
+/// A request that is rejected because of its headers can still send its body, over HTTP/2 and HTTP/1.1.
 #[test]
 fn refused_requests_may_finish() {
     let folder = tempfile::tempdir().unwrap();
-    let member = Lone::plain(&ours(), folder.path(), "late", &[]);
+    let member = SingleNode::plain(&ours(), folder.path(), "late", &[]);
     let refused = [
         ("/v3/no/such/path", 404),
         ("/nothing", 404),
@@ -145,7 +144,7 @@ fn refused_requests_may_finish() {
     }
 }
 
-/// Reads an answer to its end, whose length its head says.
+/// Reads a response with a `Content-Length` to its end.
 fn rest_of_answer(line: &mut TcpStream) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {

@@ -1,7 +1,7 @@
 //! The request headers that gRPC defines: `grpc-timeout`, `:method` and `content-type`.
 
-use super::ask::{Lone, both, etcdctl, metric, ours, run, until};
 use super::calls::{connect, framed, open, send};
+use super::fixture::{SingleNode, both, etcdctl, metric, ours, run, until};
 use bytes::Bytes;
 use h2::client::ResponseFuture;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
@@ -16,7 +16,7 @@ const PUT: &str = "/etcdserverpb.KV/Put";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
 const TIMEOUT: &[(&str, &str)] = &[("grpc-timeout", "500m")];
 /// Shorter than the 60 s lease that a lock gets by default, so that its expiry cannot make a test pass.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TEST_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// The `grpc-status` with which an RPC ends, or the error code of its RST_STREAM.
 async fn outcome(response: ResponseFuture) -> String {
@@ -26,12 +26,12 @@ async fn outcome(response: ResponseFuture) -> String {
         let trailers = body.trailers().await?.unwrap_or(head.headers);
         Ok::<_, h2::Error>(trailers["grpc-status"].to_str().unwrap().to_owned())
     };
-    let status = tokio::time::timeout(PATIENCE, status).await.expect("the RPC never ended");
+    let status = tokio::time::timeout(TEST_TIMEOUT, status).await.expect("the RPC never ended");
     status.unwrap_or_else(|error| format!("{:?}", error.reason().unwrap()))
 }
 
 /// The number of keys with this prefix.
-fn count(member: &Lone, prefix: &str) -> usize {
+fn count(member: &SingleNode, prefix: &str) -> usize {
     let flags = [format!("--endpoints=http://127.0.0.1:{}", member.client)];
     let keys = etcdctl(Version::V3_7_4, &flags, &format!("get {prefix} --prefix --keys-only"));
     keys.good().split_whitespace().count()
@@ -77,7 +77,7 @@ async fn an_expired_lock_or_campaign_leaves_the_queue() {
                 }
             }
             until("only the holder's key is left", || count(&member, prefix) == 1);
-            assert!(started.elapsed() < PATIENCE, "{kind}: {path}");
+            assert!(started.elapsed() < TEST_TIMEOUT, "{kind}: {path}");
         }
         if kind == "ours" {
             let expired = r#"grpc_server_handled_total{grpc_code="DeadlineExceeded",grpc_method="Lock",grpc_service="v3lockpb.Lock",grpc_type="unary"}"#;
@@ -120,7 +120,7 @@ async fn every_kind_of_rpc_ends_at_its_deadline() {
 #[test]
 fn a_gateway_stream_ends_at_its_deadline() {
     let folder = tempfile::tempdir().unwrap();
-    let member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     let url = format!("http://127.0.0.1:{}/v3/watch", member.client);
     let body = r#"{"create_request":{"key":"aw=="}}"#;
     let args = ["-sS", "--max-time", "30", "-H", "Grpc-Timeout: 2S", "-d", body, &url];

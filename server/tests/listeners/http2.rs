@@ -1,7 +1,7 @@
 //! HTTP/2 behaviour that ordinary clients rely on, checked against both Quorate and etcd. Floods are in `abuse`.
 
-use super::ask::{Lone, both, ours, run};
 use super::calls::framed;
+use super::fixture::{SingleNode, both, ours, run};
 use super::wire::{
     ACK, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PADDED, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -94,7 +94,7 @@ fn cancelling_many_reads_keeps_the_connection() {
 #[test]
 fn one_shot_lease_renewals_keep_the_connection() {
     let folder = tempfile::tempdir().unwrap();
-    let member = Lone::plain(&ours(), folder.path(), "m1", &[]);
+    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
     let mut wire = Wire::established(member.client);
     wire.send(&frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes()));
     let request = framed(&LeaseKeepAliveRequest { id: 1 });

@@ -1,25 +1,24 @@
-//! The listeners against real processes: TLS in both directions, certificates that change, and input that means harm. Who
-//! calls is real etcdctl, curl, openssl, or bare sockets; where etcd 3.7.4 has an answer, it is asked too.
-#![allow(missing_docs)]
-// Helpers of tests may end a test as tests themselves may.
+//! Tests the listeners of real processes: client and peer TLS, certificate rotation and malicious input. The clients are etcdctl,
+//! curl, openssl and raw sockets. Where possible, the results are compared with etcd 3.7.4.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used)]
 
 mod abuse;
-mod announced;
-mod ask;
 mod calls;
+mod certificate_names;
 mod clients;
 mod compressed;
 mod conformance;
 mod crowd;
-mod early;
+mod early_rejection;
+mod fixture;
 mod floods;
 mod gateway_http2;
 mod grpc_headers;
 mod http2;
-mod names;
+mod http2_settings;
 mod passwords;
-mod refusals;
+mod rejected_certificates;
 mod rotation;
 mod start;
 mod tools;

@@ -1,23 +1,22 @@
-//! Logins that cost much: they wait for each other, and nobody else waits for them.
+//! Expensive logins queue behind each other without delaying other requests.
 
-use super::ask::{Lone, etcdctl, ours};
+use super::fixture::{SingleNode, etcdctl, ours};
 use quorate_proto::etcdserverpb::AuthenticateRequest;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use std::time::Duration;
 use testbed::Version;
 use tonic::transport::Endpoint;
 
-/// Logins at a time, each of which takes a second or more.
+/// Concurrent logins, each of which takes at least a second.
 const LOGINS: usize = 24;
-/// Calls of somebody who is logged in already.
+/// Requests by a user who is already logged in.
 const CALLS: usize = 5;
 
-/// While dozens of passwords are checked at a high cost, reads and writes of others are answered: the last of the logins
-/// is far from done when those are.
+/// While dozens of passwords are verified at a high bcrypt cost, other reads and writes finish long before the last login.
 #[tokio::test(flavor = "multi_thread")]
-async fn logins_hold_up_nobody() {
+async fn logins_do_not_delay_other_requests() {
     let folder = tempfile::tempdir().unwrap();
-    let member = Lone::plain(&ours(), folder.path(), "m1", &["--bcrypt-cost=13"]);
+    let member = SingleNode::plain(&ours(), folder.path(), "m1", &["--bcrypt-cost=13"]);
     let url = format!("http://127.0.0.1:{}", member.client);
     let flags = vec![format!("--endpoints={url}"), "--command-timeout=60s".to_owned()];
     etcdctl(Version::V3_7_4, &flags, "user add root:rootpw").good();
@@ -31,7 +30,7 @@ async fn logins_hold_up_nobody() {
         )
     };
     let token = login("root", "rootpw").await.unwrap().unwrap().into_inner().token;
-    // A name that nobody has costs as much as a wrong password.
+    // An unknown user costs as much as a wrong password.
     let mut logins: Vec<_> = (0..LOGINS).map(|_| login("nobody", "wrong")).collect();
     tokio::time::sleep(Duration::from_millis(100)).await;
     let mut kv = quorate_proto::etcdserverpb::kv_client::KvClient::new(channel.clone());

@@ -1,12 +1,11 @@
-//! Certificates and authorities that change while members and clients go on.
+//! Rotates certificates and CAs while members and clients keep running.
 
-use super::ask::{etcdctl, flags, ours, secure_cluster, until};
+use super::fixture::{etcdctl, flags, ours, secure_cluster, until};
 use std::fs;
 use testbed::{Leaf, Pki, Version};
 
-/// Certificates, keys and authorities of all members change under traffic: no call fails, old and new clients are
-/// served while both authorities are trusted, and only new ones when the old authority is gone. A bad file in between
-/// changes nothing and is complained about.
+/// Rotates the certificates, keys and CAs of all members under load, without a failed request. Old and new clients are served
+/// while both CAs are trusted, and only new ones after the old CA is removed. An invalid file is logged and ignored.
 #[test]
 fn authorities_change_without_a_failed_call() {
     let folder = tempfile::tempdir().unwrap();
@@ -35,12 +34,12 @@ fn authorities_change_without_a_failed_call() {
         fs::rename(&next, path).unwrap();
     };
 
-    // 1. Both authorities are trusted.
+    // 1. Trust both CAs.
     replace(&ca, &format!("{old_ca}{new_ca}"));
     put(&old_client).good();
     put(&new_client).good();
 
-    // 2. Something that is no certificate: the earlier state holds, and the log says so once.
+    // 2. An invalid certificate: the previous one stays in use, and the error is logged once.
     let server = folder.path().join("pki/server.pem");
     let (server_cert, server_key) =
         (fs::read_to_string(&server).unwrap(), server.with_extension("key"));
@@ -52,7 +51,7 @@ fn authorities_change_without_a_failed_call() {
     });
     put(&new_client).good();
 
-    // 3. Members show certificates of the new authority. Key and certificate change one after the other.
+    // 3. Switch the members to certificates from the new CA, replacing the key and the certificate one at a time.
     let next = new.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     replace(&server_key, &fs::read_to_string(&next.key).unwrap());
     put(&old_client).good();
@@ -61,7 +60,7 @@ fn authorities_change_without_a_failed_call() {
     put(&new_client).good();
     assert_ne!(server_cert, fs::read_to_string(&server).unwrap());
 
-    // 4. The old authority is gone. Nobody has noticed anything until now.
+    // 4. Remove the old CA. No request has failed so far.
     let calls = traffic.stop();
     assert!(calls > 20, "only {calls} calls were made meanwhile");
     let traffic = Traffic::start(&cluster.client_urls(), &both, &new_client);
@@ -83,7 +82,7 @@ fn authorities_change_without_a_failed_call() {
         let log = member.process.log_text();
         assert!(log.contains("reloaded TLS files"), "{log}");
     }
-    // Peers that meet anew do so with the new certificates.
+    // New peer connections use the new certificates.
     let mut cluster = cluster;
     for n in 0..3 {
         cluster.members[n].process.stop(std::time::Duration::from_secs(30)).unwrap();
@@ -93,7 +92,7 @@ fn authorities_change_without_a_failed_call() {
     assert_eq!(put_quick(&cluster.client_urls(), &both, &new_client), 0);
 }
 
-/// Puts that never end: over one connection that is kept, and over a new one each time. None may fail.
+/// Continuous puts, over one persistent connection and over a new connection each time. None may fail.
 struct Traffic {
     stop: std::sync::Arc<std::sync::atomic::AtomicBool>,
     callers: Vec<std::thread::JoinHandle<usize>>,
@@ -140,14 +139,14 @@ impl Traffic {
         Traffic { stop, callers }
     }
 
-    /// How many calls there were; each succeeded.
+    /// Returns the number of requests, all of which succeeded.
     fn stop(self) -> usize {
         self.stop.store(true, std::sync::atomic::Ordering::Relaxed);
         self.callers.into_iter().map(|caller| caller.join().expect("no call failed")).sum()
     }
 }
 
-/// A put that is expected to fail, without the patience of one that is not.
+/// A put with a short timeout, for when it is expected to fail.
 fn put_quick(urls: &[String], ca: &std::path::Path, pair: &testbed::Pair) -> i32 {
     let flags = vec![
         format!("--endpoints={}", urls[0]),

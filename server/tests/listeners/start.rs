@@ -1,6 +1,6 @@
-//! Starts: made-up certificates, versions and suites, flags that cannot be.
+//! TLS settings at startup: self-signed certificates, versions, cipher suites and invalid flags.
 
-use super::ask::{Lone, etcd, etcdctl, ours, run, run_with_input};
+use super::fixture::{SingleNode, etcd, etcdctl, ours, run, run_with_input};
 use std::path::Path;
 use testbed::{Pki, Version};
 
@@ -12,14 +12,14 @@ fn openssl(port: u16, args: &[&str]) -> String {
     format!("{}{}", answer.out, answer.err)
 }
 
-/// `--auto-tls` and `--peer-auto-tls` make certificates as etcd does, members find each other with them, clients that
-/// do not verify come in, and a second start shows the same certificate.
+/// `--auto-tls` and `--peer-auto-tls` generate certificates as etcd does. Members connect with them, clients that skip
+/// verification are served, and a restart reuses the same certificate.
 #[test]
 fn auto_tls() {
     let folder = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let mut member = Lone::new(
+        let mut member = SingleNode::new(
             &program,
             folder.path(),
             kind,
@@ -58,7 +58,7 @@ fn auto_tls() {
             "--insecure-transport=false".to_owned(),
         ];
         assert_eq!(etcdctl(Version::V3_7_4, &skip, "put a b").good(), "OK\n", "{kind}");
-        // The made certificate is its own authority.
+        // The generated certificate is its own CA.
         let trusting = vec![
             skip[0].clone(),
             format!("--cacert={}", fixtures.join("client/cert.pem").display()),
@@ -70,13 +70,13 @@ fn auto_tls() {
     }
 }
 
-/// Three members with made-up certificates on both sides find each other.
+/// Three members with self-signed client and peer certificates form a cluster.
 #[test]
-fn members_meet_with_made_up_certificates() {
+fn members_connect_with_self_signed_certificates() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let program = ours();
-    // The flags of the test's own authority are taken back.
+    // Override the flags that point to the test's CA.
     let extra = ["", "peer-"].map(|kind| {
         let auth = if kind.is_empty() { "client-cert-auth" } else { "peer-client-cert-auth" };
         vec![
@@ -101,7 +101,7 @@ fn members_meet_with_made_up_certificates() {
     }
 }
 
-/// Versions and suites are those that were asked for, as with etcd.
+/// The configured TLS versions and cipher suites are enforced, as in etcd.
 #[test]
 fn versions_and_suites() {
     let folder = tempfile::tempdir().unwrap();
@@ -131,8 +131,8 @@ fn versions_and_suites() {
                 &key,
             ];
             args.extend(extra);
-            let member =
-                Lone::new(&program, folder.path(), &format!("{name}-{kind}"), &args).started();
+            let member = SingleNode::new(&program, folder.path(), &format!("{name}-{kind}"), &args)
+                .started();
             let tries = [
                 &["-tls1_2", "-cipher", "ECDHE-ECDSA-CHACHA20-POLY1305"][..],
                 &["-tls1_3"][..],
@@ -152,9 +152,9 @@ fn versions_and_suites() {
     }
 }
 
-/// Flags that cannot be end the start with what etcd says.
+/// Invalid flags fail startup with etcd's messages.
 #[test]
-fn impossible_flags_are_refused_in_etcds_words() {
+fn invalid_flags_fail_with_etcds_messages() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
@@ -190,10 +190,10 @@ fn impossible_flags_are_refused_in_etcds_words() {
             assert!(all.contains(text), "{program:?} {line}: {all}");
         }
     }
-    // A key of another certificate: Go's text and ours differ, both end.
+    // A key that does not match the certificate. Both servers fail, with different messages.
     let line = with_urls(&[&cert, &wrong_key, &data, "--listen-peer-urls=http://127.0.0.1:0"]);
     let args: Vec<String> = line.split(' ').map(str::to_owned).collect();
     let answer = run(&ours(), &args);
     assert_eq!(answer.code, 1);
-    assert!(answer.err.contains("do not belong together"), "{}", answer.err);
+    assert!(answer.err.contains("does not match key"), "{}", answer.err);
 }

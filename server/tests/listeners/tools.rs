@@ -1,9 +1,9 @@
-//! Our own tools against clusters with TLS: ours with client certificates, and etcd's with what its `--auto-tls` makes.
+//! Runs Quorate's tools against TLS clusters: Quorate with client certificates, and etcd with `--auto-tls`.
 
-use super::ask::{Answer, Lone, etcd, ours, run, secure_cluster};
+use super::fixture::{Answer, SingleNode, etcd, ours, run, secure_cluster};
 use testbed::Pki;
 
-/// Runs one of the tools, which are built beside the server.
+/// Runs one of the tools from the server's build directory.
 fn tool(name: &str, args: &[String]) -> Answer {
     let path = ours().with_file_name(name);
     assert!(
@@ -38,9 +38,9 @@ fn all_tools(endpoints: &str, members: usize, access: &[String], store: &std::pa
     assert!(tool("quorate-backup-agent", &list).good().contains("confirmed") || members == 1);
 }
 
-/// quoratectl, the dashboard and the backup agent come in with a client certificate.
+/// quoratectl, the dashboard and the backup agent connect with a client certificate.
 #[test]
-fn tools_come_in_with_a_certificate() {
+fn tools_connect_with_a_certificate() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let cluster = secure_cluster(&ours(), 3, folder.path(), &pki);
@@ -49,9 +49,9 @@ fn tools_come_in_with_a_certificate() {
     all_tools(&endpoints, 3, &access, &folder.path().join("store"));
 }
 
-/// etcd's made-up certificates have P-521 keys and are their own authority: the tools trust one that they are given.
+/// etcd's self-signed certificates have P-521 keys and are their own CA. The tools trust one if it is passed as the CA.
 #[test]
-fn tools_trust_etcds_made_up_certificate() {
+fn tools_trust_etcds_self_signed_certificate() {
     let folder = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let folder = folder.path().join(if program == ours() { "ours" } else { "etcd" });
@@ -63,7 +63,7 @@ fn tools_trust_etcds_made_up_certificate() {
             "--initial-cluster=m1=http://127.0.0.1:{peer}",
             "--auto-tls",
         ];
-        let member = Lone::new(&program, &folder, "m1", &args).started();
+        let member = SingleNode::new(&program, &folder, "m1", &args).started();
         let cert = folder.join("m1/fixtures/client/cert.pem");
         let access = [format!("--cacert={}", cert.display())];
         let endpoint = format!("https://127.0.0.1:{}", member.client);

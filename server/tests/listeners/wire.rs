@@ -1,4 +1,4 @@
-//! HTTP/2 by hand, for input that no client library would send.
+//! A raw HTTP/2 client, for input that no client library would send.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -28,7 +28,7 @@ pub fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// A header that is not to be remembered (RFC 7541, section 6.2.2), without Huffman's code.
+/// A literal header without indexing (RFC 7541, section 6.2.2) and without Huffman coding.
 pub fn header(name: &str, value: &str) -> Vec<u8> {
     let mut bytes = vec![0, u8::try_from(name.len()).unwrap()];
     bytes.extend_from_slice(name.as_bytes());
@@ -71,7 +71,7 @@ impl Wire {
         Wire(stream)
     }
 
-    /// Connects and begins HTTP/2.
+    /// Connects and sends the HTTP/2 preface.
     pub fn open(port: u16) -> Wire {
         let mut wire = Wire::connect(port);
         wire.send(&[PREFACE, &frame(SETTINGS, 0, 0, &[])].concat());
@@ -122,7 +122,7 @@ impl Wire {
         got
     }
 
-    /// Sends; false when the server has closed, which is what much of this suite wants.
+    /// Returns false if the server has closed the connection, which many tests here expect.
     pub fn send(&mut self, bytes: &[u8]) -> bool {
         self.0.write_all(bytes).is_ok()
     }

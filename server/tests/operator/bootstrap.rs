@@ -1,32 +1,32 @@
-//! How a cluster finds itself: the discovery service, DNS; and what a member tells systemd.
+//! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
-use super::stage::{Caller, Lone, PATIENCE, SERVER, lone, ours, start};
+use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, lone, ours, start};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use testbed::{Cluster, Dns, Process, Service, Version, free_ports, reference};
 
-fn member(folder: &Path, name: &str, service: &Cluster) -> Lone {
+fn member(folder: &Path, name: &str, service: &Cluster) -> SingleNode {
     let endpoints = service.client_urls().join(",");
     let flags = [format!("--discovery-endpoints={endpoints}"), "--discovery-token=tok".to_owned()];
     lone(Path::new(SERVER), folder, name, &flags)
 }
 
-/// Three members find each other through a service; a fourth is too many, and a token without a size is refused.
+/// Three members bootstrap through the service. A fourth is rejected, and so is a token without a size.
 async fn discover(service: &Cluster, folder: &Path) {
     let caller = Caller::to(&service.client_urls()[0]).await;
     let mut early = member(folder, "early", service);
     early.process.start().unwrap();
-    let refused = early.process.wait_ready(PATIENCE).unwrap_err().to_string();
+    let refused = early.process.wait_ready(TIMEOUT).unwrap_err().to_string();
     assert!(refused.contains("discovery: size key not found"), "{refused}");
 
     caller.put("/_etcd/registry/tok/_config/size", "3").await.unwrap();
-    let mut members: Vec<Lone> =
+    let mut members: Vec<SingleNode> =
         ["a", "b", "c"].into_iter().map(|name| member(folder, name, service)).collect();
     for member in &mut members {
         member.process.start().unwrap();
     }
     for member in &mut members {
-        member.process.wait_ready(PATIENCE).unwrap();
+        member.process.wait_ready(TIMEOUT).unwrap();
     }
     let first = Caller::to(&members[0].client).await;
     first.put("k", "v").await.unwrap();
@@ -34,30 +34,30 @@ async fn discover(service: &Cluster, folder: &Path) {
 
     let mut fourth = member(folder, "d", service);
     fourth.process.start().unwrap();
-    let refused = fourth.process.wait_ready(PATIENCE).unwrap_err().to_string();
+    let refused = fourth.process.wait_ready(TIMEOUT).unwrap_err().to_string();
     assert!(refused.contains("discovery: cluster is full"), "{refused}");
     assert!(refused.contains("exit status: 1"), "{refused}");
     assert!(!folder.join("d").exists(), "a refused start leaves a directory");
 
-    // What is in the directory wins: the service is not asked again.
+    // Existing data takes precedence, so the service is not contacted again.
     let restarted = &mut members[1].process;
     restarted.kill().unwrap();
     restarted.start().unwrap();
-    restarted.wait_ready(PATIENCE).unwrap();
+    restarted.wait_ready(TIMEOUT).unwrap();
 }
 
 /// The discovery service is etcd.
 #[tokio::test]
-async fn members_meet_at_etcd() {
+async fn discovery_through_etcd() {
     let folder = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     let service = start(&etcd, &folder.path().join("service"), 1, &[]);
     discover(&service, &folder.path().join("members")).await;
 }
 
-/// A service with a certificate that nobody signed is good enough where a flag says so.
+/// `--discovery-insecure-skip-tls-verify` accepts a service with an untrusted certificate.
 #[tokio::test]
-async fn an_unverified_service_is_taken_on_demand() {
+async fn discovery_can_skip_tls_verification() {
     let folder = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
     let (plain, secure) = (format!("http://{address}"), format!("https://{address}"));
@@ -68,7 +68,7 @@ async fn an_unverified_service_is_taken_on_demand() {
     ];
     let mut service = lone(Path::new(SERVER), &folder.path().join("service"), "service", &flags);
     service.process.start().unwrap();
-    service.process.wait_ready(PATIENCE).unwrap();
+    service.process.wait_ready(TIMEOUT).unwrap();
     let caller = Caller::to(&plain).await;
     caller.put("/_etcd/registry/tok/_config/size", "1").await.unwrap();
     let flags = [
@@ -79,12 +79,12 @@ async fn an_unverified_service_is_taken_on_demand() {
     ];
     let mut member = lone(Path::new(SERVER), folder.path(), "a", &flags);
     member.process.start().unwrap();
-    member.process.wait_ready(PATIENCE).unwrap();
+    member.process.wait_ready(TIMEOUT).unwrap();
 }
 
-/// The discovery service is Quorate, and etcd members meet Quorate's there: one registry, one form of its rows.
+/// The discovery service is Quorate. etcd members use it too, with the same registry format.
 #[tokio::test]
-async fn members_meet_at_quorate() {
+async fn discovery_through_quorate() {
     let folder = tempfile::tempdir().unwrap();
     let service = ours(&folder.path().join("service"), 1, &[]);
     discover(&service, &folder.path().join("members")).await;
@@ -95,13 +95,13 @@ async fn members_meet_at_quorate() {
     let etcd = reference(Version::V3_7_4, "etcd");
     let mut etcd = lone(&etcd, &folder.path().join("etcd"), "real", &flags);
     etcd.process.start().unwrap();
-    etcd.process.wait_ready(PATIENCE).unwrap();
+    etcd.process.wait_ready(TIMEOUT).unwrap();
 }
 
-/// The discovery service speaks TLS and demands a certificate: members that show one and know the authority meet there;
-/// one that knows neither does not get in. The service is etcd, and Quorate.
+/// The discovery service, etcd or Quorate, requires TLS client certificates. Members with a certificate and the CA bootstrap
+/// through it, and a member with neither is rejected.
 #[tokio::test]
-async fn members_meet_over_tls() {
+async fn discovery_over_tls() {
     let folder = tempfile::tempdir().unwrap();
     let pki = testbed::Pki::new(&folder.path().join("pki")).unwrap();
     let pair = pki.client("member").unwrap();
@@ -132,7 +132,7 @@ async fn members_meet_over_tls() {
         let mut stranger = lone(Path::new(SERVER), &folder, "stranger", &known);
         stranger.process.start().unwrap();
         let flags = [known.as_slice(), &shown].concat();
-        let mut members: Vec<Lone> = ["a", "b"]
+        let mut members: Vec<SingleNode> = ["a", "b"]
             .into_iter()
             .map(|name| lone(Path::new(SERVER), &folder, name, &flags))
             .collect();
@@ -140,7 +140,7 @@ async fn members_meet_over_tls() {
             member.process.start().unwrap();
         }
         for member in &mut members {
-            member.process.wait_ready(PATIENCE).unwrap();
+            member.process.wait_ready(TIMEOUT).unwrap();
         }
         let names: Vec<String> = Caller::to(&members[0].client)
             .await
@@ -155,13 +155,13 @@ async fn members_meet_over_tls() {
     }
 }
 
-/// systemd hears that the member is ready, that it lives, and that it stops.
+/// systemd receives the ready, watchdog and stopping notifications.
 #[test]
-fn systemd_is_told() {
+fn systemd_is_notified() {
     let folder = tempfile::tempdir().unwrap();
     let path = folder.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
-    socket.set_read_timeout(Some(PATIENCE)).unwrap();
+    socket.set_read_timeout(Some(TIMEOUT)).unwrap();
     let mut member = lone(Path::new(SERVER), folder.path(), "m", &[]);
     member.process = member
         .process
@@ -175,7 +175,7 @@ fn systemd_is_told() {
     member.process.start().unwrap();
     assert_eq!(hear(), "READY=1");
     assert_eq!((hear(), hear()), ("WATCHDOG=1".to_owned(), "WATCHDOG=1".to_owned()));
-    member.process.stop(PATIENCE).unwrap();
+    member.process.stop(TIMEOUT).unwrap();
     let mut last = hear();
     while last == "WATCHDOG=1" {
         last = hear();
@@ -183,10 +183,10 @@ fn systemd_is_told() {
     assert_eq!(last, "STOPPING=1");
 }
 
-/// Three members find each other by SRV records, which they ask of a DNS server on loopback; each sees it as its
-/// system's own, in a mount namespace, which takes root.
+/// Three members bootstrap from SRV records on a loopback DNS server. A mount namespace, which needs root, makes it their
+/// system resolver.
 #[tokio::test]
-async fn members_meet_through_dns() {
+async fn discovery_through_dns() {
     let folder = tempfile::tempdir().unwrap();
     let ports = free_ports(6).unwrap();
     let (peers, clients) = ports.split_at(3);
@@ -214,7 +214,7 @@ async fn members_meet_through_dns() {
         member.start().unwrap();
     }
     for member in &mut members {
-        member.wait_ready(PATIENCE).unwrap();
+        member.wait_ready(TIMEOUT).unwrap();
     }
     let first = Caller::to(&format!("http://127.0.0.1:{}", clients[0])).await;
     first.put("k", "v").await.unwrap();

@@ -1,14 +1,13 @@
-//! Automatic compaction beside real etcd 3.7.4: which revision goes when.
+//! Compares automatic compaction with etcd 3.7.4: which revision is compacted, and when.
 
-use super::stage::{Caller, PATIENCE, SERVER, start};
+use super::fixture::{Caller, SERVER, TIMEOUT, start};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::{Cluster, Version, reference};
 
-/// History that is kept, in seconds.
 const RETENTION: Duration = Duration::from_secs(4);
-/// Compactions that are watched.
+/// The number of compactions to observe.
 const COMPACTIONS: usize = 3;
 
 /// Both programs, one member each.
@@ -20,7 +19,7 @@ fn both(folder: &Path, flags: &[&str]) -> [(&'static str, Cluster); 2] {
     ]
 }
 
-/// True when reads of this revision are refused.
+/// Whether reads at this revision fail as compacted.
 async fn is_compacted(caller: &Caller, revision: i64) -> bool {
     let request = pb::RangeRequest { key: "k".into(), revision, ..Default::default() };
     match caller.kv().range(request).await {
@@ -32,15 +31,15 @@ async fn is_compacted(caller: &Caller, revision: i64) -> bool {
     }
 }
 
-/// Writes ten times a second and watches what is compacted: each time the newest revision that went, how old it was by
-/// then, and how long after the one before.
+/// Writes ten times per second. For each compaction, returns the age of the newest compacted revision and the time since the
+/// previous compaction.
 async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)> {
     let start = Instant::now();
-    // The moment after which each revision was not the newest any more; the first is that of an empty store.
+    // When each revision was superseded. The first is the revision of the empty store.
     let mut replaced: Vec<Instant> = Vec::new();
     let (mut gone, mut seen, mut last) = (0_i64, Vec::new(), start);
     while seen.len() < COMPACTIONS {
-        assert!(start.elapsed() < PATIENCE, "{kind}: only {seen:?}");
+        assert!(start.elapsed() < TIMEOUT, "{kind}: only {seen:?}");
         caller.put("k", "v").await.unwrap();
         replaced.push(Instant::now());
         let before = gone;
@@ -49,7 +48,7 @@ async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)
         }
         let now = Instant::now();
         if gone > before {
-            // What is compacted is the newest revision of its time, which stays readable: all before it are refused.
+            // The compaction revision itself stays readable, and all earlier ones do not.
             let age = now - replaced[usize::try_from(gone).unwrap() - 1];
             seen.push((age, now - last));
             last = now;
@@ -60,8 +59,8 @@ async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)
     seen
 }
 
-/// In periodic mode neither server compacts anything that is younger than the retention, less the tenth of it that passes
-/// between two samples; and each goes on compacting.
+/// In periodic mode, both servers keep compacting, and neither compacts anything newer than the retention minus one sample
+/// interval (a tenth of the retention).
 #[tokio::test]
 async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
     let folder = tempfile::tempdir().unwrap();
@@ -77,8 +76,8 @@ async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
     futures::future::join_all(watched).await;
 }
 
-/// In revision mode both servers look every five minutes and keep exactly so many revisions. It takes those minutes:
-/// `QUORATE_SLOW_TESTS=1` lets it run.
+/// In revision mode, both servers compact every five minutes and keep exactly the configured number of revisions. The test takes
+/// that long, so it runs only with `QUORATE_SLOW_TESTS=1`.
 #[tokio::test]
 async fn revision_compaction_keeps_what_etcds_keeps() {
     if std::env::var_os("QUORATE_SLOW_TESTS").is_none() {

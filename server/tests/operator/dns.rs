@@ -1,7 +1,7 @@
 //! Peer URLs and certificates with host names, against a DNS server on loopback. Members run in a mount namespace, which
 //! requires root.
 
-use super::stage::{Caller, PATIENCE, SERVER, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, until};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -80,7 +80,7 @@ impl Network {
         let start = |n| self.start(n, &urls(n).join(","), &cluster, "new");
         let mut members: Vec<Process> = (0..3).map(start).collect();
         for member in &mut members {
-            member.wait_ready(PATIENCE).unwrap();
+            member.wait_ready(TIMEOUT).unwrap();
         }
         members
     }
@@ -95,7 +95,7 @@ impl Network {
         members[0].kill().unwrap();
         self.wait_for_write(1).await;
         members[0].start().unwrap();
-        let took = members[0].wait_ready(PATIENCE).unwrap();
+        let took = members[0].wait_ready(TIMEOUT).unwrap();
         println!("{} was ready after {took:?}", self.program.display());
         self.wait_for_write(0).await;
     }
@@ -108,7 +108,7 @@ fn every_ptr_record_counts() {
         let pki = network.use_tls(&["127.0.0.1"]);
         let url = network.by_address(0);
         let mut member = network.start(0, &url, &format!("m0={url}"), "new");
-        member.wait_ready(PATIENCE).unwrap();
+        member.wait_ready(TIMEOUT).unwrap();
         let is_accepted = |zone: &str| {
             let names = &[&*format!("*.{zone}.quorate.test")];
             let pair = pki.issue(&Leaf { file: zone, names, ..Leaf::default() }).unwrap();
@@ -159,7 +159,7 @@ async fn peer_urls_are_compared_by_address() {
         let is_retrying = || first.log_text().contains("failed to resolve URL Host");
         until("a failed lookup", || async { is_retrying().then_some(()) }).await;
         network.dns.set_empty(false);
-        first.wait_ready(PATIENCE).unwrap();
+        first.wait_ready(TIMEOUT).unwrap();
         let caller = Caller::to(&network.client_url(0)).await;
         assert_eq!(caller.members(true).await[0].peer_ur_ls, [network.by_name(0)]);
 
@@ -167,12 +167,12 @@ async fn peer_urls_are_compared_by_address() {
         caller.cluster().member_add(add).await.unwrap();
         let cluster = format!("m0={},m1={}", network.by_address(0), network.by_address(1));
         let mut second = network.start(1, &network.by_name(1), &cluster, "existing");
-        second.wait_ready(PATIENCE).unwrap();
+        second.wait_ready(TIMEOUT).unwrap();
         network.wait_for_write(1).await;
 
         let cluster = format!("m2={}", network.by_name(2));
         let mut other = network.start(2, &network.peer_url(2, "127.0.0.2"), &cluster, "new");
-        let error = other.wait_ready(PATIENCE).unwrap_err().to_string();
+        let error = other.wait_ready(TIMEOUT).unwrap_err().to_string();
         assert!(error.contains("but missing from --initial-advertise-peer-urls"), "{error}");
     }
 }
@@ -183,7 +183,7 @@ async fn restore_compares_peer_urls_by_address() {
     let network = Network::new(Path::new(SERVER));
     let (url, cluster) = (network.by_address(0), format!("m0={}", network.by_name(0)));
     let mut member = network.start(0, &url, &cluster, "new");
-    member.wait_ready(PATIENCE).unwrap();
+    member.wait_ready(TIMEOUT).unwrap();
     let mut save = Command::new(reference(Version::V3_7_4, "etcdctl"));
     save.args(["--endpoints", &network.client_url(0), "snapshot", "save", "backup.db"]);
     assert!(save.env_clear().current_dir(&network.folder).output().unwrap().status.success());

@@ -1,6 +1,6 @@
-//! When members that start campaign, beside real etcd 3.7.4. (One that is alone is `raft`'s own test.)
+//! When starting members first campaign, compared with etcd 3.7.4. The single-member case is tested in `raft`.
 
-use super::stage::{SERVER, start};
+use super::fixture::{SERVER, start};
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 use testbed::{Version, reference};
@@ -11,9 +11,9 @@ fn programs() -> [(&'static str, PathBuf); 2] {
     [("ours", SERVER.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
 }
 
-/// Three members that are told to wait do so for a whole election timeout before they have a leader.
+/// Without the initial tick advance, three members wait a full election timeout before electing a leader.
 #[test]
-fn members_wait_where_they_are_told_to() {
+fn without_tick_advance_members_wait_a_full_election_timeout() {
     let folder = tempfile::tempdir().unwrap();
     let election = Duration::from_secs(4);
     let timeout = format!("--election-timeout={}", election.as_millis());

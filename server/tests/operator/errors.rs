@@ -1,7 +1,7 @@
-//! Every error that etcd's clients know, provoked from outside on Quorate and on real etcd 3.7.4, and compared in code
-//! and text. What cannot be provoked stands in a list, each with the reason.
+//! Provokes every error that etcd's clients know, on Quorate and etcd 3.7.4, and compares codes and messages. Errors that cannot
+//! be provoked are listed with the reason.
 
-use super::stage::{Caller, PATIENCE, SERVER, lone, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, lone, start, until};
 use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
@@ -16,25 +16,25 @@ use tonic::transport::Channel;
 use tonic::{Request, Status};
 
 /// Errors of etcd's table that no client can provoke at will.
-const OUT_OF_REACH: &[(E, &str)] = &[
-    (E::WatchCanceled, "sent only to a client that has ended its own stream"),
-    (E::MemberExists, "ids are hashes over the URLs and the second; equal URLs are refused before"),
-    (E::ClusterIdMismatch, "said between members; clients name no cluster"),
-    (E::TooManyRequests, "5000 entries must wait to be applied: a matter of speed"),
-    (E::RevisionOfAuthStoreIsOld, "a change of rights must come between check and apply"),
+const UNPROVOKABLE: &[(E, &str)] = &[
+    (E::WatchCanceled, "sent only to a client that has closed its own stream"),
+    (E::MemberExists, "IDs hash the URLs and the time; duplicate URLs are rejected first"),
+    (E::ClusterIdMismatch, "used only between members; clients send no cluster ID"),
+    (E::TooManyRequests, "5000 entries must be waiting to be applied, which depends on timing"),
+    (E::RevisionOfAuthStoreIsOld, "permissions must change between check and apply"),
     (E::LeaderChanged, "the leader must change while a read index is under way"),
-    (E::NotCapable, "the cluster version must be older than what is asked for; 3.7 serves all"),
-    (E::Stopped, "a call must meet the moment in which the member stops"),
-    (E::TimeoutDueToLeaderFail, "the leader must die in the two elections before the call"),
-    (E::TimeoutDueToConnectionLost, "the connections must be lost while the call is under way"),
-    (E::TimeoutWaitAppliedIndex, "a leader must be a second behind with applying"),
-    (E::ClusterVersionUnavailable, "only before the first leader's first seconds"),
+    (E::NotCapable, "the cluster version must be older than the feature; 3.7 supports all"),
+    (E::Stopped, "a request must arrive just as the member stops"),
+    (E::TimeoutDueToLeaderFail, "the leader must die within two election timeouts of the request"),
+    (E::TimeoutDueToConnectionLost, "the connections must be lost while the request is in flight"),
+    (E::TimeoutWaitAppliedIndex, "the leader's apply must lag by a second"),
+    (E::ClusterVersionUnavailable, "occurs only in a new cluster's first seconds"),
     (E::NoInflightDowngrade, "logged only; the call succeeds"),
-    (E::RequestCanceled, "said by etcd's own client library"),
-    (E::DeadlineExceeded, "said by the client's gRPC library when its time is over"),
+    (E::RequestCanceled, "returned by etcd's own client library"),
+    (E::DeadlineExceeded, "returned by the client's gRPC library at its deadline"),
 ];
 
-/// What was provoked, and what came.
+/// Each expected error with the actual response.
 type Said = Vec<(E, String)>;
 
 fn told<T>(answer: Result<T, Status>) -> String {
@@ -166,7 +166,7 @@ async fn learner(on: &Caller, program: &Path, folder: &Path) -> Said {
     second.process.add_argument(&format!("--initial-cluster={initial}"));
     second.process.add_argument("--initial-cluster-state=existing");
     second.process.start().unwrap();
-    second.process.wait_ready(PATIENCE).unwrap();
+    second.process.wait_ready(TIMEOUT).unwrap();
     let learner = Caller::to(&second.client).await;
     let serializable = pb::RangeRequest { serializable: true, ..range("k") };
     let health = tonic_health::pb::HealthCheckRequest::default();
@@ -270,7 +270,7 @@ async fn rights(on: &Caller) -> Said {
     said
 }
 
-/// Three members, of which first one dies, then another.
+/// Kills one of three members, and then a second.
 async fn quorum(program: &Path, folder: &Path) -> Said {
     let mut cluster = start(program, folder, 3, &[]);
     let urls = cluster.client_urls();
@@ -301,7 +301,7 @@ async fn quorum(program: &Path, folder: &Path) -> Said {
     let mut led = Request::new(pb::StatusRequest {});
     led.metadata_mut().insert("hasleader", "true".parse().unwrap());
     said.push((E::NoLeader, told(survivor.maintenance().status(led).await)));
-    // Long enough after the leader's death, so that it is not blamed for.
+    // Wait until the timeout is no longer attributed to the leader's failure.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let list = pb::MemberListRequest { linearizable: true };
     said.push((E::Timeout, told(survivor.cluster().member_list(list).await)));
@@ -323,7 +323,7 @@ async fn all(program: PathBuf, folder: PathBuf) -> Said {
     said
 }
 
-/// Every error of etcd's table comes as from etcd, or is known to be out of reach.
+/// Every error in etcd's table either matches etcd's or is listed as impossible to provoke.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_error_equals_etcds() {
     let folder = tempfile::tempdir().unwrap();
@@ -342,11 +342,11 @@ async fn every_error_equals_etcds() {
             said.split_once(": ").is_some_and(|(_, text)| text == error.text())
         };
         let is_seen = our.iter().any(|said| ends(&said));
-        let is_out_of_reach = OUT_OF_REACH.iter().any(|(known, _)| known == error);
+        let is_out_of_reach = UNPROVOKABLE.iter().any(|(known, _)| known == error);
         if is_seen == is_out_of_reach {
             wrong.push(format!("{error:?}: seen {is_seen}, out of reach {is_out_of_reach}"));
         }
     }
     assert!(wrong.is_empty(), "{} wrong:\n{}", wrong.len(), wrong.join("\n"));
-    println!("{} answers equal, {} errors out of reach", our.len(), OUT_OF_REACH.len());
+    println!("{} answers equal, {} errors out of reach", our.len(), UNPROVOKABLE.len());
 }

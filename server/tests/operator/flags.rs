@@ -1,12 +1,11 @@
-//! Command lines, variables and configuration files given to the program itself, beside real etcd 3.7.4: who is refused
-//! and with what exit code.
+//! Compares with etcd 3.7.4 which command lines, variables and config files the binary rejects, and with which exit code.
 
-use super::stage::{Caller, PATIENCE, SERVER};
+use super::fixture::{Caller, SERVER, TIMEOUT};
 use std::path::Path;
 use std::process::{Command, Stdio};
 use testbed::{Process, Version, free_ports, reference};
 
-/// Runs a program that should end by itself, and returns its exit code and what it said.
+/// Runs a program that is expected to exit, and returns its exit code and output.
 fn run(
     program: &Path,
     folder: &Path,
@@ -21,7 +20,7 @@ fn run(
     (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&said).into_owned())
 }
 
-/// A wrong command line, and a text that both servers must say; none where etcd prints its usage only.
+/// An invalid command line, and text that both servers must print. It is empty where etcd prints only its usage.
 const REFUSED: &[(&[&str], &str)] = &[
     (&["--no-such-flag"], ""),
     (&["stray"], "is not a valid flag"),
@@ -82,9 +81,9 @@ const REFUSED: &[(&[&str], &str)] = &[
     (&["--discovery-srv=nowhere.invalid"], "error querying DNS SRV records for"),
 ];
 
-/// Both refuse the same command lines, with the same exit code, and nobody leaves a data directory.
+/// Both reject the same command lines with the same exit code, and neither creates a data directory.
 #[test]
-fn wrong_command_lines_end_as_etcds_do() {
+fn invalid_command_lines_exit_as_in_etcd() {
     let folder = tempfile::tempdir().unwrap();
     for (name, text) in [
         ("bad.yaml", "a: ["),
@@ -107,12 +106,12 @@ fn wrong_command_lines_end_as_etcds_do() {
     assert!(wrong.is_empty(), "{} of {}:\n{}", wrong.len(), REFUSED.len(), wrong.join("\n"));
 }
 
-/// Arguments, and variables beside them.
+/// Arguments and environment variables.
 type Start<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)]);
 
-/// Variables are refused as etcd refuses them: beside their flag, and with a value of the wrong shape.
+/// As in etcd, a variable is rejected if its flag is also set or if its value is malformed.
 #[test]
-fn wrong_variables_end_as_etcds_do() {
+fn invalid_variables_exit_as_in_etcd() {
     let folder = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     let cases: [Start<'_>; 3] = [
@@ -127,7 +126,7 @@ fn wrong_variables_end_as_etcds_do() {
     }
 }
 
-/// Settings that people and unit files leave behind, with which etcd starts: (arguments, variables, configuration file).
+/// Odd settings from real unit files that etcd accepts: arguments, variables and a config file.
 type Typed<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)], &'a str);
 const STARTED: [Typed<'_>; 6] = [
     (&["--auto-compaction-mode=revision", "--auto-compaction-retention=5m"], &[], ""),
@@ -176,14 +175,14 @@ fn odd_settings_start_as_with_etcd() {
             process = process.with_variable(name, value);
         }
         process.start().unwrap();
-        process.wait_ready(PATIENCE).unwrap();
+        process.wait_ready(TIMEOUT).unwrap();
     }
 }
 
-/// A member runs by a file alone, in the form of etcd's own sample, old keys included; flags beside it do not count;
-/// its log goes to a file that is rotated.
+/// A member runs from a config file modelled on etcd's sample, including old keys. Flags are ignored, and the log goes to a
+/// rotated file.
 #[tokio::test]
-async fn a_file_runs_a_member() {
+async fn a_member_runs_from_a_config_file() {
     let folder = tempfile::tempdir().unwrap();
     let ports = free_ports(2).unwrap();
     let (client, peer) = (ports[0], ports[1]);
@@ -209,7 +208,7 @@ async fn a_file_runs_a_member() {
     let mut process = Process::new("filed", folder.path(), Path::new(SERVER), &args);
     process.log = folder.path().join("etcd.log");
     process.start().unwrap();
-    process.wait_ready(PATIENCE).unwrap();
+    process.wait_ready(TIMEOUT).unwrap();
     let log = process.log_text();
     for text in [
         "\"name\":\"filed\"",

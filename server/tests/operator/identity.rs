@@ -1,7 +1,6 @@
-//! Who a member and its cluster are, beside real etcd 3.7.4: ids that follow from flags, and a cluster that is made anew
-//! of what one member has.
+//! Member and cluster IDs compared with etcd 3.7.4: how they derive from the flags, and `--force-new-cluster`.
 
-use super::stage::{Caller, PATIENCE, SERVER, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, start, until};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use testbed::{Process, Version, free_ports, reference};
@@ -10,10 +9,10 @@ fn programs() -> [(&'static str, PathBuf); 2] {
     [("ours", SERVER.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
 }
 
-/// The ids of cluster and member follow from the peer URLs and the token, as with etcd: a member that is laid out again
-/// is the same, and another token makes another cluster.
+/// As in etcd, the IDs derive from the peer URLs and the token. Recreating a member gives the same IDs, and a different token
+/// gives a different cluster.
 #[tokio::test]
-async fn ids_are_etcds() {
+async fn ids_match_etcd() {
     let folder = tempfile::tempdir().unwrap();
     let ports = free_ports(2).unwrap();
     let (client, peer) =
@@ -35,10 +34,10 @@ async fn ids_are_etcds() {
             ];
             let mut process = Process::new("m1", &folder, &program, &flags);
             process.start().unwrap();
-            process.wait_ready(PATIENCE).unwrap();
+            process.wait_ready(TIMEOUT).unwrap();
             let header = Caller::to(&client).await.status().await.header.unwrap();
             ids.push((header.cluster_id, header.member_id));
-            process.stop(PATIENCE).unwrap();
+            process.stop(TIMEOUT).unwrap();
         }
     }
     let [one, etcds_one, other, etcds_other] = ids[..] else { unreachable!() };
@@ -52,10 +51,10 @@ async fn value_of(on: &Caller, key: &'static str) -> Option<Vec<u8>> {
     answer.kvs.first().map(|pair| pair.value.to_vec())
 }
 
-/// `--force-new-cluster` with the data of one of three members, of which the others are gone: it leads alone, with the
-/// same id, all data and the old cluster's id; it grows again, and without the flag it stays what it is.
+/// `--force-new-cluster` on the only survivor of three makes it the leader, with its data and its member and cluster IDs. The
+/// cluster can grow again, and stays intact after a restart without the flag.
 #[tokio::test]
-async fn one_of_three_goes_on_alone() {
+async fn force_new_cluster_keeps_data_and_ids() {
     let folder = tempfile::tempdir().unwrap();
     for (kind, program) in programs() {
         let mut cluster = start(Path::new(&program), &folder.path().join(kind), 3, &[]);
@@ -69,7 +68,7 @@ async fn one_of_three_goes_on_alone() {
         let survivor = &mut cluster.members[0].process;
         survivor.add_argument("--force-new-cluster");
         survivor.start().unwrap();
-        survivor.wait_ready(PATIENCE).unwrap();
+        survivor.wait_ready(TIMEOUT).unwrap();
         let caller = Caller::to(&url).await;
         let members = caller.members(true).await;
         assert!(members.len() == 1 && members[0].id == before.member_id, "{kind}: {members:?}");
@@ -87,10 +86,10 @@ async fn one_of_three_goes_on_alone() {
             is_learner: true,
         };
         caller.cluster().member_add(add).await.unwrap();
-        survivor.stop(PATIENCE).unwrap();
+        survivor.stop(TIMEOUT).unwrap();
         survivor.add_argument("--force-new-cluster=false");
         survivor.start().unwrap();
-        survivor.wait_ready(PATIENCE).unwrap();
+        survivor.wait_ready(TIMEOUT).unwrap();
         let caller = Caller::to(&url).await;
         until("its data", || async { value_of(&caller, "new").await.filter(|v| v == b"too") })
             .await;

@@ -1,6 +1,6 @@
 //! Log lines about peers, startup warnings and fatal errors.
 
-use super::stage::{Caller, PATIENCE, SERVER, lone, lone_on, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, lone, lone_on, start, until};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -28,7 +28,7 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
     until(message, || async { find() }).await
 }
 
-/// A peer that stops and comes back is logged with the same messages and fields as in etcd.
+/// A peer that stops and comes back is logged with etcd's messages and fields. Quorate also logs the released field `peer`.
 #[tokio::test]
 async fn peer_outages_are_logged_as_by_etcd() {
     for program in both_servers() {
@@ -38,11 +38,15 @@ async fn peer_outages_are_logged_as_by_etcd() {
         let id = format!("{:x}", status.header.unwrap().member_id);
         let [observer, peer] = &mut cluster.members[..] else { unreachable!() };
         let (observer, peer) = (&observer.process, &mut peer.process);
-        assert_eq!(wait_for(observer, "peer became active", &id, 1).await["level"], "info");
+        let active = wait_for(observer, "peer became active", &id, 1).await;
+        assert_eq!(active["level"], "info");
         peer.kill().unwrap();
         let inactive = "peer became inactive (message send to peer failed)";
         let line = wait_for(observer, inactive, &id, 1).await;
         assert!(line["level"] == "warn" && line["error"].is_string(), "{line}");
+        if program == Path::new(SERVER) {
+            assert!(active["peer"] == id && line["peer"] == id, "{active}\n{line}");
+        }
         peer.start().unwrap();
         wait_for(observer, "peer became active", &id, 2).await;
     }
@@ -128,7 +132,7 @@ fn a_plaintext_metrics_port_is_no_reason_to_warn() {
             let mut member = lone(&program, folder.path(), "m", &flags);
             member.process.add_argument(&format!("--initial-cluster=m={}", member.peer));
             member.process.start().unwrap();
-            member.process.wait_ready(PATIENCE).unwrap();
+            member.process.wait_ready(TIMEOUT).unwrap();
             let log = member.process.log_text();
             assert_eq!(log.matches("scheme is http or unix").count(), expected, "{log}");
             assert!(scheme == "http" || !log.contains("insecurely"), "{log}");

@@ -1,15 +1,13 @@
-//! The member as its operator meets it: flags, bootstrap, self-defence, and every error that a client can see, beside
-//! real etcd 3.7.4.
-#![allow(missing_docs)]
-// Helpers of tests may end a test as tests themselves may.
+//! Tests what an operator sees: flags, bootstrap, safeguards and every client-visible error, compared with etcd 3.7.4.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used)]
 
 mod bootstrap;
 mod compaction;
-mod defence;
 mod dns;
 mod elections;
 mod errors;
+mod fixture;
 mod flags;
 mod identity;
 mod log_lines;
@@ -17,8 +15,8 @@ mod online;
 mod probes;
 mod quota;
 mod rolling;
+mod safeguards;
 mod serving_threads;
 mod slow_log;
-mod stage;
 mod tls_files;
 mod values;

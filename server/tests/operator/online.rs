@@ -1,6 +1,6 @@
-//! What goes on meanwhile: calls during a defragmentation, memory and calls during a flood of large answers.
+//! A member keeps serving during defragmentation, and during a flood of large responses.
 
-use super::stage::{Caller, ours};
+use super::fixture::{Caller, ours};
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use quorate_proto::etcdserverpb as pb;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use tonic::Request;
 use tonic::client::Grpc;
 
-/// The longest time between two answers, and how many there were.
+/// The longest gap between two responses, and the number of responses.
 async fn longest_pause<F: Future<Output = ()>>(
     stop: Arc<AtomicBool>,
     mut call: impl FnMut(u64) -> F,
@@ -25,9 +25,9 @@ async fn longest_pause<F: Future<Output = ()>>(
     (longest, n)
 }
 
-/// Reads and writes go on while a member defragments. The longest pause is printed beside the time it took.
+/// Reads and writes continue during defragmentation. Prints the longest pause and the total duration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn defragmentation_stops_nobody() {
+async fn defragmentation_does_not_block_requests() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = ours(folder.path(), 1, &[]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
@@ -71,8 +71,8 @@ async fn defragmentation_stops_nobody() {
     assert!(after < before, "{before} to {after} bytes");
 }
 
-/// Many clients that ask for a large range and do not read the answer take no more memory than the budget allows; other
-/// calls are answered meanwhile, and large ones again when the clients are gone.
+/// Many clients request a large range and do not read it. Memory stays within the budget, other requests are served, and large
+/// ones succeed again once those clients disconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn floods_of_large_answers_are_held() {
     const CLIENTS: usize = 48;
@@ -95,7 +95,7 @@ async fn floods_of_large_answers_are_held() {
             grpc.ready().await.unwrap();
             let path = PathAndQuery::from_static("/etcdserverpb.KV/Range");
             let codec = tonic_prost::ProstCodec::<pb::RangeRequest, pb::RangeResponse>::default();
-            // Read as a stream, so that it is in our hands not to read it.
+            // Use a streaming call, so that the test can leave the response unread.
             let answer = grpc.server_streaming(Request::new(all), path, codec).await;
             let is_refused = answer.is_err();
             std::future::pending::<()>().await;

@@ -1,7 +1,7 @@
-//! What a member's keepers meet: probes of one that is not ready, whose metrics port answers and whose client port takes
-//! calls and lets them wait (a probe that is refused has it restarted, again and again); and their own files beside its.
+//! Probes of a member that is not ready, and foreign files in its data directory. The metrics port must respond and the client
+//! port must accept connections, because a refused probe would cause a restart loop.
 
-use super::stage::{Lone, PATIENCE, SERVER, lone, lone_on};
+use super::fixture::{SERVER, SingleNode, TIMEOUT, lone, lone_on};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,7 +9,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::{Version, free_ports, reference};
 
-/// A page of an address, head and body in one; an error after `patience`.
+/// Fetches a page and returns its headers and body. Fails after `patience`.
 fn page(address: &str, path: &str, patience: Duration) -> std::io::Result<String> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(patience))?;
@@ -19,8 +19,8 @@ fn page(address: &str, path: &str, patience: Duration) -> std::io::Result<String
     Ok(answer)
 }
 
-/// The first of three members, whose others never come, and its metrics port.
-fn alone(program: &Path, folder: &Path) -> (Lone, String) {
+/// Starts only the first of three members, and returns it with its metrics address.
+fn alone(program: &Path, folder: &Path) -> (SingleNode, String) {
     let ports = free_ports(5).unwrap();
     let metrics = format!("127.0.0.1:{}", ports[2]);
     let peer = |name: &str, port: u16| format!("{name}=http://127.0.0.1:{port}");
@@ -32,7 +32,7 @@ fn alone(program: &Path, folder: &Path) -> (Lone, String) {
     (member, metrics)
 }
 
-/// Status line and body of every page of the metrics port, as soon as there is one.
+/// The status line and body of every endpoint on the metrics port, once it responds.
 fn pages(metrics: &str) -> Vec<(String, String)> {
     let start = Instant::now();
     while page(metrics, "/livez", Duration::from_secs(20)).is_err() {
@@ -43,7 +43,7 @@ fn pages(metrics: &str) -> Vec<(String, String)> {
         let answer = page(metrics, path, Duration::from_secs(60)).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
         let lines = body.lines().filter(|line| u64::from_str_radix(line, 16).is_err());
-        // etcd says its checks in any order.
+        // etcd lists its checks in any order.
         let mut lines: Vec<&str> = lines.collect();
         lines.sort_unstable();
         (head.lines().next().unwrap().to_owned(), lines.join("\n"))
@@ -53,9 +53,9 @@ fn pages(metrics: &str) -> Vec<(String, String)> {
     seen.into()
 }
 
-/// Without a quorum a member is alive, not ready, and not healthy, and says why; a call waits. As with etcd.
+/// As in etcd, a member without quorum is live but neither ready nor healthy, and reports why. Client requests wait.
 #[test]
-fn a_member_without_a_quorum_can_be_asked() {
+fn a_member_without_quorum_responds_to_probes() {
     let folder = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     let both = [(&*etcd, "etcd"), (Path::new(SERVER), "quorate")].map(|(program, name)| {
@@ -70,8 +70,8 @@ fn a_member_without_a_quorum_can_be_asked() {
     assert_eq!(both[1][0], ("HTTP/1.1 200 OK".to_owned(), "ok".to_owned()));
 }
 
-/// Files of others beside `member` are warned of and stop neither the first start nor a later one, as with etcd: a saved
-/// snapshot, a log file, a log directory. Nor do the signals of those who rotate log files.
+/// As in etcd, other files next to `member` (a snapshot, a log file, a log directory) cause a warning but never block startup.
+/// The signals that log rotation tools send do not stop the member either.
 #[test]
 fn other_files_in_the_data_directory_are_no_obstacle() {
     let folder = tempfile::tempdir().unwrap();
@@ -85,13 +85,13 @@ fn other_files_in_the_data_directory_are_no_obstacle() {
     let mut member = lone(Path::new(SERVER), folder.path(), "a", &flags);
     for _ in 0..2 {
         member.process.start().unwrap();
-        member.process.wait_ready(PATIENCE).unwrap();
+        member.process.wait_ready(TIMEOUT).unwrap();
         for rotation in [Signal::USR1, Signal::USR2] {
             member.process.signal(rotation).unwrap();
         }
         let log = member.process.log_text();
         assert!(log.contains("found invalid file under data directory"), "{log}");
-        member.process.stop(PATIENCE).unwrap();
+        member.process.stop(TIMEOUT).unwrap();
     }
     assert_eq!(std::fs::read(data.join("snapshot.db")).unwrap(), b"kept");
 }

@@ -1,6 +1,6 @@
-//! How much fits under a quota: as much as into etcd, whatever the size of the values.
+//! A quota holds as much data as in etcd, for any value size.
 
-use super::stage::{Caller, PATIENCE, SERVER, lone, ours, start};
+use super::fixture::{Caller, SERVER, TIMEOUT, lone, ours, start};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use std::io::Write as _;
@@ -10,11 +10,11 @@ use testbed::{Version, reference, thorough};
 
 /// A quota of 16 MiB.
 const QUOTA: &str = "--quota-backend-bytes=16777216";
-/// What was written since the last batch counts against no quota yet: with batches of one, chance has no part in it.
+/// Unflushed writes do not count against the quota, so batches of one make the result deterministic.
 const COUNTED_AT_ONCE: &str = "--backend-batch-limit=1";
 
-/// How many values of this size a member takes before it has no space. Then it still takes transactions that only delete:
-/// Kubernetes deletes by no others, and what is full has to be emptied.
+/// The number of values of this size that fit before NOSPACE. Also checks that delete-only transactions still work then,
+/// because Kubernetes deletes only through transactions.
 async fn capacity(url: &str, value: usize) -> usize {
     let (caller, value) = (Caller::to(url).await, Bytes::from(vec![b'x'; value]));
     for n in 0..10_000 {
@@ -30,7 +30,7 @@ async fn capacity(url: &str, value: usize) -> usize {
     panic!("the quota does not hold");
 }
 
-/// Large values fill the quota as in etcd, of any size: redb gives a row a power of two of pages.
+/// This holds for any size, although redb rounds a row up to a power of two of pages.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_fill_the_quota_as_in_etcd() {
     let folder = tempfile::tempdir().unwrap();
@@ -75,7 +75,7 @@ async fn a_restored_database_fits() {
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
     member.process.add_argument(&format!("--initial-cluster=m1={}", member.peer));
     member.process.start().unwrap();
-    member.process.wait_ready(PATIENCE).unwrap();
+    member.process.wait_ready(TIMEOUT).unwrap();
     let caller = Caller::to(&member.client).await;
     for n in 45..48 {
         caller.put(&format!("big{n}"), value.clone()).await.unwrap();

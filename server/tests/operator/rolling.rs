@@ -1,6 +1,6 @@
-//! Members replaced one after the other, as an upgrade to new machines does it.
+//! Replaces members one at a time, as when moving to new hosts.
 
-use super::stage::{Caller, SERVER, lone_on, ours};
+use super::fixture::{Caller, SERVER, lone_on, ours};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +9,7 @@ use testbed::free_ports;
 /// How long etcd wants members to have been connected before one is removed or added (`HealthInterval`).
 const CONNECTED: Duration = Duration::from_secs(5);
 
-/// Timings for members that are far apart: what a member asks the others from time to time, it asks seldom.
+/// Timings for distant members, which make periodic peer checks infrequent.
 const SLOW: [&str; 2] = ["--heartbeat-interval=500", "--election-timeout=5000"];
 
 /// Five seconds after the last member was ready for clients, the next one may be replaced.
@@ -26,8 +26,10 @@ async fn members_are_replaced_one_after_the_other() {
         let remove = pb::MemberRemoveRequest { id: leaving };
         caller.cluster().member_remove(remove).await.unwrap_or_else(|e| panic!("{old}: {e}"));
         cluster.members[old].process.stop(Duration::from_secs(30)).unwrap();
-        super::stage::until("a leader", async || (caller.status().await.leader != 0).then_some(()))
-            .await;
+        super::fixture::until("a leader", async || {
+            (caller.status().await.leader != 0).then_some(())
+        })
+        .await;
         let (name, ports) = (format!("n{old}"), free_ports(2).unwrap());
         let peer_ur_ls = vec![format!("http://127.0.0.1:{}", ports[1])];
         let add = pb::MemberAddRequest { peer_ur_ls, is_learner: false };

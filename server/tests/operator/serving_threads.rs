@@ -1,6 +1,6 @@
 //! The threads that serve connections neither do work that grows with the data nor wait for the disk.
 
-use super::stage::{Caller, PATIENCE, ours, until};
+use super::fixture::{Caller, TIMEOUT, ours, until};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
@@ -146,7 +146,7 @@ async fn a_hung_disk_read_does_not_stall_connections() {
     let process = &mut cluster.members[0].process;
     process.add_argument("--backend-batch-interval=1h");
     process.start().unwrap();
-    process.wait_ready(PATIENCE).unwrap();
+    process.wait_ready(TIMEOUT).unwrap();
 
     // One connection, so that all of this shares a serving thread.
     let caller = Caller::to(&url).await;

@@ -1,6 +1,6 @@
 //! `request stats` and `apply request took too long`, compared with real etcd.
 
-use super::stage::{Caller, SERVER, start};
+use super::fixture::{Caller, SERVER, start};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -84,12 +84,22 @@ fn lines(log: &str, message: &str) -> Vec<Value> {
     lines
 }
 
+/// Checks and removes the fields that Quorate logs in addition to etcd's, under the names of earlier releases.
+fn take_released_fields(line: &mut Value) {
+    let fields = line.as_object_mut().unwrap();
+    assert_eq!(fields.remove("response-type").as_ref(), Some(&fields["response type"]));
+    assert!(fields.remove("took-ms").is_some_and(|took| took.is_u64()), "{fields:?}");
+}
+
 #[tokio::test]
 async fn slow_requests_are_logged_with_etcds_fields() {
     let ours = log_of(Path::new(SERVER)).await;
     let theirs = log_of(&reference(Version::V3_7_4, "etcd")).await;
     for message in ["request stats", "apply request took too long"] {
-        let (ours, theirs) = (lines(&ours, message), lines(&theirs, message));
+        let (mut ours, theirs) = (lines(&ours, message), lines(&theirs, message));
+        if message == "request stats" {
+            ours.iter_mut().for_each(take_released_fields);
+        }
         assert_eq!((ours.len(), theirs.len()), (8, 8), "{ours:#?}\n{theirs:#?}");
         for (ours, theirs) in ours.iter().zip(&theirs) {
             assert_eq!(ours, theirs);

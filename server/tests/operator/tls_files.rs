@@ -1,6 +1,6 @@
 //! Certificate files on a file system that hangs.
 
-use super::stage::{Caller, PATIENCE, SERVER, lone_on, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, lone_on, until};
 use std::path::Path;
 use std::process::Command;
 use testbed::{Leaf, Pki, free_ports};
@@ -17,7 +17,7 @@ async fn a_hung_certificate_file_blocks_nothing() {
     flags.push(format!("--listen-peer-urls={peer}"));
     let mut member = lone_on(Path::new(SERVER), folder.path(), "m", &ports, &flags);
     member.process.start().unwrap();
-    member.process.wait_ready(PATIENCE).unwrap();
+    member.process.wait_ready(TIMEOUT).unwrap();
 
     let cert = flags.iter().find_map(|flag| flag.strip_prefix("--cert-file=")).unwrap();
     let fifo = folder.path().join("fifo");
@@ -33,5 +33,5 @@ async fn a_hung_certificate_file_blocks_nothing() {
     let caller = Caller::to(&member.client).await;
     until("a successful write", || async { caller.put("k", "v").await.ok() }).await;
     assert!(member.process.log_text().contains("reading the TLS files takes too long"));
-    member.process.stop(PATIENCE).unwrap();
+    member.process.stop(TIMEOUT).unwrap();
 }

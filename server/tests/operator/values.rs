@@ -1,6 +1,6 @@
 //! Integers, booleans and durations in flags and variables, compared with etcd 3.7.4, and the defaults in `--help`.
 
-use super::stage::{PATIENCE, SERVER, lone};
+use super::fixture::{SERVER, TIMEOUT, lone};
 use quorate_server::config::FLAGS;
 use serde_json::Value;
 use std::path::Path;
@@ -98,7 +98,7 @@ fn integers_have_the_same_values_as_in_etcd() {
             .with_variable("ETCD_QUOTA_BACKEND_BYTES", "8_589_934_592")
             .with_variable("ETCD_SNAPSHOT_CATCHUP_ENTRIES", "0x100");
         process.start().unwrap();
-        process.wait_ready(PATIENCE).unwrap();
+        process.wait_ready(TIMEOUT).unwrap();
         let log = process.log_text();
         let line = log.lines().find(|line| line.contains("starting an etcd server")).unwrap();
         let line: Value = serde_json::from_str(line).unwrap();

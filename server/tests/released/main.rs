@@ -1,5 +1,5 @@
-//! The promise to whoever has run a released main: its data directories open whole in this one. `released/` holds what each
-//! release has written, with what was in it; the stores of backups are opened by the backup agent's tests.
+//! Data directories written by earlier releases must open intact. `testing/released/` holds each release's directories and their
+//! expected contents. Released backup stores are checked by the backup agent's tests.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -13,9 +13,9 @@ use std::process::Command;
 use std::time::Duration;
 use testbed::Process;
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// What was in a data directory when its members ended.
+/// The contents of a data directory when its members stopped.
 #[derive(Deserialize)]
 struct Written {
     engine: String,
@@ -46,7 +46,7 @@ struct Key {
 }
 
 impl Written {
-    /// Each member by its own directory and the addresses it has always had.
+    /// Each member, with its own directory and its original addresses.
     fn members(&self, folder: &Path) -> Vec<Process> {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
@@ -110,7 +110,7 @@ impl Written {
     }
 }
 
-/// Every key with its revisions, the v2 keys, the KV hash, the lease and the cluster's id are as they were.
+/// Asserts that every key with its revisions, the v2 keys, the KV hash, the lease and the cluster ID are unchanged.
 async fn opens_whole(release: &Path, name: &str) {
     let description = fs::read(release.join(format!("{name}.json"))).unwrap();
     let written: Written = serde_json::from_slice(&description).unwrap();
@@ -122,17 +122,17 @@ async fn opens_whole(release: &Path, name: &str) {
     let mut members = written.members(&folder.path().join(name));
     members.iter_mut().for_each(|member| member.start().unwrap());
     for member in &mut members {
-        member.wait_ready(PATIENCE).unwrap();
+        member.wait_ready(TIMEOUT).unwrap();
     }
     for url in &written.client_urls {
         written.compare(url).await;
     }
 }
 
-/// One after the other: the archives share the ports that their members have always had.
+/// Runs sequentially, because the archives use the same fixed ports.
 #[tokio::test]
 async fn data_of_every_release_opens_whole() {
-    let releases = testbed::repository().join("released");
+    let releases = testbed::repository().join("testing/released");
     let mut opened = 0;
     for release in fs::read_dir(&releases).unwrap().map(|entry| entry.unwrap().path()) {
         let described = |path: PathBuf| {

@@ -1,5 +1,4 @@
-//! A cluster with authentication on: who may log in and what each may do, which must not change with the program. The
-//! users and roles are those that `content::fill` makes.
+//! Checks that logins and permissions are the same before and after a migration. The users and roles come from `content::fill`.
 
 use std::slice::from_ref;
 use std::time::Duration;
@@ -8,13 +7,13 @@ use quorate_client::{Client, Config, Credentials, EtcdError, Patience};
 use quorate_etcd_files::bbolt::Database;
 use quorate_proto::authpb::Permission;
 
-use super::ask;
 use super::content::{put_request, rows};
-use super::stage::READY_MAX;
+use super::fixture::READY_MAX;
+use super::query;
 
 const PASSWORD: &str = "secret";
 
-/// Users with their roles and roles with their permissions, as a member tells them.
+/// The users with their roles, and the roles with their permissions, as a member reports them.
 #[derive(Debug, PartialEq)]
 pub struct Accounts {
     users: Vec<(String, Vec<String>)>,
@@ -24,7 +23,7 @@ pub struct Accounts {
 async fn connect(urls: &[String], who: Option<(&str, &str)>, limit: Duration) -> Client {
     let mut config = Config::new(urls);
     config.request_timeout = Some(limit);
-    // A busy machine may let a connection break; a writer must notice a dead member at once.
+    // On a loaded host a connection may drop, but a writer must notice a dead member immediately.
     if limit >= READY_MAX {
         config.patience = Patience::UntilTimeout;
     }
@@ -35,13 +34,13 @@ async fn connect(urls: &[String], who: Option<(&str, &str)>, limit: Duration) ->
     Client::connect(config).await.unwrap()
 }
 
-/// A client that logs in when it is asked to, and again whenever its token is refused; nobody's without a name.
+/// A client that logs in on demand and whenever its token is rejected. It is anonymous if `user` is `None`.
 pub async fn client(urls: &[String], user: Option<&str>, limit: Duration) -> Client {
     connect(urls, user.map(|user| (user, PASSWORD)), limit).await
 }
 
 impl Accounts {
-    /// Asks as root.
+    /// Reads the accounts as root.
     pub async fn of(root: &Client) -> Accounts {
         let auth = root.auth();
         let (mut users, mut roles) = (Vec::new(), Vec::new());
@@ -51,7 +50,7 @@ impl Accounts {
         }
         for role in auth.role_list().await.unwrap().roles {
             let mut may = auth.role_get(&role).await.unwrap().perm;
-            // Releases from 3.5 on say that root may do everything, which no row does.
+            // Since 3.5, etcd reports a permission for the root role that is not stored anywhere.
             may.retain(|_| role != "root");
             roles.push((role, may));
         }
@@ -59,7 +58,7 @@ impl Accounts {
         Accounts { users, roles }
     }
 
-    /// Asks one member: all is as it was, and whoever may do something may still, nobody else.
+    /// Asserts on one member that the accounts are unchanged and that their permissions are enforced.
     pub async fn hold_at(&self, url: &str, revision: u64) {
         let url = [url.to_owned()];
         let as_user = async |user| client(&url, user, READY_MAX).await;
@@ -80,16 +79,16 @@ impl Accounts {
     }
 }
 
-/// The revision of users and roles in a database of etcd.
+/// The auth revision in an etcd database.
 pub fn revision_in(database: &Database) -> u64 {
     let rows = rows(database, "auth");
     let (_, value) = rows.iter().find(|(key, _)| key == "authRevision").unwrap();
     u64::from_be_bytes(value[..].try_into().unwrap())
 }
 
-/// A member that says that it leads itself, in the newest term among those that say so.
+/// The member that claims leadership in the highest term.
 pub async fn leader(root: &Client, urls: &[String]) -> usize {
-    ask::until("a leader", READY_MAX, async || {
+    query::until("a leader", READY_MAX, async || {
         let mut found = None;
         for (n, url) in urls.iter().enumerate() {
             let asked = root.at(url).unwrap().with_timeout(Some(Duration::from_secs(2)));
@@ -104,7 +103,7 @@ pub async fn leader(root: &Client, urls: &[String]) -> usize {
     .await
 }
 
-/// Turns authentication off, where it is on.
+/// Disables authentication if it is enabled.
 pub async fn open_to_all(url: &String) {
     let root = client(from_ref(url), Some("root"), READY_MAX).await;
     root.auth().disable().await.unwrap();

@@ -1,4 +1,4 @@
-//! Something of everything that a server keeps, and how to tell that two snapshots hold the same of it.
+//! Fills a server with every kind of data, and compares that data between two snapshots.
 
 use std::path::Path;
 
@@ -16,15 +16,15 @@ use quorate_proto::etcdserverpb::{
 };
 use tokio_stream::StreamExt as _;
 
-use super::ask;
-use super::stage::READY_MAX;
+use super::fixture::READY_MAX;
+use super::query;
 
-/// A lease with a key on it.
+/// A lease with one attached key.
 pub const LEASE: i64 = 0x1234_5678;
 
-/// Keys of every history, a compaction, a lease with a key, users and roles.
+/// Writes keys with varied histories, a compaction, a lease with a key, and users and roles.
 pub async fn fill(url: &str) {
-    let mut kv = ask::kv(url, READY_MAX);
+    let mut kv = query::kv(url, READY_MAX);
     let mut revision = 0;
     for round in 0..3 {
         for n in 0..20 {
@@ -40,7 +40,7 @@ pub async fn fill(url: &str) {
         kv.delete_range(delete).await.unwrap();
     }
     kv.compact(CompactionRequest { revision: revision - 10, physical: true }).await.unwrap();
-    let channel = ask::channel(url, READY_MAX);
+    let channel = query::channel(url, READY_MAX);
     let mut leases = LeaseClient::new(channel.clone());
     leases.lease_grant(LeaseGrantRequest { id: LEASE, ttl: 7200 }).await.unwrap();
     kv.put(PutRequest { lease: LEASE, ..put_request("leased", "x") }).await.unwrap();
@@ -70,41 +70,41 @@ pub fn put_request(key: &str, value: &str) -> PutRequest {
     PutRequest { key: key.to_owned().into(), value: value.to_owned().into(), ..Default::default() }
 }
 
-/// So many puts, of keys that only this makes.
+/// Puts `n` keys that nothing else writes.
 pub async fn write_more(url: &str, n: usize) {
-    let mut kv = ask::kv(url, READY_MAX);
+    let mut kv = query::kv(url, READY_MAX);
     for n in 0..n {
         kv.put(put_request(&format!("more/{}", n % 400), &n.to_string())).await.unwrap();
     }
 }
 
-/// Raises or clears the alarm that a full database raises.
+/// Raises or clears the NOSPACE alarm.
 pub async fn alarm(url: &str, action: AlarmAction, member_id: u64) {
     let request =
         AlarmRequest { action: action as i32, member_id, alarm: AlarmType::Nospace as i32 };
-    MaintenanceClient::new(ask::channel(url, READY_MAX)).alarm(request).await.unwrap();
+    MaintenanceClient::new(query::channel(url, READY_MAX)).alarm(request).await.unwrap();
 }
 
 /// Members that have raised an alarm.
 pub async fn alarms(url: &str) -> Vec<u64> {
     let get = AlarmRequest { action: AlarmAction::Get as i32, ..AlarmRequest::default() };
-    let mut maintenance = MaintenanceClient::new(ask::channel(url, READY_MAX));
+    let mut maintenance = MaintenanceClient::new(query::channel(url, READY_MAX));
     let answer = maintenance.alarm(get).await.unwrap().into_inner();
     answer.alarms.iter().map(|alarm| alarm.member_id).collect()
 }
 
-/// The keys on the lease, which must live.
+/// The keys attached to the lease, which must exist.
 pub async fn leased_keys(url: &str) -> Vec<String> {
     let ask_for = LeaseTimeToLiveRequest { id: LEASE, keys: true };
-    let mut leases = LeaseClient::new(ask::channel(url, READY_MAX));
+    let mut leases = LeaseClient::new(query::channel(url, READY_MAX));
     let answer = leases.lease_time_to_live(ask_for).await.unwrap().into_inner();
     assert!(answer.ttl > 0 && answer.granted_ttl == 7200, "{answer:?}");
     answer.keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect()
 }
 
-/// Saves what the server streams.
+/// Saves a snapshot from the server.
 pub async fn save(url: &str, path: &Path) -> SnapshotFile {
-    let mut maintenance = MaintenanceClient::new(ask::channel(url, READY_MAX));
+    let mut maintenance = MaintenanceClient::new(query::channel(url, READY_MAX));
     let mut stream = maintenance.snapshot(SnapshotRequest::default()).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     while let Some(part) = stream.next().await {

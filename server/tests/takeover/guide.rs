@@ -1,4 +1,4 @@
-//! The commands of `docs/migration.md`, run as they stand there, by a shell, with real etcd and its tools.
+//! Runs the commands of `docs/migration.md` verbatim in a shell, with real etcd and its tools.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -7,11 +7,11 @@ use std::process::Command;
 
 use testbed::{Version, reference, shell_blocks};
 
-use super::ask;
-use super::lone::Lone;
-use super::stage::{READY_MAX, SERVER};
+use super::fixture::{READY_MAX, SERVER};
+use super::query;
+use super::single_node::SingleNode;
 
-/// Stands in for systemd: units are the two programs with the same flags.
+/// A fake systemctl whose units run the two servers with the same flags.
 const SYSTEMCTL: &str = r#"#!/usr/bin/env bash
 set -euo pipefail
 pid="$UNITS/$2.pid"
@@ -33,7 +33,7 @@ stop)
 esac
 "#;
 
-/// The shell blocks of a section of the guide, joined. Blocks for later are left out.
+/// The shell blocks of one section of the guide, joined. Blocks that are meant for later are omitted.
 fn section(title: &str) -> String {
     let guide = include_str!("../../../docs/migration.md");
     let now = shell_blocks(guide, title).into_iter().filter(|block| block.note.is_empty());
@@ -42,16 +42,16 @@ fn section(title: &str) -> String {
     commands
 }
 
-/// One machine on which the guide is followed.
+/// The host on which the guide is followed.
 struct Machine {
-    lone: Lone,
+    lone: SingleNode,
     units: PathBuf,
     version: Version,
 }
 
 impl Machine {
     fn new(version: Version) -> Machine {
-        let lone = Lone::new();
+        let lone = SingleNode::new();
         let units = lone.folder.path().join("units");
         fs::create_dir_all(units.join("bin")).unwrap();
         fs::create_dir(lone.folder.path().join("backup")).unwrap();
@@ -71,7 +71,6 @@ impl Machine {
         self.lone.flags.iter().find_map(|flag| flag.strip_prefix(&*prefix)).unwrap()
     }
 
-    /// Types the commands in.
     fn follow(&self, commands: &str) -> String {
         let program = |name: &str| reference(self.version, name);
         let tools = program("etcd");
@@ -86,7 +85,7 @@ impl Machine {
             .env("UNITS", &self.units)
             .env("ETCD", program("etcd"))
             .env("QUORATE", fs::canonicalize(SERVER).unwrap())
-            // As in a cluster: several, of which some commands take but one.
+            // Several endpoints, as in a real cluster, because some commands accept only one.
             .env("ENDPOINTS", format!("{0},{0}", self.lone.url))
             .env("DATA_DIR", &self.lone.data)
             .env("NAME", "m1")
@@ -101,7 +100,7 @@ impl Machine {
         String::from_utf8(output.stdout).unwrap()
     }
 
-    /// Whether a Quorate serves now.
+    /// Whether Quorate is the running server.
     fn runs_quorate(&self) -> bool {
         Path::new(&self.units.join("quorate.pid")).exists()
     }
@@ -117,7 +116,7 @@ impl Drop for Machine {
     }
 }
 
-/// The whole guide on one machine: there by the binary, back from what was kept, there by a snapshot, back by one.
+/// Follows the whole guide: migrates in place, rolls back to the kept directory, migrates by snapshot, and rolls back by snapshot.
 async fn follow_the_guide(version: Version) {
     let machine = Machine::new(version);
     machine.follow("systemctl start etcd");
@@ -137,22 +136,20 @@ async fn follow_the_guide(version: Version) {
     machine.follow(&section("Back to etcd"));
     assert!(!machine.runs_quorate());
     assert_eq!(machine.lone.state().await, state);
-    assert!(ask::get(&machine.lone.url, "k4", false, READY_MAX).await.unwrap().is_some());
+    assert!(query::get(&machine.lone.url, "k4", false, READY_MAX).await.unwrap().is_some());
 }
 
-/// With 3.7.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_works_with_3_7() {
     follow_the_guide(Version::V3_7_4).await;
 }
 
-/// With 3.5.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_works_with_3_5() {
     follow_the_guide(Version::V3_5_1).await;
 }
 
-/// With 3.4, whose snapshots are saved by `etcdctl` alone.
+/// In 3.4, only `etcdctl` handles snapshots.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_guide_works_with_3_4() {
     follow_the_guide(Version::V3_4_23).await;

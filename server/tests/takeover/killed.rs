@@ -1,4 +1,4 @@
-//! kill -9 of a loaded etcd, and what our reader of data directories saves: every write that was acknowledged.
+//! Kills etcd under load and checks that Quorate's data directory reader recovers every acknowledged write.
 
 use std::collections::HashMap;
 
@@ -12,11 +12,11 @@ use testbed::{Version, reference};
 
 use super::content::rows;
 use super::load::Load;
-use super::lone::Lone;
-use super::three::rounds;
+use super::single_node::SingleNode;
+use super::three_members::rounds;
 
 async fn killed(version: Version) {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let mut etcd = lone.start(&reference(version, "etcd"));
     let load = Load::start(std::slice::from_ref(&lone.url), "load", None).await;
     load.more(rand::rng().random_range(50..400)).await;
@@ -39,7 +39,7 @@ async fn killed(version: Version) {
     println!("{}: {} acknowledged, {} from the log", version.name(), puts.len(), rescued.entries);
 }
 
-/// Every acknowledged put is among what is saved, of every release; a copy of the database alone would lose some.
+/// This holds for every etcd release. A copy of the database alone would lose writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_etcd_loses_nothing_to_our_reader() {
     for _ in 0..rounds() {

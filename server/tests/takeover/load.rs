@@ -1,5 +1,5 @@
-//! Clients that put keys of their own and write down at which revision each put was acknowledged. They never stop for a
-//! restart, nor for another program behind the addresses; where they have a login, they log in again by themselves.
+//! Clients that put unique keys and record each acknowledged revision. They keep running through restarts and migrations, and
+//! log in again when necessary.
 
 use std::slice::from_ref;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use quorate_proto::etcdserverpb::{PutRequest, RangeRequest};
 use tokio::task::JoinSet;
 
 use super::accounts::client;
-use super::ask;
+use super::query;
 
 const WRITERS: usize = 8;
 const ANSWER_MAX: Duration = Duration::from_secs(2);
@@ -26,7 +26,7 @@ pub struct Put {
     pub revision: i64,
 }
 
-/// Writers at work.
+/// A running workload.
 pub struct Load {
     puts: Arc<Mutex<Vec<Put>>>,
     is_over: Arc<AtomicBool>,
@@ -34,11 +34,11 @@ pub struct Load {
 }
 
 impl Load {
-    /// `mark` keeps the keys of several loads apart; `user` is whom the clients are, nobody by default.
+    /// `mark` keeps the keys of different workloads apart. Without `user`, the clients are anonymous.
     pub async fn start(urls: &[String], mark: &str, user: Option<&str>) -> Load {
         let mut load =
             Load { puts: Arc::default(), is_over: Arc::default(), writers: JoinSet::new() };
-        // One login for each member: passwords are slow to check, on purpose.
+        // Only one login per member, because password checks are deliberately slow.
         let mut members = Vec::new();
         for url in urls {
             members.push(client(from_ref(url), user, ANSWER_MAX).await.kv());
@@ -52,7 +52,7 @@ impl Load {
                     if is_over.load(Ordering::Relaxed) {
                         break;
                     }
-                    // A key is put only once, so its revision tells whether that very put is there.
+                    // Each key is put only once, so its revision identifies the put.
                     let (key, value) = (format!("{mark}/{writer}/{n}"), format!("value {n}"));
                     let put = PutRequest {
                         key: key.clone().into(),
@@ -77,10 +77,10 @@ impl Load {
     pub async fn more(&self, n: usize) {
         let before = self.puts.lock().len();
         let is_enough = async || (self.puts.lock().len() >= before + n).then_some(());
-        ask::until("acknowledged puts", Duration::from_secs(90), is_enough).await;
+        query::until("acknowledged puts", Duration::from_secs(90), is_enough).await;
     }
 
-    /// Lets every writer finish its call; all that was acknowledged.
+    /// Stops the writers after their current request, and returns all acknowledged puts.
     pub async fn stop(mut self) -> Vec<Put> {
         self.is_over.store(true, Ordering::Relaxed);
         while let Some(writer) = self.writers.join_next().await {
@@ -90,9 +90,9 @@ impl Load {
     }
 }
 
-/// Every put is there with its value and its revision, by the local state of this member.
+/// Asserts that this member's local state has every put, with its value and revision.
 pub async fn all_there(url: &str, puts: &[Put]) {
-    let mut kv = ask::kv(url, Duration::from_secs(30));
+    let mut kv = query::kv(url, Duration::from_secs(30));
     let everything = RangeRequest {
         key: vec![0].into(),
         range_end: vec![0].into(),

@@ -1,21 +1,21 @@
-//! Members of real etcd, stopped or killed, that go on as Quorate: same cluster, same members, nothing lost. Several
-//! processes each; `TAKEOVER_ROUNDS` makes the random ones longer (`cargo xtask soak --takeover` does).
+//! In-place migration of stopped or killed etcd members to Quorate, keeping the cluster, the members and all data.
+//! `TAKEOVER_ROUNDS` lengthens the randomized tests, and `cargo xtask soak --takeover` sets it.
 
-// A test that meets an error has failed; helpers around the tests are no different.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used, clippy::missing_docs_in_private_items)]
 
 mod accounts;
-#[path = "../faults/ask.rs"]
-#[allow(dead_code, reason = "shared with the fault suite, which asks for more")]
-mod ask;
-mod both_ways;
-mod broken_off;
 mod content;
+mod fixture;
 mod guide;
+mod interrupted;
 mod killed;
 mod load;
-mod lone;
-mod stage;
+#[path = "../faults/query.rs"]
+#[allow(dead_code, reason = "shared with the fault suite, which asks for more")]
+mod query;
+mod round_trip;
+mod single_node;
 mod state;
 mod streamed;
-mod three;
+mod three_members;

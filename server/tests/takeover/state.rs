@@ -1,5 +1,5 @@
-//! What beside keys a member keeps when the program is replaced: leases, users and roles with authentication on, alarms, the
-//! names of members, a log that is kept elsewhere, a database that a leader had sent.
+//! What a migration keeps besides keys: leases, users and roles with authentication enabled, alarms, member names, a separate
+//! WAL directory, and a database received from a leader.
 
 use std::fs;
 use std::path::Path;
@@ -10,15 +10,15 @@ use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::{AuthEnableRequest, AuthenticateRequest, MemberListRequest};
 use testbed::{Version, reference};
 
-use super::ask;
 use super::content::{alarm, alarms, fill, leased_keys, put_request, save, write_more};
+use super::fixture::{Fixture, READY_MAX, SERVER};
 use super::load::Load;
-use super::lone::Lone;
-use super::stage::{READY_MAX, SERVER, Stage};
+use super::query;
+use super::single_node::SingleNode;
 
-/// A lone member with everything, and its log elsewhere.
+/// Migrates a single member that has every kind of data and a separate WAL directory.
 async fn everything(version: Version) {
-    let mut lone = Lone::new();
+    let mut lone = SingleNode::new();
     let wal = lone.folder.path().join("elsewhere").join("wal");
     fs::create_dir(wal.parent().unwrap()).unwrap();
     lone.flags.push(format!("--wal-dir={}", wal.display()));
@@ -26,15 +26,15 @@ async fn everything(version: Version) {
     fill(&lone.url).await;
     alarm(&lone.url, AlarmAction::Activate, 0x77).await;
     let state = lone.state().await;
-    let ran = ask::status(&lone.url).await.unwrap();
+    let ran = query::status(&lone.url).await.unwrap();
     let before = save(&lone.url, &lone.folder.path().join("before")).await;
-    let auth = AuthClient::new(ask::channel(&lone.url, READY_MAX));
+    let auth = AuthClient::new(query::channel(&lone.url, READY_MAX));
     auth.clone().auth_enable(AuthEnableRequest {}).await.unwrap();
     etcd.kill().unwrap();
 
     let _quorate = lone.start(Path::new(SERVER));
-    // Who asks must say who he is, with the password that etcd had hashed.
-    let mut kv = ask::kv(&lone.url, READY_MAX);
+    // Requests still need a login, with the password that etcd hashed.
+    let mut kv = query::kv(&lone.url, READY_MAX);
     kv.put(put_request("k1", "nobody's")).await.unwrap_err();
     let login = |name: &str, password: &str| AuthenticateRequest {
         name: name.to_owned(),
@@ -50,9 +50,9 @@ async fn everything(version: Version) {
     assert_eq!(lone.state().await, state, "{}", version.name());
     assert_eq!(alarms(&lone.url).await, [0x77]);
     assert_eq!(leased_keys(&lone.url).await, ["leased"]);
-    let runs = ask::status(&lone.url).await.unwrap();
+    let runs = query::status(&lone.url).await.unwrap();
     assert_eq!(runs.header.unwrap().member_id, ran.header.unwrap().member_id);
-    // The log goes on in the next term, as after any restart.
+    // The term increases, as after any restart.
     assert!(runs.raft_term > ran.raft_term, "term {} after {}", runs.raft_term, ran.raft_term);
     assert!(runs.raft_index > ran.raft_index, "{} after {}", runs.raft_index, ran.raft_index);
     let after = save(&lone.url, &lone.folder.path().join("after")).await;
@@ -68,54 +68,52 @@ async fn everything(version: Version) {
     write_more(&lone.url, 20).await;
 }
 
-/// Of 3.7.
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_of_3_7_is_kept() {
     everything(Version::V3_7_4).await;
 }
 
-/// Of 3.5.
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_of_3_5_is_kept() {
     everything(Version::V3_5_1).await;
 }
 
-/// Of 3.4, whose alarms and members are kept in the same rows.
+/// 3.4 stores alarms and members in the same rows as later releases.
 #[tokio::test(flavor = "multi_thread")]
 async fn everything_of_3_4_is_kept() {
     everything(Version::V3_4_23).await;
 }
 
-/// A member that was sent a snapshot by its leader has a log without a beginning: its `.snap` file tells who the members are.
+/// A member that received a snapshot has a WAL that does not start at the first entry. Its membership comes from the `.snap` file.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_without_a_beginning_is_taken_over() {
-    let mut stage =
-        Stage::start(Version::V3_7_4, &["--snapshot-count=50", "--snapshot-catchup-entries=5"]);
-    let identity = stage.identity().await;
-    let load = Load::start(&stage.urls, "load", None).await;
-    stage.kill(&[2]);
+async fn a_wal_that_starts_at_a_snapshot_is_migrated() {
+    let mut fixture =
+        Fixture::start(Version::V3_7_4, &["--snapshot-count=50", "--snapshot-catchup-entries=5"]);
+    let identity = fixture.identity().await;
+    let load = Load::start(&fixture.urls, "load", None).await;
+    fixture.kill(&[2]);
     load.more(400).await;
-    stage.start_again(&[2]);
-    ask::until("a snapshot from the leader", READY_MAX, async || {
-        let log = stage.cluster.members[2].process.log_text();
+    fixture.start_again(&[2]);
+    query::until("a snapshot from the leader", READY_MAX, async || {
+        let log = fixture.cluster.members[2].process.log_text();
         log.contains("applied snapshot").then_some(())
     })
     .await;
     load.more(50).await;
-    stage.kill(&[0, 1, 2]);
-    stage.become_quorate();
-    assert_eq!(stage.identity().await, identity);
+    fixture.kill(&[0, 1, 2]);
+    fixture.become_quorate();
+    assert_eq!(fixture.identity().await, identity);
     load.more(50).await;
     let puts = load.stop().await;
-    ask::members_agree(&stage.urls).await;
-    for url in &stage.urls {
+    query::members_agree(&fixture.urls).await;
+    for url in &fixture.urls {
         super::load::all_there(url, &puts).await;
-        let mut cluster = ClusterClient::new(ask::channel(url, READY_MAX));
+        let mut cluster = ClusterClient::new(query::channel(url, READY_MAX));
         let members = cluster.member_list(MemberListRequest::default()).await.unwrap();
         let members = members.into_inner().members;
         let names: Vec<_> = members.iter().map(|member| member.name.as_str()).collect();
         assert_eq!(members.len(), 3);
-        assert!(members.iter().all(|member| stage.urls.contains(&member.client_ur_ls[0])));
+        assert!(members.iter().all(|member| fixture.urls.contains(&member.client_ur_ls[0])));
         for name in ["m1", "m2", "m3"] {
             assert!(names.contains(&name), "{names:?}");
         }

@@ -1,4 +1,4 @@
-//! A snapshot that is streamed while clients write: one moment of the state, however long the reader takes.
+//! A snapshot streamed during writes is consistent at one revision, however slowly it is read.
 
 use std::collections::HashMap;
 use std::path::Path;
@@ -9,28 +9,28 @@ use quorate_proto::etcdserverpb::SnapshotRequest;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::mvccpb::KeyValue;
 
-use super::ask;
 use super::content::rows;
+use super::fixture::{READY_MAX, SERVER};
 use super::load::Load;
-use super::lone::Lone;
-use super::stage::{READY_MAX, SERVER};
+use super::query;
+use super::single_node::SingleNode;
 
-/// Keys of 16 KiB that are there before: more than the queues between the server and a client that does not read can hold.
+/// Keys of 16 KiB, written up front. Together they exceed the buffers between the server and a stalled client.
 const KEYS: usize = 600;
-/// How often the reader lets the writers go on.
+/// How often the reader pauses to let the writers advance.
 const PAUSES: usize = 5;
 
-/// The file is sound, its HashKV is what the member answers for that revision, and it holds exactly the puts up to it.
+/// The file is valid, its HashKV matches the member's at that revision, and it contains exactly the puts up to that revision.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_under_writes_is_one_moment() {
-    let lone = Lone::new();
+async fn a_snapshot_under_writes_is_consistent() {
+    let lone = SingleNode::new();
     let _process = lone.start(Path::new(SERVER));
     lone.put(KEYS).await;
     let urls = [lone.url.clone()];
     let load = Load::start(&urls, "load", None).await;
     load.more(50).await;
 
-    let mut maintenance = MaintenanceClient::new(ask::channel(&lone.url, READY_MAX));
+    let mut maintenance = MaintenanceClient::new(query::channel(&lone.url, READY_MAX));
     let mut stream = maintenance.snapshot(SnapshotRequest::default()).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     let mut n = 0;
@@ -50,9 +50,9 @@ async fn a_snapshot_under_writes_is_one_moment() {
     let database = file.database().unwrap();
     assert_eq!(database.check().unwrap().count, 0);
     let revision = file.status().unwrap().revision;
-    let end = ask::same_revision(&urls, READY_MAX).await;
-    assert!(end >= revision + 50 * PAUSES as i64, "writes went on: {revision}, then {end}");
-    assert_eq!(ask::hashes(&urls, revision).await, [file.hash_kv(0).unwrap().hash]);
+    let end = query::same_revision(&urls, READY_MAX).await;
+    assert!(end >= revision + 50 * PAUSES as i64, "writes continued: {revision}, then {end}");
+    assert_eq!(query::hashes(&urls, revision).await, [file.hash_kv(0).unwrap().hash]);
 
     let pairs = rows(&database, "key").into_iter().map(|(_, pair)| KeyValue::decode(pair).unwrap());
     let found: HashMap<_, _> = pairs.map(|pair| (pair.key.clone(), pair.mod_revision)).collect();

@@ -1,14 +1,14 @@
-//! The table of requests, sent to both in the same order: status, headers and bodies are the same.
+//! Sends the table of requests to Quorate and etcd in the same order, and compares status, headers and body.
 
-use super::ask::ask;
-use super::{requests, stage};
+use super::client::ask;
+use super::{fixture, requests};
 
-/// Both stores begin at the same index, so that not even that is masked.
+/// Both stores start at the same index, so indexes are compared too.
 #[test]
 fn requests_are_answered_as_by_etcd() {
     let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ours = stage::ours(our_folder.path(), 1, &[]);
-    let etcd = stage::etcd(their_folder.path());
+    let ours = fixture::ours(our_folder.path(), 1, &[]);
+    let etcd = fixture::etcd(their_folder.path());
     let lines: Vec<&str> = requests::TABLE.lines().filter(|line| !line.is_empty()).collect();
     let requests: Vec<&&str> = lines.iter().filter(|line| !line.starts_with('#')).collect();
     assert!(requests.len() >= 300, "{}", requests.len());

@@ -1,6 +1,6 @@
-//! The client that old scripts call: etcd 3.4.23's own `etcdctl` with `ETCDCTL_API=2`, on both servers.
+//! Runs etcdctl 3.4.23 with `ETCDCTL_API=2`, as old scripts do, against both servers.
 
-use super::stage;
+use super::fixture;
 use std::process::Command;
 use testbed::{Cluster, Version, reference};
 
@@ -39,7 +39,7 @@ member remove 1234
 user list
 ";
 
-/// What a command says and how it ends, without what is one cluster's own.
+/// A command's output and exit code, with cluster-specific values masked.
 fn said(cluster: &Cluster, line: &str) -> String {
     let url = &cluster.members[0].client_url;
     let output = Command::new(reference(Version::V3_4_23, "etcdctl"))
@@ -51,7 +51,7 @@ fn said(cluster: &Cluster, line: &str) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let said =
         format!("{:?}\n{}{}", output.status.code(), text(&output.stdout), text(&output.stderr));
-    // Ids are made of addresses, and each has its own.
+    // IDs derive from addresses, which differ between the clusters.
     let is_own = |word: &str| {
         let is_port = word.parse::<u16>().is_ok_and(|port| port > 1024);
         let is_id = u64::from_str_radix(word, 16).is_ok_and(|id| id > 1 << 40);
@@ -67,8 +67,8 @@ fn said(cluster: &Cluster, line: &str) -> String {
 #[test]
 fn the_old_etcdctl_sees_no_difference() {
     let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ours = stage::ours(our_folder.path(), 1, &[]);
-    let etcd = stage::etcd(their_folder.path());
+    let ours = fixture::ours(our_folder.path(), 1, &[]);
+    let etcd = fixture::etcd(their_folder.path());
     for line in COMMANDS.lines().filter(|line| !line.is_empty()) {
         let (our, their) = (said(&ours, line), said(&etcd, line));
         println!("{line}: {their}");

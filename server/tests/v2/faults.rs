@@ -1,7 +1,7 @@
-//! Three members under writes, killed and lost: nothing that was acknowledged is missing, and those that are left agree.
+//! Kills members during v2 writes. No acknowledged write may be lost, and the survivors must agree.
 
-use super::ask::{ask, try_ask, without_times};
-use super::stage::ours;
+use super::client::{ask, try_ask, without_times};
+use super::fixture::ours;
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 const READY_MAX: Duration = Duration::from_secs(60);
 const ALL: &str = "GET /?recursive=true&sorted=true&quorum=true";
 
-/// Writes keys of its own until it is told to stop; returns those that were acknowledged.
+/// Writes unique keys until stopped, and returns the acknowledged ones.
 fn write(urls: &[String], writer: usize, stop: &AtomicBool) -> BTreeSet<String> {
     let mut acknowledged = BTreeSet::new();
     for n in 0.. {
@@ -27,7 +27,7 @@ fn write(urls: &[String], writer: usize, stop: &AtomicBool) -> BTreeSet<String> 
     acknowledged
 }
 
-/// The keys of a member, once it answers.
+/// Waits until a member responds, and returns its keys.
 fn keys(url: &str) -> String {
     let start = Instant::now();
     loop {
@@ -39,7 +39,7 @@ fn keys(url: &str) -> String {
     }
 }
 
-/// Each member is killed in turn, with a log so short that it comes back by a snapshot; then one is lost for good.
+/// Each member is killed in turn, with a log so short that it needs a snapshot to catch up. Then one is lost permanently.
 #[test]
 fn acknowledged_keys_survive_kills_and_a_lost_member() {
     let folder = tempfile::tempdir().unwrap();

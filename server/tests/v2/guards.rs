@@ -1,14 +1,14 @@
-//! When the API is closed, to whom, and what is too much.
+//! When the v2 API is unavailable, who may use it, and its size limits.
 
-use super::ask::{Waiting, ask};
-use super::stage::{SERVER, ours};
+use super::client::{Waiting, ask};
+use super::fixture::{SERVER, ours};
 use std::path::Path;
 use std::process::Command;
 use testbed::{Cluster, Plan};
 
-/// Without the flag there is no such API, as in etcd since 3.4.
+/// The API requires `--enable-v2`, as in etcd since 3.4.
 #[test]
-fn it_is_closed_by_default() {
+fn the_v2_api_is_disabled_by_default() {
     let folder = tempfile::tempdir().unwrap();
     let plan = Plan { program: Path::new(SERVER), members: 1, folder: folder.path(), extra: &[] };
     let cluster = Cluster::start(&plan).unwrap();
@@ -18,14 +18,14 @@ fn it_is_closed_by_default() {
     }
 }
 
-/// A call of version 3 through the gateway.
+/// Sends a v3 request through the gateway.
 fn call(url: &str, path: &str, body: &str) {
     let line = format!("POST ~/v3/auth/{path} <application/json< {body}");
     let answer = ask(url, &line);
     assert_eq!(answer.status, 200, "{path}: {}", answer.body);
 }
 
-/// With authentication on, the keys are root's alone: by name and password, as old clients have them.
+/// With authentication enabled, only root can access v2 keys. Old clients use basic auth.
 #[test]
 fn with_authentication_only_root_passes() {
     let folder = tempfile::tempdir().unwrap();
@@ -59,14 +59,14 @@ fn with_authentication_only_root_passes() {
     let root = Some("root:secret");
     assert_eq!(by(root, "GET /a").status, 200);
     assert!(by(root, "PUT /a < value=3").body.contains("\"value\":\"1\""), "nobody has changed it");
-    // Nobody's stream, opened before there were users, is not told of it.
+    // An anonymous stream opened before authentication was enabled does not get the event.
     assert_eq!(stream.rest(), "");
     assert_eq!(by(root, "PUT /t?ttl=1 < value=x").status, 201);
     std::thread::sleep(std::time::Duration::from_secs(2));
     assert_eq!(by(root, "GET /t").status, 404, "keys end whoever is root");
 }
 
-/// Entries of this API stop a member that does not know them: before the first one all members are asked.
+/// A v2 entry stops a member that does not support it, so all members are asked before the first one.
 #[test]
 fn the_first_use_needs_all_members() {
     let folder = tempfile::tempdir().unwrap();
@@ -75,7 +75,7 @@ fn the_first_use_needs_all_members() {
         Plan { program: Path::new(SERVER), members: 3, folder: folder.path(), extra: &extra };
     let mut cluster = Cluster::start(&plan).unwrap();
     cluster.members[2].process.kill().unwrap();
-    // The flag comes late, as in a cluster that is upgraded.
+    // Add the flag later, as in an upgraded cluster.
     let process = &mut cluster.members[0].process;
     process.kill().unwrap();
     process.add_argument("--enable-v2=true");
@@ -84,12 +84,16 @@ fn the_first_use_needs_all_members() {
     let url = cluster.members[0].client_url.clone();
     let refused = ask(&url, "PUT /a < value=1");
     assert_eq!(refused.status, 500, "{}", refused.body);
-    assert!(refused.body.contains("every member must confirm that it supports the v2 API"), "{}", refused.body);
+    assert!(
+        refused.body.contains("every member must confirm that it supports the v2 API"),
+        "{}",
+        refused.body
+    );
     let process = &mut cluster.members[2].process;
     process.start().unwrap();
     process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
     let mut answer = ask(&url, "PUT /a < value=1");
-    // Connections between members come back when they are next tried.
+    // Peer connections are re-established on their next attempt.
     for _ in 0..40 {
         if answer.status == 201 {
             break;
@@ -102,9 +106,9 @@ fn the_first_use_needs_all_members() {
     assert_eq!(ask(&url, "PUT /a < value=2").status, 200);
 }
 
-/// Large values, deep paths and long ones: taken or refused, and the member goes on.
+/// Large values and deep or long paths are accepted or rejected, and the member keeps running.
 #[test]
-fn what_is_too_much_is_refused() {
+fn oversized_requests_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = ours(folder.path(), 1, &[]);
     let url = &cluster.members[0].client_url;
@@ -128,11 +132,11 @@ fn what_is_too_much_is_refused() {
     assert_eq!(ask(url, "GET /%zz").status, 400);
 }
 
-/// Keys of an etcd that end up nowhere are told of: a member that serves the API does not start without them.
+/// Migration reports the v2 keys that it would drop. With `--enable-v2`, the member does not start.
 #[test]
-fn keys_of_an_etcd_are_not_lost_in_silence() {
+fn migration_does_not_drop_v2_keys_silently() {
     let folder = tempfile::tempdir().unwrap();
-    let mut etcd = super::stage::etcd(folder.path());
+    let mut etcd = super::fixture::etcd(folder.path());
     ask(&etcd.members[0].client_url, "PUT /a < value=1");
     etcd.stop().unwrap();
     let directory = folder.path().join("m1");

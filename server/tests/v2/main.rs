@@ -1,14 +1,13 @@
-//! The v2 API beside that of real etcd 3.4.23, the last line that served it by its own store, and under faults.
-#![allow(missing_docs)]
-// Helpers of tests may end a test as tests themselves may.
+//! Tests the v2 API under faults and against etcd 3.4.23, the last release line that served it from its own store.
+// Test helpers fail by panicking, like the tests themselves.
 #![allow(clippy::unwrap_used)]
 
-mod ask;
+mod client;
 mod compare;
 mod etcdctl;
 mod faults;
+mod fixture;
 mod guards;
 mod requests;
 mod saved;
-mod stage;
-mod waits;
+mod watches;

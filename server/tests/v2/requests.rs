@@ -1,4 +1,4 @@
-//! What is asked of both servers, one after the other, each line as `ask::Line` reads it.
+//! The requests that are sent to both servers, in order. `client::Line` describes the line format.
 
 pub const TABLE: &str = r##"
 # An empty store

@@ -1,7 +1,7 @@
-//! What stays: after a kill, in a snapshot, in an export of a stopped member.
+//! v2 keys survive a kill, a snapshot, and an export from a stopped member.
 
-use super::ask::{Waiting, ask};
-use super::stage::{SERVER, ours};
+use super::client::{Waiting, ask};
+use super::fixture::{SERVER, ours};
 use quorate_etcd_files::datadir::TailPolicy;
 use quorate_proto::etcdserverpb::SnapshotRequest;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -32,7 +32,7 @@ fn fill(url: &str) {
     }
 }
 
-/// Keys, indexes, ends and history survive kill -9; a key whose end came meanwhile goes.
+/// Keys, indexes, expiry times and history survive SIGKILL. A key that expired during the downtime is deleted.
 #[test]
 fn a_kill_loses_nothing() {
     let folder = tempfile::tempdir().unwrap();
@@ -51,7 +51,10 @@ fn a_kill_loses_nothing() {
         let told = ask(&url, "GET /soon?wait=true&waitIndex=14").body;
         assert!(told.starts_with("{\"action\":\"expire\""), "{told}");
         let after = ask(&url, ALL);
-        assert_eq!(super::ask::without_times(&after.body), super::ask::without_times(&before.body));
+        assert_eq!(
+            super::client::without_times(&after.body),
+            super::client::without_times(&before.body)
+        );
         assert_eq!(after.header("x-etcd-index"), "14");
         let past = ask(&url, "GET /a/b/c?wait=true&waitIndex=1").body;
         assert!(past.contains("\"value\":\"1\"") && past.contains("\"modifiedIndex\":4"), "{past}");
@@ -68,12 +71,12 @@ async fn save(url: &str, path: &Path) {
     }
 }
 
-/// A member on the data directory that a restore has made.
+/// Starts a member on a restored data directory.
 fn restored(folder: &Path, file: &Path) -> Cluster {
     std::fs::create_dir_all(folder).unwrap();
     let extra = ["--enable-v2=true".to_owned()];
     let plan = Plan { program: Path::new(SERVER), members: 1, folder, extra: &extra };
-    // Laid out and started once, only to have its command line.
+    // Started once only to get its command line.
     let mut cluster = Cluster::start(&plan).unwrap();
     let process = &mut cluster.members[0].process;
     process.kill().unwrap();
@@ -91,7 +94,7 @@ fn restored(folder: &Path, file: &Path) -> Cluster {
     cluster
 }
 
-/// The flag alone writes nothing, so a directory stays open to releases without the API.
+/// The flag alone writes nothing, so the directory still works with releases that lack the API.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_write_leaves_rows() {
     let folder = tempfile::tempdir().unwrap();
@@ -102,7 +105,7 @@ async fn only_a_write_leaves_rows() {
         bytes.windows(10).any(|name| name == b"quorate_v2")
     };
     assert_eq!(ask(url, ALL).status, 200);
-    // The leader looks after these keys four times a second.
+    // The leader checks for expired keys four times per second.
     tokio::time::sleep(Duration::from_secs(1)).await;
     save(url, &file).await;
     assert!(!has_rows(&file));
@@ -111,7 +114,7 @@ async fn only_a_write_leaves_rows() {
     assert!(has_rows(&file));
 }
 
-/// A snapshot of a running member has the keys, and a cluster that is restored from it goes on with them.
+/// A snapshot of a running member contains the keys, and a cluster restored from it serves them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_has_the_keys() {
     let folder = tempfile::tempdir().unwrap();
@@ -125,14 +128,17 @@ async fn a_snapshot_has_the_keys() {
     let second = restored(&folder.path().join("second"), &file);
     let url = &second.members[0].client_url;
     let after = ask(url, ALL);
-    assert_eq!(super::ask::without_times(&after.body), super::ask::without_times(&before.body));
+    assert_eq!(
+        super::client::without_times(&after.body),
+        super::client::without_times(&before.body)
+    );
     assert_eq!(after.header("x-etcd-index"), before.header("x-etcd-index"));
     let waiting = Waiting::begin(url, "GET /a?wait=true&recursive=true");
     ask(url, "PUT /a/b/c < value=3");
     assert!(waiting.rest().contains("\"value\":\"3\""));
 }
 
-/// What a killed member had only in its log is in the snapshot that is made of its directory.
+/// An export includes the keys that a killed member had only in its WAL.
 #[test]
 fn an_export_has_the_last_keys() {
     let folder = tempfile::tempdir().unwrap();
@@ -148,5 +154,8 @@ fn an_export_has_the_last_keys() {
     assert!(exported.rescued.entries > 5, "{exported:?}");
     let second = restored(&folder.path().join("second"), &file);
     let after = ask(&second.members[0].client_url, ALL);
-    assert_eq!(super::ask::without_times(&after.body), super::ask::without_times(&before.body));
+    assert_eq!(
+        super::client::without_times(&after.body),
+        super::client::without_times(&before.body)
+    );
 }

@@ -3,7 +3,7 @@
 use super::form::Form;
 use bytes::Bytes;
 use http::Method;
-use quorate_v2::{Code, Path, Refusal, Request, Wish};
+use quorate_v2::{Code, Path, Refusal, Request, WatchOptions};
 
 /// Limits on a path's depth and length. Each implicitly created directory stores a row with its full path.
 const NAMES_MAX: usize = 256;
@@ -19,7 +19,7 @@ pub enum KeyRequest {
         /// Whether the read is linearizable.
         is_quorum: bool,
     },
-    Wait(Wish),
+    Wait(WatchOptions),
     Write {
         request: Box<Request>,
         /// `noValueOnSuccess`: the response may omit the node.
@@ -101,7 +101,12 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRe
     // `quorum` takes precedence over `wait`.
     match *method {
         Method::GET if is_wait && !is_quorum => {
-            return Ok(KeyRequest::Wait(Wish { path, is_recursive: recursive, is_stream, since }));
+            return Ok(KeyRequest::Wait(WatchOptions {
+                path,
+                is_recursive: recursive,
+                is_stream,
+                since,
+            }));
         }
         Method::GET | Method::HEAD => {
             return Ok(KeyRequest::Read { path, is_recursive: recursive, is_quorum });

@@ -9,7 +9,7 @@ use http::StatusCode;
 use http_body_util::StreamBody;
 use hyper::body::Frame;
 use quorate_http::ResponseBody;
-use quorate_v2::{Refusal, Watch, Wish};
+use quorate_v2::{Refusal, Watch, WatchOptions};
 use tonic::Status;
 
 struct Waiting {
@@ -42,7 +42,7 @@ impl Waiting {
 /// The requested index is no longer in the event history.
 pub fn answer(
     context: &SharedContext,
-    wish: Wish,
+    wish: WatchOptions,
     credentials: Credentials,
 ) -> Result<Answer, Refusal> {
     let is_stream = wish.is_stream;

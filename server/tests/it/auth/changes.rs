@@ -1,4 +1,4 @@
-//! Every method of the Auth service and every error it has, in one history of users and roles.
+//! Exercises every method and error of the Auth service in one sequence of user and role changes.
 
 use super::pair::{
     NOBODY, NONSENSE, Pair, STRANGER, Step, add_user, add_user_without_password, auth,
@@ -107,7 +107,7 @@ fn before() -> Vec<Step> {
     steps
 }
 
-/// Everything that only root may, in the name of somebody else.
+/// All root-only requests, sent by another user.
 fn forbidden(who: &'static str) -> Vec<Step> {
     let mut steps = auth(
         who,
@@ -164,7 +164,7 @@ fn logins() -> Vec<Step> {
     all.map(|(name, password)| (NOBODY, Call::Auth(Login(name, password)))).into()
 }
 
-/// What root does while authentication is on, and what it may not do to itself.
+/// Root's requests with authentication enabled, including the changes that it may not make to itself.
 fn by_root() -> Vec<Step> {
     let mut steps = auth(
         "root",
@@ -192,7 +192,7 @@ fn by_root() -> Vec<Step> {
     steps
 }
 
-/// More than 150 requests to the Auth service, with every error it knows, are answered as etcd answers them.
+/// More than 150 requests, covering every Auth error, get the same responses as from etcd.
 #[tokio::test]
 async fn auth_answers_equal_those_of_etcd() {
     let mut pair = Pair::start(&[]).await;
@@ -204,7 +204,7 @@ async fn auth_answers_equal_those_of_etcd() {
         pair.ask_all(forbidden(who)).await;
     }
     pair.ask_all(by_root()).await;
-    // A changed password and a deleted user end their tokens.
+    // Changing a password or deleting a user invalidates its tokens.
     pair.login("x", "pw").await;
     pair.ask(("root", change_password("x", "pw2"))).await;
     let range = Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
@@ -213,17 +213,17 @@ async fn auth_answers_equal_those_of_etcd() {
     pair.ask(("x", range.clone())).await;
     pair.ask_all(auth("root", vec![UserDelete("x"), UserGet("x"), UserList])).await;
     assert!(pair.ask(("x", range.clone())).await.contains("invalid auth token"));
-    // Off and on again: no token survives.
+    // Disabling and enabling authentication invalidates all tokens.
     pair.ask_all(auth("root", vec![Disable, Disable])).await;
     pair.ask_all(auth(NOBODY, vec![Status, UserDelete("late"), Enable, Status])).await;
     assert!(pair.ask(("root", Call::Auth(UserList))).await.contains("invalid auth token"));
     pair.finish(150);
 }
 
-/// Whatever is sent as a token, in either header, a good one with one byte changed and bytes that are no text among it, is
-/// no user, and the member stays up.
+/// Arbitrary tokens in either header are rejected and do not crash the member. That includes a valid token with one byte
+/// changed, and non-text bytes.
 #[tokio::test]
-async fn strange_tokens_are_nobodys() {
+async fn invalid_tokens_are_rejected() {
     use rand::Rng as _;
     let mut pair = Pair::start(&[]).await;
     for call in [add_user("root", "rootpw"), Call::Auth(GrantRole("root", "root"))] {
@@ -237,7 +237,7 @@ async fn strange_tokens_are_nobodys() {
     let mut random = rand::rng();
     for n in 0..300 {
         let bytes: Vec<u8> = match n % 3 {
-            // A good one with another byte somewhere, or cut off.
+            // A valid token with one byte changed, or truncated.
             0 => {
                 let mut bytes = good.clone();
                 let at = random.random_range(0..bytes.len());
@@ -260,7 +260,7 @@ async fn strange_tokens_are_nobodys() {
         let mut request = tonic::Request::new(pb::AuthUserListRequest {});
         let name = if n % 2 == 0 { "token" } else { "authorization" };
         request.metadata_mut().insert(name, value);
-        // A number of an entry that never was is waited for; nobody needs to.
+        // The server waits for a token index that does not exist, so use a short deadline.
         request.set_timeout(std::time::Duration::from_millis(500));
         assert!(pair.ours.auth().user_list(request).await.is_err(), "{bytes:?}");
     }

@@ -1,4 +1,4 @@
-//! Our own client with a password, against three members.
+//! Tests `quorate-client` with a password against three members.
 
 use super::pair::start;
 use quorate_client::{Client, Config, Credentials, EtcdError};
@@ -20,7 +20,7 @@ fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
     pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() }
 }
 
-/// The client logs in by itself, again when its token has run out, and is told what it may not do; its watch goes on.
+/// The client logs in automatically, logs in again when its token expires, reports permission errors, and keeps its watch.
 #[tokio::test]
 async fn our_client_logs_in() {
     let folder = tempfile::tempdir().unwrap();
@@ -41,7 +41,7 @@ async fn our_client_logs_in() {
 
     let user = client(&cluster, Some(("u", "pw"))).await;
     user.kv().put(put("k", "1")).await.unwrap();
-    // Longer than a token lives unused.
+    // Longer than the token's idle lifetime.
     tokio::time::sleep(Duration::from_millis(1500)).await;
     user.kv().put(put("k", "2")).await.unwrap();
     assert_eq!(&user.kv().get("k").await.unwrap().kvs[0].value[..], b"2");

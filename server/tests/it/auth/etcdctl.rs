@@ -1,14 +1,14 @@
-//! etcdctl's auth, user, role, lock and elect commands against three members with TLS, client certificates and
-//! authentication: the same output and exit code with Quorate as with etcd 3.7.4; older ones work.
+//! Runs etcdctl's auth, user, role, lock and elect commands against three members with TLS, client certificates and
+//! authentication. Output and exit codes must match etcd 3.7.4, and older etcdctl releases must work.
 
 use crate::etcdctl::{Line, error_line, mask, run};
 use std::path::{Path, PathBuf};
 use testbed::{Cluster, Pki, Plan, Version, reference};
 
-/// A line and whose certificate is shown.
+/// The certificate to present, and the command line.
 type Step = (&'static str, &'static str);
 
-/// Users and roles before authentication is on; the certificate's name means nothing then.
+/// Steps before authentication is enabled, when the certificate's name is ignored.
 const BEFORE: &[Step] = &[
     ("guest", "auth status"),
     ("guest", "auth status -w json"),
@@ -56,7 +56,7 @@ const BEFORE: &[Step] = &[
     ("guest", "put k 1"),
     ("guest", "put z 1"),
     ("guest", "auth disable"),
-    // Makes the role root and gives it to the user root where only that is missing.
+    // Creates the root role and grants it to the root user if only that is missing.
     ("guest", "auth enable"),
     ("guest", "auth enable"),
 ];
@@ -107,7 +107,7 @@ const AFTER: &[Step] = &[
     ("u", "put a 3"),
     ("u", "user get u"),
     ("u", "role list"),
-    // A token speaks louder than a certificate.
+    // A token takes precedence over a certificate.
     ("u", "--user root:rootpw get z"),
     ("root", "--user u:pw get z"),
     ("root", "get z"),
@@ -132,18 +132,18 @@ const AFTER: &[Step] = &[
     ("guest", "--user root:rootpw get k"),
 ];
 
-struct Stage {
+struct Fixture {
     _cluster: Cluster,
     endpoints: String,
 }
 
-fn stage(program: &Path, folder: &Path, pki: &Pki) -> Stage {
+fn fixture(program: &Path, folder: &Path, pki: &Pki) -> Fixture {
     std::fs::create_dir_all(folder).unwrap();
     let extra = ["--bcrypt-cost=4".to_owned()];
     let plan = Plan { program, members: 3, folder, extra: &extra };
     let cluster = Cluster::start_tls(&plan, pki).unwrap();
     let endpoints = cluster.client_urls().join(",");
-    Stage { _cluster: cluster, endpoints }
+    Fixture { _cluster: cluster, endpoints }
 }
 
 fn certificates(pki: &Pki) -> impl Fn(&str) -> Vec<String> + use<> {
@@ -162,26 +162,26 @@ fn quorate() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
 }
 
-/// Every line prints and exits the same.
+/// Every command has the same output and exit code.
 #[test]
 fn auth_output_equals_that_for_etcd() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let ours = stage(&quorate(), &folder.path().join("quorate"), &pki);
+    let ours = fixture(&quorate(), &folder.path().join("quorate"), &pki);
     let etcd = reference(Version::V3_7_4, "etcd");
-    let theirs = stage(&etcd, &folder.path().join("etcd"), &pki);
+    let theirs = fixture(&etcd, &folder.path().join("etcd"), &pki);
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let certificate = certificates(&pki);
     let mut found = Vec::new();
     let passwd: &[Step] = &[("guest", "user passwd v --interactive=false")];
     for (who, text) in [BEFORE, passwd, AFTER].concat() {
         let input = if text.starts_with("user passwd") { "newpw" } else { "" };
-        let answer = |stage: &Stage| {
+        let answer = |fixture: &Fixture| {
             let line = with(certificate(who), text, input);
-            let (code, out, error) = run(&etcdctl, &stage.endpoints, &line);
+            let (code, out, error) = run(&etcdctl, &fixture.endpoints, &line);
             (code, mask(&out), mask(error_line(&error)))
         };
-        // One after the other: each line sees what the ones before it left.
+        // Sequential, because each command depends on the previous ones.
         let (our, their) = (answer(&ours), answer(&theirs));
         if our != their {
             found.push(format!("{who}: {text}\n  etcd:    {their:?}\n  quorate: {our:?}"));
@@ -190,16 +190,16 @@ fn auth_output_equals_that_for_etcd() {
     assert!(found.is_empty(), "{} lines differ:\n{}", found.len(), found.join("\n"));
 }
 
-/// The whole way, from no users to none needed, with an etcdctl of another age.
+/// Enables, uses and disables authentication with an older etcdctl.
 fn drive(version: Version) {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let stage = stage(&quorate(), &folder.path().join("quorate"), &pki);
+    let fixture = fixture(&quorate(), &folder.path().join("quorate"), &pki);
     let etcdctl = reference(version, "etcdctl");
     let certificate = certificates(&pki);
     let expect = |who: &str, text: &'static str, code: i32, wanted: &str| {
         let line = with(certificate(who), text, "newpw\n");
-        let (got, out, error) = run(&etcdctl, &stage.endpoints, &line);
+        let (got, out, error) = run(&etcdctl, &fixture.endpoints, &line);
         let said = out.contains(wanted) || error.contains(wanted);
         assert!(got == code && said, "{who}: {text}: exit {got}\n{out}\n{error}");
     };
@@ -208,7 +208,7 @@ fn drive(version: Version) {
     expect("guest", "role add r", 0, "Role r created");
     expect("guest", "role grant-permission r readwrite k", 0, "Role r updated");
     expect("guest", "user grant-role u r", 0, "Role r is granted to user u");
-    // 3.4 makes the role root by itself, and so does everybody since.
+    // etcdctl 3.4 and later create the root role automatically.
     expect("guest", "auth enable", 0, "Authentication Enabled");
     expect("guest", "--user u:pw put k 1", 0, "OK");
     expect("guest", "--user u:pw get z", 1, "permission denied");
@@ -227,13 +227,11 @@ fn drive(version: Version) {
     expect("guest", "get k", 0, "k\n1");
 }
 
-/// etcdctl 3.5.1 works.
 #[test]
 fn etcdctl_3_5_manages_users() {
     drive(Version::V3_5_1);
 }
 
-/// etcdctl 3.4.23 works.
 #[test]
 fn etcdctl_3_4_manages_users() {
     drive(Version::V3_4_23);

@@ -1,4 +1,4 @@
-//! Users in files: an etcd's snapshot restored here and ours there, both with authentication working, and rows equal.
+//! Restores etcd's snapshot into Quorate and the reverse. Authentication must work, and the auth rows must be equal.
 
 use super::pair::{NOBODY, Pair, add_user, add_user_without_password, auth, grant};
 use crate::wire::{AuthCall, Call, Wire};
@@ -23,7 +23,7 @@ async fn save(wire: &Wire, file: &Path) {
     std::fs::write(file, bytes).unwrap();
 }
 
-/// A server restored from a snapshot file, running.
+/// A running server restored from a snapshot.
 struct Restored {
     _process: Process,
     url: String,
@@ -55,7 +55,7 @@ fn restore(mut tool: Command, server: &Path, folder: &Path, file: &Path) -> Rest
     Restored { _process: process, url }
 }
 
-/// Everything must be as it was saved: who may log in, and who may do what.
+/// Checks that logins and permissions are as they were saved.
 async fn check(restored: &Restored) {
     let wire = Wire::connect(&restored.url).await;
     let status = wire.call(Call::Auth(Status)).await;
@@ -88,7 +88,7 @@ fn rows(file: &Path, bucket: &str) -> Rows {
     bucket.rows().unwrap().map(row).collect()
 }
 
-/// Salts differ, so of a password's hash only form and length are compared.
+/// Salts differ, so only the format and length of password hashes are compared.
 fn without_hashes(rows: Rows) -> Rows {
     let blank = |(key, value): (Vec<u8>, Vec<u8>)| {
         let mut user = authpb::User::decode(value.as_slice()).unwrap();
@@ -100,7 +100,7 @@ fn without_hashes(rows: Rows) -> Rows {
     rows.into_iter().map(blank).collect()
 }
 
-/// The same history makes the same rows, and each side goes on with the other's file.
+/// The same history produces the same rows, and each server runs from the other's snapshot.
 #[tokio::test]
 async fn snapshots_keep_users_both_ways() {
     let mut pair = Pair::start(&[]).await;

@@ -1,4 +1,4 @@
-//! Signed tokens: those of etcd are good here and ours there, and both tell an old one.
+//! JWTs are interchangeable between etcd and Quorate, and both detect an outdated one.
 
 use super::pair::{NOBODY, Pair, add_user, auth, grant};
 use crate::wire::{AuthCall, Call};
@@ -13,7 +13,7 @@ use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 
-/// The two halves of a key pair as PEM files.
+/// A key pair as PEM files.
 struct Keys {
     folder: tempfile::TempDir,
     method: &'static str,
@@ -85,7 +85,7 @@ fn put(key: &'static str) -> Call {
     Call::Put(pb::PutRequest { key: key.into(), ..Default::default() })
 }
 
-/// Both servers make tokens that both take, and after a change of roles both say that they are old.
+/// Each server accepts the other's tokens, and both reject them as outdated after a role change.
 async fn cross(method: &'static str) {
     let keys = Keys::new(method);
     let mut pair = Pair::start(&[&keys.flag(true)]).await;
@@ -102,7 +102,7 @@ async fn cross(method: &'static str) {
         for call in &asked {
             pair.ask(("u", call.clone())).await;
         }
-        // Theirs here, ours there.
+        // Use each server's tokens on the other.
         pair.swap_tokens();
         for call in &asked {
             let said = pair.ask(("u", call.clone())).await;
@@ -114,28 +114,27 @@ async fn cross(method: &'static str) {
         pair.swap_tokens();
         pair.ask_all(auth("root", vec![RoleAdd("q")])).await;
     }
-    // Questions to root alone are not judged by revision.
+    // Root-only queries do not check the auth revision.
     pair.ask_all(auth("root", vec![UserGet("u")])).await;
     pair.login("u", "pw").await;
     pair.ask(("u", put("k"))).await;
     pair.finish(25);
 }
 
-/// RSA signatures.
 #[tokio::test]
-async fn rsa_tokens_are_etcds() {
+async fn rsa_tokens_are_compatible_with_etcd() {
     cross("PS256").await;
 }
 
-/// Elliptic curves, with the largest of them.
+/// Uses the largest curve.
 #[tokio::test]
-async fn ecdsa_tokens_are_etcds() {
+async fn ecdsa_tokens_are_compatible_with_etcd() {
     cross("ES512").await;
 }
 
-/// A member with a public key alone judges tokens and makes none.
+/// A member with only a public key verifies tokens but cannot issue them.
 #[tokio::test]
-async fn a_public_key_only_judges() {
+async fn a_public_key_only_verifies() {
     let keys = Keys::new("EdDSA");
     let mut pair = Pair::start(&[&keys.flag(false)]).await;
     set_up(&mut pair).await;

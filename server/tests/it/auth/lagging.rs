@@ -1,5 +1,4 @@
-//! Members that are behind when rights change, held by SIGSTOP, beside real etcd 3.7.4: what a caller hears whose write
-//! waits at such a member.
+//! Writes to a member that was paused with SIGSTOP while permissions changed, compared with etcd 3.7.4.
 
 use super::pair::{add_user, grant, revoke, start};
 use crate::wire::{AuthCall, Call, Wire};
@@ -14,10 +13,10 @@ use testbed::{Cluster, Pair, Pki, Plan, Version, reference};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 const ROUNDS: usize = 12;
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// How often what was said.
-type Heard = BTreeMap<String, usize>;
+/// The count of each response.
+type Responses = BTreeMap<String, usize>;
 
 fn put() -> Call {
     Call::Put(pb::PutRequest { key: "k".into(), ..Default::default() })
@@ -28,7 +27,7 @@ fn programs() -> [(&'static str, PathBuf); 2] {
     [("ours", quorate), ("etcd", reference(Version::V3_7_4, "etcd"))]
 }
 
-/// A change must be made; the member that makes it may be in an election.
+/// Retries a change until it succeeds, because an election may be in progress.
 async fn must(wire: &Wire, call: Call) {
     let made = async {
         loop {
@@ -40,41 +39,40 @@ async fn must(wire: &Wire, call: Call) {
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    tokio::time::timeout(PATIENCE, made).await.expect("the change is made in time");
+    tokio::time::timeout(TIMEOUT, made).await.expect("the change is made in time");
 }
 
-/// A member that does not lead.
 async fn follower(wires: &[Wire]) -> usize {
     let status = wires[0].maintenance().status(pb::StatusRequest {}).await.unwrap().into_inner();
     if status.leader == status.header.unwrap().member_id { 1 } else { 0 }
 }
 
-/// Stops a follower, makes the change elsewhere, sends it a write, and lets it go on: what it has to say to that write.
+/// Pauses a follower, makes the change elsewhere, sends the follower a write, resumes it and returns its response.
 async fn at_a_lagging_member(
     cluster: &Cluster,
     at: usize,
     change: impl Future<Output = ()>,
     caller: &Wire,
-    heard: &mut Heard,
+    responses: &mut Responses,
 ) {
     let process = &cluster.members[at].process;
     process.signal(Signal::STOP).unwrap();
     change.await;
     let caller = caller.clone();
     let write = tokio::spawn(async move { caller.call(put()).await });
-    // So that the write waits in the member's socket, behind nothing but what it has missed.
+    // Let the write reach the member's socket, so that only the missed entries are ahead of it.
     tokio::time::sleep(Duration::from_millis(100)).await;
     process.signal(Signal::CONT).unwrap();
-    let said = tokio::time::timeout(PATIENCE, write).await.unwrap().unwrap();
+    let said = tokio::time::timeout(TIMEOUT, write).await.unwrap().unwrap();
     let said = if said.contains("header") { "done".to_owned() } else { said };
-    *heard.entry(said).or_default() += 1;
+    *responses.entry(said).or_default() += 1;
 }
 
-/// Only these two answers are right: the write is done, or the member was behind and says so.
-fn judge(all: &[(&str, Heard)]) {
-    for (kind, heard) in all {
-        println!("{kind}: {heard:?}");
-        for said in heard.keys() {
+/// Only two outcomes are correct: the write succeeds, or the member reports that it was lagging.
+fn judge(all: &[(&str, Responses)]) {
+    for (kind, responses) in all {
+        println!("{kind}: {responses:?}");
+        for said in responses.keys() {
             assert!(
                 said == "done" || said.contains("revision of auth store is old"),
                 "{kind}: {said}"
@@ -83,8 +81,8 @@ fn judge(all: &[(&str, Heard)]) {
     }
 }
 
-/// A user's token, while the user's rights are changed and stay enough: done, or "revision of auth store is old", from
-/// both servers.
+/// The user's permissions change but remain sufficient. Both servers either apply the write or return "revision of auth store
+/// is old".
 #[tokio::test]
 async fn a_token_at_a_member_that_is_behind() {
     let mut all = Vec::new();
@@ -100,21 +98,21 @@ async fn a_token_at_a_member_that_is_behind() {
         make_accounts(other).await;
         must(other, Call::Auth(Enable)).await;
         let root = other.with_token(&other.login("root", "root").await.unwrap());
-        let mut heard = Heard::new();
+        let mut responses = Responses::new();
         for round in 0..ROUNDS {
             let user = wires[at].with_token(&wires[at].login("u", "u").await.unwrap());
             let change = match round % 2 {
                 0 => grant("r", Readwrite, "other", ""),
                 _ => revoke("r", "other", ""),
             };
-            at_a_lagging_member(&cluster, at, must(&root, change), &user, &mut heard).await;
+            at_a_lagging_member(&cluster, at, must(&root, change), &user, &mut responses).await;
         }
-        all.push((kind, heard));
+        all.push((kind, responses));
     }
     judge(&all);
 }
 
-/// `root`, and `u`, who may use the key `k` by the role `r`.
+/// Creates `root`, and `u`, who has access to key `k` through role `r`.
 async fn make_accounts(wire: &Wire) {
     for call in [
         add_user("root", "root"),
@@ -137,8 +135,8 @@ async fn secure(url: &str, pki: &Pki, pair: &Pair) -> Wire {
     Wire::over(endpoint.connect().await.unwrap())
 }
 
-/// A certificate's holder, while authentication is switched on: a member that has not heard of it yet writes the name
-/// down all the same, so the write is never nobody's.
+/// Authentication is enabled while a client with a certificate writes. A member that does not know yet still records the
+/// certificate's name, so the write is never anonymous.
 #[tokio::test]
 async fn a_certificate_at_a_member_that_is_behind() {
     let mut all = Vec::new();
@@ -158,16 +156,16 @@ async fn a_certificate_at_a_member_that_is_behind() {
         let other = &roots[(at + 1) % 3];
         let user = secure(&urls[at], &pki, &user).await;
         make_accounts(other).await;
-        let mut heard = Heard::new();
+        let mut responses = Responses::new();
         for _ in 0..ROUNDS {
             let enabled = must(other, Call::Auth(Enable));
-            at_a_lagging_member(&cluster, at, enabled, &user, &mut heard).await;
+            at_a_lagging_member(&cluster, at, enabled, &user, &mut responses).await;
             must(other, Call::Auth(Disable)).await;
-            // A read at the member waits until it knows that too.
+            // A linearizable read waits until the member has applied the change.
             must(&user, Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() }))
                 .await;
         }
-        all.push((kind, heard));
+        all.push((kind, responses));
     }
     judge(&all);
 }

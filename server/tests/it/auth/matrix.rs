@@ -1,4 +1,4 @@
-//! Who may do what to which keys: users × calls × intervals, each answer beside etcd's.
+//! The permission matrix: users × requests × key ranges, with each response compared with etcd's.
 
 use super::pair::{NOBODY, NONSENSE, Pair, STRANGER, Step, add_user, auth, grant};
 use crate::wire::{AuthCall, Call, b};
@@ -7,12 +7,12 @@ use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 
-/// Everybody who asks. `reader` sees `[a, c)`, `writer` changes it, `mixed` has what is granted piece by piece through two
-/// roles, `nothing` has no role.
+/// `reader` can read `[a, c)` and `writer` can write it. `mixed` gets its permissions in pieces through two roles, and
+/// `nothing` has no role.
 const USERS: [&str; 8] =
     [NOBODY, STRANGER, NONSENSE, "root", "reader", "writer", "mixed", "nothing"];
 
-/// Intervals inside, outside, across, open, backwards and just beside what is granted.
+/// Ranges inside, outside, across and adjacent to the granted one, plus open-ended and reversed ranges.
 const INTERVALS: [(&str, &str); 21] = [
     ("a", ""),
     ("b", ""),
@@ -31,7 +31,7 @@ const INTERVALS: [(&str, &str); 21] = [
     ("k", ""),
     ("k", "k\0"),
     ("k", "l"),
-    // GHSA-xg4h-6gfc-h4m8: from a granted key on without end.
+    // GHSA-xg4h-6gfc-h4m8: an open-ended range from a granted key.
     ("k", "\0"),
     ("m", "q"),
     ("p", "\0"),
@@ -46,7 +46,7 @@ fn setup() -> Vec<Step> {
     let grants = [
         grant("r", Read, "a", "c"),
         grant("w", Write, "a", "c"),
-        // Neighbours that add up to [a, c), once through each role.
+        // Adjacent ranges, one from each role, that add up to [a, c).
         grant("m1", Readwrite, "a", "b"),
         grant("m2", Readwrite, "b", "c"),
         grant("m1", Readwrite, "k", ""),
@@ -78,7 +78,7 @@ fn txn(compare: Vec<pb::Compare>, success: Vec<Op>, failure: Vec<Op>) -> pb::Txn
     pb::TxnRequest { compare, success: ops(success).collect(), failure: ops(failure).collect() }
 }
 
-/// Calls on one interval. Writes stay small so that the state is the same for everybody.
+/// Requests on one range. Writes stay small, so that every user sees the same state.
 fn on_keys(key: &str, end: &str) -> Vec<Call> {
     let read = Op::RequestRange(range(key, end));
     let delete = |prev_kv| pb::DeleteRangeRequest { key: b(key), range_end: b(end), prev_kv };
@@ -98,11 +98,11 @@ fn on_keys(key: &str, end: &str) -> Vec<Call> {
         Call::Watch(watch, 1),
         Call::Delete(delete(false)),
         Call::Delete(delete(true)),
-        // Read-only, with the interval as operation, as comparison, and in the branch that is not taken.
+        // Read-only, with the range as an operation, as a comparison, and in the branch that is not taken.
         Call::Txn(txn(vec![], vec![read.clone()], vec![])),
         Call::Txn(txn(vec![], vec![], vec![read.clone()])),
         Call::Txn(txn(vec![compare.clone()], vec![], vec![])),
-        // Writing, with the interval beside an allowed write, nested, and nested in a comparison.
+        // Writing, with the range next to an allowed write, nested, and in a nested comparison.
         Call::Txn(txn(vec![compare.clone()], vec![write.clone()], vec![])),
         Call::Txn(txn(vec![], vec![write.clone(), nested(read.clone())], vec![])),
         Call::Txn(txn(vec![], vec![], vec![nested(nested(read))])),
@@ -113,7 +113,7 @@ fn on_keys(key: &str, end: &str) -> Vec<Call> {
         let put_prev = pb::PutRequest { prev_kv: true, ..put_request(key) };
         calls.push(Call::Put(put_request(key)));
         calls.push(Call::Put(put_prev.clone()));
-        // CVE-2026-44283: the previous value by way of a transaction.
+        // CVE-2026-44283: reading the previous value through a transaction.
         calls.push(Call::Txn(txn(vec![], vec![Op::RequestPut(put_prev.clone())], vec![])));
         calls.push(Call::Txn(txn(vec![], vec![nested(Op::RequestPut(put_prev))], vec![])));
         calls.push(Call::Put(pb::PutRequest {
@@ -129,7 +129,7 @@ fn put_request(key: &str) -> pb::PutRequest {
     pb::PutRequest { key: b(key), value: b("v"), ..Default::default() }
 }
 
-/// Calls that are judged by something else than keys.
+/// Requests whose permissions do not depend on keys.
 fn without_keys() -> Vec<Call> {
     let alarm = |action| Call::Alarm(pb::AlarmRequest { action, member_id: 1, alarm: 2 });
     vec![
@@ -156,7 +156,7 @@ fn without_keys() -> Vec<Call> {
     ]
 }
 
-/// Leases: 50 without keys, 51 with a key of everybody who may write `[a, c)`, 52 with a key of nobody but root.
+/// Lease 50 has no keys, 51 has a key in `[a, c)`, and 52 has a key that only root can access.
 fn on_leases() -> Vec<Call> {
     let time = |id, keys| Call::TimeToLive(pb::LeaseTimeToLiveRequest { id, keys });
     let attach = |key: &str, lease| Call::Put(pb::PutRequest { lease, ..put_request(key) });
@@ -207,14 +207,14 @@ async fn ready() -> Pair {
     pair
 }
 
-/// Every kind of access to every interval, in everybody's name.
+/// Every kind of access to every range, as every user.
 #[tokio::test]
 async fn keys_are_guarded_as_by_etcd() {
     let mut pair = ready().await;
     for who in USERS {
         for (key, end) in INTERVALS {
-            // etcd walks a tree whose shape decides how an interval is judged that ends before it starts, once there
-            // are several grants. It holds no key either way.
+            // With several grants, etcd's verdict on a reversed range depends on the shape of its interval tree. Such a range
+            // contains no keys anyway.
             if (who, key, end) == ("mixed", "b", "a") {
                 continue;
             }
@@ -226,7 +226,7 @@ async fn keys_are_guarded_as_by_etcd() {
     pair.finish(2000);
 }
 
-/// Members, maintenance, alarms, leases: in everybody's name.
+/// Membership, maintenance, alarms and leases, as every user.
 #[tokio::test]
 async fn everything_else_is_guarded_as_by_etcd() {
     let mut pair = ready().await;
@@ -239,7 +239,7 @@ async fn everything_else_is_guarded_as_by_etcd() {
         let revoke = |id| ("root", Call::Revoke(pb::LeaseRevokeRequest { id }));
         pair.ask_all([50, 51, 52].map(revoke).into()).await;
     }
-    // An alarm is told to whoever may not write anyway.
+    // The alarm is also reported to users who lack write permission.
     let alarm = |action| ("root", Call::Alarm(pb::AlarmRequest { action, member_id: 1, alarm: 1 }));
     pair.ask(alarm(1)).await;
     for who in USERS {
@@ -249,7 +249,7 @@ async fn everything_else_is_guarded_as_by_etcd() {
     pair.finish(300);
 }
 
-/// The published vulnerabilities of 2026 that concern permissions, tried as attacks: each is refused, whatever etcd says.
+/// The permission-related exploits published in 2026 are all rejected, regardless of what etcd does.
 #[tokio::test]
 async fn published_vulnerabilities_are_closed() {
     let mut pair = ready().await;
@@ -268,7 +268,7 @@ async fn published_vulnerabilities_are_closed() {
     });
     let (nobody, denied) = ("etcdserver: user name is empty", "etcdserver: permission denied");
     let attacks: Vec<(&'static str, Call, &str)> = vec![
-        // GHSA-q8m4-xhhv-38mg: calls that nobody was asked a name for.
+        // GHSA-q8m4-xhhv-38mg: RPCs without an authorization check.
         (NOBODY, Call::MemberList(false), nobody),
         (NOBODY, Call::Alarm(pb::AlarmRequest::default()), nobody),
         (NOBODY, Call::Alarm(pb::AlarmRequest { action: 2, member_id: 0, alarm: 1 }), nobody),
@@ -286,12 +286,12 @@ async fn published_vulnerabilities_are_closed() {
         ("reader", nested(get("z", "")), denied),
         ("reader", nested(get("a", "\0")), denied),
         ("writer", nested(set("z")), denied),
-        // CVE-2026-44283: the value before, and somebody else's lease, by way of a transaction.
+        // CVE-2026-44283: the previous value and another user's lease, through a transaction.
         ("writer", Call::Txn(txn(vec![], vec![previous.clone()], vec![])), denied),
         ("writer", nested(previous), denied),
         ("writer", Call::Txn(txn(vec![], vec![leased.clone()], vec![])), denied),
         ("writer", nested(leased), denied),
-        // GHSA-xg4h-6gfc-h4m8: a right to one key, used for all after it.
+        // GHSA-xg4h-6gfc-h4m8: permission for one key, used for all later keys.
         ("mixed", Call::Watch(vec![pb::WatchRequest { request_union: Some(from_k) }], 1), denied),
         ("mixed", Call::Range(range("k", "\0")), denied),
         ("mixed", Call::RangeStream(range("k", "\0")), denied),

@@ -1,4 +1,4 @@
-//! Three members: a token of one is good at all, what one takes away is gone at all, and users outlive kill -9.
+//! Authentication across three members: tokens and revocations apply everywhere, and users survive SIGKILL.
 
 use super::pair::{add_user, grant, revoke, start};
 use crate::wire::{AuthCall, Call, Wire};
@@ -25,7 +25,7 @@ impl Members {
         Wire::connect(&self.cluster.client_urls()[n]).await
     }
 
-    /// kill -9 to all at once, and up again.
+    /// Kills all members at once and restarts them.
     fn crash(&mut self) {
         self.cluster.members.iter_mut().for_each(|member| member.process.kill().unwrap());
         self.cluster.members.iter_mut().for_each(|member| member.process.start().unwrap());
@@ -62,9 +62,9 @@ async fn auth_revision(wire: &Wire) -> u64 {
     status.auth_revision
 }
 
-/// Logs in at each member in turn and uses the token at all of them at once: whoever has not applied the login yet waits.
+/// Logs in at each member in turn and immediately uses the token at all of them. A member that has not applied the login waits.
 #[tokio::test]
-async fn a_token_is_good_at_all_members() {
+async fn a_token_is_valid_on_all_members() {
     let mut members = Members::start(&[]);
     set_up(&members.wire(0).await).await;
     for round in 0..10 {
@@ -74,7 +74,7 @@ async fn a_token_is_good_at_all_members() {
             ask(&wire, put("k")).await;
         }
     }
-    // Taken away at one, gone at all.
+    // A revocation at one member takes effect at all.
     let (first, last) = (members.wire(0).await, members.wire(2).await);
     let root = first.with_token(&first.login("root", "rootpw").await.unwrap());
     let user = last.with_token(&last.login("u", "pw").await.unwrap());
@@ -82,7 +82,7 @@ async fn a_token_is_good_at_all_members() {
     ask(&root, revoke("r", "k", "")).await;
     let range = Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
     for call in [put("k"), range] {
-        // As with etcd, a member that has not applied the revocation refuses for its own being late.
+        // As in etcd, a member that has not applied the revocation fails the request because it is lagging.
         let refusal = loop {
             let said = user.call(call.clone()).await;
             if !said.contains("revision of auth store is old") {
@@ -110,7 +110,7 @@ async fn a_token_is_good_at_all_members() {
     }
 }
 
-/// A signed token outlives the crash of all members, because nobody has to remember it.
+/// A JWT survives a crash of all members, because it is stateless.
 #[tokio::test]
 async fn a_signed_token_outlives_its_members() {
     let secret = tempfile::NamedTempFile::new().unwrap();
@@ -133,7 +133,7 @@ async fn a_signed_token_outlives_its_members() {
     assert!(wire.call(put("k")).await.contains("invalid auth token"));
 }
 
-/// With authentication on, leases still expire: their keys go whoever wrote them, and their holder keeps them if it may.
+/// Expiry deletes a lease's keys whoever wrote them, and a holder with the right permissions can keep them alive.
 #[tokio::test]
 async fn leases_expire_under_authentication() {
     let members = Members::start(&[]);

@@ -1,4 +1,4 @@
-//! Authentication and permissions of running members, beside those of real etcd 3.7.4.
+//! Authentication and permissions on running members, compared with etcd 3.7.4.
 
 mod changes;
 mod client;

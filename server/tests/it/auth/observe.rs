@@ -1,4 +1,4 @@
-//! An observer of an election whose right is taken away, beside real etcd 3.7.4.
+//! Revokes the permission of an election observer, compared with etcd 3.7.4.
 
 use super::pair::{add_user, grant, revoke, start};
 use crate::wire::{AuthCall, Call, Wire, b};
@@ -11,14 +11,14 @@ use std::path::Path;
 use std::time::Duration;
 use testbed::{Version, reference};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn proclaimed(value: &str) -> Call {
     Call::Put(pb::PutRequest { key: b("e/1"), value: b(value), ..Default::default() })
 }
 
-/// What an observer hears: the leader; then, once its right is gone and the leader has said something new, the next thing.
-async fn heard(program: &Path, folder: &Path) -> (String, Option<String>) {
+/// Returns what an observer receives: the leader, and then whatever follows a proclamation made after the revocation.
+async fn responses(program: &Path, folder: &Path) -> (String, Option<String>) {
     let cluster = start(program, folder, 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     for call in [
@@ -38,7 +38,7 @@ async fn heard(program: &Path, folder: &Path) -> (String, Option<String>) {
     let mut election = ElectionClient::new(user.channel());
     let request = user.request(LeaderRequest { name: b("e") });
     let mut observer = election.observe(request).await.unwrap().into_inner();
-    let first = tokio::time::timeout(PATIENCE, observer.message()).await.unwrap();
+    let first = tokio::time::timeout(TIMEOUT, observer.message()).await.unwrap();
     let first = first.unwrap().unwrap().kv.unwrap().value;
     assert!(root.call(revoke("r", "e/", "e0")).await.contains("header"));
     root.call(proclaimed("secret")).await;
@@ -51,14 +51,14 @@ async fn heard(program: &Path, folder: &Path) -> (String, Option<String>) {
     (String::from_utf8_lossy(&first).into_owned(), next)
 }
 
-/// etcd goes on telling an observer whose right is gone (but for one whose watch it was just opening, which ends); Quorate ends it,
-/// in the words in which etcd ends any, and tells nothing that was written after the right was lost.
+/// etcd keeps sending to such an observer, unless its watch was just being opened. Quorate ends the stream with etcd's usual
+/// error, and sends nothing that was written after the revocation.
 #[tokio::test]
-async fn an_observer_ends_with_its_right() {
+async fn an_observer_ends_when_its_permission_is_revoked() {
     let folder = tempfile::tempdir().unwrap();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let our = heard(quorate, &folder.path().join("ours")).await;
-    let their = heard(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd")).await;
+    let our = responses(quorate, &folder.path().join("ours")).await;
+    let their = responses(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd")).await;
     println!("etcd: {their:?}");
     assert_eq!(our.0, "first");
     assert_eq!(our.1.as_deref(), Some("Unknown: election: observe closed early"));

@@ -8,14 +8,14 @@ use std::collections::HashMap;
 use std::path::Path;
 use testbed::{Cluster, Plan, Version, reference};
 
-/// Who asks: a user that has logged in, or one of these.
+/// Sends no token. This constant and the next two can be used in place of a user name.
 pub const NOBODY: &str = "";
-/// Sends a token of the right form that nobody holds.
+/// Sends a well-formed but unknown token.
 pub const STRANGER: &str = "(stranger)";
-/// Sends a token of the wrong form.
+/// Sends a malformed token.
 pub const NONSENSE: &str = "(nonsense)";
 
-/// What is asked in whose name.
+/// A user and a request.
 pub type Step = (&'static str, Call);
 
 /// The two servers.
@@ -64,12 +64,12 @@ impl Pair {
         self.tokens.insert(user, (ours.unwrap(), theirs.unwrap()));
     }
 
-    /// From here on, etcd's tokens are shown to Quorate and Quorate's to etcd.
+    /// From now on, sends etcd's tokens to Quorate and Quorate's to etcd.
     pub fn swap_tokens(&mut self) {
         self.tokens.values_mut().for_each(|(ours, theirs)| std::mem::swap(ours, theirs));
     }
 
-    /// Both connections in a user's name.
+    /// Both connections, logged in as `who`.
     pub fn caller(&self, who: &str) -> (Wire, Wire) {
         let both = |token: &str| (self.ours.with_token(token), self.theirs.with_token(token));
         match who {
@@ -83,7 +83,7 @@ impl Pair {
         }
     }
 
-    /// Asks both the same and notes a difference.
+    /// Sends a request to both servers and records any difference.
     pub async fn ask(&mut self, (who, call): Step) -> String {
         let (ours, theirs) = self.caller(who);
         let (our, their) = tokio::join!(ours.call(call.clone()), theirs.call(call.clone()));
@@ -98,14 +98,13 @@ impl Pair {
         our
     }
 
-    /// Asks a whole table.
     pub async fn ask_all(&mut self, steps: Vec<Step>) {
         for step in steps {
             self.ask(step).await;
         }
     }
 
-    /// Ends the comparison: there were so many requests, and no answers differed.
+    /// Asserts that at least `least` requests were sent and that no responses differed.
     pub fn finish(&self, least: usize) {
         let (n, found) = (self.n_asked, &self.differences);
         assert!(n >= least, "only {n} requests");
@@ -113,7 +112,7 @@ impl Pair {
     }
 }
 
-/// A lease of a thousand seconds may be asked about on both sides of a second's end.
+/// Masks the remaining TTL of a 1000-second lease, which can tick between the two requests.
 fn steady(text: &str) -> String {
     let passing = (940..1000).map(|seconds| format!(" ttl: {seconds},"));
     passing.fold(text.to_owned(), |text, passing| text.replace(&passing, " ttl: 1000,"))
@@ -160,7 +159,7 @@ pub fn revoke(role: &str, key: &str, range_end: &str) -> Call {
     }))
 }
 
-/// Steps of the Auth service in one user's name.
+/// Auth requests by one user.
 pub fn auth(who: &'static str, calls: Vec<AuthCall>) -> Vec<Step> {
     calls.into_iter().map(|call| (who, Call::Auth(call))).collect()
 }

@@ -1,4 +1,4 @@
-//! Rights over random intervals, with every trick of a range's end, beside real etcd: the same requests are allowed.
+//! Fuzzes permissions with random ranges and every special form of range end. Quorate and etcd must allow the same requests.
 
 use super::pair::{NOBODY, Pair, add_user, auth, grant, revoke};
 use crate::wire::{AuthCall, Call, b};
@@ -8,31 +8,31 @@ use rand::rngs::StdRng;
 use rand::seq::IndexedRandom;
 use rand::{Rng, SeedableRng};
 
-/// Keys and ends close beside each other: first and last keys, neighbours, prefixes, nothing, and the end that is none.
+/// Closely spaced keys and ends: first and last keys, neighbours, prefixes, the empty end and the open end.
 const EDGES: [&str; 14] =
     ["", "\0", "\0\0", "\u{1}", "a", "a\0", "a\0\0", "aa", "ab", "b", "b\0", "c", "\u{7f}", "~~~"];
 const ROUNDS: usize = 30;
 const REQUESTS: usize = 24;
 
-fn edge(dice: &mut StdRng) -> &'static str {
-    EDGES.choose(dice).copied().unwrap_or_default()
+fn edge(rng: &mut StdRng) -> &'static str {
+    EDGES.choose(rng).copied().unwrap_or_default()
 }
 
-fn request(dice: &mut StdRng) -> Call {
-    let (key, end) = (edge(dice), if dice.random() { edge(dice) } else { "" });
-    // What ends before it begins holds no key. etcd judges it by the form that its tree of intervals happens to have.
+fn request(rng: &mut StdRng) -> Call {
+    let (key, end) = (edge(rng), if rng.random() { edge(rng) } else { "" });
+    // A reversed range contains no keys. etcd's verdict on it depends on the shape of its interval tree.
     let is_backward = !matches!(end, "" | "\0") && end <= key;
     let (key, end) = (b(key), b(if is_backward { "" } else { end }));
     let range = pb::RangeRequest { key, range_end: end, ..Default::default() };
-    match dice.random_range(0..5) {
+    match rng.random_range(0..5) {
         0 | 1 => Call::Range(range),
         2 => {
             let (key, range_end) = (range.key, range.range_end);
-            Call::Delete(pb::DeleteRangeRequest { key, range_end, prev_kv: dice.random() })
+            Call::Delete(pb::DeleteRangeRequest { key, range_end, prev_kv: rng.random() })
         }
         3 => Call::Put(pb::PutRequest {
             key: range.key,
-            prev_kv: dice.random(),
+            prev_kv: rng.random(),
             ..Default::default()
         }),
         _ => {
@@ -45,14 +45,13 @@ fn request(dice: &mut StdRng) -> Call {
     }
 }
 
-/// Seven hundred requests of a user whose rights change thirty times. Always the same ones, unless
-/// `QUORATE_SEED` says otherwise.
+/// 700 requests by a user whose permissions change 30 times. The seed is fixed unless `QUORATE_SEED` is set.
 #[tokio::test]
-async fn random_rights_over_intervals_equal_etcds() {
+async fn random_range_permissions_match_etcd() {
     let seed = std::env::var("QUORATE_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or(3);
     println!("QUORATE_SEED={seed}");
-    let mut dice = StdRng::seed_from_u64(seed);
+    let mut rng = StdRng::seed_from_u64(seed);
     let mut pair = Pair::start(&[]).await;
     for call in [add_user("root", "root"), add_user("u", "u")] {
         pair.ask((NOBODY, call)).await;
@@ -78,15 +77,15 @@ async fn random_rights_over_intervals_equal_etcds() {
         for (role, key, end) in std::mem::take(&mut granted) {
             pair.ask(("root", revoke(role, key, end))).await;
         }
-        for _ in 0..dice.random_range(1..6) {
-            let role = if dice.random() { "r" } else { "s" };
-            let kind = [Read, Write, Readwrite].choose(&mut dice).copied().unwrap_or(Read);
-            let (key, end) = (edge(&mut dice), edge(&mut dice));
+        for _ in 0..rng.random_range(1..6) {
+            let role = if rng.random() { "r" } else { "s" };
+            let kind = [Read, Write, Readwrite].choose(&mut rng).copied().unwrap_or(Read);
+            let (key, end) = (edge(&mut rng), edge(&mut rng));
             pair.ask(("root", grant(role, kind, key, end))).await;
             granted.push((role, key, end));
         }
         for _ in 0..REQUESTS {
-            let call = request(&mut dice);
+            let call = request(&mut rng);
             pair.ask(("u", call)).await;
         }
     }

@@ -1,4 +1,4 @@
-//! Passwords and tokens leave no trace: not in the log at its most talkative, and in clear not on disk.
+//! Passwords and tokens appear neither in the debug log nor in plaintext on disk.
 
 use super::pair::{add_user, change_password, start};
 use crate::wire::{AuthCall, Call, Wire};
@@ -6,7 +6,6 @@ use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 
-/// Every file below a folder.
 fn files(folder: &Path) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(folder).unwrap() {
@@ -21,7 +20,7 @@ fn holds(path: &Path, secret: &str) -> bool {
     memchr::memmem::find(&bytes, secret.as_bytes()).is_some()
 }
 
-/// Plays a life with passwords right and wrong, and returns all secrets that were in play: passwords, then tokens.
+/// Runs a scenario with correct and wrong passwords. Returns all passwords and tokens that were used.
 async fn live(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
     let passwords =
         ["Secret-root-1", "Secret-user-2", "Secret-wrong-3", "Secret-new-4", "Secret-none-5"];
@@ -59,7 +58,7 @@ async fn live(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
 async fn check(extra: &[&str]) {
     let folder = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    // Everything is logged, and every call counts as slow.
+    // Log everything, and treat every request as slow.
     let talkative =
         ["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"];
     let mut cluster = start(program, folder.path(), 1, &[&talkative, extra].concat());
@@ -80,13 +79,12 @@ async fn check(extra: &[&str]) {
     }
 }
 
-/// Simple tokens.
 #[tokio::test]
 async fn simple_tokens_leave_no_trace() {
     check(&[]).await;
 }
 
-/// Signed tokens and their key.
+/// Also checks the signing key.
 #[tokio::test]
 async fn signed_tokens_leave_no_trace() {
     let secret = tempfile::NamedTempFile::new().unwrap();

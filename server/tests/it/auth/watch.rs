@@ -1,4 +1,4 @@
-//! A watch ends with the right to it: what etcd does not do.
+//! A watch is cancelled when its user loses permission. etcd does not do this.
 
 use super::pair::{add_user, change_password, grant, revoke, start};
 use crate::wire::{AuthCall, Call, Wire, b};
@@ -12,14 +12,14 @@ use testbed::Cluster;
 use tokio::sync::mpsc;
 use tonic::Streaming;
 
-/// How long a message may take on a busy machine.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Timeout for one message on a loaded host.
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 const DENIED: &str = "rpc error: code = PermissionDenied desc = etcdserver: permission denied";
 const INVALID: &str = "rpc error: code = Unauthenticated desc = etcdserver: invalid auth token";
 const NO_USER: &str = "rpc error: code = InvalidArgument desc = etcdserver: user name is empty";
 
-struct Stage {
+struct Fixture {
     _cluster: Cluster,
     _folder: tempfile::TempDir,
     open: Wire,
@@ -36,7 +36,7 @@ impl Watching {
     async fn open(wire: &Wire) -> Watching {
         let (requests, queue) = mpsc::channel(16);
         let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
-        // The answer comes with its first message, so a watch is asked for before.
+        // The response headers arrive with the first message, so create a watch first.
         let create = pb::WatchCreateRequest { key: b("mark"), ..Default::default() };
         requests.send(wrap(create)).await.unwrap();
         let answers = wire.watch_stream(queue).await.unwrap();
@@ -44,7 +44,7 @@ impl Watching {
     }
 
     async fn next(&mut self) -> pb::WatchResponse {
-        let next = tokio::time::timeout(PATIENCE, self.answers.message()).await;
+        let next = tokio::time::timeout(TIMEOUT, self.answers.message()).await;
         next.expect("a message in time").unwrap().expect("no end of the stream")
     }
 
@@ -58,7 +58,7 @@ impl Watching {
         created.watch_id
     }
 
-    /// The next message must be the end of this watch for this reason.
+    /// Asserts that the next message cancels this watch for this reason.
     async fn ends(&mut self, id: i64, reason: &str) {
         let end = self.next().await;
         assert!(end.canceled && end.events.is_empty(), "{end:?}");
@@ -81,7 +81,7 @@ async fn put(wire: &Wire, key: &str) {
 }
 
 /// A member with root and with user `u`, which may read `[k, m)` and `mark`.
-async fn stage() -> Stage {
+async fn fixture() -> Fixture {
     let folder = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
     let cluster = start(program, folder.path(), 1, &["--bcrypt-cost=4"]);
@@ -99,21 +99,21 @@ async fn stage() -> Stage {
         ask(&open, call).await;
     }
     let root = open.with_token(&open.login("root", "rootpw").await.unwrap());
-    Stage { _cluster: cluster, _folder: folder, open, root }
+    Fixture { _cluster: cluster, _folder: folder, open, root }
 }
 
-impl Stage {
+impl Fixture {
     async fn user(&self) -> Wire {
         self.open.with_token(&self.open.login("u", "pw").await.unwrap())
     }
 }
 
-/// Whatever takes a right away ends the watches that lived on it, and nothing written later is shown by them; watches
-/// whose right stays go on.
+/// Every way of revoking a permission cancels the watches that depend on it, before any later write is delivered. Other
+/// watches continue.
 #[tokio::test]
 async fn a_watch_ends_with_its_right() {
-    let stage = stage().await;
-    let root = &stage.root;
+    let fixture = fixture().await;
+    let root = &fixture.root;
     let undo_role = Call::Auth(GrantRole("u", "r"));
     let cases: [(Call, &str, bool, Vec<Call>); 5] = [
         (revoke("r", "k", "m"), DENIED, true, vec![grant("r", Read, "k", "m")]),
@@ -123,14 +123,14 @@ async fn a_watch_ends_with_its_right() {
         (Call::Auth(UserDelete("u")), INVALID, false, vec![add_user("u", "pw"), undo_role]),
     ];
     for (loss, reason, keeps_mark, undo) in cases {
-        let mut watching = Watching::open(&stage.user().await).await;
+        let mut watching = Watching::open(&fixture.user().await).await;
         let mark = watching.next().await;
         assert!(mark.created && !mark.canceled, "{mark:?}");
         let id = watching.watch("k", "m").await;
         put(root, "k1").await;
         let event = watching.next().await;
         assert_eq!((event.watch_id, event.events.len()), (id, 1), "{event:?}");
-        // One entry after the other: the second must not be seen.
+        // Consecutive entries: the second must not be delivered.
         ask(root, loss.clone()).await;
         put(root, "k1").await;
         put(root, "mark").await;
@@ -150,28 +150,27 @@ async fn a_watch_ends_with_its_right() {
     }
 }
 
-/// Who watched without a name while nobody asked for one is asked once authentication is on; a change that touches nobody's
-/// right ends nothing.
+/// Enabling authentication cancels anonymous watches. A change that affects no permissions cancels nothing.
 #[tokio::test]
-async fn switching_on_ends_nameless_watches() {
-    let stage = stage().await;
-    ask(&stage.root, Call::Auth(Disable)).await;
-    let mut watching = Watching::open(&stage.open).await;
+async fn enabling_auth_cancels_anonymous_watches() {
+    let fixture = fixture().await;
+    ask(&fixture.root, Call::Auth(Disable)).await;
+    let mut watching = Watching::open(&fixture.open).await;
     watching.next().await;
     let id = watching.watch("k", "").await;
     for call in [Call::Auth(RoleAdd("new")), grant("new", Read, "k", "")] {
-        ask(&stage.open, call).await;
+        ask(&fixture.open, call).await;
     }
-    put(&stage.open, "k").await;
+    put(&fixture.open, "k").await;
     assert_eq!(watching.next().await.watch_id, id);
-    ask(&stage.open, Call::Auth(Enable)).await;
+    ask(&fixture.open, Call::Auth(Enable)).await;
     let mut ended = [watching.next().await, watching.next().await];
     ended.sort_by_key(|end| end.watch_id);
     for (n, end) in ended.iter().enumerate() {
         let expected = (n as i64, true, NO_USER);
         assert_eq!((end.watch_id, end.canceled, end.cancel_reason.as_str()), expected);
     }
-    // The stream itself lives on, and says the same to whoever tries again.
+    // The stream stays open, and rejects a new watch with the same error.
     watching
         .requests
         .send(wrap(pb::WatchCreateRequest { key: b("k"), ..Default::default() }))

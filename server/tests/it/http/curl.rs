@@ -1,19 +1,19 @@
-//! Every path of the gateway called with the real curl, and the page of variables, beside real etcd 3.7.4. What is asked
-//! is the least that each path takes; `gateway`, `streams` and `patroni` ask for more.
+//! Calls every gateway path and `/debug/vars` with curl, compared with etcd 3.7.4. The requests are minimal; `gateway`,
+//! `streams` and `patroni` go deeper.
 
 use super::gateway::both;
 use super::raw::{MASKED, headers_seen};
 use serde_json::Value;
 use std::process::Command;
 
-/// Fields that name what only one of the two clusters has.
+/// Fields whose values are specific to one cluster.
 const OWN: &[&str] = &["ID", "key", "lease", "name", "peerURLs", "clientURLs"];
-/// Seconds after which curl leaves a stream that does not end by itself.
+/// Seconds after which curl abandons an endless stream.
 const STREAM_TIME: &str = "8";
 
-/// Paths, as the server has them: none can be forgotten here.
+/// Reads the paths from the server's route table, so that none can be missed.
 fn paths() -> Vec<&'static str> {
-    let lines = include_str!("../../../../http/src/gateway/routes.rs").lines();
+    let lines = include_str!("../../../../crates/http/src/gateway/routes.rs").lines();
     let path = |line: &'static str| line.trim().strip_prefix("(\"")?.split('"').next();
     lines.filter_map(path).collect()
 }
@@ -49,7 +49,7 @@ fn without_own(value: &mut Value) {
     }
 }
 
-/// Status, headers and body of an answer of curl's, without what is one cluster's own.
+/// The status, headers and body that curl received, without cluster-specific values.
 fn called(url: &str, path: &str, body: Option<&str>) -> String {
     let mut curl = Command::new("curl");
     curl.args(["-sS", "-i", "--max-time", STREAM_TIME]).arg(format!("{url}{path}"));
@@ -66,7 +66,7 @@ fn called(url: &str, path: &str, body: Option<&str>) -> String {
         .map(|(name, value)| (name.to_ascii_lowercase(), value.to_owned()))
         .collect();
     if path.ends_with("snapshot") {
-        // The file itself is compared where it can be read.
+        // The snapshot's contents are compared in another test.
         return format!("{status}\n{}\n{}", headers_seen(&headers), !body.is_empty());
     }
     // Go puts one of two kinds of space into these errors, at random.
@@ -82,7 +82,7 @@ fn called(url: &str, path: &str, body: Option<&str>) -> String {
     format!("{status}\n{}\n{}", headers_seen(&headers), lines.join("\n"))
 }
 
-/// Each of the gateway's paths, in the same order on both.
+/// Both servers get the paths in the same order.
 #[test]
 fn every_path_answers_curl_as_etcd_does() {
     let folder = tempfile::tempdir().unwrap();
@@ -101,7 +101,7 @@ fn every_path_answers_curl_as_etcd_does() {
     }
 }
 
-/// `/debug/vars` has etcd's names and shapes, but for those of the Go runtime.
+/// `/debug/vars` has etcd's names and types, except for the Go runtime's.
 #[test]
 fn variables_have_etcds_names() {
     let folder = tempfile::tempdir().unwrap();

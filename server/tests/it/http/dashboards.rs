@@ -1,6 +1,5 @@
-//! What etcd's own dashboard and alert rules ask for (`etcd:contrib/mixin` of v3.7.4), asked of Quorate and of real etcd:
-//! each metric is there with its type, the labels that an expression selects, groups or names by, and the values of
-//! labels that it compares with.
+//! Checks Quorate and etcd for everything that etcd's dashboard and alert rules use (`etcd:contrib/mixin` in v3.7.4): each
+//! metric with its type, the labels that expressions refer to, and the label values that they compare with.
 
 use super::raw::{ask, post, send};
 use super::scrape::Scrape;
@@ -8,7 +7,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::{Cluster, Plan, Version, reference};
 
-/// A metric, its type, the labels that are asked for, and values that some of them must have.
+/// A metric, its type, its required labels, and required label values.
 type Wanted =
     (&'static str, &'static str, &'static [&'static str], &'static [(&'static str, &'static str)]);
 
@@ -48,7 +47,7 @@ const WATCH: &[(&str, &str)] =
 const LEASE: &[(&str, &str)] =
     &[("grpc_service", "etcdserverpb.Lease"), ("grpc_type", "bidi_stream")];
 
-/// What is missing in a scrape, in words.
+/// Describes what a scrape lacks.
 fn missing(scrape: &Scrape) -> Vec<String> {
     let mut missing = Vec::new();
     for (name, kind, labels, values) in WANTED {
@@ -72,8 +71,7 @@ fn missing(scrape: &Scrape) -> Vec<String> {
     missing
 }
 
-/// Clusters whose members have been called, and one of which is gone, show all of it; so the dashboard has no empty panel
-/// and no alert is silent for want of its metric.
+/// After some requests and the loss of one member, every metric is present. So no panel is empty and no alert lacks its metric.
 #[test]
 fn what_etcds_dashboard_and_alerts_ask_for_is_there() {
     let folder = tempfile::tempdir().unwrap();
@@ -87,14 +85,14 @@ fn what_etcds_dashboard_and_alerts_ask_for_is_there() {
         let url = cluster.members[0].client_url.clone();
         for (path, body) in [
             ("/v3/kv/put", r#"{"key":"Zm9v"}"#),
-            // A stream that ends: what the panel of open streams takes away.
+            // A finished stream, which the panel of open streams subtracts.
             ("/v3/lease/keepalive", r#"{"ID":1}"#),
             // FailedPrecondition: one of the codes that count as a failure.
             ("/v3/auth/enable", "{}"),
         ] {
             ask(&url, &post(path, body));
         }
-        // One that its client leaves.
+        // A stream that the client abandons.
         drop(send(&url, &post("/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#)));
         cluster.members[2].process.kill().unwrap();
         let deadline = Instant::now() + Duration::from_secs(60);

@@ -1,4 +1,4 @@
-//! Every path of the gateway, asked as curl asks, answered as real etcd 3.7.4 answers: status, headers, body.
+//! Sends curl-style requests to every gateway path, and compares status, headers and body with etcd 3.7.4.
 
 use super::raw::{Ask, ask, get, post};
 use std::io::{Read, Write};
@@ -21,7 +21,7 @@ pub fn both(folder: &Path, extra: &[&str]) -> (Cluster, Cluster) {
     (ours, start(&reference(Version::V3_7_4, "etcd"), "etcd"))
 }
 
-/// Asks both servers the same, in the same order, and tells every difference at once.
+/// Sends the same requests to both servers, and reports all differences together.
 pub fn compare(ours: &str, etcds: &str, table: &Table) {
     let mut differences = Vec::new();
     for (name, request) in table {
@@ -132,7 +132,7 @@ fn cluster_and_maintenance() -> Table {
     ]
 }
 
-/// Requests that are none, and what does not exist.
+/// Malformed requests and unknown paths.
 fn refusals() -> Table {
     let put = |body: &str| post("/v3/kv/put", body);
     let mut table = vec![
@@ -185,7 +185,7 @@ fn refusals() -> Table {
     table
 }
 
-/// Status, headers and body equal real etcd's, path by path and for every kind of wrong request.
+/// Covers every path and every kind of invalid request.
 #[test]
 fn answers_equal_etcds() {
     let folder = tempfile::tempdir().unwrap();
@@ -200,7 +200,7 @@ fn answers_equal_etcds() {
     }
 }
 
-/// The code that is said to a head as it is, and the body that the connection ends with.
+/// Sends raw request headers, and returns the status code and the body.
 fn said_to(url: &str, head: &str) -> (String, String) {
     let mut socket = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
@@ -211,9 +211,9 @@ fn said_to(url: &str, head: &str) -> (String, String) {
     (head.split(' ').nth(1).unwrap_or_default().to_owned(), body.to_owned())
 }
 
-/// Without the gateway its paths are like any other that does not exist.
+/// With the gateway disabled, its paths behave like any unknown path.
 #[test]
-fn gateway_can_be_left_out() {
+fn the_gateway_can_be_disabled() {
     let folder = tempfile::tempdir().unwrap();
     let (ours, etcd) = both(folder.path(), &["--enable-grpc-gateway=false"]);
     let table = vec![
@@ -224,9 +224,9 @@ fn gateway_can_be_left_out() {
     compare(&ours.members[0].client_url, &etcd.members[0].client_url, &table);
 }
 
-/// A foreign host is refused with the way out of it, and only listed origins are told that they may read.
+/// An unlisted host gets an error that explains the fix, and only listed origins get CORS headers.
 #[test]
-fn foreign_pages_are_kept_out() {
+fn unlisted_hosts_and_origins_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--host-whitelist=good.example,127.0.0.1", "--cors=http://good.example:8080"];
     let (ours, etcd) = both(folder.path(), &flags);

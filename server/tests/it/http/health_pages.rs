@@ -1,5 +1,5 @@
-//! The health pages beside real etcd 3.7.4 in every state that they tell of: well, out of space, corrupt, without a
-//! leader; with every check left out, alone, and in full words.
+//! Compares the health endpoints with etcd 3.7.4 in every state: healthy, out of space, corrupt and leaderless. Each check is
+//! also excluded, run alone and run verbosely.
 
 use super::raw::{ask, get, mask, post};
 use std::path::Path;
@@ -40,13 +40,13 @@ fn answer(url: &str, page: &str) -> String {
     let answer = ask(url, &get(page));
     let kind = answer.headers.iter().find(|(name, _)| name == "content-type");
     let sniff = answer.headers.iter().any(|(name, _)| name == "x-content-type-options");
-    // etcd says them in any order.
+    // etcd lists the checks in any order.
     let mut lines: Vec<String> = mask(&answer.body).lines().map(str::to_owned).collect();
     lines.sort();
     format!("{page}: {} {kind:?} {sniff} {lines:?}", answer.status)
 }
 
-/// All at once: without a leader, a page takes seconds.
+/// Requests all endpoints concurrently, because each takes seconds without a leader.
 fn answers(url: &str) -> Vec<String> {
     std::thread::scope(|scope| {
         let asked: Vec<_> =
@@ -55,7 +55,7 @@ fn answers(url: &str) -> Vec<String> {
     })
 }
 
-/// Both clusters say the same about all pages.
+/// Asserts that both clusters give the same response for every endpoint.
 #[track_caller]
 fn compare(state: &str, ours: &Cluster, etcd: &Cluster) {
     let [our, their] = [ours, etcd].map(|cluster| answers(&cluster.members[0].client_url));
@@ -71,7 +71,7 @@ fn alarm(cluster: &Cluster, action: u8, alarm: u8) {
     assert_eq!(answer.status, 200, "{}", answer.body);
 }
 
-/// Every page in every state, one state after the other on the same two clusters of three.
+/// Moves the same two three-member clusters through each state in turn.
 #[test]
 fn health_pages_equal_etcds_in_every_state() {
     let folder = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ fn health_pages_equal_etcds_in_every_state() {
         std::fs::create_dir_all(&folder).unwrap();
         Cluster::start(&Plan { program, members: 3, folder: &folder, extra }).unwrap()
     };
-    // An alarm without a cause would be taken back after a while.
+    // Otherwise Quorate would disarm the alarm, because the quota is not really exceeded.
     let stays = ["--nospace-disarm-after=0s".to_owned()];
     let mut ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours", &stays);
     let mut etcd = start(&reference(Version::V3_7_4, "etcd"), "etcd", &[]);

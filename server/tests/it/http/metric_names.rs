@@ -1,18 +1,18 @@
-//! Names, types, labels and buckets of all metrics, beside real etcd 3.7.4 and beside the reference list.
+//! Compares the names, types, labels and buckets of all metrics with etcd 3.7.4 and with the reference list.
 
 use super::raw::{ask, post};
 use super::scrape::Scrape;
 use std::path::Path;
 use testbed::{Cluster, Plan, Version, reference};
 
-/// What must be there on one fresh member: names without labels, and those with labels that have a value at once.
+/// The metrics that a fresh member must expose: those without labels, and labelled ones that have a value from the start.
 const REFERENCE: &str = include_str!("metric_reference.txt");
-/// What is absent, and why.
-const PAPER: &str = include_str!("../../../../docs/metrics.md");
+/// Lists the etcd metrics that Quorate lacks, and why.
+const METRICS_DOC: &str = include_str!("../../../../docs/metrics.md");
 
-/// The names of the paper's first table; a star at the end stands for anything.
+/// The names in the first table of `docs/metrics.md`. A trailing `*` is a wildcard.
 fn absent() -> Vec<String> {
-    let table = PAPER.split("| absent | why |").nth(1).unwrap();
+    let table = METRICS_DOC.split("| absent | why |").nth(1).unwrap();
     let rows = table.lines().skip(2).take_while(|line| line.starts_with('|'));
     rows.map(|row| row.split('`').nth(1).unwrap().to_owned()).collect()
 }
@@ -29,7 +29,7 @@ fn start(program: &Path, folder: &Path, members: usize, extra: &[String]) -> Clu
     Cluster::start(&Plan { program, members, folder, extra }).unwrap()
 }
 
-/// A little of everything that gives a labelled metric its first value.
+/// Sends a few requests of every kind, so that each labelled metric gets a value.
 fn use_it(cluster: &Cluster) -> Scrape {
     let mut all = Scrape::default();
     for member in &cluster.members {
@@ -50,13 +50,13 @@ fn use_it(cluster: &Cluster) -> Scrape {
             ask(url, &super::raw::get(path));
         }
         all.join(Scrape::of(url));
-        // Every second scrape knows the first.
+        // The second scrape includes the metrics about the first.
         all.join(Scrape::of(url));
     }
     all
 }
 
-/// Three members in use show what three members of etcd show, but for what the paper says is absent.
+/// Three active members expose the same metrics as etcd, except those that `docs/metrics.md` lists as absent.
 #[test]
 fn names_types_labels_and_buckets_are_etcds() {
     let folder = tempfile::tempdir().unwrap();
@@ -80,7 +80,7 @@ fn names_types_labels_and_buckets_are_etcds() {
     }
     for pattern in &absent {
         let is_known = etcd.kinds.keys().any(|name| is_absent(std::slice::from_ref(pattern), name));
-        // The only one that etcd shows after a failure alone.
+        // The only metric that etcd exposes only after a failure.
         let is_rare = pattern == "etcd_network_server_stream_failures_total";
         if !is_known && !is_rare {
             differences.push(format!("{pattern} is in the paper and not in etcd"));

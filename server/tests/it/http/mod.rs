@@ -1,11 +1,11 @@
-//! Plain HTTP on the client port beside real etcd 3.7.4: gateway, pages, and what browsers need.
+//! HTTP on the client port, compared with etcd 3.7.4: the gateway, health and metrics endpoints, and CORS.
 
 mod curl;
 mod dashboards;
 mod gateway;
 mod health_pages;
-mod metric_acts;
 mod metric_names;
+mod metric_updates;
 mod patroni;
 mod raw;
 mod request_times;

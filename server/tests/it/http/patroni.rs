@@ -1,10 +1,9 @@
-//! Whole call sequences of clients that know only the gateway: Patroni's, and those of the Python client `etcd3-py`,
-//! each compared step by step with real etcd 3.7.4.
+//! Replays the request sequences of gateway-only clients (Patroni and Python's `etcd3-py`), comparing each step with etcd 3.7.4.
 
 use super::gateway::both;
 use super::raw::{Answer, Ask, ask, get, mask, post, send};
 
-/// Asks, and notes what was seen.
+/// Sends requests and records the responses.
 struct Client<'a> {
     url: &'a str,
     token: Option<String>,
@@ -32,7 +31,7 @@ impl Client<'_> {
         json[name].as_str().unwrap_or_else(|| panic!("{name} in {}", answer.body)).to_owned()
     }
 
-    /// What was seen, without what a server may choose freely.
+    /// The recorded responses, with server-chosen values masked.
     fn seen(self, chosen: &[&str]) -> String {
         let mut text = self.seen.join("\n");
         for value in chosen {
@@ -42,8 +41,8 @@ impl Client<'_> {
     }
 }
 
-/// Patroni (`patroni/dcs/etcd3.py`): version, members, a lease, the leader key won, kept and lost, state read whole,
-/// and one long watch on all of it.
+/// Patroni (`patroni/dcs/etcd3.py`) reads the version and members, grants a lease, acquires, renews and loses the leader key,
+/// reads the full state, and keeps one watch on all of it.
 #[test]
 fn patroni_is_served() {
     let folder = tempfile::tempdir().unwrap();
@@ -77,14 +76,14 @@ fn patroni_is_served() {
         client.ask("/v3/kv/put", r#"{"key":"YQ==","lease":"1"}"#);
         client.ask("/v3/lease/revoke", &keep);
         client.ask("/v3/lease/keepalive", &keep);
-        // Won, updated, joined, resigned, gone with the lease.
+        // The events: acquired, updated, joined, resigned, and deleted with the lease.
         client.seen.extend(watch.lines(6));
         client.seen(&[&lease])
     };
     assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
 }
 
-/// Users over the gateway: made, enabled, logged in, refused with 401 and 403, and disabled again.
+/// Creates users, enables authentication, logs in, gets 401 and 403, and disables it again.
 #[test]
 fn users_are_served() {
     let folder = tempfile::tempdir().unwrap();
@@ -139,7 +138,7 @@ fn users_are_served() {
     assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
 }
 
-/// Locks and elections over the gateway, waiting calls and a stream among them.
+/// Includes blocking requests and a stream.
 #[test]
 fn locks_and_elections_are_served() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,10 +1,10 @@
-//! HTTP/1.1 as curl speaks it, over a bare socket, and answers as text that two servers can be compared by.
+//! A minimal HTTP/1.1 client that behaves like curl, and renders responses as text for comparing two servers.
 
 use std::io::{BufRead, BufReader, Read, Write};
 use std::net::TcpStream;
 use std::time::Duration;
 
-/// Time a server has to say the next thing. Only a server that is stuck needs it all.
+/// The read timeout. Only a stuck server reaches it.
 const ANSWER_TIME: Duration = Duration::from_secs(60);
 
 /// Headers that clients act on.
@@ -34,7 +34,6 @@ pub const MASKED: &[&str] = &[
     "hash",
 ];
 
-/// One request.
 #[derive(Clone, Debug)]
 pub struct Ask {
     pub method: &'static str,
@@ -48,7 +47,6 @@ pub fn post(path: &str, body: &str) -> Ask {
     Ask { method: "POST", path: path.to_owned(), headers: vec![], body: body.to_owned() }
 }
 
-/// A `GET`.
 pub fn get(path: &str) -> Ask {
     Ask { method: "GET", path: path.to_owned(), headers: vec![], body: String::new() }
 }
@@ -65,7 +63,7 @@ impl Ask {
     }
 }
 
-/// An answer whose body is still to be read.
+/// A response whose body has not been read yet.
 pub struct Reply {
     pub status: u16,
     pub headers: Vec<(String, String)>,
@@ -74,7 +72,7 @@ pub struct Reply {
     length: Option<usize>,
 }
 
-/// An answer.
+/// A complete response.
 #[derive(Clone, Debug)]
 pub struct Answer {
     pub status: u16,
@@ -82,7 +80,7 @@ pub struct Answer {
     pub body: String,
 }
 
-/// Sends a request on a connection of its own and waits for the head of the answer.
+/// Sends a request on a new connection and waits for the response headers.
 pub fn send(url: &str, ask: &Ask) -> Reply {
     let address = url.trim_start_matches("http://");
     let mut socket = TcpStream::connect(address).unwrap();
@@ -98,7 +96,7 @@ pub fn send(url: &str, ask: &Ask) -> Reply {
         head.push_str("Content-Type: application/x-www-form-urlencoded\r\n");
         head.push_str(&format!("Content-Length: {}\r\n", ask.body.len()));
     }
-    // A server that refuses a large body early closes the connection while it is being sent.
+    // A server that rejects a large body may close the connection during the write.
     let _ = socket.write_all(format!("{head}\r\n{}", ask.body).as_bytes());
     let mut reader = BufReader::new(socket);
     let mut line = String::new();
@@ -119,7 +117,7 @@ pub fn send(url: &str, ask: &Ask) -> Reply {
 }
 
 impl Reply {
-    /// The next piece of the body, as the server flushed it; none at the end.
+    /// The next chunk of the body as the server flushed it, or `None` at the end.
     pub fn chunk(&mut self) -> Option<String> {
         if !self.is_chunked {
             let mut bytes = vec![0; self.length.unwrap_or(0)];
@@ -145,7 +143,7 @@ impl Reply {
         text.lines().map(str::to_owned).collect()
     }
 
-    /// The whole answer.
+    /// Reads the rest of the response.
     pub fn finish(mut self) -> Answer {
         let mut body = String::new();
         while let Some(chunk) = self.chunk() {
@@ -155,19 +153,19 @@ impl Reply {
     }
 }
 
-/// Sends a request and reads the whole answer.
+/// Sends a request and reads the whole response.
 pub fn ask(url: &str, ask: &Ask) -> Answer {
     send(url, ask).finish()
 }
 
 impl Answer {
-    /// Status, headers that matter and body, without what differs between any two clusters.
+    /// The status, relevant headers and body, with cluster-specific values masked.
     pub fn seen(&self) -> String {
         format!("{}\n{}\n{}", self.status, headers_seen(&self.headers), mask(&self.body))
     }
 }
 
-/// The headers that matter, a line each.
+/// The relevant headers, one per line.
 pub fn headers_seen(headers: &[(String, String)]) -> String {
     let mut found: Vec<String> = headers
         .iter()
@@ -178,8 +176,7 @@ pub fn headers_seen(headers: &[(String, String)]) -> String {
     found.join("\n")
 }
 
-/// Hides the values of fields that differ between any two clusters, and the spaces that a build of etcd puts into errors and
-/// behind commas or does not: Go's protobuf draws that by lot, from the program's own bytes.
+/// Masks cluster-specific values, and the spaces in errors and after commas. Go's protobuf randomizes those per build.
 pub fn mask(json: &str) -> String {
     let mut masked = json.replace("proto:\u{a0}", "proto: ");
     for next in ['"', '{'] {

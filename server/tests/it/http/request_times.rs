@@ -1,4 +1,4 @@
-//! `etcd_server_request_duration_seconds` beside real etcd 3.7.4: which requests it measures, under which type, and what
+//! Compares `etcd_server_request_duration_seconds` with etcd 3.7.4: which requests it records, their type label, and what
 //! counts as a success.
 
 use super::gateway::both;
@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 const NAME: &str = "etcd_server_request_duration_seconds_count";
 
-/// Requests of all kinds, good and refused.
+/// Requests of all kinds, both valid and rejected.
 const ASKED: &[(&str, &str)] = &[
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     ("/v3/kv/put", r#"{"value":"YmFy"}"#),
@@ -67,7 +67,7 @@ fn series(url: &str) -> BTreeMap<String, f64> {
     values.map(|(series, value)| (series.to_owned(), value.parse().unwrap())).collect()
 }
 
-/// Each request moves the same series as in etcd.
+/// Each request updates the same series as in etcd.
 #[test]
 fn requests_are_measured_as_by_etcd() {
     let folder = tempfile::tempdir().unwrap();

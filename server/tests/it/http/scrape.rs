@@ -1,10 +1,10 @@
-//! The metrics page read by a parser that others wrote, for tests that ask for values.
+//! Parses `/metrics` with a third-party parser, for tests that check metric values.
 
 use super::raw::{ask, get};
 use prometheus_parse::{Scrape as Parsed, Value};
 use std::collections::{BTreeMap, BTreeSet};
 
-/// What a name is.
+/// The description of one metric.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Kind {
     pub kind: String,
@@ -12,7 +12,7 @@ pub struct Kind {
     pub buckets: Vec<String>,
 }
 
-/// One page.
+/// One response from `/metrics`.
 #[derive(Clone, Debug, Default)]
 pub struct Scrape {
     pub kinds: BTreeMap<String, Kind>,
@@ -20,7 +20,7 @@ pub struct Scrape {
 }
 
 impl Scrape {
-    /// Asks a member.
+    /// Scrapes a member.
     pub fn of(url: &str) -> Scrape {
         let answer = ask(url, &get("/metrics"));
         assert_eq!(answer.status, 200);
@@ -62,7 +62,7 @@ impl Scrape {
         found.map(|(_, _, value)| value).sum()
     }
 
-    /// Adds the names of another member, which may have seen other things.
+    /// Merges in another member's metrics, which may include other names.
     pub fn join(&mut self, other: Scrape) {
         for (name, kind) in other.kinds {
             let known = self.kinds.entry(name).or_insert_with(|| kind.clone());

@@ -1,10 +1,10 @@
-//! Streams of the gateway over plain HTTP: flushed line by line, ended by either side.
+//! Gateway streams over HTTP: they are flushed line by line, and either side can end them.
 
 use super::gateway::both;
 use super::raw::{ask, headers_seen, mask, post, send};
 use std::time::{Duration, Instant};
 
-/// A watch tells history and news as etcd's does, each line as soon as it happened.
+/// A watch delivers past and new events as in etcd, flushing each line immediately.
 #[test]
 fn watch_equals_etcds() {
     let folder = tempfile::tempdir().unwrap();
@@ -25,7 +25,7 @@ fn watch_equals_etcds() {
     assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
 }
 
-/// Watches that cannot be: of the compacted past, of an empty range, from below zero.
+/// Covers a compacted revision, an empty range and a negative revision.
 #[test]
 fn refused_watches_equal_etcds() {
     let folder = tempfile::tempdir().unwrap();
@@ -51,7 +51,7 @@ fn refused_watches_equal_etcds() {
     assert_eq!(seen(&ours.members[0].client_url), seen(&etcd.members[0].client_url));
 }
 
-/// A snapshot through the gateway is the snapshot: a bbolt file with its SHA-256 behind it.
+/// A snapshot through the gateway is a bbolt file followed by its SHA-256.
 #[test]
 fn snapshot_is_whole() {
     use base64::Engine as _;
@@ -75,7 +75,7 @@ fn snapshot_is_whole() {
     assert_eq!(Sha256::digest(database)[..], *hash);
 }
 
-/// A client that goes away in the middle of a watch takes its watcher with it.
+/// A watcher is removed when its client disconnects.
 #[test]
 fn killed_clients_leave_nothing() {
     let folder = tempfile::tempdir().unwrap();
@@ -95,7 +95,7 @@ fn killed_clients_leave_nothing() {
     drop(streams);
     let deadline = Instant::now() + Duration::from_secs(60);
     while watchers() != "0" {
-        assert!(Instant::now() < deadline, "watchers stay behind");
+        assert!(Instant::now() < deadline, "watchers were not removed");
         std::thread::sleep(Duration::from_millis(20));
     }
 }

@@ -1,4 +1,4 @@
-//! Websockets on the gateway's paths, beside real etcd 3.7.4.
+//! WebSockets on the gateway's paths, compared with etcd 3.7.4.
 
 use super::gateway::both;
 use super::raw::{ask, mask, post};
@@ -58,7 +58,7 @@ async fn watch_over_a_websocket_equals_etcds() {
     assert_eq!(seen[0], seen[1]);
 }
 
-/// A keep-alive stream renews as often as it is asked.
+/// A keep-alive stream renews once per request.
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alive_over_a_websocket_equals_etcds() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What is asked of members: who leads, whether they agree, what has happened since revision 1.
+//! Queries for running members: the leader, whether the members agree, and the history since revision 1.
 
 use std::time::{Duration, Instant};
 
@@ -15,7 +15,7 @@ use tonic::transport::{Channel, Endpoint};
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 const MESSAGE_MAX: usize = 256 << 20;
 
-/// A connection that is made when it is first used, and made again when it broke.
+/// A channel that connects lazily and reconnects.
 pub fn channel(url: &str, limit: Duration) -> Channel {
     let endpoint = Endpoint::from_shared(url.to_owned()).unwrap();
     endpoint.connect_timeout(limit).timeout(limit).connect_lazy()
@@ -33,7 +33,7 @@ pub async fn status(url: &str) -> Option<StatusResponse> {
     Some(maintenance(url).status(StatusRequest::default()).await.ok()?.into_inner())
 }
 
-/// Waits for a condition; fails with what was waited for.
+/// Waits for a condition. On timeout, panics with `what`.
 pub async fn until<T>(what: &str, limit: Duration, mut look: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
@@ -45,7 +45,7 @@ pub async fn until<T>(what: &str, limit: Duration, mut look: impl AsyncFnMut() -
     }
 }
 
-/// A member that says that it leads itself, in the newest term among those that say so.
+/// The member that claims leadership in the highest term.
 pub async fn leader(urls: &[String], limit: Duration) -> (usize, u64) {
     until("a leader", limit, async || {
         let mut found = None;
@@ -61,7 +61,7 @@ pub async fn leader(urls: &[String], limit: Duration) -> (usize, u64) {
     .await
 }
 
-/// The revision that all members have reached, once it is the same.
+/// Waits until all members have the same revision, and returns it.
 pub async fn same_revision(urls: &[String], limit: Duration) -> i64 {
     until("equal revisions", limit, async || {
         let mut revisions = Vec::new();
@@ -73,7 +73,7 @@ pub async fn same_revision(urls: &[String], limit: Duration) -> i64 {
     .await
 }
 
-/// HashKV of every member at one revision, asked at once, without waiting.
+/// Every member's HashKV at one revision, without waiting for them to catch up.
 pub async fn hashes(urls: &[String], revision: i64) -> Vec<u32> {
     let mut hashes = Vec::new();
     for url in urls {
@@ -85,7 +85,7 @@ pub async fn hashes(urls: &[String], revision: i64) -> Vec<u32> {
     hashes
 }
 
-/// All members have the same revision and the same hash at it; returns the revision.
+/// Asserts that all members have the same revision and hash, and returns the revision.
 pub async fn members_agree(urls: &[String]) -> i64 {
     let revision = same_revision(urls, Duration::from_secs(30)).await;
     let hashes = hashes(urls, revision).await;
@@ -106,19 +106,19 @@ pub async fn watch(url: &str) -> tonic::Streaming<WatchResponse> {
     let endpoint = Endpoint::from_shared(url.to_owned()).unwrap();
     let mut client =
         WatchClient::new(endpoint.connect().await.unwrap()).max_decoding_message_size(MESSAGE_MAX);
-    // A watch lasts as long as its requests: they must not end.
+    // Keep the request stream open, or the watch would end.
     let requests = tokio_stream::once(request).chain(tokio_stream::pending());
     client.watch(requests).await.unwrap().into_inner()
 }
 
-/// The answers of a watch up to a revision.
+/// Collects watch responses up to a revision.
 pub async fn watched(watch: &mut tonic::Streaming<WatchResponse>, last: i64) -> Vec<WatchResponse> {
     let mut answers = Vec::new();
     let mut reached = 0;
     while reached < last {
         let next = tokio::time::timeout(Duration::from_secs(30), watch.next()).await;
         let answer = next.unwrap_or_else(|_| panic!("the watch stays at {reached} of {last}"));
-        let answer = answer.expect("a watch goes on").expect("a watch does not fail");
+        let answer = answer.expect("the watch stays open").expect("a watch does not fail");
         assert!(!answer.canceled, "the watch was cancelled: {}", answer.cancel_reason);
         reached = answer
             .events
@@ -130,7 +130,7 @@ pub async fn watched(watch: &mut tonic::Streaming<WatchResponse>, last: i64) -> 
     answers
 }
 
-/// The value of a key as one member knows it.
+/// Reads a key from one member.
 pub async fn get(
     url: &str,
     key: &str,

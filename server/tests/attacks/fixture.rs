@@ -1,4 +1,4 @@
-//! Servers under attack and those who attack them: a cluster of any program, callers with and without a token.
+//! The fixture for security tests: a cluster of Quorate or etcd, and clients with and without a token.
 
 use quorate_proto::authpb::{Permission, permission::Type};
 use quorate_proto::etcdserverpb as pb;
@@ -15,35 +15,34 @@ use testbed::{Cluster, Plan, Version, reference};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
-/// Longest time that anything here may take on a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for any single step on a loaded host.
+pub const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Our server.
 pub fn ours() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
 }
 
-/// An etcd that has the holes of 2026 which it is old enough for.
+/// An etcd release that has most of the 2026 vulnerabilities.
 pub fn old_etcd() -> PathBuf {
     reference(Version::V3_5_1, "etcd")
 }
 
-/// A cluster on plain ports.
-pub struct Stage {
+/// A cluster without TLS.
+pub struct Fixture {
     pub cluster: Cluster,
     _folder: tempfile::TempDir,
 }
 
-impl Stage {
-    pub fn start(program: &Path, members: usize, extra: &[&str]) -> Stage {
+impl Fixture {
+    pub fn start(program: &Path, members: usize, extra: &[&str]) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         let mut all = vec!["--bcrypt-cost=4".to_owned()];
         all.extend(extra.iter().map(|flag| (*flag).to_owned()));
         let plan = Plan { program, members, folder: folder.path(), extra: &all };
-        Stage { cluster: Cluster::start(&plan).unwrap(), _folder: folder }
+        Fixture { cluster: Cluster::start(&plan).unwrap(), _folder: folder }
     }
 
-    /// Somebody without a token at a member.
+    /// An anonymous client of a member.
     pub fn nobody_at(&self, member: usize) -> Caller {
         let url = self.cluster.members[member].client_url.clone();
         let channel = Endpoint::from_shared(url).unwrap().connect_lazy();
@@ -54,8 +53,8 @@ impl Stage {
         self.nobody_at(0)
     }
 
-    /// Users `root` and `alice`, whose passwords are their names; alice has these permissions. Authentication is on, and
-    /// root has put `secret`.
+    /// Enables authentication with users `root` and `alice`, whose passwords are their names. alice gets these permissions, and
+    /// root writes `secret`.
     pub async fn with_alice(&self, granted: &[Permission]) -> (Caller, Caller) {
         let nobody = self.nobody();
         nobody.add_user("root").await;
@@ -74,7 +73,7 @@ impl Stage {
     }
 }
 
-/// Who calls.
+/// A connection with an optional token.
 #[derive(Clone)]
 pub struct Caller {
     pub channel: Channel,
@@ -84,7 +83,7 @@ pub struct Caller {
 impl Caller {
     pub fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        request.set_timeout(PATIENCE);
+        request.set_timeout(TIMEOUT);
         if let Some(token) = &self.token {
             request.metadata_mut().insert("token", token.parse().unwrap());
         }
@@ -126,7 +125,7 @@ impl Caller {
         self.auth().user_grant_role(self.request(request)).await.unwrap();
     }
 
-    /// The same connection in a user's name.
+    /// The same connection, logged in as `name`.
     pub async fn login(&self, name: &str) -> Caller {
         let request = pb::AuthenticateRequest { name: name.into(), password: name.into() };
         let token = self.auth().authenticate(request).await.unwrap().into_inner().token;
@@ -158,18 +157,18 @@ pub fn range(key: &str, end: &str) -> pb::RangeRequest {
     pb::RangeRequest { key: bytes(key), range_end: bytes(end), ..Default::default() }
 }
 
-/// A permission for `[key, end)`, or for one key where there is no end.
+/// A permission for `[key, end)`, or for one key if `end` is empty.
 pub fn permission(kind: Type, key: &str, end: &str) -> Permission {
     Permission { perm_type: kind as i32, key: bytes(key), range_end: bytes(end) }
 }
 
-/// A transaction that does this whatever is true.
+/// An unconditional transaction.
 pub fn always(ops: Vec<Op>) -> pb::TxnRequest {
     let ops = ops.into_iter().map(|op| pb::RequestOp { request: Some(op) });
     pb::TxnRequest { success: ops.collect(), ..Default::default() }
 }
 
-/// A transaction so many levels inside others.
+/// Nests a transaction `levels` deep.
 pub fn nested(inner: pb::TxnRequest, levels: usize) -> pb::TxnRequest {
     (0..levels).fold(inner, |inner, _| always(vec![Op::RequestTxn(inner)]))
 }

@@ -1,7 +1,6 @@
-//! Every call that there is, without a token and with one that nobody holds: a call that forgets to ask is found here
-//! the day it is added.
+//! Calls every RPC without a token and with an invalid one, so that a new RPC without an authentication check fails at once.
 
-use super::stage::{Caller, PATIENCE, Stage, always, ours, range};
+use super::fixture::{Caller, Fixture, TIMEOUT, always, ours, range};
 use bytes::{Buf, BufMut, Bytes};
 use prost::Message;
 use quorate_proto::etcdserverpb as pb;
@@ -12,7 +11,7 @@ use tokio_stream::StreamExt;
 use tonic::codec::{Codec, DecodeBuf, Decoder, EncodeBuf, Encoder};
 use tonic::{Code, Status};
 
-/// Messages as their bytes.
+/// A codec that passes messages through as bytes.
 #[derive(Clone, Copy, Default)]
 struct Raw;
 
@@ -50,7 +49,7 @@ impl Decoder for Raw {
     }
 }
 
-/// The paths of all methods in our descriptors, those between members included.
+/// The paths of all methods in the descriptors, including the peer protocol.
 fn methods() -> Vec<String> {
     let set = prost_types::FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).unwrap();
     let mut paths = Vec::new();
@@ -65,7 +64,7 @@ fn methods() -> Vec<String> {
     paths
 }
 
-/// A message that passes the checks that need no caller.
+/// A message that passes request validation.
 fn message(path: &str) -> Vec<u8> {
     let leader = epb::LeaderKey { name: "k".into(), key: "k".into(), rev: 1, lease: 1 };
     match path {
@@ -94,11 +93,11 @@ fn message(path: &str) -> Vec<u8> {
     }
 }
 
-/// The first word of the server: the text of the refusal, or what the first message holds.
-async fn first_word(caller: &Caller, path: &str) -> (Option<Code>, String) {
+/// The server's first response: its error, or the contents of the first message.
+async fn first_response(caller: &Caller, path: &str) -> (Option<Code>, String) {
     let mut client = tonic::client::Grpc::new(caller.channel.clone());
     client.ready().await.unwrap();
-    // Open to the end: some calls would be over with their requests.
+    // Keep the request stream open, because some RPCs end when it does.
     let requests = tokio_stream::iter([message(path)]).chain(tokio_stream::pending());
     let unary = tokio_stream::iter([message(path)]);
     let is_stream = ["Watch/Watch", "LeaseKeepAlive", "Peer/Append", "Peer/Relay"];
@@ -112,7 +111,7 @@ async fn first_word(caller: &Caller, path: &str) -> (Option<Code>, String) {
         Err(status) => Err(status),
         Ok(answer) => {
             let mut stream = answer.into_inner();
-            tokio::time::timeout(PATIENCE, stream.message()).await.unwrap()
+            tokio::time::timeout(TIMEOUT, stream.message()).await.unwrap()
         }
     };
     match said {
@@ -121,28 +120,28 @@ async fn first_word(caller: &Caller, path: &str) -> (Option<Code>, String) {
     }
 }
 
-/// Nobody, and somebody with a made-up token, get no call answered but those that exist for them, at no member.
+/// On every member, anonymous clients and forged tokens can use only the RPCs that need no authentication.
 #[tokio::test]
-async fn every_call_asks_who_calls() {
-    let stage = Stage::start(&ours(), 3, &[]);
-    stage.with_alice(&[]).await;
+async fn every_rpc_requires_authentication() {
+    let fixture = Fixture::start(&ours(), 3, &[]);
+    fixture.with_alice(&[]).await;
     let paths = methods();
     assert!(paths.len() > 45, "{paths:?}");
     let mut open = Vec::new();
     for member in 0..3 {
-        let nobody = stage.nobody_at(member);
+        let nobody = fixture.nobody_at(member);
         let stranger =
-            Caller { token: Some("abcdefghijklmnop.1".to_owned()), ..stage.nobody_at(member) };
+            Caller { token: Some("abcdefghijklmnop.1".to_owned()), ..fixture.nobody_at(member) };
         for (who, caller, refusal) in [
             ("nobody", nobody, "etcdserver: user name is empty"),
             ("stranger", stranger, "etcdserver: invalid auth token"),
         ] {
             for path in &paths {
-                let (code, text) = first_word(&caller, path).await;
+                let (code, text) = first_response(&caller, path).await;
                 let is_refused = text.contains(refusal)
-                    // The peers' port is elsewhere.
+                    // The peer protocol is served on a different port.
                     || (path.starts_with("/quoratepb.") && code == Some(Code::Unimplemented))
-                    // etcd's words whatever the reason is; nothing is shown.
+                    // etcd uses this message for every error, and no data is returned.
                     || (path.ends_with("/Observe") && text == "election: observe closed early");
                 if !is_refused {
                     open.push(format!("{who} {path} {code:?}"));

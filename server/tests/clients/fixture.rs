@@ -1,5 +1,5 @@
-//! Three members with TLS, a program that uses them, and what that program cannot do itself: members are killed and
-//! started for it, and real etcd restores its snapshots.
+//! Runs a client program against three members with TLS. On the program's request, it kills and starts members and restores
+//! snapshots into etcd.
 
 use std::io::{BufRead, BufReader, Write};
 use std::path::Path;
@@ -8,19 +8,19 @@ use std::time::Duration;
 
 use testbed::{Client, Cluster, Pki, Plan, Process, Version, free_ports, reference};
 
-/// How long a member may take to serve again. Tests share their machine.
+/// Timeout for a member to serve again on a loaded host.
 const READY_MAX: Duration = Duration::from_secs(60);
 
-/// Flags that make waiting short and passwords cheap; none changes an answer.
+/// Flags that shorten waits and make password hashing cheap. They do not change any response.
 const FLAGS: [&str; 3] =
     ["--watch-progress-notify-interval=500ms", "--bcrypt-cost=4", "--logger=zap"];
 
 /// For programs of the v2 API.
 const FLAGS_OF_V2: [&str; 2] = ["--enable-v2=true", "--logger=zap"];
 
-/// What a program said.
+/// A program's output.
 #[derive(Debug)]
-pub struct Told {
+pub struct ProgramOutput {
     /// A line per check.
     pub lines: Vec<String>,
     /// Its standard error.
@@ -28,7 +28,7 @@ pub struct Told {
     pub is_success: bool,
 }
 
-impl Told {
+impl ProgramOutput {
     /// The last lines of its standard error.
     pub fn end(&self) -> String {
         let lines: Vec<&str> = self.errors.lines().collect();
@@ -37,7 +37,7 @@ impl Told {
 }
 
 /// Starts three members of `server`, runs the program to its end, and stops everything.
-pub fn run(client: Client, server: &Path) -> Told {
+pub fn run(client: Client, server: &Path) -> ProgramOutput {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     for name in ["machine", "root"] {
@@ -46,31 +46,31 @@ pub fn run(client: Client, server: &Path) -> Told {
     let flags = if client == Client::PythonV2 { &FLAGS_OF_V2[..] } else { &FLAGS };
     let extra: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
     let plan = Plan { program: server, members: 3, folder: folder.path(), extra: &extra };
-    let mut stage = Stage {
+    let mut fixture = Fixture {
         cluster: Cluster::start_tls(&plan, &pki).unwrap(),
         restored: Vec::new(),
         folder: folder.path(),
     };
     let mut command = client.command();
-    command.arg(format!("--endpoints={}", stage.cluster.client_urls().join(",")));
+    command.arg(format!("--endpoints={}", fixture.cluster.client_urls().join(",")));
     command.arg(format!("--pki={}", folder.path().join("pki").display()));
     command.arg(format!("--folder={}", folder.path().display()));
     if let Some(only) = std::env::var_os("CLIENTS_ONLY") {
         command.arg("--only").arg(only);
     }
-    stage.serve(command)
+    fixture.serve(command)
 }
 
-struct Stage<'a> {
+struct Fixture<'a> {
     cluster: Cluster,
-    /// Members of real etcd that were started on restored snapshots.
+    /// etcd members started from restored snapshots.
     restored: Vec<Process>,
     folder: &'a Path,
 }
 
-impl Stage<'_> {
-    /// Answers the program's questions until it ends.
-    fn serve(&mut self, mut command: Command) -> Told {
+impl Fixture<'_> {
+    /// Serves the program's requests until it exits.
+    fn serve(&mut self, mut command: Command) -> ProgramOutput {
         let errors = self.folder.join("program.err");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(std::fs::File::create(&errors).unwrap());
@@ -92,7 +92,7 @@ impl Stage<'_> {
             let logs = self.cluster.members.iter().map(|member| member.process.log_end());
             errors.extend(logs.map(|log| format!("\n{log}")));
         }
-        Told { lines, errors, is_success }
+        ProgramOutput { lines, errors, is_success }
     }
 
     fn answer(&mut self, question: &str) -> anyhow::Result<String> {
@@ -109,7 +109,7 @@ impl Stage<'_> {
         Ok("done".to_owned())
     }
 
-    /// Real etcd's tool makes a data directory of a snapshot, and real etcd serves it.
+    /// Restores a snapshot with etcd's own tool and starts etcd on it.
     fn restore(&mut self, file: &str) -> anyhow::Result<String> {
         let name = format!("restored-{}", self.restored.len());
         let data_dir = self.folder.join(&name);

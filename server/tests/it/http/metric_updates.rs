@@ -1,4 +1,4 @@
-//! Which act moves which metric, on running members.
+//! Checks that each operation on a running member updates the expected metrics.
 
 use super::raw::{ask, get, post, send};
 use super::scrape::Scrape;
@@ -6,10 +6,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::{Cluster, Plan};
 
-/// Time for what an act sets off in the background.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Timeout for the background effects of an operation.
+const TIMEOUT: Duration = Duration::from_secs(60);
 
-/// A metric, labels of it, and by how much it moves at least.
+/// A metric, its labels, and its minimum increase.
 type Moves = (&'static str, &'static [(&'static str, &'static str)], f64);
 
 fn start(folder: &Path, members: usize, extra: &[&str]) -> Cluster {
@@ -23,11 +23,11 @@ fn ok(url: &str, path: &str, body: &str) {
     assert_eq!(answer.status, 200, "{path} {body}: {}", answer.body);
 }
 
-/// Does the act and waits until all that it should move has moved.
+/// Runs the operation and waits until all expected metrics have changed.
 fn moved(url: &str, name: &str, act: impl FnOnce(), moves: &[Moves]) {
     let before = Scrape::of(url);
     act();
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     loop {
         let now = Scrape::of(url);
         let behind: Vec<_> = moves
@@ -45,9 +45,9 @@ fn moved(url: &str, name: &str, act: impl FnOnce(), moves: &[Moves]) {
     }
 }
 
-/// Reads and writes of keys, and what goes with them.
+/// Reads, writes and their related metrics.
 #[test]
-fn keys_move_their_metrics() {
+fn key_operations_update_their_metrics() {
     const PUT: &[(&str, &str)] = &[("grpc_method", "Put")];
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1, &[]);
@@ -157,7 +157,7 @@ fn keys_move_their_metrics() {
 
 /// Leases, watches, snapshots, hashes, users, health and alarms.
 #[test]
-fn everything_else_moves_its_metrics() {
+fn other_operations_update_their_metrics() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1, &[]);
     let url = &cluster.members[0].client_url;
@@ -286,7 +286,7 @@ fn everything_else_moves_its_metrics() {
         || drop(ask(url, &get("/health"))),
         &[("etcd_server_health_failures", &[], 1.0)],
     );
-    // As with etcd it is 0 afterwards, and not gone.
+    // As in etcd, a disarmed alarm stays in the output with value 0.
     ok(url, "/v3/maintenance/alarm", r#"{"action":2,"alarm":2}"#);
     let page = ask(url, &get("/metrics")).body;
     let alarms: Vec<&str> =
@@ -294,15 +294,15 @@ fn everything_else_moves_its_metrics() {
     assert!(matches!(&alarms[..], [one] if one.ends_with(" 0")), "{alarms:?}");
 }
 
-/// What only members among each other can move: traffic, leadership, and a snapshot to one that was away for long.
+/// Metrics that need several members: peer traffic, leadership, and a snapshot for a member that fell far behind.
 #[test]
-fn peers_move_their_metrics() {
+fn peer_activity_updates_its_metrics() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
     let mut cluster = start(folder.path(), 3, &flags);
     let urls = cluster.client_urls();
     let leads = |url: &str| Scrape::of(url).value("etcd_server_is_leader", &[]) == 1.0;
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + TIMEOUT;
     let leader = loop {
         if let Some(leader) = urls.iter().position(|url| leads(url)) {
             break leader;
@@ -338,7 +338,7 @@ fn peers_move_their_metrics() {
     assert_eq!(scrape.value("etcd_network_known_peers", &[]), 3.0);
     assert_eq!(scrape.value("etcd_network_active_peers", &[]), 2.0);
     let stop = || {
-        cluster.members[away].process.stop(PATIENCE).unwrap();
+        cluster.members[away].process.stop(TIMEOUT).unwrap();
     };
     moved(
         &urls[leader],
@@ -350,13 +350,13 @@ fn peers_move_their_metrics() {
             ("etcd_network_active_peers", &[], -1.0),
         ],
     );
-    // Enough for the log to be purged below what the absent member has, once the state is flushed.
+    // Enough that, after a flush, the log is purged beyond the stopped member's last entry.
     let segments = || {
         put(&urls[leader], 60);
         std::thread::sleep(Duration::from_millis(300));
         put(&urls[leader], 60);
         cluster.members[away].process.start().unwrap();
-        cluster.members[away].process.wait_ready(PATIENCE).unwrap();
+        cluster.members[away].process.wait_ready(TIMEOUT).unwrap();
     };
     moved(
         &urls[leader],
@@ -391,7 +391,7 @@ fn peers_move_their_metrics() {
 
 /// Every apply that takes longer than the warning time is counted and logged, without its value.
 #[test]
-fn slow_applies_are_counted_and_told() {
+fn slow_applies_are_counted_and_logged() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1, &["--warning-apply-duration=1ns"]);
     let url = &cluster.members[0].client_url;

@@ -1,4 +1,4 @@
-//! What the logs of a cluster hold of a client's bytes.
+//! Checks that the WAL stores a request's bytes exactly as the client sent them.
 
 use crate::wire::{Wire, b};
 use bytes::Bytes;
@@ -20,7 +20,7 @@ async fn send(url: &str, method: &str, message: &[u8]) {
     assert_eq!(answer.await.unwrap().headers().get("grpc-message"), None);
 }
 
-/// The value before the key: sound protobuf, which no encoder here would write.
+/// Encodes the value before the key. That is valid protobuf, but none of our encoders would produce it.
 fn reversed(key: &str, value: Bytes) -> Vec<u8> {
     let value = pb::PutRequest { value, ..Default::default() };
     let key = pb::PutRequest { key: b(key), ..Default::default() };
@@ -33,7 +33,7 @@ fn in_field(number: u32, content: &[u8]) -> Vec<u8> {
     field
 }
 
-/// The beginning of a member's log; the rest of its file is room for more.
+/// The start of a member's WAL. The rest of the file is preallocated space.
 fn log_of(data_dir: &Path) -> Vec<u8> {
     let first = data_dir.join("member/wal/0000000000000000-0000000000000000.wal");
     let mut log = std::fs::read(first).unwrap();
@@ -41,7 +41,7 @@ fn log_of(data_dir: &Path) -> Vec<u8> {
     log
 }
 
-/// Sent to the leader or to a follower; a field that only a later release might know is left out.
+/// This holds on the leader and on a follower. Unknown fields are dropped.
 #[tokio::test]
 async fn a_put_is_logged_as_it_was_sent() {
     let folder = tempfile::tempdir().unwrap();

@@ -1,4 +1,4 @@
-//! What these tests begin with: members of Quorate or etcd with flags, calls, and waiting with a limit.
+//! The fixture for operator tests: Quorate or etcd members with custom flags, a client, and polling with a timeout.
 
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
@@ -12,8 +12,8 @@ use testbed::{Cluster, Plan, Process, free_ports};
 use tonic::transport::Channel;
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
-/// Longest time that anything here may take on a loaded machine.
-pub const PATIENCE: Duration = Duration::from_secs(90);
+/// Timeout for any single step on a loaded host.
+pub const TIMEOUT: Duration = Duration::from_secs(90);
 
 pub fn start(program: &Path, folder: &Path, members: usize, extra: &[&str]) -> Cluster {
     std::fs::create_dir_all(folder).unwrap();
@@ -25,19 +25,25 @@ pub fn ours(folder: &Path, members: usize, extra: &[&str]) -> Cluster {
     start(Path::new(SERVER), folder, members, extra)
 }
 
-/// A member that is laid out by hand: everything but how it finds the others.
-pub struct Lone {
+/// A manually configured member, with every flag except those for bootstrap.
+pub struct SingleNode {
     pub process: Process,
     pub client: String,
     pub peer: String,
 }
 
-pub fn lone(program: &Path, folder: &Path, name: &str, extra: &[String]) -> Lone {
+pub fn lone(program: &Path, folder: &Path, name: &str, extra: &[String]) -> SingleNode {
     lone_on(program, folder, name, &free_ports(2).unwrap(), extra)
 }
 
 /// The same on these ports: the first for clients, the second for peers.
-pub fn lone_on(program: &Path, folder: &Path, name: &str, ports: &[u16], extra: &[String]) -> Lone {
+pub fn lone_on(
+    program: &Path,
+    folder: &Path,
+    name: &str,
+    ports: &[u16],
+    extra: &[String],
+) -> SingleNode {
     std::fs::create_dir_all(folder).unwrap();
     let (client, peer) =
         (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
@@ -50,7 +56,7 @@ pub fn lone_on(program: &Path, folder: &Path, name: &str, ports: &[u16], extra: 
         format!("--initial-advertise-peer-urls={peer}"),
     ];
     flags.extend_from_slice(extra);
-    Lone { process: Process::new(name, folder, program, &flags), client, peer }
+    SingleNode { process: Process::new(name, folder, program, &flags), client, peer }
 }
 
 #[derive(Clone)]
@@ -95,7 +101,7 @@ impl Caller {
     }
 }
 
-/// Waits until `look` finds something.
+/// Polls until `look` returns a value.
 pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut look: impl FnMut() -> F) -> T {
     let found = async {
         loop {
@@ -105,6 +111,6 @@ pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut look: impl 
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
-    let found = tokio::time::timeout(PATIENCE, found).await;
-    found.unwrap_or_else(|_| panic!("{what} did not come within {PATIENCE:?}"))
+    let found = tokio::time::timeout(TIMEOUT, found).await;
+    found.unwrap_or_else(|_| panic!("{what} did not come within {TIMEOUT:?}"))
 }

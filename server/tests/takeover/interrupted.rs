@@ -1,4 +1,4 @@
-//! A take-over of a real etcd's directory that is killed, runs out of disk, or meets a directory that it must not touch.
+//! Migrations of a real etcd directory that are killed, run out of disk space, or find the directory in use.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,17 +7,16 @@ use std::time::Duration;
 
 use testbed::{Version, reference};
 
-use super::lone::Lone;
-use super::stage::SERVER;
+use super::fixture::SERVER;
+use super::single_node::SingleNode;
 
-/// Puts that make a database of which a take-over takes a while.
+/// Enough keys for a migration to take a while.
 const KEYS: usize = 600;
 
-/// kill -9 at a random moment, again and again, until a take-over got through: the data are etcd's all the time, and in
-/// the end ours.
+/// Kills the migration at random times until one completes. The directory stays valid for etcd until then.
 #[tokio::test(flavor = "multi_thread")]
-async fn killed_take_overs_can_be_started_again() {
-    let lone = Lone::new();
+async fn a_killed_migration_can_be_restarted() {
+    let lone = SingleNode::new();
     let mut etcd = lone.start(&reference(Version::V3_7_4, "etcd"));
     lone.put(KEYS).await;
     let state = lone.state().await;
@@ -40,10 +39,10 @@ async fn killed_take_overs_can_be_started_again() {
     assert!(lone.moved() && !lone.data.join("member.takeover").exists());
 }
 
-/// A disk without room: the start fails and says so, etcd can be started on what it left, and with room all goes well.
+/// On a full disk, startup fails with a clear error and etcd still runs on the directory. With space, the migration succeeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_full_disk_leaves_etcd_its_directory() {
-    let mut lone = Lone::new();
+async fn a_full_disk_leaves_etcds_directory_intact() {
+    let mut lone = SingleNode::new();
     let mount = lone.folder.path().join("small");
     fs::create_dir(&mount).unwrap();
     let tmpfs = |options: &str| {
@@ -51,7 +50,7 @@ async fn a_full_disk_leaves_etcd_its_directory() {
         mounted.args(["-t", "tmpfs", "-o", options, "none"]).arg(&mount);
         assert!(mounted.status().unwrap().success(), "a full disk is tested as root");
     };
-    // etcd makes segments of 64 MB, and the next one ahead.
+    // etcd creates 64 MB segments and preallocates the next one.
     tmpfs("size=200m");
     let _unmount = Unmount(mount.clone());
     lone.data = mount.join("data");
@@ -60,7 +59,7 @@ async fn a_full_disk_leaves_etcd_its_directory() {
     lone.put(400).await;
     let state = lone.state().await;
     etcd.kill().unwrap();
-    // Less room than what has to be built.
+    // Leave less space than the migration needs.
     let filler = mount.join("filler");
     let room = rustix::fs::statvfs(&mount).unwrap();
     let room = room.f_bavail * room.f_frsize;
@@ -90,13 +89,12 @@ impl Drop for Unmount {
     }
 }
 
-/// etcd that still runs keeps its directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_etcd_keeps_its_directory() {
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let mut etcd = lone.start(&reference(Version::V3_4_23, "etcd"));
     lone.put(3).await;
-    let mut other = Lone::new();
+    let mut other = SingleNode::new();
     other.data.clone_from(&lone.data);
     let mut process = other.process(Path::new(SERVER));
     process.start().unwrap();

@@ -1,4 +1,4 @@
-//! A snapshot of etcd restored into Quorate, a thousand writes, and a snapshot of Quorate restored into etcd.
+//! Restores an etcd snapshot into Quorate, makes 1000 writes, and restores a Quorate snapshot into etcd.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -7,12 +7,12 @@ use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use serde_json::Value;
 use testbed::{Version, reference};
 
-use super::ask;
 use super::content::{alarm, alarms, fill, leased_keys, put_request, same_rows, save, write_more};
-use super::lone::Lone;
-use super::stage::{READY_MAX, SERVER};
+use super::fixture::{READY_MAX, SERVER};
+use super::query;
+use super::single_node::SingleNode;
 
-/// Runs a program that must succeed; what it printed.
+/// Runs a program that must succeed, and returns its output.
 fn run(program: &Path, args: &[&str]) -> String {
     let output = Command::new(program).args(args).env("ETCDCTL_API", "3").output().unwrap();
     let errors = String::from_utf8_lossy(&output.stderr).into_owned();
@@ -20,12 +20,18 @@ fn run(program: &Path, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// Makes a directory of a snapshot with `quorate-server restore`.
-fn restore_with_ours(snapshot: &Path, lone: &Lone, extra: &[&str]) {
+/// Restores a snapshot with `quorate-server restore`.
+fn restore_with_ours(snapshot: &Path, lone: &SingleNode, extra: &[&str]) {
     restore_with(Path::new(SERVER), &["restore"], snapshot, lone, extra);
 }
 
-fn restore_with(program: &Path, words: &[&str], snapshot: &Path, lone: &Lone, extra: &[&str]) {
+fn restore_with(
+    program: &Path,
+    words: &[&str],
+    snapshot: &Path,
+    lone: &SingleNode,
+    extra: &[&str],
+) {
     let flag = |name: &str| {
         let prefix = format!("--{name}=");
         lone.flags.iter().find(|flag| flag.starts_with(&prefix)).unwrap().as_str()
@@ -38,7 +44,7 @@ fn restore_with(program: &Path, words: &[&str], snapshot: &Path, lone: &Lone, ex
     run(program, &args);
 }
 
-/// Real etcdutl shows the same status of a file as our reader, in the words of two releases.
+/// Asserts that etcdutl, in two releases, reports the same snapshot status as Quorate's reader.
 fn etcdutl_agrees(path: &Path) {
     let status = quorate_etcd_files::snapfile::SnapshotFile::open(path).unwrap().status().unwrap();
     for (version, keys) in [(Version::V3_7_4, status.live_keys), (Version::V3_5_1, status.rows)] {
@@ -58,10 +64,10 @@ struct Places {
     of_etcd_again: PathBuf,
 }
 
-async fn there_and_back(version: Version) {
+async fn round_trip(version: Version) {
     let name = version.name();
     let program = reference(version, "etcd");
-    let lone = Lone::new();
+    let lone = SingleNode::new();
     let file = |name: &str| lone.folder.path().join(name);
     let places = Places {
         of_etcd: file("of-etcd"),
@@ -76,10 +82,10 @@ async fn there_and_back(version: Version) {
     etcd.kill().unwrap();
     etcdutl_agrees(&places.of_etcd);
 
-    // There, by our tool and by etcd's own.
+    // Into Quorate, with both our restore and etcd's.
     let mut ours = None;
     for is_ours in [false, true] {
-        let lone = Lone::new();
+        let lone = SingleNode::new();
         match (is_ours, version) {
             (true, _) => restore_with_ours(&places.of_etcd, &lone, &[]),
             (false, Version::V3_4_23) => {
@@ -106,14 +112,14 @@ async fn there_and_back(version: Version) {
     process.kill().unwrap();
     etcdutl_agrees(&places.of_quorate);
 
-    // And back. An older release starts only on what was made for it.
+    // Back into etcd. An older release starts only on a directory that was created for it.
     let release = name.rsplit_once('.').unwrap().0;
     let mut ways = vec![Some(format!("--for-etcd={release}"))];
     if version == Version::V3_7_4 {
         ways.push(None);
     }
     for way in ways {
-        let lone = Lone::new();
+        let lone = SingleNode::new();
         match &way {
             Some(for_etcd) => restore_with_ours(&places.of_quorate, &lone, &[for_etcd]),
             None => {
@@ -126,25 +132,22 @@ async fn there_and_back(version: Version) {
         assert_eq!(leased_keys(&lone.url).await, ["leased"]);
         assert!(alarms(&lone.url).await.is_empty());
         same_rows(&before, &save(&lone.url, &places.of_etcd_again).await, name);
-        ask::kv(&lone.url, READY_MAX).put(put_request("after", "all")).await.unwrap();
+        query::kv(&lone.url, READY_MAX).put(put_request("after", "all")).await.unwrap();
     }
 }
 
-/// Of and to 3.7.
 #[tokio::test(flavor = "multi_thread")]
-async fn there_and_back_3_7() {
-    there_and_back(Version::V3_7_4).await;
+async fn round_trip_3_7() {
+    round_trip(Version::V3_7_4).await;
 }
 
-/// Of and to 3.5.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "in full runs: the oldest and the newest release are in each"]
-async fn there_and_back_3_5() {
-    there_and_back(Version::V3_5_1).await;
+async fn round_trip_3_5() {
+    round_trip(Version::V3_5_1).await;
 }
 
-/// Of and to 3.4.
 #[tokio::test(flavor = "multi_thread")]
-async fn there_and_back_3_4() {
-    there_and_back(Version::V3_4_23).await;
+async fn round_trip_3_4() {
+    round_trip(Version::V3_4_23).await;
 }

@@ -1,12 +1,12 @@
-//! Clients that wait: told the same things as by etcd, at once, from the history and by streams.
+//! v2 watches deliver the same events as in etcd: live, from the history, and as streams.
 
-use super::ask::{Waiting, ask, without_times};
-use super::stage;
+use super::client::{Waiting, ask, without_times};
+use super::fixture;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use testbed::Cluster;
 
-/// Waits that begin before the changes, each for its own part of the keys.
+/// Watches that start before the changes, each on different keys.
 const STREAMS: [&str; 7] = [
     "GET /w/a?wait=true&stream=true",
     "GET /w?wait=true&stream=true",
@@ -35,7 +35,7 @@ const CHANGES: [&str; 15] = [
     "PUT /w/soon?ttl=0 < value=1",
 ];
 
-/// Waits for what has been, and how each ends.
+/// Watches for past events.
 const PAST: [&str; 12] = [
     "GET /w/a?wait=true&waitIndex=1",
     "GET /w/a?wait=true&waitIndex=4",
@@ -51,7 +51,7 @@ const PAST: [&str; 12] = [
     "GET /wx?wait=true&waitIndex=x",
 ];
 
-/// Lines in their order. etcd tells a removal twice to a stream at the key itself, which is no use to anybody.
+/// The lines in order. etcd sends a deletion twice to a stream on the key itself, and Quorate does not copy that.
 fn lines(text: &str) -> Vec<String> {
     let mut seen = BTreeSet::new();
     let lines = without_times(text).lines().map(str::to_owned).collect::<Vec<_>>();
@@ -66,7 +66,7 @@ fn told(cluster: &Cluster) -> Vec<Vec<String>> {
     for line in CHANGES {
         ask(url, line);
     }
-    // What ends at once ends within etcd's half second.
+    // etcd expires keys within half a second.
     std::thread::sleep(Duration::from_secs(2));
     let mut told = vec![lines(&first.rest()), lines(&ahead.rest())];
     told.extend(streams.into_iter().map(|stream| lines(&stream.leave())));
@@ -74,12 +74,11 @@ fn told(cluster: &Cluster) -> Vec<Vec<String>> {
     told
 }
 
-/// See the module.
 #[test]
-fn waits_end_as_with_etcd() {
+fn watches_match_etcd() {
     let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ours = told(&stage::ours(our_folder.path(), 1, &[]));
-    let theirs = told(&stage::etcd(their_folder.path()));
+    let ours = told(&fixture::ours(our_folder.path(), 1, &[]));
+    let theirs = told(&fixture::etcd(their_folder.path()));
     let names = ["first", "ahead"].iter().chain(&STREAMS).chain(&PAST);
     for ((name, our), their) in names.zip(&ours).zip(&theirs) {
         println!("{name}: {their:#?}");
@@ -88,11 +87,11 @@ fn waits_end_as_with_etcd() {
     assert!(theirs[5].len() > 5, "{:?}", theirs[5]);
 }
 
-/// A stream with an index tells what has been and goes on; etcd falls silent after the first event.
+/// A stream with an index replays the history and continues. etcd stops after the first event.
 #[test]
-fn a_stream_goes_on_from_the_past() {
+fn a_stream_replays_history_and_continues() {
     let folder = tempfile::tempdir().unwrap();
-    let ours = stage::ours(folder.path(), 1, &[]);
+    let ours = fixture::ours(folder.path(), 1, &[]);
     let url = &ours.members[0].client_url;
     ask(url, "PUT /a < value=4");
     ask(url, "PUT /a < value=5");
@@ -105,14 +104,14 @@ fn a_stream_goes_on_from_the_past() {
     assert_eq!(values, ["4", "5", "6"], "{told}");
 }
 
-/// Who asks for what is forgotten is told so, with the index to go on from.
+/// A watch on an index that has left the history gets an error with the index to resume from.
 #[test]
 fn the_history_ends_as_with_etcd() {
     let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let clusters = [stage::ours(our_folder.path(), 1, &[]), stage::etcd(their_folder.path())];
+    let clusters = [fixture::ours(our_folder.path(), 1, &[]), fixture::etcd(their_folder.path())];
     let answers = clusters.each_ref().map(|cluster| {
         let url = &cluster.members[0].client_url;
-        // One curl for all: a thousand processes take long.
+        // One curl for all requests, because a thousand processes would be slow.
         let keys = format!("{url}/v2/keys/k[1-1005]?value=x");
         let done = std::process::Command::new("curl").args(["-sS", "-X", "PUT", &keys]).output();
         assert!(done.unwrap().status.success());

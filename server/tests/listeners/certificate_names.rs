@@ -1,8 +1,7 @@
-//! Which names in a certificate which listener takes, beside real etcd 3.7.4: allowed host names of clients and peers, and
-//! the rule that a peer's certificate fits where it calls from. Names are looked up in a hosts file of the test's own,
-//! in a mount namespace, which takes root.
+//! Compares certificate name checks with etcd 3.7.4: allowed host names for clients and peers, and the rule that a peer's
+//! certificate must match its source address. Names resolve through a private hosts file in a mount namespace, which needs root.
 
-use super::ask::{etcd, ours, run};
+use super::fixture::{etcd, ours, run};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -11,7 +10,7 @@ use testbed::{Leaf, Pair, Pki, Process, free_ports};
 const HOSTS: &str =
     "127.0.0.1 node1.cluster.test localhost node1.alias.test\n127.0.0.2 node2.cluster.test\n";
 
-/// A member with TLS and demanded certificates on both ports.
+/// A member that requires client certificates on both ports.
 struct Member {
     _process: Process,
     client: u16,
@@ -23,7 +22,7 @@ fn member(program: &Path, folder: &Path, name: &str, extra: &[String]) -> Member
     let (client, peer) = (ports[0], ports[1]);
     let hosts = folder.join("hosts");
     std::fs::write(&hosts, HOSTS).unwrap();
-    // Nobody answers there: what is not in the hosts file is not known.
+    // No DNS server listens there, so only names in the hosts file resolve.
     let resolver = folder.join("resolv.conf");
     std::fs::write(&resolver, "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n").unwrap();
     let mount = format!(
@@ -48,8 +47,8 @@ fn member(program: &Path, folder: &Path, name: &str, extra: &[String]) -> Member
     Member { _process: process, client, peer }
 }
 
-/// Whether a page of this port can be read with this certificate.
-fn is_let_in(pki: &Pki, port: u16, page: &str, pair: &Pair) -> bool {
+/// Whether this certificate can fetch a page from this port.
+fn is_accepted(pki: &Pki, port: u16, page: &str, pair: &Pair) -> bool {
     let mut words: Vec<String> = ["-sS", "--http1.1", "--max-time", "30"].map(str::to_owned).into();
     words.extend(["--cacert".to_owned(), pki.ca().display().to_string()]);
     words.extend(["--cert".to_owned(), pair.cert.display().to_string()]);
@@ -59,7 +58,7 @@ fn is_let_in(pki: &Pki, port: u16, page: &str, pair: &Pair) -> bool {
     answer.code == 0 && answer.out.starts_with(['[', '{'])
 }
 
-/// Certificates by a word for them, with their names.
+/// Labelled certificates with their names.
 type Named<'a> = &'a [(&'a str, &'a str, &'a [&'a str])];
 
 const CLIENTS: Named<'_> = &[
@@ -101,7 +100,7 @@ fn issue(pki: &Pki, named: Named<'_>, kind: &str) -> Vec<Pair> {
     named.iter().enumerate().map(issue).collect()
 }
 
-/// Who is let in, by program, rule and certificate.
+/// Whether each certificate is accepted under each rule.
 fn judge(program: &Path, folder: &Path, pki: &Pki) -> BTreeMap<String, bool> {
     std::fs::create_dir_all(folder).unwrap();
     let (clients, peers) = (issue(pki, CLIENTS, "client"), issue(pki, PEERS, "peer"));
@@ -113,7 +112,7 @@ fn judge(program: &Path, folder: &Path, pki: &Pki) -> BTreeMap<String, bool> {
     let mut judged = BTreeMap::new();
     let mut note = |rule: &str, port: u16, page: &str, named: Named<'_>, pairs: &[Pair]| {
         for ((word, ..), pair) in named.iter().zip(pairs) {
-            judged.insert(format!("{rule}: {word}"), is_let_in(pki, port, page, pair));
+            judged.insert(format!("{rule}: {word}"), is_accepted(pki, port, page, pair));
         }
     };
     let plain = member(program, folder, "plain", &with(&[]));
@@ -135,19 +134,19 @@ fn judge(program: &Path, folder: &Path, pki: &Pki) -> BTreeMap<String, bool> {
     judged
 }
 
-/// Both servers let in the same certificates, by every rule.
+/// Both servers accept the same certificates under every rule.
 #[test]
-fn names_of_certificates_are_judged_as_by_etcd() {
+fn certificate_names_are_checked_as_in_etcd() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let judged = |kind: &str, program: PathBuf| judge(&program, &folder.path().join(kind), &pki);
     let (our, their) = (judged("ours", ours()), judged("etcd", etcd()));
-    for (case, is_let_in) in &their {
-        println!("{case}: {is_let_in}");
+    for (case, is_accepted) in &their {
+        println!("{case}: {is_accepted}");
     }
     let differ: Vec<_> = their.iter().filter(|(case, is)| our[*case] != **is).collect();
     assert!(differ.is_empty(), "etcd says {differ:#?}");
-    for (case, is_let_in) in [
+    for (case, is_accepted) in [
         ("client with a name: the name", true),
         ("client with a name: a wildcard over it", true),
         ("client with a name: the name as common name alone", false),
@@ -157,6 +156,6 @@ fn names_of_certificates_are_judged_as_by_etcd() {
         ("peer with a name: its address", false),
         ("peer with a name: its address and an allowed name", true),
     ] {
-        assert_eq!(their[case], is_let_in, "{case}");
+        assert_eq!(their[case], is_accepted, "{case}");
     }
 }

@@ -1,11 +1,10 @@
-//! Refusals that are made before a handler runs: each is a whole answer, whatever has come of the request by then.
+//! A request that is rejected before its handler runs gets a complete response, however much of it has arrived.
 
-use super::ask::{Lone, etcd, ours};
+use super::fixture::{SingleNode, etcd, ours};
 use super::wire::{DATA, END_HEADERS, END_STREAM, HEADERS, Wire, call_headers, frame, header};
 use std::time::Duration;
 
-/// What comes back on the stream of a call whose message follows its headers a moment later: kinds and flags of frames, up
-/// to the end of the stream.
+/// Sends an RPC whose message follows its headers after a delay. Returns the type and flags of each frame until the stream ends.
 fn frames(port: u16, headers: &[u8]) -> Vec<(u8, bool)> {
     let mut wire = Wire::open(port);
     wire.send(&frame(HEADERS, END_HEADERS, 1, headers));
@@ -23,10 +22,10 @@ fn frames(port: u16, headers: &[u8]) -> Vec<(u8, bool)> {
     seen
 }
 
-/// Headers that end the stream are all that a client gets, as from etcd. A status in headers that are followed by data is
-/// none to grpc-core, on which the clients in Python, Ruby, PHP and C++ stand.
+/// As with etcd, the response is trailers-only. grpc-core, used by the Python, Ruby, PHP and C++ clients, ignores a status in
+/// headers that are followed by data.
 #[test]
-fn refusals_end_with_their_headers() {
+fn early_rejections_are_trailers_only() {
     let folder = tempfile::tempdir().unwrap();
     let call = |path: &str, more: &[(&str, &str)]| {
         let more = more.iter().flat_map(|(name, value)| header(name, value));
@@ -39,7 +38,7 @@ fn refusals_end_with_their_headers() {
     ];
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let member = Lone::plain(&program, folder.path(), kind, &[]);
+        let member = SingleNode::plain(&program, folder.path(), kind, &[]);
         for (what, headers) in &calls {
             assert_eq!(frames(member.client, headers), [(HEADERS, true)], "{kind}: {what}");
         }

@@ -1,4 +1,4 @@
-//! What every fault test begins with: a seed that is told, a folder, a cluster of three; and how its members come back.
+//! The fixture for fault tests: a reproducible seed, a temporary directory and a cluster whose members can be restarted.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -10,17 +10,17 @@ use serde_json::Value;
 use tempfile::TempDir;
 use testbed::{Cluster, Member, Plan, Process, free_ports};
 
-use super::ask;
 use super::disk::{self, Component, Disk};
+use super::query;
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
-/// How long a member may take to serve again. Tests share their machine.
+/// Timeout for a member to serve again on a loaded host.
 pub const READY_MAX: Duration = Duration::from_secs(60);
 /// Time limit for something that takes a few seconds on an idle host.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+pub const TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Choices that can be repeated: `FAULT_SEED` sets the seed, which is printed.
-pub fn dice(test: &str) -> StdRng {
+/// A seeded random generator. The seed is printed, and `FAULT_SEED` sets it.
+pub fn seeded_rng(test: &str) -> StdRng {
     let given = std::env::var("FAULT_SEED").ok();
     let seed = given
         .map_or_else(|| rand::rng().random(), |seed| seed.parse().expect("FAULT_SEED is a number"));
@@ -34,31 +34,31 @@ fn program() -> PathBuf {
 }
 
 /// A running cluster and its temporary directory.
-pub struct Stage {
+pub struct Fixture {
     pub cluster: Cluster,
     pub urls: Vec<String>,
     folder: TempDir,
 }
 
-impl Stage {
+impl Fixture {
     /// Starts three members.
-    pub fn start(extra: &[&str]) -> Stage {
-        Stage::with_members(3, extra)
+    pub fn start(extra: &[&str]) -> Fixture {
+        Fixture::with_members(3, extra)
     }
 
-    pub fn with_members(members: usize, extra: &[&str]) -> Stage {
-        Stage::start_in(tempfile::tempdir().unwrap(), members, extra, &[])
+    pub fn with_members(members: usize, extra: &[&str]) -> Fixture {
+        Fixture::start_in(tempfile::tempdir().unwrap(), members, extra, &[])
     }
 
-    /// Starts members whose syncs can be delayed or blocked with [`Stage::disk`].
-    pub fn with_faulty_disks(members: usize, extra: &[&str]) -> Stage {
+    /// Starts members whose syncs can be delayed or blocked with [`Fixture::disk`].
+    pub fn with_faulty_disks(members: usize, extra: &[&str]) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
         // The shim compares this prefix with paths from /proc, which have no symbolic links.
         let root = folder.path().canonicalize().unwrap();
         let shim = disk::compile_shim(&root);
         let variables =
             [("LD_PRELOAD", shim.to_str().unwrap()), ("DISK_FAULT_DIR", root.to_str().unwrap())];
-        Stage::start_in(folder, members, extra, &variables)
+        Fixture::start_in(folder, members, extra, &variables)
     }
 
     fn start_in(
@@ -66,12 +66,12 @@ impl Stage {
         members: usize,
         extra: &[&str],
         variables: &[(&str, &str)],
-    ) -> Stage {
+    ) -> Fixture {
         let extra: Vec<String> = extra.iter().map(|&flag| flag.to_owned()).collect();
         let plan = Plan { program: &program(), members, folder: folder.path(), extra: &extra };
         let cluster = Cluster::start_with_variables(&plan, variables).unwrap();
         let urls = cluster.client_urls();
-        Stage { cluster, urls, folder }
+        Fixture { cluster, urls, folder }
     }
 
     pub fn process(&self, n: usize) -> &Process {
@@ -125,7 +125,7 @@ impl Stage {
     /// Waits until member `n` has logged `message`, and returns the first such record.
     pub async fn wait_for_log(&self, n: usize, message: &str) -> Value {
         let what = format!("{} to log `{message}`", self.process(n).name);
-        ask::until(&what, PATIENCE, async || self.logged(n, message).into_iter().next()).await
+        query::until(&what, TIMEOUT, async || self.logged(n, message).into_iter().next()).await
     }
 
     pub fn kill(&mut self, members: &[usize]) {
@@ -134,7 +134,7 @@ impl Stage {
         }
     }
 
-    /// The same command lines again, and nothing else.
+    /// Restarts members with unchanged command lines.
     pub fn start_again(&mut self, members: &[usize]) {
         for &n in members {
             self.cluster.members[n].process.start().unwrap();
@@ -145,7 +145,7 @@ impl Stage {
     }
 }
 
-impl Drop for Stage {
+impl Drop for Fixture {
     /// The logs are deleted with the directory, so a failed test prints their last lines.
     fn drop(&mut self) {
         if std::thread::panicking() {

@@ -1,4 +1,4 @@
-//! A member of a cluster of one: its flags stay while the program behind them changes.
+//! A single-node cluster that keeps its flags while the server binary changes.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -6,21 +6,20 @@ use std::path::{Path, PathBuf};
 use tempfile::TempDir;
 use testbed::{Process, free_ports};
 
-use super::ask;
-use super::stage::READY_MAX;
+use super::fixture::READY_MAX;
+use super::query;
 
 const VALUE_BYTES: usize = 16 * 1024;
 
-/// A member of a cluster of one, whatever runs it.
-pub struct Lone {
+pub struct SingleNode {
     pub folder: TempDir,
     pub data: PathBuf,
     pub flags: Vec<String>,
     pub url: String,
 }
 
-impl Lone {
-    pub fn new() -> Lone {
+impl SingleNode {
+    pub fn new() -> SingleNode {
         let folder = tempfile::tempdir().unwrap();
         let data = folder.path().join("data");
         let ports = free_ports(2).unwrap();
@@ -34,13 +33,13 @@ impl Lone {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=m1={peer}"),
         ];
-        Lone { folder, data, flags: flags.into(), url }
+        SingleNode { folder, data, flags: flags.into(), url }
     }
 
     pub fn process(&self, program: &Path) -> Process {
         let data = [format!("--data-dir={}", self.data.display())];
         let flags: Vec<String> = self.flags.iter().chain(&data).cloned().collect();
-        // Real etcd then checks its own files while it starts.
+        // This makes etcd verify its own files at startup.
         let process = Process::new("m1", self.folder.path(), program, &flags);
         process.with_variable("ETCD_VERIFY", "all")
     }
@@ -53,7 +52,7 @@ impl Lone {
     }
 
     pub async fn put(&self, keys: usize) {
-        let mut kv = ask::kv(&self.url, READY_MAX);
+        let mut kv = query::kv(&self.url, READY_MAX);
         for n in 0..keys {
             let put = quorate_proto::etcdserverpb::PutRequest {
                 key: format!("k{n}").into(),
@@ -64,11 +63,11 @@ impl Lone {
         }
     }
 
-    /// Revision and HashKV of what runs.
+    /// The revision and HashKV of the running server.
     pub async fn state(&self) -> (i64, u32) {
         let urls = std::slice::from_ref(&self.url);
-        let revision = ask::same_revision(urls, READY_MAX).await;
-        (revision, ask::hashes(urls, revision).await[0])
+        let revision = query::same_revision(urls, READY_MAX).await;
+        (revision, query::hashes(urls, revision).await[0])
     }
 
     pub fn moved(&self) -> bool {

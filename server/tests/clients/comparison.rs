@@ -1,7 +1,7 @@
-//! One program against Quorate and against real etcd, and what differs.
+//! Runs a client program against Quorate and etcd, and compares its output.
 //!
-//! What real etcd has the program say is the same in every run. So it is written down beside the program, and CI reads it there; where
-//! anything differs from it, and in full runs, both run at the same time.
+//! The output against etcd is deterministic, so it is cached next to the program and CI uses the cache. On a mismatch, and in
+//! full runs, both servers run concurrently.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -9,16 +9,16 @@ use std::{fs, thread};
 
 use testbed::{Client, reference, thorough};
 
-use super::stage::{self, Told};
+use super::fixture::{self, ProgramOutput};
 
-/// Tries on fresh clusters. The programs talk to all three members, and one may lag behind what another has
-/// acknowledged: now and then a check fails of that, on etcd's side too. What is wrong is wrong in every try.
+/// Attempts, each on fresh clusters. The programs use all three members, so a lagging member occasionally fails a check, with
+/// etcd too. A real bug fails every attempt.
 const TRIES: usize = 3;
 
-/// Fails unless every check of the program succeeds on both, with the same words.
+/// Fails unless every check succeeds on both servers with the same output.
 pub fn compare(client: Client) {
-    if let Some(known) = Told::written_down(client).filter(|_| thorough(true, false)) {
-        let ours = stage::run(client, ours());
+    if let Some(known) = ProgramOutput::written_down(client).filter(|_| thorough(true, false)) {
+        let ours = fixture::run(client, ours());
         match judge(client, &ours, &known) {
             Ok(()) => return,
             Err(report) => println!("once more, with etcd itself, after:\n{report}"),
@@ -42,8 +42,8 @@ fn ours() -> &'static Path {
 fn try_once(client: Client) -> Result<(), String> {
     let etcd = reference(client.measure(), "etcd");
     let (theirs, ours) = thread::scope(|scope| {
-        let theirs = scope.spawn(|| stage::run(client, &etcd));
-        let ours = stage::run(client, ours());
+        let theirs = scope.spawn(|| fixture::run(client, &etcd));
+        let ours = fixture::run(client, ours());
         (theirs.join().unwrap(), ours)
     });
     judge(client, &ours, &theirs)?;
@@ -51,14 +51,15 @@ fn try_once(client: Client) -> Result<(), String> {
     Ok(())
 }
 
-fn judge(client: Client, ours: &Told, theirs: &Told) -> Result<(), String> {
+fn judge(client: Client, ours: &ProgramOutput, theirs: &ProgramOutput) -> Result<(), String> {
     let differences = differences(ours, theirs);
     let name = client.name();
     if !differences.is_empty() {
         return Err(format!("{name}:\n{}\n{}", differences.join("\n"), ours.end()));
     }
-    let is_good =
-        |told: &Told| told.is_success && told.lines.iter().all(|line| line.starts_with("ok "));
+    let is_good = |told: &ProgramOutput| {
+        told.is_success && told.lines.iter().all(|line| line.starts_with("ok "))
+    };
     if !is_good(theirs) || !is_good(ours) {
         return Err(format!("{name}: {ours:?}\n{theirs:?}"));
     }
@@ -66,10 +67,10 @@ fn judge(client: Client, ours: &Told, theirs: &Told) -> Result<(), String> {
     Ok(())
 }
 
-impl Told {
-    /// In the program's own folder, whose name changes with its sources.
+impl ProgramOutput {
+    /// The cache file. It is in the program's build directory, whose name changes with its sources.
     fn file(client: Client) -> Option<PathBuf> {
-        // Whoever looks for a fault runs only some of the checks.
+        // `CLIENTS_ONLY` selects a subset of the checks for debugging.
         let is_whole = std::env::var_os("CLIENTS_ONLY").is_none();
         let name = format!("said-with-etcd-{:?}", client.measure());
         client.folder().ok().filter(|_| is_whole).map(|folder| folder.join(name))
@@ -81,20 +82,20 @@ impl Told {
         Some(Self { lines, errors: String::new(), is_success: true })
     }
 
-    /// Where that fails, the next run asks etcd again.
+    /// If this fails, the next run uses etcd again.
     fn write_down(&self, client: Client) {
         let _ = Self::file(client).map(|file| fs::write(file, self.lines.join("\n")));
     }
 }
 
-fn differences(ours: &Told, theirs: &Told) -> Vec<String> {
-    let set = |told: &Told| told.lines.iter().cloned().collect::<BTreeSet<_>>();
+fn differences(ours: &ProgramOutput, theirs: &ProgramOutput) -> Vec<String> {
+    let set = |told: &ProgramOutput| told.lines.iter().cloned().collect::<BTreeSet<_>>();
     let (here, there) = (set(ours), set(theirs));
     let only = |a: &BTreeSet<String>, b: &BTreeSet<String>, who: &str| {
         a.difference(b).map(|line| format!("{who}: {line}")).collect::<Vec<_>>()
     };
     let mut all = [only(&here, &there, "quorate"), only(&there, &here, "etcd   ")].concat();
-    // A check's two lines stand together.
+    // Keep each check's two lines together.
     all.sort_by_key(|line| line.split_whitespace().nth(2).map(str::to_owned));
     all
 }

@@ -1,12 +1,11 @@
-//! Requests as text, sent by curl, and what of their answers does not depend on the server that gave them.
+//! Sends requests, written as text, with curl, and masks the server-specific parts of the responses.
 
 use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::process::Command;
 use std::time::Duration;
 
-/// `METHOD PATH`, and behind ` < ` the form in its body; behind ` <TYPE< ` a body of another type. Paths are keys; a tilde
-/// stands before all others.
+/// A request line: `METHOD PATH`, optionally followed by ` < FORM` or ` <TYPE< BODY`. A path is a key unless it starts with `~`.
 #[derive(Clone, Copy, Debug)]
 pub struct Line<'a> {
     pub method: &'a str,
@@ -79,12 +78,12 @@ impl Answer {
         found.map(|(_, value)| value.as_str()).unwrap_or_default()
     }
 
-    /// The answer without what only one server can say: times, its own id, the place in its log.
+    /// The response without server-specific values: times, the cluster ID and the raft position.
     pub fn seen(&self) -> String {
         let has_time = self.body.contains("\"expiration\"");
         let masked = |(name, value): &(String, String)| match name.as_str() {
             "date" => None,
-            // A time is shorter where it ends in zeros.
+            // Timestamps vary in length because trailing zeros are omitted.
             "content-length" if has_time => None,
             "x-raft-index" | "x-raft-term" => {
                 Some(format!("{name}: {}", value.parse::<u64>().is_ok()))
@@ -99,7 +98,7 @@ impl Answer {
     }
 }
 
-/// Times of the calendar by their shape, what is left of a life by its sign.
+/// Masks timestamps, keeping their format, and TTLs, keeping their sign.
 pub fn without_times(text: &str) -> String {
     let mut out = String::new();
     let mut rest = text;
@@ -118,12 +117,12 @@ pub fn without_times(text: &str) -> String {
     out + rest
 }
 
-/// Sends one request and reads its whole answer.
+/// Sends one request and reads its whole response.
 pub fn ask(url: &str, line: &str) -> Answer {
     try_ask(url, line).unwrap_or_else(|why| panic!("{line}: {why}"))
 }
 
-/// The same where there may be none.
+/// The same, but returns an error if there is no response.
 pub fn try_ask(url: &str, line: &str) -> Result<Answer, String> {
     let output = Line::parse(line).curl(url).output().unwrap();
     let told = || String::from_utf8_lossy(&output.stderr).into_owned();
@@ -134,11 +133,11 @@ pub fn try_ask(url: &str, line: &str) -> Result<Answer, String> {
     }
 }
 
-/// A request whose answer goes on. Not curl's: it keeps the head to itself until more has come.
+/// A streaming response. It does not use curl, which holds back the headers until more data arrives.
 pub struct Waiting(TcpStream);
 
 impl Waiting {
-    /// Sends it, and returns once its head has come.
+    /// Sends the request and waits for the response headers.
     pub fn begin(url: &str, line: &str) -> Waiting {
         let host = url.strip_prefix("http://").unwrap();
         let path = line.strip_prefix("GET ").unwrap();
@@ -157,24 +156,24 @@ impl Waiting {
         Waiting(stream)
     }
 
-    /// The events that come after the head until the server ends it.
+    /// Reads events until the server ends the response.
     pub fn rest(mut self) -> String {
         let mut text = Vec::new();
         self.0.read_to_end(&mut text).unwrap();
         events(&text)
     }
 
-    /// The events that have come so far; the client leaves.
+    /// Returns the events received so far, and disconnects.
     pub fn leave(mut self) -> String {
         self.0.set_read_timeout(Some(Duration::from_millis(200))).unwrap();
         let mut text = Vec::new();
-        // It ends with the patience of the reader.
+        // This ends with the read timeout.
         let _ = self.0.read_to_end(&mut text);
         events(&text)
     }
 }
 
-/// The lines of a body in chunks, without the chunks' lengths.
+/// The lines of a chunked body, without the chunk lengths.
 fn events(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let lines = text.lines().filter(|line| line.starts_with('{'));

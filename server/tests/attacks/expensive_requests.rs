@@ -1,55 +1,54 @@
-//! Requests that cost the server more than the client: it stays up, serves others, and keeps its memory.
+//! Requests that are cheap to send but expensive to serve. The server must stay up, serve others and bound its memory.
 
-use super::stage::{PATIENCE, Stage, always, nested, ours, put, range};
+use super::fixture::{Fixture, TIMEOUT, always, nested, ours, put, range};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use std::time::{Duration, Instant};
 
-/// What is answered at last, when others have been turned away for a while.
+/// Retries until the request is served, because it may be rejected under load.
 async fn until_served<T, F: Future<Output = Result<T, tonic::Status>>>(call: impl Fn() -> F) -> T {
     let start = Instant::now();
     loop {
         match call().await {
             Ok(answer) => return answer,
-            Err(status) if start.elapsed() > PATIENCE => panic!("not served any more: {status}"),
+            Err(status) if start.elapsed() > TIMEOUT => panic!("not served any more: {status}"),
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     }
 }
 
-/// A transaction as deep as the server accepts can be read again: by the followers, and by a member that starts anew.
-/// One that could not be once froze a cluster for good, and nobody had to log in for it.
+/// The deepest accepted transaction can be decoded by followers and after a restart. An undecodable entry would freeze the
+/// cluster permanently, and sending one needs no login.
 #[tokio::test]
-async fn the_deepest_transactions() {
-    let mut stage = Stage::start(&ours(), 3, &[]);
+async fn the_deepest_transaction_can_be_replayed() {
+    let mut fixture = Fixture::start(&ours(), 3, &[]);
     let mut taken = Vec::new();
     for levels in 40..=52 {
         for innermost in [pb::TxnRequest::default(), always(vec![Op::RequestPut(put("a", "b"))])] {
             let at = levels % 3;
-            if stage.nobody_at(at).txn(nested(innermost, levels)).await.is_ok() {
+            if fixture.nobody_at(at).txn(nested(innermost, levels)).await.is_ok() {
                 taken.push(levels);
             }
         }
     }
     assert!(taken.contains(&40) && !taken.contains(&52), "{taken:?}");
     for member in 0..3 {
-        stage.nobody_at(member).put("a", "b").await.unwrap();
+        fixture.nobody_at(member).put("a", "b").await.unwrap();
     }
     for member in 0..3 {
-        let process = &mut stage.cluster.members[member].process;
+        let process = &mut fixture.cluster.members[member].process;
         process.kill().unwrap();
         process.start().unwrap();
-        process.wait_ready(PATIENCE).unwrap();
-        let nobody = stage.nobody_at(member);
+        process.wait_ready(TIMEOUT).unwrap();
+        let nobody = fixture.nobody_at(member);
         until_served(|| nobody.put("a", "c")).await;
     }
 }
 
-/// Forty-three thousand deletes and as many puts in one transaction are looked at in seconds: not each put against each
-/// delete.
+/// A transaction with 43,000 deletes and as many puts is validated in seconds, so the check is not quadratic.
 #[tokio::test]
 async fn the_widest_transaction() {
-    let stage = Stage::start(&ours(), 1, &[]);
+    let fixture = Fixture::start(&ours(), 1, &[]);
     let mut n = 0_u32;
     let mut leaf = |is_put: bool| {
         let op = || {
@@ -76,20 +75,20 @@ async fn the_widest_transaction() {
         Op::RequestTxn(always(middle.collect()))
     };
     let txn = always(vec![half(false), half(true)]);
-    stage.nobody().txn(txn).await.unwrap();
-    assert_eq!(stage.nobody().get("\0").await.unwrap().header.unwrap().revision, 2);
+    fixture.nobody().txn(txn).await.unwrap();
+    assert_eq!(fixture.nobody().get("\0").await.unwrap().header.unwrap().revision, 2);
 }
 
-/// Hundreds of streamed ranges and snapshots that nobody reads hold neither the threads that others need nor the memory.
+/// Hundreds of unread range streams and snapshots exhaust neither the threads nor the memory that other clients need.
 #[tokio::test]
-async fn answers_that_nobody_reads() {
-    let stage = Stage::start(&ours(), 1, &["--max-answer-bytes-in-flight=33554432"]);
-    let reader = stage.nobody();
+async fn unread_responses_do_not_starve_other_clients() {
+    let fixture = Fixture::start(&ours(), 1, &["--max-answer-bytes-in-flight=33554432"]);
+    let reader = fixture.nobody();
     let value = "x".repeat(400_000);
     for n in 0..12 {
         reader.put(&format!("k{n}"), &value).await.unwrap();
     }
-    let greedy = stage.nobody();
+    let greedy = fixture.nobody();
     let mut unread = Vec::new();
     for _ in 0..600 {
         unread.push(greedy.kv().range_stream(greedy.request(range("k", "l"))).await.unwrap());
@@ -109,7 +108,7 @@ async fn answers_that_nobody_reads() {
     assert!(refused > 0 && !snapshots.is_empty(), "{refused} of 40 refused");
     // Several connections, so that each serving thread has one.
     for _ in 0..4 {
-        let reader = stage.nobody();
+        let reader = fixture.nobody();
         let count = || {
             let request = pb::RangeRequest { count_only: true, ..range("k", "l") };
             let mut kv = reader.kv();
@@ -118,6 +117,6 @@ async fn answers_that_nobody_reads() {
         };
         assert_eq!(until_served(count).await.into_inner().count, 12);
     }
-    let peak = stage.cluster.usage().unwrap().peak_rss_bytes;
+    let peak = fixture.cluster.usage().unwrap().peak_rss_bytes;
     assert!(peak < 500 << 20, "{} MiB", peak >> 20);
 }

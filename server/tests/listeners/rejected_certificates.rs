@@ -1,12 +1,11 @@
-//! Certificates that are not taken, at the client port and between members.
+//! Certificates that must be rejected on the client port and between members.
 
-use super::ask::{Lone, etcd, etcdctl, flags, ours, until};
+use super::fixture::{SingleNode, etcd, etcdctl, flags, ours, until};
 use testbed::{Cluster, Leaf, Pki, Plan, Version};
 
-/// A foreign authority, an ended and a revoked certificate and one that is for servers only are refused; the log says
-/// which rule it was.
+/// Certificates that are from an untrusted CA, expired, revoked or server-only are rejected, and the log gives the reason.
 #[test]
-fn clients_with_bad_certificates_stay_outside() {
+fn clients_with_bad_certificates_are_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let stranger = Pki::new(&folder.path().join("stranger")).unwrap();
@@ -30,7 +29,7 @@ fn clients_with_bad_certificates_stay_outside() {
         ];
         args.extend(server.iter().cloned());
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = Lone::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
         let url = format!("https://127.0.0.1:{}", member.client);
         let ask = |pair| {
             let mut flags = flags(std::slice::from_ref(&url), &pki, Some(pair));
@@ -57,8 +56,8 @@ fn clients_with_bad_certificates_stay_outside() {
     }
 }
 
-/// Each of these members' certificates is refused by its peers: it never joins, the others stay a quorum and say why.
-/// The pages of the peer port are closed to strangers too.
+/// A member with such a certificate never joins. The others keep quorum and log the reason. The peer port's HTTP endpoints
+/// reject these certificates too.
 #[test]
 fn peers_with_bad_certificates_stay_outside() {
     let folder = tempfile::tempdir().unwrap();
@@ -109,8 +108,8 @@ fn peers_with_bad_certificates_stay_outside() {
     let peer = peer_port(&cluster);
     let args = ["-sS", "--max-time", "10", "-k", &format!("https://127.0.0.1:{peer}/members")];
     let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
-    let answer = super::ask::run(std::path::Path::new("curl"), &args);
-    assert_ne!(answer.code, 0, "a stranger read the members: {answer:?}");
+    let answer = super::fixture::run(std::path::Path::new("curl"), &args);
+    assert_ne!(answer.code, 0, "an untrusted client read the member list: {answer:?}");
 }
 
 /// The peer port of the first member.
@@ -120,9 +119,9 @@ fn peer_port(cluster: &Cluster) -> String {
     log[at..].chars().take_while(char::is_ascii_digit).collect()
 }
 
-/// A client whose name for the server is not in the server's certificate does not trust it, whichever server it is.
+/// A client rejects either server if the host name is not in the server's certificate.
 #[test]
-fn clients_notice_a_server_of_another_name() {
+fn clients_reject_a_server_name_mismatch() {
     let folder = tempfile::tempdir().unwrap();
     let pki = Pki::new(&folder.path().join("pki")).unwrap();
     let elsewhere = Leaf { file: "elsewhere", names: &["elsewhere.example"], ..Leaf::default() };
@@ -139,8 +138,7 @@ fn clients_notice_a_server_of_another_name() {
     etcdctl(Version::V3_7_4, &flags, "get a").good();
 }
 
-/// A certificate that signed itself, calls itself an authority and serves as server's, client's and authority's at once
-/// is taken, as Go takes it.
+/// As in Go, a self-signed CA certificate can serve as the server certificate, the client certificate and the CA at once.
 #[test]
 fn one_self_signed_certificate_is_enough() {
     let folder = tempfile::tempdir().unwrap();

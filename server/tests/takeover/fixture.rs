@@ -1,4 +1,4 @@
-//! Three members of real etcd with the command lines that they keep when the program is replaced.
+//! Three etcd members that keep their command lines when the binary is replaced.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -8,50 +8,50 @@ use tempfile::TempDir;
 use testbed::{Cluster, Plan, Process, Version, free_ports, reference};
 
 use super::accounts::{client, open_to_all};
-use super::ask;
+use super::query;
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
-/// How long a member may take to serve again. Tests share their machine.
+/// Timeout for a member to serve again on a loaded host.
 pub const READY_MAX: Duration = Duration::from_secs(60);
 
-/// The cluster and where it lives.
-pub struct Stage {
+/// The cluster and its temporary directory.
+pub struct Fixture {
     pub version: Version,
     pub cluster: Cluster,
     pub urls: Vec<String>,
     folder: TempDir,
 }
 
-/// What must not change: ids as members tell them.
+/// The IDs that the members report, which a migration must not change.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Identity {
     cluster: u64,
     members: Vec<u64>,
 }
 
-impl Stage {
-    pub fn start(version: Version, extra: &[&str]) -> Stage {
+impl Fixture {
+    pub fn start(version: Version, extra: &[&str]) -> Fixture {
         let folder = tempfile::tempdir().unwrap();
-        // 3.4 needs to be asked for the log that tells when it is ready.
+        // 3.4 logs its ready message only with this logger.
         let extra: Vec<String> =
             ["--logger=zap"].iter().chain(extra).map(|flag| (*flag).to_owned()).collect();
         let program = reference(version, "etcd");
         let plan = Plan { program: &program, members: 3, folder: folder.path(), extra: &extra };
         let cluster = Cluster::start(&plan).unwrap();
         let urls = cluster.client_urls();
-        Stage { version, cluster, urls, folder }
+        Fixture { version, cluster, urls, folder }
     }
 
     pub fn data_dir(&self, n: usize) -> PathBuf {
         self.folder.path().join(format!("m{}", n + 1))
     }
 
-    /// A file beside the members' directories.
+    /// A path next to the members' directories.
     pub fn file(&self, name: &str) -> PathBuf {
         self.folder.path().join(name)
     }
 
-    /// Where the take-over has put what etcd left.
+    /// Where the migration kept etcd's original directory.
     pub fn kept_original(&self, n: usize) -> PathBuf {
         let mut kept = std::fs::read_dir(self.data_dir(n)).unwrap().map(|entry| entry.unwrap());
         let is_kept = |name: &str| name.starts_with("member.etcd-");
@@ -74,7 +74,7 @@ impl Stage {
         }
     }
 
-    /// The same command lines with another program, for all members.
+    /// Switches all members to the Quorate binary, keeping their command lines.
     pub fn become_quorate(&mut self) {
         for member in &mut self.cluster.members {
             member.process.set_program(Path::new(SERVER));
@@ -84,11 +84,11 @@ impl Stage {
 
     pub async fn identity(&self) -> Identity {
         let mut identity = Identity { cluster: 0, members: Vec::new() };
-        // Who it is that asks matters only where authentication is on.
+        // The user matters only if authentication is enabled.
         let root = client(&self.urls, Some("root"), READY_MAX).await;
         for url in &self.urls {
             let member = root.at(url).unwrap().maintenance();
-            let status = ask::until("an answer", READY_MAX, async || member.status().await.ok());
+            let status = query::until("an answer", READY_MAX, async || member.status().await.ok());
             let status = status.await;
             let header = status.header.unwrap();
             identity.cluster = header.cluster_id;
@@ -97,8 +97,8 @@ impl Stage {
         identity
     }
 
-    /// What the same etcd makes of a copy of a dead member's directory: its revision, and HashKV there. `is_guarded` says
-    /// that authentication is on.
+    /// Starts the same etcd on a copy of a dead member's directory, and returns its revision and HashKV. `is_guarded` means that
+    /// authentication is enabled.
     pub async fn hash_of_etcd(&self, n: usize, is_guarded: bool) -> (i64, u32) {
         let copy = self.folder.path().join(format!("copy-{n}"));
         std::fs::remove_dir_all(&copy).ok();
@@ -111,14 +111,14 @@ impl Stage {
         if is_guarded {
             open_to_all(&urls[0]).await;
         }
-        let revision = ask::same_revision(&urls, READY_MAX).await;
-        let hash = ask::hashes(&urls, revision).await[0];
+        let revision = query::same_revision(&urls, READY_MAX).await;
+        let hash = query::hashes(&urls, revision).await[0];
         etcd.process.kill().unwrap();
         (revision, hash)
     }
 }
 
-/// A member of etcd that is made its own cluster, on a directory that is there.
+/// An etcd member that is forced into a single-node cluster on an existing directory.
 fn lone_etcd(version: Version, folder: &Path, data: &Path, n: usize) -> testbed::Member {
     let ports = free_ports(2).unwrap();
     let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));

@@ -1,4 +1,4 @@
-//! How the suite starts members and calls them with other people's programs.
+//! Starts members and runs third-party tools against them.
 
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -7,7 +7,6 @@ use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 use testbed::{Cluster, Pair, Pki, Plan, Process, Version, free_ports, reference};
 
-/// Our server.
 pub fn ours() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
 }
@@ -17,7 +16,7 @@ pub fn etcd() -> PathBuf {
     reference(Version::V3_7_4, "etcd")
 }
 
-/// What a program answered.
+/// A program's output and exit code.
 #[derive(Debug)]
 pub struct Answer {
     pub code: i32,
@@ -34,18 +33,18 @@ impl Answer {
     }
 }
 
-/// Runs a program to its end without input.
+/// Runs a program to completion without input.
 pub fn run(program: &Path, args: &[String]) -> Answer {
     run_with_input(program, args, "")
 }
 
-/// Runs a program to its end.
+/// Runs a program to completion.
 pub fn run_with_input(program: &Path, args: &[String], input: &str) -> Answer {
     let mut command = Command::new(program);
     command.env_remove("ETCDCTL_ENDPOINTS").env("ETCDCTL_API", "3").args(args);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
-    // A program that does not read its input may be gone before it is written.
+    // A program that ignores its input may exit before the write.
     child.stdin.take().unwrap().write_all(input.as_bytes()).ok();
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
@@ -63,7 +62,7 @@ pub fn etcdctl(version: Version, flags: &[String], line: &str) -> Answer {
     run(&reference(version, "etcdctl"), &args)
 }
 
-/// Flags for etcdctl: endpoints, and a certificate where one is shown.
+/// etcdctl's flags for the endpoints and an optional client certificate.
 pub fn flags(endpoints: &[String], pki: &Pki, pair: Option<&Pair>) -> Vec<String> {
     let mut flags = vec![
         format!("--endpoints={}", endpoints.join(",")),
@@ -77,21 +76,21 @@ pub fn flags(endpoints: &[String], pki: &Pki, pair: Option<&Pair>) -> Vec<String
     flags
 }
 
-/// A cluster with TLS on both sides.
+/// A cluster with client and peer TLS.
 pub fn secure_cluster(program: &Path, members: usize, folder: &Path, pki: &Pki) -> Cluster {
     std::fs::create_dir_all(folder).unwrap();
     Cluster::start_tls(&Plan { program, members, folder, extra: &[] }, pki).unwrap()
 }
 
 /// A single member with these flags; `{client}` and `{peer}` in them become free ports.
-pub struct Lone {
+pub struct SingleNode {
     pub process: Process,
     pub client: u16,
 }
 
-impl Lone {
-    /// Lays it out, not started.
-    pub fn new(program: &Path, folder: &Path, name: &str, flags: &[&str]) -> Lone {
+impl SingleNode {
+    /// Prepares the member without starting it.
+    pub fn new(program: &Path, folder: &Path, name: &str, flags: &[&str]) -> SingleNode {
         std::fs::create_dir_all(folder).unwrap();
         let ports = free_ports(2).unwrap();
         let (client, peer) = (ports[0], ports[1]);
@@ -101,12 +100,12 @@ impl Lone {
         let mut arguments =
             vec![format!("--name={name}"), format!("--data-dir={}", folder.join(name).display())];
         arguments.extend(flags.iter().map(fill));
-        Lone { process: Process::new(name, folder, program, &arguments), client }
+        SingleNode { process: Process::new(name, folder, program, &arguments), client }
     }
 
-    /// A running cluster of one without TLS.
+    /// A running single-node cluster without TLS.
     #[track_caller]
-    pub fn plain(program: &Path, folder: &Path, name: &str, extra: &[&str]) -> Lone {
+    pub fn plain(program: &Path, folder: &Path, name: &str, extra: &[&str]) -> SingleNode {
         let initial = format!("--initial-cluster={name}=http://127.0.0.1:{{peer}}");
         let mut args = vec![
             "--listen-client-urls=http://127.0.0.1:{client}",
@@ -116,12 +115,12 @@ impl Lone {
             &initial,
         ];
         args.extend(extra);
-        Lone::new(program, folder, name, &args).started()
+        SingleNode::new(program, folder, name, &args).started()
     }
 
-    /// Starts it and waits until it takes requests.
+    /// Starts the member and waits until it is ready.
     #[track_caller]
-    pub fn started(mut self) -> Lone {
+    pub fn started(mut self) -> SingleNode {
         self.process.start().unwrap();
         self.process.wait_ready(Duration::from_secs(60)).unwrap();
         self
@@ -129,11 +128,11 @@ impl Lone {
 }
 
 /// Starts a single member of Quorate and then one of etcd, each when the iterator reaches it, named `ours` and `etcd`.
-pub fn both(folder: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, Lone)> {
+pub fn both(folder: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, SingleNode)> {
     let programs = [("ours", ours()), ("etcd", etcd())];
     programs
         .into_iter()
-        .map(move |(kind, program)| (kind, Lone::plain(&program, folder, kind, flags)))
+        .map(move |(kind, program)| (kind, SingleNode::plain(&program, folder, kind, flags)))
 }
 
 /// A value of the member's metrics.
@@ -146,7 +145,7 @@ pub fn metric(port: u16, name: &str) -> u64 {
     line.unwrap_or_else(|| panic!("no {name}")).parse::<f64>().unwrap() as u64
 }
 
-/// Looks again until it is so; the limit is for broken programs, not for slow machines.
+/// Polls until the condition holds. The timeout is generous, so that a slow host does not trigger it.
 #[track_caller]
 pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
     let start = Instant::now();

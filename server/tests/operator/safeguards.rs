@@ -1,7 +1,6 @@
-//! A member protects itself and the cluster: damaged data is found, space comes back without an operator, floods of
-//! large answers are held, learners are promoted, downgrades are answered as by etcd.
+//! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
-use super::stage::{Caller, PATIENCE, SERVER, lone, ours, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, lone, ours, start, until};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -13,7 +12,7 @@ use testbed::{Version, reference};
 
 use prost::Message as _;
 
-/// Changes the value of a key in the state of a stopped member, and nothing else.
+/// Changes a key's value directly in a stopped member's database.
 fn flip(state: &Path, key: &str) {
     let backend = Backend::open(state, BackendOptions::default()).unwrap();
     let mut rows = Vec::new();
@@ -37,8 +36,8 @@ fn flip(state: &Path, key: &str) {
     backend.close().unwrap();
 }
 
-/// A member whose data was damaged while it was stopped does not start beside two sound ones; with the check at the
-/// start switched off, the leader finds it, raises CORRUPT for it and for no one else, and writes are refused.
+/// A member that was corrupted while stopped does not start next to two healthy ones. With the startup check disabled, the
+/// leader detects it and raises CORRUPT for that member only, and writes are rejected.
 #[tokio::test]
 async fn damaged_data_is_found() {
     let folder = tempfile::tempdir().unwrap();
@@ -54,7 +53,7 @@ async fn damaged_data_is_found() {
 
     let process = &mut cluster.members[2].process;
     process.start().unwrap();
-    let refused = process.wait_ready(PATIENCE).unwrap_err().to_string();
+    let refused = process.wait_ready(TIMEOUT).unwrap_err().to_string();
     assert!(refused.contains("found data inconsistency with peers"), "{refused}");
     assert!(refused.contains("exit status: 1"), "{refused}");
 
@@ -75,7 +74,7 @@ async fn damaged_data_is_found() {
     assert_eq!(caller.kv().range(read).await.unwrap().into_inner().count, 1);
 }
 
-/// The hashes that compactions leave are compared as well: the damaged member is found after the next compaction.
+/// Compaction hashes are compared too, so the corrupt member is found after the next compaction.
 #[tokio::test]
 async fn damaged_data_is_found_by_compactions() {
     let folder = tempfile::tempdir().unwrap();
@@ -94,7 +93,7 @@ async fn damaged_data_is_found_by_compactions() {
     cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
     flip(&folder.path().join("m3/member/snap/state"), "k7");
     cluster.members[2].process.start().unwrap();
-    cluster.members[2].process.wait_ready(PATIENCE).unwrap();
+    cluster.members[2].process.wait_ready(TIMEOUT).unwrap();
     let compaction = pb::CompactionRequest { revision: 15, physical: true };
     caller.kv().compact(compaction).await.unwrap();
     let caller = &caller;
@@ -104,10 +103,10 @@ async fn damaged_data_is_found_by_compactions() {
     assert_eq!(alarms.await, [pb::AlarmMember { member_id: damaged, alarm: 2 }]);
 }
 
-/// A full member refuses writes; once its keys are deleted and compacted, it frees the space, takes its alarm back and
-/// takes writes again, with nobody's help.
+/// A full member rejects writes. Once keys are deleted and compacted, it defragments, disarms its alarm and accepts writes
+/// without an operator.
 #[tokio::test]
-async fn space_comes_back_by_itself() {
+async fn nospace_recovers_automatically() {
     let folder = tempfile::tempdir().unwrap();
     let flags = ["--quota-backend-bytes=16777216", "--nospace-disarm-after=1s"];
     let cluster = ours(folder.path(), 1, &flags);
@@ -123,7 +122,7 @@ async fn space_comes_back_by_itself() {
     };
     assert_eq!(status.message(), "etcdserver: mvcc: database space exceeded");
     assert_eq!(caller.alarms().await.len(), 1);
-    // Time enough to take the alarm back, if that were done without space.
+    // Long enough for the alarm to be disarmed, if that wrongly happened while the member is still full.
     tokio::time::sleep(Duration::from_secs(3)).await;
     assert_eq!(caller.alarms().await.len(), 1);
     let all = pb::DeleteRangeRequest { key: "big".into(), range_end: "bih".into(), prev_kv: false };
@@ -137,7 +136,7 @@ async fn space_comes_back_by_itself() {
     caller.put("k", "v").await.unwrap();
 }
 
-/// Downgrades are checked, begun, shown and called off as by etcd: answers, cluster and storage versions.
+/// Validating, enabling and cancelling a downgrade give the same responses, cluster version and storage version as in etcd.
 #[tokio::test]
 async fn downgrades_are_answered_as_by_etcd() {
     let folder = tempfile::tempdir().unwrap();
@@ -188,7 +187,7 @@ async fn downgrade(caller: &Caller) -> Vec<String> {
     said
 }
 
-/// With `--auto-promote-learners` a learner becomes a voter by itself once it has started and is in sync.
+/// With `--auto-promote-learners`, a learner is promoted once it has started and caught up.
 #[tokio::test]
 async fn learners_are_promoted() {
     let folder = tempfile::tempdir().unwrap();
@@ -212,6 +211,6 @@ async fn learners_are_promoted() {
         (members.len() == 2 && members.iter().all(|member| !member.is_learner)).then_some(())
     })
     .await;
-    second.process.wait_ready(PATIENCE).unwrap();
+    second.process.wait_ready(TIMEOUT).unwrap();
     Caller::to(&second.client).await.put("from", "the second").await.unwrap();
 }

@@ -1,11 +1,11 @@
-//! What a server says of itself when a connection begins, beside real etcd 3.7.4.
+//! The HTTP/2 settings that the server announces on a new connection, compared with etcd 3.7.4.
 
-use super::ask::{Lone, etcd, ours};
+use super::fixture::{SingleNode, etcd, ours};
 use super::wire::{SETTINGS, Wire};
 
 const MAX_CONCURRENT_STREAMS: u16 = 3;
 
-/// The number of streams that the first settings of a connection allow; none where they do not say.
+/// The stream limit in the server's first SETTINGS frame, if present.
 fn streams_max(port: u16) -> Option<u32> {
     let mut wire = Wire::open(port);
     loop {
@@ -21,15 +21,15 @@ fn streams_max(port: u16) -> Option<u32> {
     }
 }
 
-/// `--max-concurrent-streams` is told to clients, as by etcd, and there is as good as no limit without it.
+/// As in etcd, `--max-concurrent-streams` is announced to clients, and the default is practically unlimited.
 #[test]
-fn streams_are_limited_as_told() {
+fn the_stream_limit_is_announced() {
     let folder = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
         for (name, flag) in [("few", &["--max-concurrent-streams=7"][..]), ("many", &[])] {
             let name = format!("{kind}-{name}");
-            let member = Lone::plain(&program, folder.path(), &name, flag);
+            let member = SingleNode::plain(&program, folder.path(), &name, flag);
             let told = streams_max(member.client);
             match flag.is_empty() {
                 false => assert_eq!(told, Some(7), "{name}"),

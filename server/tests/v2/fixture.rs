@@ -5,18 +5,18 @@ use testbed::{Cluster, Plan, Version, reference};
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 
-/// Members of ours.
+/// A Quorate cluster.
 pub fn ours(folder: &Path, members: usize, extra: &[&str]) -> Cluster {
     start(Path::new(SERVER), folder, members, extra)
 }
 
-/// One member of the etcd that is the measure.
+/// A single etcd member, as the reference.
 pub fn etcd(folder: &Path) -> Cluster {
-    // Asked for the log that tells when it is ready.
+    // 3.4 logs its ready message only with this logger.
     let cluster = start(&reference(Version::V3_4_23, "etcd"), folder, 1, &["--logger=zap"]);
-    // It notes its own things in the same store for a moment longer.
+    // etcd keeps writing its own metadata to the same store for a moment.
     let url = &cluster.members[0].client_url;
-    while super::ask::ask(url, "GET /").header("x-etcd-index") != "3" {
+    while super::client::ask(url, "GET /").header("x-etcd-index") != "3" {
         std::thread::sleep(std::time::Duration::from_millis(50));
     }
     cluster
