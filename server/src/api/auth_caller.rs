@@ -156,14 +156,14 @@ impl Context {
     pub async fn authorize(
         &self,
         credentials: &Credentials,
-        judge: impl FnOnce(&Authorizer<'_>) -> Result<(), EtcdError>,
+        decide: impl FnOnce(&Authorizer<'_>) -> Result<(), EtcdError>,
     ) -> Result<Caller, Status> {
         if !self.state.auth.is_enabled() {
             return Ok(Caller::default());
         }
         let caller = self.caller(credentials).await?;
         let view = self.state.auth.view();
-        judge(&Authorizer { view: &view, lessor: &self.state.lessor, caller: &caller })?;
+        decide(&Authorizer { view: &view, lessor: &self.state.lessor, caller: &caller })?;
         Ok(caller)
     }
 

@@ -201,9 +201,10 @@ impl KvApi {
         request: &RangeRequest,
     ) -> Result<Caller, Status> {
         let (key, range_end) = (&request.key, &request.range_end);
-        let judge =
-            |judge: &Authorizer<'_>| judge.view.check(judge.caller, Access::Read, key, range_end);
-        self.context.authorize(credentials, judge).await
+        let decide = |authorizer: &Authorizer<'_>| {
+            authorizer.view.check(authorizer.caller, Access::Read, key, range_end)
+        };
+        self.context.authorize(credentials, decide).await
     }
 
     /// Acquires a read permit for a write whose response may be large.
@@ -252,7 +253,8 @@ impl KvApi {
         if !is_serializable {
             self.context.linearize().await?;
         }
-        let caller = self.context.authorize(credentials, |judge| judge.txn(&request)).await?;
+        let caller =
+            self.context.authorize(credentials, |authorizer| authorizer.txn(&request)).await?;
         let txn = move |view: &ReadView<'_>| read_only_txn(view, &request);
         let (mut response, share) = self.context.read_store(txn).await?;
         self.context.check_unchanged(&caller)?;

@@ -122,12 +122,12 @@ async fn authorize_renewal(
             return Err(EtcdError::TimeoutWaitAppliedIndex.into());
         }
     }
-    let judge = move |judge: &Authorizer<'_>| {
-        judge.view.check_known(judge.caller)?;
-        judge.lease(id)
+    let decide = move |authorizer: &Authorizer<'_>| {
+        authorizer.view.check_known(authorizer.caller)?;
+        authorizer.lease(id)
     };
     context
-        .authorize_keys(credentials, Some(context.state.lessor.n_keys(id)), judge)
+        .authorize_keys(credentials, Some(context.state.lessor.n_keys(id)), decide)
         .await
         .map(|_| ())
 }
@@ -238,8 +238,9 @@ impl Lease for LeaseApi {
             // Check exactly the keys that will be returned.
             let keys = Arc::new(std::mem::take(&mut response.keys));
             let shown = keys.clone();
-            let judge = move |judge: &Authorizer<'_>| judge.keys(&shown, Access::Read);
-            let caller = self.context.authorize_keys(&credentials, Some(keys.len()), judge).await?;
+            let decide = move |authorizer: &Authorizer<'_>| authorizer.keys(&shown, Access::Read);
+            let caller =
+                self.context.authorize_keys(&credentials, Some(keys.len()), decide).await?;
             response.keys = Arc::unwrap_or_clone(keys);
             self.context.check_unchanged(&caller)?;
         }
@@ -255,12 +256,12 @@ impl Lease for LeaseApi {
         let ids =
             Arc::new(self.context.visit(state.lessor.len(), move || state.lessor.ids()).await?);
         let shown = ids.clone();
-        let judge = move |judge: &Authorizer<'_>| {
-            judge.view.check_known(judge.caller)?;
-            shown.iter().try_for_each(|id| judge.lease_keys(*id, Access::Read))
+        let decide = move |authorizer: &Authorizer<'_>| {
+            authorizer.view.check_known(authorizer.caller)?;
+            shown.iter().try_for_each(|id| authorizer.lease_keys(*id, Access::Read))
         };
         // The number of keys is unknown, because counting them would itself visit every lease.
-        let caller = self.context.authorize_keys(&credentials, None, judge).await?;
+        let caller = self.context.authorize_keys(&credentials, None, decide).await?;
         self.context.check_unchanged(&caller)?;
         let leases = ids.iter().map(|&id| LeaseStatus { id }).collect();
         let answer = LeaseLeasesResponse { header: self.context.header_now(), leases };

@@ -26,24 +26,24 @@ async fn lock(
 ) -> Result<LockResponse, Status> {
     let prefix = prefix(&request.name);
     let lease = caller.lease(request.lease).await?;
-    let place = caller.enqueue(&prefix, lease, Bytes::new()).await?;
-    if place.is_first() {
-        if gone.is_cancelled() && place.found_value.is_none() {
-            caller.leave_with_retries(&place).await;
+    let entry = caller.enqueue(&prefix, lease, Bytes::new()).await?;
+    if entry.is_first() {
+        if gone.is_cancelled() && entry.found_value.is_none() {
+            caller.leave_with_retries(&entry).await;
         }
-        return Ok(LockResponse { header: place.header, key: place.key });
+        return Ok(LockResponse { header: entry.header, key: entry.key });
     }
     let outcome = tokio::select! {
         // A caller that is gone must not be left holding the lock.
         biased;
         () = gone.cancelled() => Err(Status::cancelled("context canceled")),
-        outcome = wait(&caller, &prefix, &place) => outcome,
+        outcome = wait(&caller, &prefix, &entry) => outcome,
     };
     match outcome {
         Ok(Some(response)) => Ok(response),
         Ok(None) => Err(Status::unknown("mutex: session is expired")),
         Err(status) => {
-            caller.leave_with_retries(&place).await;
+            caller.leave_with_retries(&entry).await;
             Err(status)
         }
     }
@@ -53,11 +53,11 @@ async fn lock(
 async fn wait(
     caller: &Caller,
     prefix: &Bytes,
-    place: &QueueEntry,
+    entry: &QueueEntry,
 ) -> Result<Option<LockResponse>, Status> {
-    caller.wait_until_first(prefix, place.revision).await?;
-    let header = caller.still_holds(place).await?;
-    Ok(header.map(|header| LockResponse { header, key: place.key.clone() }))
+    caller.wait_until_first(prefix, entry.revision).await?;
+    let header = caller.still_holds(entry).await?;
+    Ok(header.map(|header| LockResponse { header, key: entry.key.clone() }))
 }
 
 #[tonic::async_trait]

@@ -89,7 +89,7 @@ impl Context {
         &self,
         credentials: &Credentials,
         n_keys: Option<usize>,
-        judge: impl FnOnce(&Authorizer<'_>) -> Result<(), EtcdError> + Send + 'static,
+        decide: impl FnOnce(&Authorizer<'_>) -> Result<(), EtcdError> + Send + 'static,
     ) -> Result<Caller, Status> {
         if !self.state.auth.is_enabled() {
             return Ok(Caller::default());
@@ -97,7 +97,7 @@ impl Context {
         let (caller, state) = (self.caller(credentials).await?, self.state.clone());
         let check = move || {
             let view = state.auth.view();
-            judge(&Authorizer { view: &view, lessor: &state.lessor, caller: &caller })
+            decide(&Authorizer { view: &view, lessor: &state.lessor, caller: &caller })
                 .map(|()| caller)
         };
         let checked = match n_keys {
