@@ -1,5 +1,5 @@
-//! Which rights a request needs (`etcd:server/etcdserver/apply/auth.go`). They are judged when an entry is applied, so
-//! that what an earlier entry took away is gone for the next one; reads are judged by the same rules when served.
+//! Permission checks for requests (`etcd:server/etcdserver/apply/auth.go`). They run when an entry is applied, so a
+//! permission revoked by one entry is gone for the next. Reads use the same checks when they are served.
 
 use super::State;
 use bytes::Bytes;
@@ -12,29 +12,28 @@ use quorate_state::auth::{Access, AuthView, Caller};
 use quorate_state::lease::Lessor;
 use std::collections::HashSet;
 
-type Judged = Result<(), EtcdError>;
+type Checked = Result<(), EtcdError>;
 
-/// Judges the requests of one caller by one view.
-pub struct Judge<'a> {
-    /// What is true.
+/// Checks one caller's requests against one auth view.
+pub struct Authorizer<'a> {
     pub view: &'a AuthView,
-    /// Whose keys hang on which lease.
+    /// Provides the keys attached to each lease.
     pub lessor: &'a Lessor,
-    /// Who asks.
     pub caller: &'a Caller,
 }
 
-impl Judge<'_> {
-    /// Judges every comparison and every operation of both branches, whichever will be taken.
+impl Authorizer<'_> {
+    /// Checks every comparison and every operation of both branches, regardless of which branch will run.
     ///
     /// # Errors
-    /// A right is missing; see [`AuthView::check`].
-    pub fn txn(&self, request: &TxnRequest) -> Judged {
+    /// A permission is missing; see [`AuthView::check`].
+    pub fn txn(&self, request: &TxnRequest) -> Checked {
         self.nested(request, &mut HashSet::new())
     }
 
-    /// `leases` are those whose keys have been judged: a transaction may name one a hundred thousand times.
-    fn nested(&self, request: &TxnRequest, leases: &mut HashSet<i64>) -> Judged {
+    /// `leases` holds the leases that are already checked, because a transaction may name one lease a hundred thousand
+    /// times.
+    fn nested(&self, request: &TxnRequest, leases: &mut HashSet<i64>) -> Checked {
         for compare in &request.compare {
             self.view.check(self.caller, Access::Read, &compare.key, &compare.range_end)?;
         }
@@ -42,38 +41,38 @@ impl Judge<'_> {
         ops.try_for_each(|op| self.operation(op, leases))
     }
 
-    /// Judges the use of a lease: who cannot write all keys that hang on it may neither hang another one on it nor let
-    /// them go nor keep them.
+    /// Checks the use of a lease. Attaching a key to it, revoking it and renewing it all require write access to all of
+    /// its keys.
     ///
     /// # Errors
-    /// A right is missing; see [`AuthView::check`].
-    pub fn lease(&self, id: i64) -> Judged {
+    /// A permission is missing; see [`AuthView::check`].
+    pub fn lease(&self, id: i64) -> Checked {
         self.lease_keys(id, Access::Write)
     }
 
-    /// Judges a look at the keys that hang on a lease.
+    /// Checks `access` to all keys attached to a lease.
     ///
     /// # Errors
-    /// A right is missing; see [`AuthView::check`].
-    pub fn lease_keys(&self, id: i64, access: Access) -> Judged {
+    /// A permission is missing; see [`AuthView::check`].
+    pub fn lease_keys(&self, id: i64, access: Access) -> Checked {
         if id == 0 || self.view.check_root(self.caller).is_ok() {
             return Ok(());
         }
         self.keys(&self.lessor.keys(id).unwrap_or_default(), access)
     }
 
-    /// Judges single keys; root need not be proven by a revision for them.
+    /// Checks individual keys. A root caller passes regardless of its auth revision.
     ///
     /// # Errors
-    /// A right is missing; see [`AuthView::check`].
-    pub fn keys(&self, keys: &[Bytes], access: Access) -> Judged {
+    /// A permission is missing; see [`AuthView::check`].
+    pub fn keys(&self, keys: &[Bytes], access: Access) -> Checked {
         if self.view.check_root(self.caller).is_ok() {
             return Ok(());
         }
         keys.iter().try_for_each(|key| self.view.check(self.caller, access, key, &[]))
     }
 
-    fn operation(&self, op: &RequestOp, leases: &mut HashSet<i64>) -> Judged {
+    fn operation(&self, op: &RequestOp, leases: &mut HashSet<i64>) -> Checked {
         match &op.request {
             Some(Op::RequestRange(range)) => {
                 self.view.check(self.caller, Access::Read, &range.key, &range.range_end)
@@ -85,7 +84,7 @@ impl Judge<'_> {
         }
     }
 
-    fn put(&self, request: &PutRequest, leases: &mut HashSet<i64>) -> Judged {
+    fn put(&self, request: &PutRequest, leases: &mut HashSet<i64>) -> Checked {
         self.view.check(self.caller, Access::Write, &request.key, &[])?;
         if request.lease != 0 && leases.insert(request.lease) {
             self.lease(request.lease)?;
@@ -96,7 +95,7 @@ impl Judge<'_> {
         Ok(())
     }
 
-    fn delete_range(&self, request: &DeleteRangeRequest) -> Judged {
+    fn delete_range(&self, request: &DeleteRangeRequest) -> Checked {
         let (key, range_end) = (&request.key, &request.range_end);
         self.view.check(self.caller, Access::Write, key, range_end)?;
         if request.prev_kv {
@@ -106,22 +105,22 @@ impl Judge<'_> {
     }
 }
 
-/// Judges an entry by the caller in its header. Compactions, grants of leases, alarms and what concerns the cluster are
-/// judged before they are proposed: members propose them too, in nobody's name.
-pub(super) fn check_entry(state: &State, request: &InternalRaftRequest) -> Judged {
+/// Checks an entry against the caller in its header. Compactions, lease grants, alarms and cluster requests are checked
+/// before they are proposed instead, because members also propose them without a user.
+pub(super) fn check_entry(state: &State, request: &InternalRaftRequest) -> Checked {
     let view = state.auth.view();
     let caller = caller_of(request);
-    let judge = Judge { view: &view, lessor: &state.lessor, caller: &caller };
+    let authorizer = Authorizer { view: &view, lessor: &state.lessor, caller: &caller };
     if is_for_root(request) {
         view.check_root(&caller)
     } else if let Some(put) = &request.put {
-        judge.put(put, &mut HashSet::new())
+        authorizer.put(put, &mut HashSet::new())
     } else if let Some(txn) = &request.txn {
-        judge.txn(txn)
+        authorizer.txn(txn)
     } else if let Some(delete) = &request.delete_range {
-        judge.delete_range(delete)
+        authorizer.delete_range(delete)
     } else if let Some(revoke) = &request.lease_revoke {
-        judge.lease(revoke.id)
+        authorizer.lease(revoke.id)
     } else {
         Ok(())
     }
@@ -132,7 +131,7 @@ fn caller_of(request: &InternalRaftRequest) -> Caller {
     Caller { name: header.username.as_str().into(), revision: header.auth_revision }
 }
 
-/// The keys of the v2 API are in nobody's role.
+/// Includes v2 requests, because no role can grant access to v2 keys.
 fn is_for_root(request: &InternalRaftRequest) -> bool {
     request.v2.is_some()
         || request.auth_enable.is_some()

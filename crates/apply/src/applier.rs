@@ -1,4 +1,4 @@
-//! The applier: opens the state, takes entries in order, and is the machine that raft drives.
+//! The applier: loads the state, applies entries in order, and implements raft's [`Machine`] trait.
 
 use super::member::MEMBERSHIP_ROW;
 use super::observer::{ApplyObserver, NoApplyObserver};
@@ -23,7 +23,7 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::{mpsc, watch};
 
-/// Why an entry has no reply: the answer all members agree on, or a fault that stops this one.
+/// Why an entry failed: a deterministic error that all members agree on, or a local fault that stops this member.
 #[derive(Debug)]
 pub(super) enum Refusal {
     Answer(EtcdError),
@@ -57,8 +57,8 @@ pub struct Applier {
 }
 
 impl Applier {
-    /// Reads the state that `backend` holds. Physical compactions go to `compactions`, beginning with one that the
-    /// last run did not finish.
+    /// Loads the state from `backend`. Physical compactions are sent to `compactions`, starting with any that the
+    /// previous run did not finish.
     ///
     /// # Errors
     /// The state is damaged or cannot be read.
@@ -79,32 +79,31 @@ impl Applier {
         let observer = Box::new(NoApplyObserver);
         let v2 = quorate_v2::Machine::default();
         let mut applier = Applier { state, writer, v2, membership, mark, compactions, observer };
-        applier.load_rooms()?;
+        applier.load_components()?;
         applier.schedule(compaction);
         Ok(applier)
     }
 
-    /// Registers who hears of the work.
     pub fn observe(&mut self, observer: Box<dyn ApplyObserver>) {
         self.observer = observer;
     }
 
-    /// The state, for readers.
+    /// The shared state, for readers.
     pub fn state(&self) -> &Arc<State> {
         &self.state
     }
 
     fn schedule(&self, compactions: impl IntoIterator<Item = Compaction>) {
         for compaction in compactions {
-            // The other side is gone only while the member stops; the next start takes the compaction up again.
+            // The receiver is gone only during shutdown. The next startup resumes the compaction.
             if quorate_threads::block_on(self.compactions.send(compaction)).is_err() {
-                tracing::debug!("compaction is left to the next start");
+                tracing::debug!("compaction is deferred to the next startup");
             }
         }
     }
 
-    /// Fills leases, alarms, users and members from their rows.
-    fn load_rooms(&mut self) -> Result<(), Fatal> {
+    /// Loads leases, alarms, auth, the v2 store and the cluster from their rows.
+    fn load_components(&mut self) -> Result<(), Fatal> {
         let state = self.state.clone();
         state.lessor.clear();
         state.alarms.clear();
@@ -172,7 +171,7 @@ impl Applier {
         Ok(())
     }
 
-    /// Refuses writes that an alarm forbids: all of them while CORRUPT is raised, growing ones under NOSPACE.
+    /// Rejects writes that an alarm forbids: all writes under CORRUPT, and writes that grow the database under NOSPACE.
     pub(super) fn check_writable(&self, grows: bool) -> Result<(), EtcdError> {
         self.check_corrupt()?;
         if grows && self.state.alarms.is_raised(AlarmType::Nospace) {
@@ -189,7 +188,8 @@ impl Applier {
         }
     }
 
-    /// Judges an entry by its caller. As in etcd, an alarm is told first to whom it would stop anyway.
+    /// Checks the caller's permissions. As in etcd, an alarm that would block the request takes precedence over a
+    /// permission error.
     fn authorize(&self, request: &InternalRaftRequest) -> Result<(), EtcdError> {
         if request.put.is_some() {
             self.check_writable(true)?;
@@ -236,7 +236,7 @@ impl Applier {
         } else if let Some(applied) = self.apply_auth(batch, request) {
             applied
         } else {
-            // Reads, which some releases of etcd put into the log. A kind that this release does not know does not get here.
+            // A read, which some etcd releases put into the log. Requests of an unknown kind never get here.
             Ok(Reply::Done { revision: self.writer.revision() })
         }
     }
@@ -312,30 +312,30 @@ impl Machine for Applier {
 
     fn install(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
         self.observer.installing(true);
-        let installed = self.take_over(state, file);
+        let installed = self.install_snapshot(state, file);
         self.observer.installing(false);
         installed
     }
 }
 
 impl Applier {
-    fn take_over(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
+    fn install_snapshot(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
         let backend = self.state.backend.clone();
-        // Whoever still reads the old store is refused from here on, and its compactions touch nothing any more.
+        // From here on, reads of the old store fail and its compactions have no effect.
         self.state.store().retire();
         image::install(&backend, state, file)?;
         let Opened { store, writer, compaction } = Store::open(backend).map_err(Fatal::new)?;
         self.writer = writer;
         self.mark = Some(state.mark.clone());
         self.state.replace_store(store);
-        self.load_rooms()?;
+        self.load_components()?;
         self.membership = state.membership.clone();
         self.schedule(compaction);
         Ok(())
     }
 }
 
-/// etcd's own description of the membership, beside ours, so that a snapshot is complete for etcd.
+/// The membership in etcd's `confState` format. It is stored next to Quorate's own, so that etcd can use the snapshot.
 pub(super) fn conf_state_row(membership: &Membership) -> String {
     let voters: Vec<u64> = membership.voters().collect();
     let learners: Vec<u64> = membership.learners().collect();

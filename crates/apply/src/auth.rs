@@ -1,4 +1,4 @@
-//! Entries about users, roles and logins. The rules are `auth`'s; here they meet the batch and the answer.
+//! Applies entries for users, roles and authentication. The rules are in the `state` crate's `auth` module.
 
 use super::applier::{Applier, Refusal};
 use super::outcome::Reply;
@@ -9,7 +9,7 @@ use quorate_storage::Batch;
 type Changed = Result<(), auth::Refusal>;
 
 impl Applier {
-    /// Applies a request about users and roles; `None` for one about something else.
+    /// Applies an auth request. Returns `None` for any other kind of request.
     pub(super) fn apply_auth(
         &mut self,
         batch: &mut Batch,
@@ -60,7 +60,8 @@ impl Applier {
         self.state.auth.change(batch, change)
     }
 
-    /// The proposer has checked the password; whether nothing has changed since it learns from the revision.
+    /// The proposer has already checked the password. It uses the returned auth revision to detect changes since that
+    /// check.
     fn apply_authenticate(
         &mut self,
         batch: &Batch,

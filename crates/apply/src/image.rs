@@ -1,5 +1,5 @@
-//! A bbolt file as the state: what a leader sent, or what a restored directory holds. The other way is
-//! `storage::Image`.
+//! Loads the state from a bbolt file: a snapshot from the leader, or the database of a restored directory.
+//! `storage::Image` does the reverse.
 
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::rows;
@@ -10,13 +10,13 @@ use std::path::Path;
 
 use super::member::MEMBERSHIP_ROW;
 
-/// A line in the log for so many rows, so that a large state does not look like a standstill.
-const ROWS_TOLD: u64 = 1_000_000;
+/// Progress is logged every this many rows, so that loading a large state does not look like a hang.
+const LOG_EVERY_ROWS: u64 = 1_000_000;
 
-/// Replaces the state by the rows of a bbolt file.
+/// Replaces the state with the rows of a bbolt file.
 ///
 /// # Errors
-/// The file is damaged or the state cannot be written; then the old state is untouched.
+/// The file is damaged or the state cannot be written. The old state is then unchanged.
 pub(super) fn install(backend: &Backend, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
     let membership =
         (!state.membership.membership.members.is_empty()).then(|| state.membership.encode());
@@ -30,33 +30,34 @@ pub(super) fn install(backend: &Backend, state: &AppliedState, file: &Path) -> R
     )
 }
 
-/// Why a database did not become the state.
+/// Why a database could not be imported.
 #[derive(Debug, thiserror::Error)]
 pub enum ImportError {
-    /// A row cannot be read, and no state with it in would ever start.
+    /// A row cannot be decoded. A state that contained it would never start.
     #[error(transparent)]
     Row(quorate_etcd_files::Error),
-    /// The database cannot be read, or the state not be written.
+    /// The database cannot be read, or the state cannot be written.
     #[error(transparent)]
     Failed(#[from] Fatal),
 }
 
-/// What is known of a database of etcd's beside its rows.
+/// Metadata that accompanies an imported etcd database.
 pub struct Imported {
-    /// The last entry in it.
+    /// The last entry applied to the database.
     pub mark: AppliedMark,
-    /// Who takes part as of that entry; empty where the log's first entries will tell.
+    /// The membership as of that entry; empty if it is to be computed from the log's first entries.
     pub membership: StoredMembership,
-    /// The members with their names and URLs. They replace the rows, which older releases do not always keep true.
+    /// The members with their names and URLs. They replace the member rows, which older etcd releases do not always
+    /// keep accurate.
     pub members: Vec<Member>,
-    /// Ids that can never come back.
+    /// IDs of removed members, which can never be reused.
     pub removed: Vec<u64>,
 }
 
-/// Fills an empty state from a database of etcd's.
+/// Imports an etcd database into an empty state.
 ///
 /// # Errors
-/// The database is damaged, in its structure or in a row, or the state cannot be written; then the state is still empty.
+/// The database's structure or one of its rows is damaged, or the state cannot be written. The state then stays empty.
 pub fn import(
     backend: &Backend,
     database: &Database,
@@ -78,14 +79,14 @@ pub fn import(
     }
     let is_replaced = |keyspace, key: &[u8]| match keyspace {
         Keyspace::Members | Keyspace::MembersRemoved => true,
-        // This server's own schema, whichever it came from.
+        // The storage version is this server's own, regardless of the database's origin.
         Keyspace::Meta => key == b"storageVersion" || (is_known && key == b"confState"),
         _ => false,
     };
     replace(backend, database, membership, rows, &is_replaced, imported.mark.clone())
 }
 
-/// `added` are put as well; rows of the database are left out where `is_replaced` says so.
+/// Copies the database's rows, except those that `is_replaced` matches, and adds the rows in `added`.
 fn replace(
     backend: &Backend,
     database: &Database,
@@ -108,8 +109,8 @@ fn replace(
                 .map_err(ImportError::Row)?;
             replacement.put(keyspace, key, value).map_err(Fatal::from)?;
             n_rows += 1;
-            if n_rows.is_multiple_of(ROWS_TOLD) {
-                tracing::info!(rows = n_rows, file = %database.path().display(), "reading a state");
+            if n_rows.is_multiple_of(LOG_EVERY_ROWS) {
+                tracing::info!(rows = n_rows, file = %database.path().display(), "loading database rows");
             }
         }
     }
@@ -121,7 +122,7 @@ fn replace(
     Ok(replacement.install(mark).map_err(Fatal::from)?)
 }
 
-/// Rows that the backend writes itself from the mark.
+/// Rows that the backend writes itself, from the applied mark.
 fn is_own_mark(key: &[u8]) -> bool {
     key == b"consistent_index" || key == b"term" || key.starts_with(PRIVATE_META_PREFIX)
 }

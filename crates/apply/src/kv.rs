@@ -1,4 +1,4 @@
-//! Put, delete, compaction and leases: the entries that touch keys. Transactions are in `txn`.
+//! Applies the entries that affect keys: put, delete, compaction and leases. Transactions are in `txn`.
 //!
 //! Source of the rules: `etcd:server/etcdserver/txn/{put,delete}.go`, `etcd:server/lease/lessor.go`.
 
@@ -15,12 +15,12 @@ use quorate_proto::stored::{DeleteRangeResponse, PutResponse};
 use quorate_state::lease;
 use quorate_storage::{Batch, Keyspace};
 
-/// A header with nothing but the revision, as answers inside a transaction have it.
+/// A header with only the revision, as used by responses inside a transaction.
 pub(super) fn revision_header(revision: i64) -> Option<ResponseHeader> {
     Some(ResponseHeader { revision, ..ResponseHeader::default() })
 }
 
-/// Checks what a put needs of the state: the key for `ignore_*`, the lease.
+/// Checks a put's preconditions: its lease must exist, and so must its key if an `ignore_*` option is set.
 pub(super) fn check_put(
     txn: &WriteTxn<'_>,
     lessor: &lease::Lessor,
@@ -36,7 +36,7 @@ pub(super) fn check_put(
     Ok(())
 }
 
-/// Puts a pair; everything was checked.
+/// Executes a put that has passed [`check_put`].
 pub(super) fn put(txn: &mut WriteTxn<'_>, request: &PutRequest) -> Result<PutResponse, Refusal> {
     let prev_kv = if request.prev_kv { txn.view().get(&request.key)? } else { None };
     let (mut value, mut lease) = (request.value.clone(), request.lease);
@@ -56,7 +56,6 @@ pub(super) fn put(txn: &mut WriteTxn<'_>, request: &PutRequest) -> Result<PutRes
     })
 }
 
-/// Deletes an interval.
 pub(super) fn delete_range(
     txn: &mut WriteTxn<'_>,
     request: &DeleteRangeRequest,
@@ -157,7 +156,7 @@ impl Applier {
         Reply::Done { revision: self.writer.revision() }
     }
 
-    /// Follows keys from lease to lease.
+    /// Updates the lessor for keys whose lease changed.
     pub(super) fn move_leases(&self, changes: &Changes) {
         for change in &changes.changes {
             self.state.lessor.move_key(&change.kv.key, change.previous_lease, change.kv.lease);

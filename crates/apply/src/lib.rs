@@ -1,8 +1,11 @@
-//! One entry in, rows, outcome and events out. The only place that changes replicated state.
+//! Applies log entries, producing rows, an outcome and watch events. This is the only code that changes replicated
+//! state.
 //!
-//! It reads no clock, no randomness, no configuration and no network: what an entry needs of them, its proposer has
-//! stamped into it. Order of effects: rows into one batch → batch written → memory published → outcomes answered.
-//! An outcome is deterministic; a [`quorate_raft::Fatal`] stops the member.
+//! Applying is deterministic: it reads no clock, randomness, configuration or network. The proposer puts any such input
+//! into the entry. A [`quorate_raft::Fatal`] stops the member.
+//!
+//! Effects happen in this order: rows are collected in one batch, the batch is written, in-memory state is published,
+//! and outcomes are returned.
 
 mod access;
 mod applier;
@@ -16,7 +19,7 @@ mod state;
 mod txn;
 mod v2;
 
-pub use access::Judge;
+pub use access::Authorizer;
 pub use applier::Applier;
 pub use image::{ImportError, Imported, import};
 pub use observer::ApplyObserver;

@@ -1,4 +1,5 @@
-//! Membership changes, member attributes, cluster version, downgrade state and alarms: entries that touch no key.
+//! Applies the entries that affect no key: membership changes, member attributes, cluster version, downgrade state and
+//! alarms.
 
 use super::applier::{Applier, Refusal};
 use super::outcome::Reply;
@@ -15,10 +16,10 @@ use quorate_state::cluster::{
 };
 use quorate_storage::{Batch, Keyspace};
 
-/// Row of `meta` that holds openraft's membership; etcd's readers pass over it.
+/// The `meta` row that holds the raft membership. etcd's readers ignore it.
 pub(super) const MEMBERSHIP_ROW: &[u8] = b"quorate_membership";
 
-/// Logs how `member` differs from what `cluster` knows of it, with etcd's messages and fields.
+/// Logs how `member` differs from its record in `cluster`, with etcd's messages and fields.
 fn log_change(cluster: &ClusterState, member: &Member) {
     let cluster_id = format_args!("{:x}", cluster.cluster_id());
     let local_member_id = format_args!("{:x}", cluster.local_id());
@@ -48,7 +49,7 @@ fn log_change(cluster: &ClusterState, member: &Member) {
 }
 
 impl Applier {
-    /// Puts a change of the membership into the rows of `members` and into the cluster's view.
+    /// Applies a membership change to the `members` rows and to the in-memory cluster state.
     pub(super) fn apply_membership(
         &mut self,
         batch: &mut Batch,
@@ -112,7 +113,7 @@ impl Applier {
         request: &ClusterMemberAttrSetRequest,
     ) -> Reply {
         let attributes = request.member_attributes.clone().unwrap_or_default();
-        // A member that was removed meanwhile stays removed.
+        // Do not recreate a member that has been removed in the meantime.
         if let Some(known) = self.state.cluster.member(request.member_id) {
             let mut member = Member::clone(&known);
             member.name = attributes.name;

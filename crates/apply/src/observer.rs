@@ -1,19 +1,19 @@
-//! What apply tells of its work. Nothing here reads a clock: whoever listens may.
+//! Metrics hooks for applying entries. This crate reads no clock, so observers do their own timing.
 
 use super::Outcome;
 use quorate_proto::etcdserverpb::InternalRaftRequest;
 
-/// Hears what is applied, on the apply thread. All methods return at once.
+/// Called on the apply thread. Methods must not block.
 pub trait ApplyObserver: Send {
     /// A request is about to be applied.
     fn begins(&mut self) {}
-    /// It has its outcome.
+    /// The request has been applied.
     fn applied(&mut self, _request: &InternalRaftRequest, _outcome: &Outcome) {}
-    /// A snapshot is being taken over, or has been.
+    /// A snapshot installation has started (`true`) or ended (`false`).
     fn installing(&mut self, _is_under_way: bool) {}
 }
 
-/// Hears nothing.
+/// An observer that discards everything.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct NoApplyObserver;
 

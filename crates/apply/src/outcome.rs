@@ -1,53 +1,46 @@
-//! What an applied entry answers to whoever proposed it.
+//! The result that an applied entry returns to its proposer.
 
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::AlarmMember;
 use quorate_proto::stored::{DeleteRangeResponse, PutResponse, TxnResponse};
 
-/// The answer to one request, or the error that all members agree on.
+/// The response to one request, or a deterministic error that all members agree on.
 pub type Outcome = Result<Reply, EtcdError>;
 
-/// A successful answer. Headers carry the revision only; the rest is filled in by `api`.
+/// A successful response. Headers carry only the revision; `api` fills in the rest.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Reply {
-    /// To a put.
     Put(PutResponse),
-    /// To a delete.
     DeleteRange(DeleteRangeResponse),
-    /// To a transaction.
     Txn(TxnResponse),
-    /// To a compaction, a lease revocation and everything else that says no more than the revision.
+    /// For compactions, lease revocations and all other requests that return only the revision.
     Done {
         /// Store revision after the entry.
         revision: i64,
     },
-    /// To a lease grant.
     LeaseGrant {
         /// Store revision.
         revision: i64,
-        /// Id of the lease.
         id: i64,
         /// Granted TTL in seconds.
         ttl: i64,
     },
-    /// To a login.
     Authenticated {
         /// Store revision.
         revision: i64,
-        /// Auth revision under which the entry was applied.
+        /// The auth revision at which the entry was applied.
         auth_revision: u64,
         /// Log index of the entry: the second half of a simple token.
         index: u64,
     },
-    /// To a user or password whose hash is no base64: what etcd says to it is not in its table of errors.
+    /// The password hash in the request is not valid base64. etcd's error for this is not in its error table.
     BadPasswordHash,
-    /// To a request of the v2 API, which has errors of its own.
+    /// For v2 API requests, which have their own error type.
     V2(quorate_v2::Outcome),
-    /// To an alarm request.
     Alarm {
         /// Store revision.
         revision: i64,
-        /// Alarms that were asked for, raised or disarmed.
+        /// The alarms that were listed, raised or disarmed.
         alarms: Vec<AlarmMember>,
     },
 }

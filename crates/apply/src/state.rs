@@ -1,4 +1,4 @@
-//! The state that readers share: the structure of each of its parts, in one place.
+//! The components of a member's replicated state, shared with readers.
 
 use arc_swap::ArcSwap;
 use quorate_mvcc::Store;
@@ -14,26 +14,21 @@ use tokio::sync::watch;
 /// Shared state of a member. Only [`super::Applier`] changes it.
 pub struct State {
     store: ArcSwap<Store>,
-    /// Raised each time a received snapshot has replaced the store.
+    /// Incremented each time a snapshot replaces the store.
     generation: watch::Sender<u64>,
     /// A copy of the row, so that status requests do not read the disk.
     storage_version: ArcSwap<String>,
-    /// Leases.
     pub lessor: Arc<Lessor>,
     /// Members and versions.
     pub cluster: Arc<ClusterState>,
-    /// Users, roles and tokens.
     pub auth: Arc<AuthStore>,
-    /// Alarms.
     pub alarms: Arc<AlarmStore>,
     /// Keys of the v2 API.
     pub v2: Arc<quorate_v2::Store>,
-    /// Rows.
     pub backend: Arc<Backend>,
 }
 
 impl State {
-    /// Brings the parts together.
     pub fn new(
         backend: Arc<Backend>,
         store: Arc<Store>,
@@ -48,8 +43,8 @@ impl State {
         State { store, generation, storage_version, lessor, auth, cluster, alarms, v2, backend }
     }
 
-    /// The store as of now. A caller that holds on to it across a wait may be left with one that a snapshot has
-    /// replaced; [`State::generation`] tells.
+    /// The current store. A snapshot can replace it while a caller holds it; watch [`State::generation`] to detect
+    /// that.
     pub fn store(&self) -> Arc<Store> {
         self.store.load_full()
     }
@@ -82,7 +77,7 @@ impl State {
         Ok(())
     }
 
-    /// Changes each time a received snapshot has replaced the store.
+    /// Changes each time a snapshot replaces the store.
     pub fn generation(&self) -> watch::Receiver<u64> {
         self.generation.subscribe()
     }

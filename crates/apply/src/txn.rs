@@ -1,4 +1,4 @@
-//! Transactions: compares fix the path, the path is checked, then executed.
+//! Transactions: the comparisons select a path of branches, which is validated and then executed.
 //!
 //! Source of the rules: `etcd:server/etcdserver/txn/txn.go`.
 
@@ -19,7 +19,7 @@ use quorate_state::lease::Lessor;
 use quorate_storage::Batch;
 use std::cmp::Ordering;
 
-/// The branches that the compares have chosen, outermost first, in the order in which transactions are met.
+/// The branch selected for each transaction and nested transaction, in execution order.
 struct Path {
     taken: std::collections::VecDeque<bool>,
 }
@@ -62,9 +62,10 @@ fn branch(request: &TxnRequest, holds: bool) -> &[RequestOp] {
     if holds { &request.success } else { &request.failure }
 }
 
-/// A comparison holds when it holds for every key of its interval; an empty interval is a missing key.
+/// A comparison succeeds if it holds for every key in its range. An empty range is treated as a missing key.
 fn compare_holds(view: &ReadView<'_>, compare: &Compare) -> Result<bool, MvccError> {
-    // Each write of Kubernetes compares a revision, and every entry behind it would wait while its row comes from the disk.
+    // Avoid reading the value if possible. Every Kubernetes write compares a revision, and a disk read here would delay
+    // all later entries.
     let keys_only = !matches!(compare.target(), CompareTarget::Value | CompareTarget::Lease);
     if compare.range_end.is_empty() {
         let pair = if keys_only { view.numbers(&compare.key) } else { view.get(&compare.key)? };
@@ -79,9 +80,9 @@ fn compare_holds(view: &ReadView<'_>, compare: &Compare) -> Result<bool, MvccErr
     Ok(pairs.iter().all(|pair| pair_holds(compare, Some(pair))))
 }
 
-/// A result of a newer client that is not known holds, and an unknown target compares as equal, as in etcd.
+/// As in etcd, an unknown result operator (from a newer client) succeeds, and an unknown target compares as equal.
 fn pair_holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
-    // A missing key has no value, not even an empty one; its numbers are all zero.
+    // A missing key has no value, not even an empty one. Its numeric fields are all zero.
     if pair.is_none() && compare.target() == CompareTarget::Value {
         return false;
     }
@@ -113,7 +114,7 @@ fn ordering(compare: &Compare, pair: Option<&KeyValue>) -> Ordering {
     }
 }
 
-/// The number in the union, if it is the one that the target names; 0 otherwise.
+/// The number to compare with, or 0 if the union's variant does not match the target.
 fn wanted_number(compare: &Compare) -> i64 {
     match (compare.target(), &compare.target_union) {
         (CompareTarget::Version, Some(TargetUnion::Version(number)))
@@ -124,7 +125,7 @@ fn wanted_number(compare: &Compare) -> i64 {
     }
 }
 
-/// Checks the operations on the path: put's needs, and the revisions of ranges.
+/// Validates the operations on the path: the preconditions of puts and the revisions of ranges.
 fn check_path(
     txn: &WriteTxn<'_>,
     lessor: &Lessor,
@@ -138,7 +139,7 @@ fn check_path(
             Some(Op::RequestRange(range)) => txn.view().check_revision(range.revision)?,
             Some(Op::RequestTxn(nested)) => check_path(txn, lessor, nested, path)?,
             Some(Op::RequestDeleteRange(_)) => {}
-            // Clients cannot leave it out, so it is one that the decoder has passed over.
+            // Clients cannot omit the operation, so this is an unknown one that the decoder skipped.
             None => return Err(Refusal::Fatal(Fatal::new(RequestError::Unknown))),
         }
     }
@@ -182,7 +183,7 @@ fn range_response(result: RangeResult<EncodedPair>) -> RangeResponse {
     }
 }
 
-/// Answers a transaction that consists of ranges only, from a read view: it never goes through the log.
+/// Executes a transaction that contains only ranges on a read view, without going through the log.
 ///
 /// # Errors
 /// A revision is compacted or in the future, or storage fails.
@@ -206,7 +207,7 @@ pub fn read_only_txn(view: &ReadView<'_>, request: &TxnRequest) -> Result<TxnRes
     Ok(TxnResponse { header, succeeded, responses })
 }
 
-/// True when the chosen branches could contain a put: what the NOSPACE alarm forbids.
+/// True if either branch contains a put, which the NOSPACE alarm forbids.
 pub(super) fn may_put(request: &TxnRequest) -> bool {
     request.success.iter().chain(&request.failure).any(|op| match &op.request {
         Some(Op::RequestPut(_)) => true,

@@ -1,4 +1,4 @@
-//! Requests of the v2 API. The rules are `quorate_v2`'s; here they meet the alarms, the batch and the answer.
+//! Applies v2 API requests: checks alarms, runs the `quorate_v2` state machine and adds its rows to the batch.
 
 use super::applier::{Applier, Refusal, for_each_row};
 use super::outcome::Reply;
@@ -29,7 +29,7 @@ impl Applier {
         Ok(Reply::V2(outcome))
     }
 
-    /// Reads the keys of the v2 API from their rows.
+    /// Loads the v2 store from its rows.
     pub(super) fn load_v2(&mut self) -> Result<(), Fatal> {
         let mut machine = Machine::default();
         for_each_row(&self.state.backend, Keyspace::V2, |key, value| {

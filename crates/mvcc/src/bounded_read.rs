@@ -1,7 +1,7 @@
 //! Reads that stop as soon as they turn out to be large.
 //!
-//! A request does not reveal its cost: `limit = 1` still counts, filters and sorts the whole interval. So the work is metered while it
-//! is done.
+//! A request does not reveal its cost: `limit = 1` still counts, filters and sorts the whole range. The work is
+//! therefore metered as it runs.
 
 use super::{MvccError, ReadView, Store};
 use quorate_proto::errors::EtcdError;

@@ -1,15 +1,15 @@
-//! The hashes that compactions leave behind, so that members can be compared at revisions that are half forgotten.
+//! The hashes computed by compactions, which let members be compared at revisions whose history is partly removed.
 //!
-//! Facts: `etcd:server/storage/mvcc/hash.go` (`hashStorage`).
+//! Source: `etcd:server/storage/mvcc/hash.go` (`hashStorage`).
 
 use parking_lot::Mutex;
 use quorate_etcd_files::hash::KvHash;
 use std::collections::VecDeque;
 
-/// How many hashes are remembered, etcd's number.
+/// Number of hashes to keep, as in etcd.
 const REMEMBERED_MAX: usize = 10;
 
-/// The last hashes in ascending order of revision, and the one that is being computed.
+/// The most recent hashes in ascending order of revision, and those still being computed.
 #[derive(Debug, Default)]
 pub(super) struct CompactHashes {
     state: Mutex<State>,
@@ -28,7 +28,7 @@ impl CompactHashes {
         self.state.lock().hashes.iter().find(|hash| hash.hash_revision == revision).copied()
     }
 
-    /// All that are remembered, oldest first: what a leader compares with its peers after a compaction.
+    /// All stored hashes, oldest first. The leader compares them with its peers' after a compaction.
     pub(super) fn all(&self) -> Vec<KvHash> {
         self.state.lock().hashes.iter().copied().collect()
     }
@@ -44,7 +44,7 @@ impl CompactHashes {
         state.awaited.iter().find(|awaited| awaited.0 == revision).map(|awaited| awaited.1)
     }
 
-    /// Remembers a hash and forgets the oldest if there are too many.
+    /// Stores a hash, and evicts the oldest if there are too many.
     pub(super) fn store(&self, hash: KvHash) {
         let mut state = self.state.lock();
         state.awaited.retain(|awaited| awaited.0 != hash.hash_revision);

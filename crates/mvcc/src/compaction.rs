@@ -1,9 +1,9 @@
 //! The physical part of a compaction, in steps that a background task can spread over time. The logical part, which
-//! decides what clients see, is [`super::Writer::compact`].
+//! determines what clients see, is [`super::Writer::compact`].
 //!
-//! It hashes the history first and only then forgets, so that the hash of a revision is the same number on every
-//! member at any moment (see [`super::Store::hash_kv`]). A crash loses nothing: rows that are still there at the next
-//! start are found again, because the `finishedCompactRev` mark comes last.
+//! The history is hashed before any row is removed, so that a revision has the same hash on every member at all times
+//! (see [`super::Store::hash_kv`]). It is crash-safe: `finishedCompactRev` is written last, so the next startup finds
+//! any remaining rows again.
 
 use super::hash::hash_some;
 use super::index::CompactCursor;
@@ -14,29 +14,28 @@ use quorate_storage::{Batch, Keyspace};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 
-/// Rows listed for removal before the first of them is removed: 24 MiB. Sorting so many makes the removals run through
-/// storage in order.
+/// Rows collected before removal starts: 24 MiB. Sorting this many makes the removals sequential in storage.
 const LISTED_ROWS_MAX: usize = 1 << 20;
 
-/// How far a compaction is.
+/// The state of a compaction after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// There is more to do; a pause now lets others have the disk.
+    /// More work remains. The caller may pause to let others use the disk.
     Working,
-    /// All rows are gone and the mark that says so is written, which is durable after the next flush; or the store was
+    /// All rows are removed and `finishedCompactRev` is written (durable after the next flush), or the store was
     /// retired.
     Done,
 }
 
-/// The physical part of one compaction. Compactions are run one after the other, in the order of their revisions.
+/// The physical part of one compaction. Compactions must run one at a time, in order of revision.
 #[derive(Debug)]
 pub struct Compaction {
     store: Arc<Store>,
     revision: i64,
     /// The compact revision before this one.
     previous: i64,
-    /// Whether the hash is remembered. As in etcd, only if the compaction before was finished when this one was
-    /// asked for: else the hash would not cover the whole history.
+    /// Whether to compute and store a hash. As in etcd, only if the previous compaction had finished when this one was
+    /// requested; otherwise the hash would not cover the whole history.
     leaves_hash: bool,
     phase: Phase,
     n_removed: u64,
@@ -44,32 +43,36 @@ pub struct Compaction {
 
 #[derive(Debug)]
 enum Phase {
-    /// Nothing is done yet.
     Scheduled,
     /// The history is being hashed; the next row is at or after `from`.
-    Hashing { hasher: KvHasher, from: Revision },
+    Hashing {
+        hasher: KvHasher,
+        from: Revision,
+    },
     /// Rows are being listed and removed.
-    Removing { cursor: CompactCursor, listed: Vec<RevisionKey>, is_listed: bool },
-    /// Nothing is left to do.
+    Removing {
+        cursor: CompactCursor,
+        listed: Vec<RevisionKey>,
+        is_listed: bool,
+    },
     Done,
 }
 
 impl Compaction {
-    /// The compaction that follows one at `previous`.
+    /// A new compaction, following the one at `previous`.
     pub(super) fn scheduled(store: Arc<Store>, revision: i64, previous: i64) -> Compaction {
         let leaves_hash = store.finished_compact_revision() == previous;
         let phase = Phase::Scheduled;
         Compaction { store, revision, previous, leaves_hash, phase, n_removed: 0 }
     }
 
-    /// A compaction that an earlier run of the program did not finish.
+    /// A compaction that the previous run of the server did not finish.
     pub(super) fn resumed(store: Arc<Store>, revision: i64) -> Compaction {
         let (previous, leaves_hash) = (store.finished_compact_revision(), false);
         let phase = Phase::Scheduled;
         Compaction { store, revision, previous, leaves_hash, phase, n_removed: 0 }
     }
 
-    /// The revision that is compacted.
     pub fn revision(&self) -> i64 {
         self.revision
     }
@@ -79,12 +82,12 @@ impl Compaction {
         self.n_removed
     }
 
-    /// Whether the next step walks through the index, a chunk at a time, instead of removing rows.
+    /// Whether the next step walks the index, in chunks, instead of removing rows.
     pub fn is_walk_next(&self) -> bool {
         matches!(&self.phase, Phase::Removing { listed, is_listed: false, .. } if listed.is_empty())
     }
 
-    /// Tells the store that a hash will come, where one will. Called when the compaction is published.
+    /// Tells the store to expect this compaction's hash, if there will be one. Called when the compaction is published.
     pub(super) fn announce(&self) {
         if self.leaves_hash {
             self.store.compact_hashes.expect(self.revision, self.previous);
@@ -94,7 +97,7 @@ impl Compaction {
     /// Does a bounded piece of work: removes at most `batch_limit` rows.
     ///
     /// # Errors
-    /// Storage fails. The compaction can be dropped; the next start takes it up again.
+    /// Storage fails. The compaction can be dropped; the next startup resumes it.
     pub fn step(&mut self, batch_limit: NonZeroUsize) -> Result<Progress, MvccError> {
         if self.store.is_retired() {
             return Ok(Progress::Done);

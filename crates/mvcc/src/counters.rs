@@ -1,13 +1,12 @@
-//! What the store counts for the metrics page. Only numbers: names and formats belong to the readers of `metrics`.
+//! The store's raw counters. `metrics` gives them their names and formats.
 
 use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
-/// A number that goes up and down.
+/// A value that can go up and down.
 #[derive(Debug, Default)]
 pub struct Gauge(AtomicI64);
 
 impl Gauge {
-    /// The number now.
     pub fn get(&self) -> i64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -21,12 +20,11 @@ impl Gauge {
     }
 }
 
-/// A number that only grows while the process lives.
+/// A value that only increases during the life of the process.
 #[derive(Debug, Default)]
 pub struct Counter(AtomicU64);
 
 impl Counter {
-    /// The number now.
     pub fn get(&self) -> u64 {
         self.0.load(Ordering::Relaxed)
     }
@@ -36,7 +34,7 @@ impl Counter {
     }
 }
 
-/// All counters of the store; the metric that each one feeds is named beside it.
+/// All counters of the store, each documented with the metric that it feeds.
 #[derive(Debug, Default)]
 pub struct Counters {
     /// Live keys: `etcd_debugging_mvcc_keys_total`.
@@ -57,7 +55,7 @@ pub struct Counters {
     pub events: Counter,
     /// Events waiting in the queues of watch streams: `etcd_debugging_mvcc_pending_events_total`.
     pub pending_events: Gauge,
-    /// Bytes of those events, counted for every stream that they wait for.
+    /// Bytes of those events, counted once per stream that they are queued for.
     pub pending_event_bytes: Gauge,
     /// Open watch streams: `etcd_debugging_mvcc_watch_stream_total`.
     pub watch_streams: Gauge,

@@ -1,32 +1,30 @@
-//! What can go wrong in the store: answers for a client, and failures that stop the member.
+//! Errors of the store: request errors for clients, and failures that stop the member.
 
 use super::Revision;
 use quorate_proto::errors::EtcdError;
 use quorate_storage::StorageError;
 
-/// Why a call of the store failed.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum MvccError {
-    /// The request cannot be served; the text is etcd's. Deterministic where the call is made by `apply`.
+    /// The request is rejected, with etcd's error. Deterministic when called from `apply`.
     #[error(transparent)]
     Refused(#[from] EtcdError),
     /// The state could not be read or written.
     #[error(transparent)]
     Storage(#[from] StorageError),
-    /// A row that the index knows is not in storage.
+    /// A row that the index refers to is missing from storage.
     #[error(
         "row {}_{} is missing from the state. Stop this member and let it rejoin with an empty data directory, or \
          restore a backup",
         .0.main, .0.sub
     )]
     MissingRow(Revision),
-    /// A row is not what etcd or Quorate write.
+    /// A row is not in the format that etcd and Quorate write.
     #[error(
         "row {key} of keyspace {keyspace} is damaged. Stop this member and let it rejoin with an empty data \
          directory, or restore a backup"
     )]
     DamagedRow {
-        /// Keyspace of the row.
         keyspace: &'static str,
         /// The row's key, escaped.
         key: String,
@@ -34,7 +32,7 @@ pub enum MvccError {
 }
 
 impl MvccError {
-    /// The answer for the client, where the call was refused and nothing is wrong with the member.
+    /// The error for the client, if the request was rejected and the member itself is healthy.
     pub fn refusal(&self) -> Option<EtcdError> {
         match self {
             MvccError::Refused(error) => Some(*error),
@@ -42,7 +40,7 @@ impl MvccError {
         }
     }
 
-    /// Whether the member must stop: its state can no longer be trusted or reached.
+    /// Whether the member must stop, because its state is corrupt or unreachable.
     pub fn is_fatal(&self) -> bool {
         self.refusal().is_none()
     }

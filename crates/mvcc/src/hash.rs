@@ -1,4 +1,4 @@
-//! Hashes over the state: HashKV, equal on all members and on real etcd, and the hash over all keyspaces.
+//! State hashes: HashKV, which matches across members and with etcd, and the hash of all keyspaces.
 //!
 //! Source: `etcd:server/storage/mvcc/hash.go`.
 
@@ -9,14 +9,14 @@ use quorate_etcd_files::hash::{KeepSet, KvHash, KvHasher};
 use quorate_storage::{Keyspace, PRIVATE_META_PREFIX};
 use std::ops::ControlFlow;
 
-/// Rows of `meta` that differ between members without anything being wrong, so etcd leaves them out of `Hash`.
+/// Rows of `meta` that can legitimately differ between members, so etcd excludes them from `Hash`.
 const UNHASHED_META: [&[u8]; 3] = [b"consistent_index", b"term", b"storageVersion"];
 
-/// Rows that are hashed in one go; some milliseconds.
-const ROWS_PER_STRETCH: usize = 10_000;
+/// Rows hashed per scan, which takes a few milliseconds.
+const ROWS_PER_SCAN: usize = 10_000;
 
-/// Feeds `hasher`, which looks up to `revision`, the rows from `from` on, as many as one stretch of storage should be
-/// read for. Returns where to go on, `None` at the end.
+/// Feeds `hasher` up to [`ROWS_PER_SCAN`] rows, from `from` up to `revision`. Returns where to resume, or `None` at the
+/// end.
 pub(super) fn hash_some(
     rows: &Rows,
     hasher: &mut KvHasher,
@@ -26,7 +26,7 @@ pub(super) fn hash_some(
     let mut n_rows = 0;
     let mut next = None;
     rows.scan(from, revision, |row_key, key, value| {
-        if n_rows == ROWS_PER_STRETCH {
+        if n_rows == ROWS_PER_SCAN {
             next = Some(row_key.revision);
             return ControlFlow::Break(());
         }
@@ -39,14 +39,14 @@ pub(super) fn hash_some(
 }
 
 impl Store {
-    /// The hash of the history up to `revision`, 0 for the published one (`Maintenance.HashKV`). Before all revisions
-    /// there is an empty history, with etcd too.
+    /// The hash of the history up to `revision`, or up to the current revision for 0 (`Maintenance.HashKV`). A negative
+    /// revision hashes an empty history, as in etcd.
     ///
-    /// It does not depend on how far the physical part of a compaction has come on this member: asked at the same
-    /// moment, all members with the same history and compact revision answer alike.
+    /// The result does not depend on the progress of a physical compaction. Members with the same history and compact
+    /// revision return the same hash.
     ///
     /// # Errors
-    /// Refuses a compacted or future revision; fails where storage does.
+    /// The revision is compacted or in the future, or storage fails.
     pub fn hash_kv(&self, revision: i64) -> Result<KvHash, MvccError> {
         loop {
             if let Some(hash) = self.hash_of_compaction(revision)? {
@@ -60,7 +60,7 @@ impl Store {
             }
             let mut keep = self.kept_revisions(|history| history.keep(at));
             if keep.is_empty() && compact != NEVER_COMPACTED {
-                // etcd counts whatever rows are there. Once its compaction is done, those are these.
+                // etcd hashes whatever rows exist. After its compaction finishes, those are exactly these rows.
                 keep = self.kept_revisions(|history| history.available(compact));
             }
             let hash = self.hash_rows(at, compact, keep)?;
@@ -70,17 +70,17 @@ impl Store {
         }
     }
 
-    /// The hashes that the last compactions left, oldest first: what the leader compares with its peers.
+    /// The hashes of the most recent compactions, oldest first. The leader compares them with its peers'.
     pub fn compact_hashes(&self) -> Vec<KvHash> {
         self.compact_hashes.all()
     }
 
-    /// The hash that a compaction at exactly `revision` computes, if it is one of those that are remembered. While
-    /// the compaction is still at it, the hash is computed here, so that members answer alike at once.
+    /// The hash of the compaction at exactly `revision`, if there is a recent one. If that compaction is still hashing,
+    /// the hash is computed here, so that all members agree immediately.
     fn hash_of_compaction(&self, revision: i64) -> Result<Option<KvHash>, MvccError> {
         if revision <= 0 {
-            // A store can be compacted at revision 0. etcd then answers everyone who asks for the newest revision with
-            // that one hash; that is a mistake.
+            // A store can be compacted at revision 0. etcd then returns that hash to every request for the current
+            // revision, which is a bug that is not reproduced here.
             return Ok(None);
         }
         if let Some(hash) = self.compact_hashes.find(revision) {
@@ -108,7 +108,7 @@ impl Store {
         Ok(hasher.finish())
     }
 
-    /// Asks every key which revision it keeps.
+    /// Collects the revision that `keeps` selects for each key.
     pub(super) fn kept_revisions(
         &self,
         keeps: impl Fn(&KeyIndex) -> Option<Revision>,
@@ -118,8 +118,8 @@ impl Store {
         kept
     }
 
-    /// The hash over all keyspaces (`Maintenance.Hash`). It says something only about members that have the same rows,
-    /// those that wait for a compaction included.
+    /// The hash of all keyspaces (`Maintenance.Hash`). It is only comparable between members with identical rows,
+    /// including rows that await compaction.
     ///
     /// # Errors
     /// Storage fails.

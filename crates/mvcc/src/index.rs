@@ -1,9 +1,9 @@
 //! The ordered map from keys to their histories, shared by the one writer and many readers. It holds no values.
 //!
-//! Entries carry revisions, so a reader that is pinned to a published revision does not see what the writer adds
-//! above it. That allows two things: the writer updates the index before its batch is on disk, and a long walk lets
-//! go of the lock between chunks without losing its consistent picture. Only a compaction above the pinned revision
-//! can disturb such a walk; [`super::ReadView`] checks for that when it is done.
+//! Entries carry revisions, so a reader pinned to a published revision does not see what the writer adds after it. The
+//! writer can therefore update the index before its batch is on disk, and a long walk can release the lock between
+//! chunks and stay consistent. Only a compaction beyond the pinned revision can disturb such a walk;
+//! [`super::ReadView`] checks for that afterwards.
 
 mod key_index;
 mod merge;
@@ -26,12 +26,12 @@ use parking_lot::{RwLock, RwLockWriteGuard};
 use std::borrow::Cow;
 use std::ops::ControlFlow;
 
-/// Keys visited under one hold of the lock: some 30 µs, which is what a writer may have to wait for a reader.
+/// Keys visited per lock acquisition: about 30 µs, which bounds how long a writer waits for a reader.
 const WALK_CHUNK: usize = 512;
 
-/// What a put found out about its key.
+/// The key's metadata as determined by a put.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct PutFacts {
+pub(super) struct PutMetadata {
     pub(super) created: i64,
     pub(super) version: i64,
     pub(super) previous_lease: i64,
@@ -43,59 +43,59 @@ pub(super) struct Index {
     root: RwLock<Node>,
 }
 
-/// Where a chunked compaction of the index stands: no key before this one is left to do.
+/// The position of a chunked index compaction. All keys before `next` are done.
 #[derive(Debug, Default)]
 pub(super) struct CompactCursor {
     next: Vec<u8>,
 }
 
 impl Index {
-    /// The index of all rows in `runs`, built by up to `n_threads` threads.
+    /// Builds the index from the rows in `runs`, using up to `n_threads` threads.
     pub(super) fn merged(runs: Vec<Run>, n_threads: usize) -> Index {
         Index { root: RwLock::new(Node::above(merge::leaves(runs, n_threads))) }
     }
 
-    /// Records a put and returns what its row must say.
-    pub(super) fn put(&self, key: &[u8], revision: Revision, lease: i64) -> PutFacts {
-        let first = PutFacts { created: revision.main, version: 1, previous_lease: 0 };
+    /// Records a put and returns the metadata for its row.
+    pub(super) fn put(&self, key: &[u8], revision: Revision, lease: i64) -> PutMetadata {
+        let first = PutMetadata { created: revision.main, version: 1, previous_lease: 0 };
         let grow = |history: &mut KeyIndex| {
             let previous_lease = history.lease();
             let before = history.newest();
             history.put(revision, lease);
             match before {
                 Some(Found { created, version, .. }) => {
-                    PutFacts { created, version: version + 1, previous_lease }
+                    PutMetadata { created, version: version + 1, previous_lease }
                 }
-                None => PutFacts { previous_lease, ..first },
+                None => PutMetadata { previous_lease, ..first },
             }
         };
         let create = || (KeyIndex::created(revision, lease), first);
         self.root.write().write(key, grow, create)
     }
 
-    /// Records a delete of a key that is alive; returns the lease that the key was attached to.
+    /// Records the deletion of a live key, and returns the lease that it was attached to.
     pub(super) fn tombstone(&self, key: &[u8], revision: Revision) -> i64 {
         let delete = |history: &mut KeyIndex| {
             let lease = history.lease();
             let was_alive = history.tombstone(revision);
-            debug_assert!(was_alive, "a key is deleted once in a life");
+            debug_assert!(was_alive, "a key is deleted once per generation");
             lease
         };
         let missing = || unreachable!("only keys that the index has just listed are deleted");
         self.root.write().write(key, delete, missing)
     }
 
-    /// The row that holds the pair of `key` at main revision `at`.
+    /// The revision of the row that holds `key` as of main revision `at`.
     pub(super) fn row_at(&self, key: &[u8], at: i64) -> Option<Revision> {
         self.root.read().read(key, |history| history.row_at(at))?
     }
 
-    /// What is known here of the pair of `key` at main revision `at`.
+    /// The metadata of `key` as of main revision `at`.
     pub(super) fn get(&self, key: &[u8], at: i64) -> Option<Found> {
         self.root.read().read(key, |history| history.get(at))?
     }
 
-    /// The rows of `key` from main revision `from` to `to`, both included; the oldest `n_max` of them.
+    /// The oldest `n_max` rows of `key` between main revisions `from` and `to`, inclusive.
     pub(super) fn rows_between(
         &self,
         key: &[u8],
@@ -118,7 +118,7 @@ impl Index {
         });
     }
 
-    /// Visits the histories in `range` in key order, a chunk at a time, until `visit` has enough.
+    /// Like [`Self::walk`], but stops when `visit` returns `Break`.
     pub(super) fn walk_while(
         &self,
         range: &KeyRange,
@@ -137,7 +137,7 @@ impl Index {
         }
     }
 
-    /// Visits some leaves from a key on; returns where to go on.
+    /// Visits a few leaves starting at `from`, and returns where to resume.
     fn walk_chunk(
         &self,
         from: &[u8],
@@ -161,8 +161,8 @@ impl Index {
         Some(from.into_owned())
     }
 
-    /// Trims the next keys to what a compaction at `at` leaves until `removed` has grown by about `n_rows_max` or the lock
-    /// was held long enough. Returns false when the last key is done.
+    /// Compacts the next keys at revision `at`, until `removed` has grown by about `n_rows_max` or the lock has been
+    /// held long enough. Returns false after the last key.
     pub(super) fn compact_chunk(
         &self,
         at: i64,
@@ -193,7 +193,7 @@ impl Index {
             let Some(next) = next else { return false };
             cursor.next = next;
         }
-        // The compaction comes back at once; a writer that waits goes first.
+        // The compaction relocks immediately, so let a waiting writer go first.
         RwLockWriteGuard::unlock_fair(root);
         true
     }

@@ -1,17 +1,16 @@
-//! The half-open interval of keys that reads, deletes and watches name. Not for permissions, which have their own.
+//! The half-open key range of a read, delete or watch. Permissions use a separate type.
 //!
-//! An empty end names the one key, an end of one zero byte everything from the key on.
+//! An empty end means a single key. An end of one zero byte means all keys from the start on.
 
 use bytes::Bytes;
 
-/// An interval of keys. It may be empty (`end` at or before `start`): such a range finds nothing.
+/// A range of keys. It is empty, and matches nothing, if `end` is at or before `start`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeyRange {
     start: Bytes,
     end: RangeEnd,
 }
 
-/// Where a [`KeyRange`] ends.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 enum RangeEnd {
     /// The range is the single key at its start.
@@ -23,7 +22,7 @@ enum RangeEnd {
 }
 
 impl KeyRange {
-    /// Reads the two fields of a request: an empty `range_end` means the single key, one zero byte means no end.
+    /// Builds a range from a request's fields. An empty `range_end` means the single key; one zero byte means no end.
     pub fn new(key: Bytes, range_end: Bytes) -> KeyRange {
         let end = match range_end.as_ref() {
             [] => RangeEnd::Single,
@@ -43,17 +42,17 @@ impl KeyRange {
         KeyRange { start: Bytes::new(), end: RangeEnd::Open }
     }
 
-    /// The key itself where the range is a single key.
+    /// The key, if the range is a single key.
     pub fn as_single(&self) -> Option<&Bytes> {
         matches!(self.end, RangeEnd::Single).then_some(&self.start)
     }
 
-    /// The first key that the range could hold.
+    /// The inclusive start.
     pub fn start(&self) -> &Bytes {
         &self.start
     }
 
-    /// The first key after the range, where it has an end and is not a single key.
+    /// The exclusive end; `None` for a single key or an open range.
     pub fn end(&self) -> Option<&Bytes> {
         match &self.end {
             RangeEnd::Before(end) => Some(end),
@@ -61,7 +60,7 @@ impl KeyRange {
         }
     }
 
-    /// The field `range_end` of a request for this range.
+    /// The `range_end` field of a request for this range.
     pub fn wire_end(&self) -> &[u8] {
         match &self.end {
             RangeEnd::Single => &[],
@@ -70,12 +69,11 @@ impl KeyRange {
         }
     }
 
-    /// Whether no key can lie in the range.
+    /// Whether the range can contain no key.
     pub fn is_empty(&self) -> bool {
         matches!(&self.end, RangeEnd::Before(end) if *end <= self.start)
     }
 
-    /// Whether `key` lies in the range.
     pub fn contains(&self, key: &[u8]) -> bool {
         match &self.end {
             RangeEnd::Single => key == self.start,

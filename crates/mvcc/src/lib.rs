@@ -1,8 +1,8 @@
-//! The key-value state: revisions, the index from keys to revisions, reads at any uncompacted revision, writes,
-//! compaction, hashes and watches. It imports `storage` and nothing of the other state.
+//! The multi-version key-value store: revisions, the key index, reads at any uncompacted revision, writes, compaction,
+//! hashes and watches. It depends on `storage` but not on the rest of the replicated state.
 //!
-//! Reading order: [`KeyRange`] and `index` for the history in memory, [`Store`] and
-//! [`ReadView`] for reading, [`Writer`] for the protocol of writing, [`Compaction`], `hash`, then [`watch`].
+//! Reading order: [`KeyRange`] and `index` for the in-memory history, [`Store`] and [`ReadView`] for reads, [`Writer`]
+//! for the write protocol, then [`Compaction`], `hash` and [`watch`].
 
 mod bounded_read;
 mod change;

@@ -1,7 +1,8 @@
-//! Opening a store: the index is rebuilt from the rows, the revisions from rows and marks. Leases are attached by
-//! whoever owns them, from [`Store::for_each_leased`].
+//! Opens a store: rebuilds the index from the rows, and the revisions from the rows and compaction marks. The caller
+//! reattaches leases using [`Store::for_each_leased`].
 //!
-//! The revision is that of the newest row, but never below a compaction's mark (`etcd:server/storage/mvcc/kvstore.go`).
+//! The current revision is that of the newest row, but at least the compact revision
+//! (`etcd:server/storage/mvcc/kvstore.go`).
 
 use super::compaction::Compaction;
 use super::index::{Index, Run, Sorter};
@@ -15,28 +16,26 @@ use quorate_storage::{Backend, Keyspace};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Revisions that a thread reads at a time: few, so that all threads together still read the file from front to back.
-const STRETCH: i64 = if cfg!(test) { 4 } else { 2048 };
+/// Revisions that a thread reads at a time. Small, so that the threads together still read the file sequentially.
+const REVISIONS_PER_CLAIM: i64 = if cfg!(test) { 4 } else { 2048 };
 /// The highest main revision that a scan can reach.
 const REVISION_MAX: i64 = i64::MAX - 1;
 /// While one thread waits for the disk, another sorts.
 const THREADS_PER_CORE: usize = 2;
-/// No disk keeps more than these busy.
+/// No disk keeps more threads than this busy.
 const THREADS_MAX: usize = 12;
 
-/// An open store: the part for all readers, the part for the one writer, and work that was left over.
+/// An open store, its single writer, and any unfinished compaction.
 #[derive(Debug)]
 pub struct Opened {
-    /// The store.
     pub store: Arc<Store>,
-    /// The only writer of it.
     pub writer: Writer,
     /// The physical part of a compaction that the last run did not finish.
     pub compaction: Option<Compaction>,
 }
 
 impl Store {
-    /// Reads the rows of `backend` and rebuilds everything that lives in memory.
+    /// Reads the rows of `backend` and rebuilds the in-memory structures.
     ///
     /// # Errors
     /// Storage fails or a row is damaged.
@@ -44,7 +43,7 @@ impl Store {
         Store::open_with(backend, WatchLimits::default())
     }
 
-    /// Like [`Store::open`], with other limits for the watch hub.
+    /// Like [`Store::open`], with custom limits for the watch hub.
     ///
     /// # Errors
     /// See [`Store::open`].
@@ -55,7 +54,7 @@ impl Store {
         let finished = rows.compact_mark(FINISHED_COMPACT)?.unwrap_or(NEVER_COMPACTED);
         let scheduled = rows.compact_mark(SCHEDULED_COMPACT)?.unwrap_or(NEVER_COMPACTED);
         let compact = finished.max(scheduled);
-        // A restored backup may have its revision raised by nothing but a scheduled compaction above all rows.
+        // In a restored backup, a scheduled compaction above all rows may be the only thing that raises the revision.
         let current = newest_row.max(compact).max(FIRST_REVISION);
         let store = Arc::new(Store::new(rows, index, current, compact, finished, limits, counters));
         let compaction =
@@ -65,7 +64,7 @@ impl Store {
     }
 }
 
-/// Builds the index and finds the newest main revision, 0 where there are no rows.
+/// Builds the index, and returns it with the newest main revision (0 if there are no rows).
 fn rebuild(rows: &Rows, counters: &Counters) -> Result<(Index, i64), MvccError> {
     let n_cores = std::thread::available_parallelism().map_or(1, usize::from);
     let n_threads = (THREADS_PER_CORE * n_cores).min(THREADS_MAX);
@@ -83,10 +82,10 @@ fn rebuild(rows: &Rows, counters: &Counters) -> Result<(Index, i64), MvccError> 
     Ok((index, newest))
 }
 
-/// Sorts stretches of rows until none is unread. Returns their runs and the newest main revision in them.
+/// Claims and sorts revision ranges until none is left. Returns their runs and their newest main revision.
 fn sort_rows(rows: &Rows, unread: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccError> {
     let (mut sorter, mut newest) = (Sorter::default(), 0);
-    while let Some((from, to)) = take_stretch(rows, unread)? {
+    while let Some((from, to)) = claim_revisions(rows, unread)? {
         let mut outcome = Ok(());
         rows.scan(from, to, |row, key, value| {
             let Some(facts) = PairFacts::of(value) else {
@@ -102,15 +101,16 @@ fn sort_rows(rows: &Rows, unread: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccEr
     Ok((sorter.finish(), newest))
 }
 
-/// The next revisions from `unread` on, which nobody else gets. They are counted from a row: compactions and restores leave gaps of
-/// billions.
-fn take_stretch(rows: &Rows, unread: &Mutex<i64>) -> Result<Option<(Revision, i64)>, MvccError> {
+/// Claims the next range of revisions, starting at `unread`. Its length is counted from the first existing row, because
+/// compactions and restores leave gaps of billions.
+fn claim_revisions(rows: &Rows, unread: &Mutex<i64>) -> Result<Option<(Revision, i64)>, MvccError> {
     let mut unread = unread.lock();
     let from = Revision { main: *unread, sub: 0 };
     let mut stretch = None;
     rows.scan(from, REVISION_MAX, |row, _, _| {
-        // Never backwards, whatever a damaged page has to offer.
-        let to = row.revision.main.max(from.main).saturating_add(STRETCH).min(REVISION_MAX);
+        // Never move backwards, even if a damaged page returns an older row.
+        let to =
+            row.revision.main.max(from.main).saturating_add(REVISIONS_PER_CLAIM).min(REVISION_MAX);
         *unread = to + 1;
         stretch = Some((from, to));
         ControlFlow::Break(())

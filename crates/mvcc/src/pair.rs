@@ -1,20 +1,20 @@
-//! The two forms in which a read gives pairs: decoded for whoever looks into them, and as they are stored for whoever only
-//! passes them on. Which pairs a read gives is not decided here.
+//! The two forms in which a read returns key-value pairs: decoded, for callers that inspect them, or still encoded, for
+//! callers that only forward them.
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_etcd_files::rows::PairFacts;
 use quorate_proto::mvccpb::KeyValue;
 
-/// An encoded `mvccpb.KeyValue`: a row, and without any change a field of an answer.
+/// An encoded `mvccpb.KeyValue`. The stored row can be used unchanged as a response field.
 pub type EncodedPair = Bytes;
 
-/// See the module.
+/// A form in which a read can return a key-value pair.
 pub trait Pair: Clone + Default {
-    /// The pair in a row, which shares its allocation; `None` where the row is damaged.
+    /// Converts a row, sharing its allocation. Returns `None` if the row is damaged.
     fn from_row(row: Bytes) -> Option<Self>;
 
-    /// A pair that no row holds as it is.
+    /// Converts a pair that is not stored in this exact form.
     fn from_decoded(pair: KeyValue) -> Self;
 }
 
@@ -30,7 +30,7 @@ impl Pair for KeyValue {
 
 impl Pair for EncodedPair {
     fn from_row(row: Bytes) -> Option<EncodedPair> {
-        // Damage is this member's to name: a client would only see an answer that it cannot read.
+        // Detect corruption here, so that this member reports it. A client would only see an undecodable response.
         PairFacts::of(&row).is_some().then_some(row)
     }
 
@@ -39,7 +39,7 @@ impl Pair for EncodedPair {
     }
 }
 
-/// For whoever looks into a pair and passes it on.
+/// Both forms, for callers that inspect a pair and also forward it.
 impl<P: Pair> Pair for (KeyValue, P) {
     fn from_row(row: Bytes) -> Option<Self> {
         KeyValue::from_row(row.clone()).zip(P::from_row(row))

@@ -1,6 +1,6 @@
-//! A few long pieces of work side by side, while a store opens. No pool: the threads end with the work.
+//! Runs a few long tasks in parallel while a store opens, on scoped threads instead of a pool.
 
-/// What `work` makes of each input, each on a thread of its own. A panic there is one here.
+/// Maps each input on a separate thread. Panics propagate to the caller.
 pub(super) fn map<I: Send, O: Send>(
     inputs: impl IntoIterator<Item = I>,
     work: impl Fn(I) -> O + Sync,

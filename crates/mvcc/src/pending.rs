@@ -1,4 +1,4 @@
-//! The changes that the writer has made and nobody else may see yet: their rows are in a batch, not in storage.
+//! The writer's unpublished changes. Their rows are in a batch, not yet in storage, and are invisible to other readers.
 
 use super::{Change, Changes, Revision};
 use bytes::Bytes;
@@ -14,7 +14,7 @@ pub(super) struct Pending {
 }
 
 impl Pending {
-    /// Whether storage holds everything that the writer has made.
+    /// Whether all of the writer's changes have been published.
     pub(super) fn is_empty(&self) -> bool {
         self.finished.is_empty() && self.open.changes.is_empty()
     }
@@ -41,7 +41,7 @@ impl Pending {
         changes
     }
 
-    /// Takes what is finished, for publishing.
+    /// Takes the finished transactions, for publishing.
     pub(super) fn take(&mut self) -> Vec<Arc<Changes>> {
         debug_assert!(
             self.open.changes.is_empty(),

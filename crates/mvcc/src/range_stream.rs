@@ -1,6 +1,6 @@
-//! A range in chunks, all at one pinned revision, so that neither side holds a large answer in memory.
+//! Streams a range in chunks at one pinned revision, so that neither side holds a large response in memory.
 //!
-//! As with etcd, only the last chunk tells the count and the revision.
+//! As in etcd, only the last chunk carries the count and the revision.
 
 use super::read_view::Counting;
 use super::{EncodedPair, MvccError, RangeResult, Store};
@@ -12,39 +12,39 @@ use std::sync::Arc;
 /// Keys in the first chunk.
 const FIRST_CHUNK_KEYS: i64 = 10;
 
-/// A piece of the answer.
+/// One chunk of the response.
 #[derive(Clone, Debug, PartialEq)]
 pub struct RangeChunk {
     /// The next pairs, ascending by key.
     pub kvs: Vec<EncodedPair>,
-    /// What comes with the last chunk only.
+    /// Set only in the last chunk.
     pub end: Option<RangeEnd>,
 }
 
-/// What the last chunk of a streamed range says about the whole.
+/// The totals of a streamed range, sent with its last chunk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RangeEnd {
-    /// Whether the limit cut pairs off.
+    /// Whether the limit truncated the result.
     pub more: bool,
-    /// Keys in the interval, whatever the limit.
+    /// Number of keys in the range, ignoring the limit.
     pub count: i64,
     /// The store's revision when the stream began.
     pub revision: i64,
 }
 
-/// Produces the chunks of one range. The caller has refused custom sort orders and revision filters.
+/// Produces the chunks of one range. The caller must have rejected custom sort orders and revision filters.
 #[derive(Debug)]
 pub struct RangeStream {
     store: Arc<Store>,
-    /// What is still to be read; its revision is pinned by the first chunk.
+    /// The remaining range. The first chunk pins its revision.
     request: RangeRequest,
-    /// Bytes that a chunk should have, roughly.
+    /// Target size of a chunk, in bytes.
     chunk_bytes: usize,
     chunk_keys: i64,
     /// Pairs that the limit still allows, if there is one.
     left: Option<i64>,
     n_sent: i64,
-    /// Revision of the answer's header.
+    /// The revision for the response header.
     revision: i64,
     is_done: bool,
 }
@@ -69,7 +69,7 @@ impl RangeStream {
     /// Reads the next chunk; `None` after the last one.
     ///
     /// # Errors
-    /// Refuses a future revision, and a compacted one also while the stream runs; fails where storage does.
+    /// The revision is in the future or is compacted (possibly while streaming), or storage fails.
     pub fn next_chunk(&mut self) -> Result<Option<RangeChunk>, MvccError> {
         if self.is_done {
             return Ok(None);
@@ -86,7 +86,7 @@ impl RangeStream {
         }
         self.left = self.left.map(|left| left - kvs.len() as i64);
         if let Some(last) = kvs.last().filter(|_| more) {
-            let last = PairFacts::of(last).expect("a read gives no damaged row");
+            let last = PairFacts::of(last).expect("reads never return a damaged row");
             self.request.key = key_after(last.key);
             self.adapt_chunk(&kvs);
         }
@@ -99,12 +99,13 @@ impl RangeStream {
         Ok(Some(RangeChunk { kvs, end }))
     }
 
-    /// Sums the stream up. `count` is that of the last chunk; only where the limit cut is the rest counted as well.
+    /// Computes the totals. `count` is the last chunk's. The remaining keys are counted only if the limit truncated the
+    /// result.
     fn end(&self, more: bool, count: i64) -> Result<RangeEnd, MvccError> {
         let (mut count, revision) = (count, self.revision);
         if more {
             let rest = RangeRequest { count_only: true, ..self.request.clone() };
-            // The listed pair that told of more is the first of the rest.
+            // `count` already includes the first remaining pair, which was listed to detect `more`.
             count += self.store.range(&rest)?.count - 1;
         }
         Ok(RangeEnd { more, count: self.n_sent + count, revision })

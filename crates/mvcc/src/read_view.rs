@@ -1,4 +1,4 @@
-//! Reading at a pinned revision: ranges with every option of the request, by etcd's rules. Nothing here writes.
+//! Reads at a pinned revision, implementing all range request options as etcd does.
 //!
 //! Source: `etcd:server/etcdserver/txn/range.go`.
 
@@ -15,16 +15,16 @@ use quorate_proto::mvccpb::KeyValue;
 use std::cmp::Ordering;
 use std::ops::ControlFlow;
 
-/// The answer to a range request, without the parts of the header that the store does not know.
+/// The result of a range request, without the header fields that the store does not know.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct RangeResult<P = KeyValue> {
-    /// The pairs, sorted, filtered and cut as asked.
+    /// The pairs, sorted, filtered and limited as requested.
     pub kvs: Vec<P>,
-    /// Whether the limit cut pairs off.
+    /// Whether the limit truncated the result.
     pub more: bool,
-    /// Keys in the interval at the revision asked for, whatever the limit and the filters.
+    /// Number of keys in the range at the requested revision, ignoring the limit and the filters.
     pub count: i64,
-    /// The view's revision, which is not the one asked for.
+    /// The view's revision, not the requested one.
     pub revision: i64,
 }
 
@@ -43,35 +43,35 @@ pub struct ReadView<'a> {
 /// What a range counts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Counting {
-    /// All keys in the interval, as a client is told.
+    /// All keys in the range, as reported to clients.
     Interval,
-    /// No more than what is listed: the rest of the interval is not looked at.
+    /// Only the listed keys. The rest of the range is not visited.
     Listed,
 }
 
-/// What [`ReadView::candidates`] is to find out.
+/// What [`ReadView::candidates`] must collect.
 #[derive(Clone, Copy, Debug)]
 struct Wanted {
     /// Pairs to list.
     fetch: usize,
-    /// Whether the keys themselves are needed; rows have them too.
+    /// Whether to copy the keys. Not needed if the rows will be read, because they contain the keys.
     with_keys: bool,
     /// Whether create revision and version are needed.
     with_facts: bool,
     counting: Counting,
 }
 
-/// A pair that may be in the answer, as far as the index knows it.
+/// A pair that may be in the result, with its metadata from the index.
 struct Candidate {
     found: Found,
-    /// Only filled where no row will be read.
+    /// Only set if no row will be read.
     key: Bytes,
 }
 
 impl<'a> ReadView<'a> {
-    /// A view of what is published.
+    /// A view of the published revision.
     pub(super) fn published(store: &'a Store) -> ReadView<'a> {
-        // In this order a compact revision above the current one can be seen, and is taken for an overtaken view.
+        // With this read order, the compact revision can exceed the current one. The view then counts as overtaken.
         let current = store.revision();
         ReadView { store, current, compact: store.compact_revision(), pending: None, meter: None }
     }
@@ -96,12 +96,12 @@ impl<'a> ReadView<'a> {
         self.current
     }
 
-    /// Whether a compaction above the view's revision has begun to take rows from under it.
+    /// Whether a compaction beyond the view's revision may be removing rows that the view needs.
     pub(super) fn is_overtaken(&self) -> bool {
         self.pending.is_none() && self.store.compact_revision() > self.current
     }
 
-    /// Checks a revision that a range in a transaction names; 0 means the view's own.
+    /// Validates the revision of a range inside a transaction; 0 means the view's revision.
     ///
     /// # Errors
     /// The revision is compacted or in the future.
@@ -123,21 +123,21 @@ impl<'a> ReadView<'a> {
         }
     }
 
-    /// The revisions and the version of `key`, if it exists, in a pair that has nothing else. No row is read for them.
+    /// A pair with only the revisions and the version of `key`, if it exists. Reads no row.
     pub fn numbers(&self, key: &[u8]) -> Option<KeyValue> {
         let found = self.store.index.get(key, self.current)?;
         Some(Candidate { found, key: Bytes::new() }.into_pair())
     }
 
-    /// Answers a range request. Interval, sort, filters and limit follow etcd; the request was checked by `api`.
+    /// Executes a range request that `api` has validated. Sorting, filters and the limit follow etcd.
     ///
     /// # Errors
-    /// Refuses a compacted, future or unknown sort request; fails where storage does.
+    /// The revision is compacted or in the future, the sort option is unknown, or storage fails.
     pub fn range<P: Pair>(&self, request: &RangeRequest) -> Result<RangeResult<P>, MvccError> {
         self.range_counting(request, Counting::Interval)
     }
 
-    /// Answers a range request; what is counted can be chosen.
+    /// Like [`Self::range`], with a choice of what to count.
     pub(super) fn range_counting<P: Pair>(
         &self,
         request: &RangeRequest,
@@ -147,19 +147,19 @@ impl<'a> ReadView<'a> {
             Some(meter) => meter.add_range(),
             None => self.store.counters.ranges.add(1),
         }
-        // Outside a transaction etcd takes a negative revision for the newest one.
+        // Outside a transaction, etcd treats a negative revision as the current one.
         let at = if request.revision <= 0 { self.current } else { request.revision };
         Store::check_revision(at, self.current, self.compact)?;
         let range = KeyRange::new(request.key.clone(), request.range_end.clone());
         if request.count_only {
             let count = self.count(&range, at);
-            self.check_still_there(at)?;
+            self.check_not_compacted(at)?;
             return Ok(RangeResult { count, revision: self.current, ..RangeResult::default() });
         }
         let sort = Sort::new(request)?;
         let result = self.range_sorted(request, &range, at, sort, counting);
-        // Rows may have gone missing, or not have been counted, because a compaction ran past the revision.
-        self.check_still_there(at)?;
+        // A concurrent compaction past the revision may have caused missing rows or a wrong count.
+        self.check_not_compacted(at)?;
         result
     }
 
@@ -210,7 +210,7 @@ impl<'a> ReadView<'a> {
         Ok(RangeResult { kvs, more, count, revision: self.current })
     }
 
-    /// Lists the pairs in the interval that are wanted, and counts.
+    /// Lists the wanted pairs in the range, and counts its keys.
     fn candidates(&self, range: &KeyRange, at: i64, wanted: Wanted) -> (Vec<Candidate>, i64) {
         let mut candidates = Vec::new();
         let mut count = 0;
@@ -246,7 +246,7 @@ impl<'a> ReadView<'a> {
         (candidates, count)
     }
 
-    /// Keys in the interval at `at`.
+    /// Number of keys in the range at revision `at`.
     pub(super) fn count(&self, range: &KeyRange, at: i64) -> i64 {
         let mut count = 0;
         self.store.index.walk_while(range, |_, history| {
@@ -259,9 +259,9 @@ impl<'a> ReadView<'a> {
         count
     }
 
-    /// Refuses what a compaction that began after the view was taken may have spoilt. The view's own revision is not
-    /// refused: [`Store::read`] takes a newer view instead.
-    fn check_still_there(&self, at: i64) -> Result<(), MvccError> {
+    /// Fails if a compaction that started after the view was taken may have corrupted the result. For the view's own
+    /// revision, clients never see this error, because [`Store::read`] retries on a newer view.
+    fn check_not_compacted(&self, at: i64) -> Result<(), MvccError> {
         if self.pending.is_none() && at < self.store.compact_revision() {
             return Err(EtcdError::Compacted.into());
         }
@@ -287,7 +287,7 @@ impl<'a> ReadView<'a> {
 }
 
 impl Candidate {
-    /// The pair as a keys-only answer has it: without value and, as etcd 3.7 does it, without lease.
+    /// The pair for a keys-only response: no value and, as in etcd 3.7, no lease.
     fn into_pair(self) -> KeyValue {
         KeyValue {
             key: self.key,
@@ -300,12 +300,12 @@ impl Candidate {
     }
 }
 
-/// An order other than the index's own.
+/// A sort order other than ascending by key.
 #[derive(Clone, Copy, Debug)]
 struct Sort {
     target: SortTarget,
     is_descending: bool,
-    /// Whether the order was named, not implied by the target.
+    /// Whether the request specified the order, instead of implying it through the target.
     is_explicit: bool,
 }
 
@@ -325,10 +325,10 @@ impl Sort {
         })
     }
 
-    /// Sorts what comes in key order; equal elements stay in key order.
+    /// Stable-sorts items that arrive in key order.
     fn apply<T>(self, items: &mut [T], number: impl Fn(&T, SortTarget) -> i64) {
         if self.target == SortTarget::Key {
-            // Sorting by key ascending is no sort at all, so this is the other direction.
+            // Ascending by key needs no `Sort`, so this must be descending.
             items.reverse();
             return;
         }
@@ -340,8 +340,8 @@ impl Sort {
     }
 }
 
-/// How many pairs to list. An order that is only implied by the sort target does not lift the limit: etcd sorts what
-/// the limit has let through, and so does this.
+/// How many pairs to list. If the order is only implied by the sort target, the limit applies before sorting, as in
+/// etcd.
 fn fetch_limit(limit: Option<usize>, sort: Option<Sort>, is_filtered: bool) -> usize {
     match limit {
         Some(limit) if !is_filtered && !sort.is_some_and(|sort| sort.is_explicit) => {

@@ -1,4 +1,4 @@
-//! The rows of the `key` keyspace and the compaction marks, as the store reads them from storage. No rules live here.
+//! Reads and encodes the rows of the `key` keyspace and the compaction marks.
 
 use super::bounded_read::{Meter, ROWS_PER_CHECK};
 use super::{MvccError, Pair, Revision, RevisionKey};
@@ -11,12 +11,13 @@ use quorate_storage::{Backend, Keyspace};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// `meta` row: the revision of the last compaction that was asked for.
+/// `meta` row: the revision of the last requested compaction.
 pub(super) const SCHEDULED_COMPACT: &[u8] = b"scheduledCompactRev";
-/// `meta` row: the revision of the last compaction whose rows are all gone.
+/// `meta` row: the revision of the last compaction that has removed all its rows.
 pub(super) const FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
 
-/// Field number of `KeyValue.lease`, the last field of a row; the key is its first and the value the one before.
+/// Field number of `KeyValue.lease`, the last field of a row. The key is the first field, and the value precedes the
+/// lease.
 const LEASE_TAG: u32 = 6;
 
 /// The key that a row is stored under.
@@ -83,7 +84,7 @@ impl Rows {
             return Ok(vec![self.get_metered(*only, meter)?]);
         }
         meter.map_or(Ok(()), |meter| meter.admit_rows(revisions.len()))?;
-        // Storage finds ascending keys fastest, and these come in the order of the user's keys.
+        // Storage is fastest with ascending row keys, but these arrive in user key order.
         let mut order: Vec<usize> = (0..revisions.len()).collect();
         order.sort_unstable_by_key(|position| revisions[*position]);
         let mut pairs = vec![P::default(); revisions.len()];
@@ -103,7 +104,7 @@ impl Rows {
         Ok(pairs)
     }
 
-    /// Visits the rows from `from` up to all of main revision `to`, in order.
+    /// Visits the rows in order, from `from` through main revision `to`.
     pub(super) fn scan(
         &self,
         from: Revision,
@@ -141,8 +142,8 @@ impl std::fmt::Debug for Rows {
     }
 }
 
-/// A pair's row, and the pair with its key and value moved into the row: so it no longer holds on to the buffer that
-/// the request came in, and nothing is decoded for it.
+/// Encodes a pair as a row. Also returns the pair with its key and value pointing into that row, which releases the
+/// request buffer without decoding anything.
 pub(super) fn encode_pair(pair: KeyValue) -> (Bytes, KeyValue) {
     let row = Bytes::from(pair.encode_to_vec());
     let key_at = 1 + length_delimiter_len(pair.key.len());
@@ -153,7 +154,7 @@ pub(super) fn encode_pair(pair: KeyValue) -> (Bytes, KeyValue) {
     (row, KeyValue { key, value, ..pair })
 }
 
-/// Reads a row's pair; key and value share the row's allocation.
+/// Decodes a row. The key and value share the row's allocation.
 pub(super) fn decode<P: Pair>(key: &[u8], row: Bytes) -> Result<P, MvccError> {
     P::from_row(row).ok_or_else(|| MvccError::damaged(Keyspace::Key, key))
 }
@@ -164,7 +165,7 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// What is sliced out of a row is what decoding the row gives.
+        /// Slicing a row gives the same pair as decoding it.
         #[test]
         fn slices_equal_decoding(
             key in prop::collection::vec(any::<u8>(), 1..300),

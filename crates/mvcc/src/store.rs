@@ -1,5 +1,5 @@
-//! The store: one index, one set of revisions and the rows below them, shared by all readers. Writing is the
-//! [`super::Writer`]'s, of which there is one.
+//! The store that all readers share: the index, the revisions and the rows. All writes go through the single
+//! [`super::Writer`].
 
 use super::bounded_read::Meter;
 use super::compact_hash::CompactHashes;
@@ -12,7 +12,7 @@ use quorate_proto::etcdserverpb::RangeRequest;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 
-/// The revision of a store that nothing was ever written to.
+/// The revision of a store that has never been written to.
 pub const FIRST_REVISION: i64 = 1;
 /// The compact revision of a store that was never compacted.
 pub const NEVER_COMPACTED: i64 = -1;
@@ -26,9 +26,9 @@ pub struct Store {
     pub(super) index: Index,
     /// The newest revision that readers may see.
     current: AtomicI64,
-    /// What is below was forgotten.
+    /// History below this revision is no longer readable.
     compact: AtomicI64,
-    /// The compact revision whose rows are all gone from storage.
+    /// The newest compact revision whose rows have all been removed from storage.
     finished_compact: AtomicI64,
     is_retired: AtomicBool,
     pub(super) compact_hashes: CompactHashes,
@@ -74,17 +74,16 @@ impl Store {
         self.finished_compact.load(Ordering::Acquire)
     }
 
-    /// The counters of the store.
     pub fn counters(&self) -> &Arc<Counters> {
         &self.counters
     }
 
     /// Runs `read` on a view that is pinned to the published revision, so that several reads see one state.
     ///
-    /// When a compaction overtakes the view, `read` runs again on a newer one: it must not have side effects.
+    /// If a compaction overtakes the view, `read` runs again on a newer one, so it must not have side effects.
     ///
     /// # Errors
-    /// What `read` returns.
+    /// Any error from `read`.
     pub fn read<T>(
         &self,
         read: impl Fn(&ReadView<'_>) -> Result<T, MvccError>,
@@ -101,7 +100,7 @@ impl Store {
             let view = ReadView::published(self).metered(meter);
             let outcome = read(&view);
             if self.is_retired() {
-                // The rows below may be those of another state by now.
+                // The underlying rows may already belong to a different state.
                 return Err(EtcdError::Stopped.into());
             }
             if !view.is_overtaken() {
@@ -110,8 +109,8 @@ impl Store {
         }
     }
 
-    /// Ends this store because its rows are about to be replaced by those of a snapshot: reads are refused as if the
-    /// member were stopping, and compactions do nothing more. A new store is opened on the new rows.
+    /// Retires this store before a snapshot replaces its rows. Reads then fail as if the member were stopping, and
+    /// compactions do nothing. The caller opens a new store on the new rows.
     pub fn retire(&self) {
         self.is_retired.store(true, Ordering::SeqCst);
     }
@@ -121,15 +120,15 @@ impl Store {
         self.is_retired.load(Ordering::SeqCst)
     }
 
-    /// Answers a range request by etcd's rules.
+    /// Executes a range request as etcd does.
     ///
     /// # Errors
-    /// Refuses a revision that is compacted or in the future; fails where storage does.
+    /// The revision is compacted or in the future, or storage fails.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeResult, MvccError> {
         self.read(|view| view.range(request))
     }
 
-    /// Like [`Store::range`], with the pairs as they go onto the wire.
+    /// Like [`Store::range`], with the pairs in their wire encoding.
     ///
     /// # Errors
     /// See [`Store::range`].
@@ -140,7 +139,7 @@ impl Store {
         self.read(|view| view.range(request))
     }
 
-    /// Calls `visit` with every live key that is attached to a lease, and the lease: what the leases' keys are rebuilt from.
+    /// Calls `visit` with each live key that has a lease, and its lease ID. Used to rebuild the lessor's key sets.
     pub fn for_each_leased(&self, mut visit: impl FnMut(&[u8], i64)) {
         self.index.walk(&super::KeyRange::all(), |key, history| {
             if history.lease() != 0 {
@@ -149,7 +148,7 @@ impl Store {
         });
     }
 
-    /// Makes what was written up to `current` visible. The compact revision follows the current one, never the reverse.
+    /// Makes writes up to `current` visible. The current revision must be stored before the compact revision.
     pub(super) fn publish(&self, current: i64, compact: i64) {
         debug_assert!(compact <= current);
         self.current.store(current, Ordering::Release);
@@ -161,7 +160,7 @@ impl Store {
         self.finished_compact.store(revision, Ordering::Release);
     }
 
-    /// Checks a revision that a client named against the two that bound the history.
+    /// Checks that a requested revision is between the compact and the current revision.
     pub(super) fn check_revision(
         revision: i64,
         current: i64,

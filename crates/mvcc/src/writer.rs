@@ -1,15 +1,14 @@
-//! Writing: the one writer, its transactions, and the moment when what it wrote becomes visible. What a request may
-//! write is decided in `apply`, not here.
+//! The store's single writer, its transactions, and publishing. `apply` decides what a request may write.
 //!
-//! The protocol, which the types enforce as far as they can:
+//! The write protocol, enforced by the types where possible:
 //!
-//! 1. [`Writer::txn`] opens a transaction on a batch. There is one [`Writer`] for a store and it lends itself to the
-//!    transaction, so there is never a second one. Each change puts its row into the batch and its revision into the
-//!    index; the transaction itself, and the next ones, read it at once, other readers do not.
-//! 2. [`WriteTxn::finish`] ends it. A dropped transaction is finished too: changes cannot be taken back, so whatever
-//!    may refuse a request is checked before the first change.
-//! 3. The caller writes the batch. If that fails, the member stops; the index is ahead of the state.
-//! 4. [`Writer::publish`] makes all finished transactions visible to readers and hands them to the watch hub.
+//! 1. [`Writer::txn`] opens a transaction on a batch. The transaction borrows the store's only [`Writer`], so
+//!    transactions never overlap. Each change adds its row to the batch and its revision to the index. This and later
+//!    transactions see it immediately; other readers do not.
+//! 2. [`WriteTxn::finish`] ends the transaction, and so does dropping it. There is no rollback, so all checks that can
+//!    reject a request must run before the first change.
+//! 3. The caller writes the batch. If that fails, the member must stop, because the index is ahead of storage.
+//! 4. [`Writer::publish`] makes all finished transactions visible to readers and passes them to the watch hub.
 
 use super::compaction::Compaction;
 use super::pending::Pending;
@@ -24,13 +23,13 @@ use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Batch, Keyspace};
 use std::sync::Arc;
 
-/// The only one who changes a store. It is created by [`Store::open`] and belongs to the apply thread.
+/// The only writer of a store. Created by [`Store::open`] and owned by the apply thread.
 #[derive(Debug)]
 pub struct Writer {
     store: Arc<Store>,
     /// Revision of the newest finished transaction, published or not.
     head: i64,
-    /// Compact revision as the newest entry left it, published or not.
+    /// The newest compact revision, published or not.
     compact: i64,
     pending: Pending,
     compactions: Vec<Compaction>,
@@ -40,10 +39,9 @@ pub struct Writer {
 #[derive(Debug)]
 #[must_use = "compactions do nothing unless their steps are run"]
 pub struct Published {
-    /// The store's revision now.
+    /// The store's new revision.
     pub revision: i64,
-    /// The physical parts of the compactions among the published entries, in order. They must be run one after the
-    /// other, in the order of their revisions.
+    /// The physical parts of the published compactions. They must run one at a time, in this order.
     pub compactions: Vec<Compaction>,
 }
 
@@ -63,11 +61,11 @@ impl Writer {
         WriteTxn { writer: self, batch, n_ops: 0 }
     }
 
-    /// Forgets what is below `revision`, logically: the mark goes into `batch`, and from the next publishing on
-    /// readers are refused. The physical part comes back from [`Writer::publish`].
+    /// Logically compacts the history below `revision`. The mark goes into `batch`, and reads of older revisions fail
+    /// after the next publish. [`Writer::publish`] returns the physical part.
     ///
     /// # Errors
-    /// The revision is compacted already or in the future; then nothing is changed.
+    /// The revision is already compacted or in the future. Nothing is changed in that case.
     pub fn compact(&mut self, batch: &mut Batch, revision: i64) -> Result<(), EtcdError> {
         if revision <= self.compact {
             return Err(EtcdError::Compacted);
@@ -82,7 +80,7 @@ impl Writer {
         Ok(())
     }
 
-    /// Makes all finished transactions and compactions visible. To be called once their batch is written.
+    /// Makes all finished transactions and compactions visible. Call it after their batch is written.
     pub fn publish(&mut self) -> Published {
         let changes = self.pending.take();
         let compactions = std::mem::take(&mut self.compactions);
@@ -95,22 +93,22 @@ impl Writer {
     }
 }
 
-/// A write transaction. It takes one revision, the next one, if it changes anything.
+/// A write transaction. If it changes anything, it uses the next revision.
 #[derive(Debug)]
 pub struct WriteTxn<'a> {
     writer: &'a mut Writer,
     batch: &'a mut Batch,
-    /// Reads and writes so far, for the count of real transactions.
+    /// Number of operations so far. The metrics count only transactions with more than one.
     n_ops: u32,
 }
 
 impl WriteTxn<'_> {
-    /// The revision that a response to this transaction carries: the next one if it has changed something.
+    /// The revision for this transaction's response: the next revision if it has changed anything.
     pub fn revision(&self) -> i64 {
         self.writer.head + i64::from(!self.writer.pending.open().is_empty())
     }
 
-    /// The state with this transaction's own changes and those of unpublished ones before it.
+    /// A view that includes this transaction's changes and those of earlier unpublished transactions.
     pub fn view(&self) -> ReadView<'_> {
         let writer = &*self.writer;
         ReadView::unpublished(&writer.store, self.revision(), writer.compact, &writer.pending)
@@ -124,18 +122,18 @@ impl WriteTxn<'_> {
         self.view().get(key)
     }
 
-    /// Answers a range request; see [`ReadView::range`].
+    /// Executes a range request; see [`ReadView::range`].
     ///
     /// # Errors
-    /// Refuses a compacted or future revision; fails where storage does.
+    /// The revision is compacted or in the future, or storage fails.
     pub fn range<P: Pair>(&mut self, request: &RangeRequest) -> Result<RangeResult<P>, MvccError> {
         self.n_ops += 1;
         self.view().range(request)
     }
 
-    /// Puts a pair. Lease 0 means none; that the lease exists has been checked by the caller.
+    /// Puts a pair. Lease 0 means none. The caller must have checked that the lease exists.
     ///
-    /// One transaction must not put a key twice, nor put what it deletes: `api` refuses such requests.
+    /// A transaction must not put a key twice, or put a key that it deletes. `api` rejects such requests.
     pub fn put(&mut self, key: Bytes, value: Bytes, lease: i64) {
         self.n_ops += 1;
         let store = &self.writer.store;
@@ -194,7 +192,7 @@ impl WriteTxn<'_> {
         Revision { main: self.writer.head + 1, sub }
     }
 
-    /// Ends the transaction. The changes have the revision it took, or the store's where it changed nothing.
+    /// Ends the transaction. The changes carry its revision, or the store's revision if it changed nothing.
     pub fn finish(mut self) -> Arc<Changes> {
         self.close()
     }

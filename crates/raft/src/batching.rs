@@ -1,7 +1,8 @@
-//! Between the threads that serve clients and those of raft: what belongs together crosses with one wake.
+//! Passes requests and responses between the client-serving threads and raft's threads, with one wakeup per batch.
 //!
-//! A thread that is woken for the first of twenty calls often runs at once, does that one and sleeps again: twenty wakes, and
-//! as many messages or writes to a socket. Nothing here waits for a clock, or for calls that have not come.
+//! A thread that is woken for the first of twenty requests often runs at once, handles that one and sleeps again. That
+//! costs twenty wakeups and as many messages or socket writes. Batching here never waits for a timer or for future
+//! requests.
 
 use std::sync::Arc;
 
@@ -9,49 +10,48 @@ use parking_lot::Mutex;
 use tokio::runtime::{self, Handle};
 use tokio::sync::{Notify, mpsc, oneshot};
 
-/// A queue of up to `limit` items.
+/// Creates a queue that holds at most `limit` items.
 pub(crate) fn queue<T>(limit: usize) -> (Sender<T>, Receiver<T>) {
     let (sender, receiver) = mpsc::channel(limit);
-    let bell = Arc::<Bell>::default();
-    (Sender { items: sender, bell: bell.clone() }, Receiver { items: receiver, bell })
+    let wakeup = Arc::<Wakeup>::default();
+    (Sender { items: sender, wakeup: wakeup.clone() }, Receiver { items: receiver, wakeup })
 }
 
-/// The receiver is gone.
+/// The receiver has been dropped.
 #[derive(Debug)]
 pub(crate) struct Closed;
 
-/// Where callers hand in.
 pub(crate) struct Sender<T> {
     items: mpsc::Sender<T>,
-    bell: Arc<Bell>,
+    wakeup: Arc<Wakeup>,
 }
 
 impl<T> Clone for Sender<T> {
     fn clone(&self) -> Self {
-        Sender { items: self.items.clone(), bell: self.bell.clone() }
+        Sender { items: self.items.clone(), wakeup: self.wakeup.clone() }
     }
 }
 
-/// Where raft takes out. It never waits on the channel itself, which would wake it for each item.
+/// Raft's end of the queue. It never waits on the channel itself, which would wake it for each item.
 pub(crate) struct Receiver<T> {
     items: mpsc::Receiver<T>,
-    bell: Arc<Bell>,
+    wakeup: Arc<Wakeup>,
 }
 
 #[derive(Default)]
-struct Bell {
-    rung: Notify,
-    /// Runtimes that are about to ring. Each rings for itself, so that a busy one holds up no other.
+struct Wakeup {
+    notify: Notify,
+    /// Runtimes with a wakeup pending. Each sends its own, so that a busy runtime does not delay the others.
     due: Mutex<Vec<runtime::Id>>,
 }
 
-/// Rings when it is dropped: by its task, or with a runtime that ends.
-struct Ringer(Arc<Bell>, runtime::Id);
+/// Wakes the receiver on drop, which happens when its task runs or when its runtime shuts down.
+struct WakeGuard(Arc<Wakeup>, runtime::Id);
 
-impl Drop for Ringer {
+impl Drop for WakeGuard {
     fn drop(&mut self) {
         self.0.due.lock().retain(|due| *due != self.1);
-        self.0.rung.notify_one();
+        self.0.notify.notify_one();
     }
 }
 
@@ -60,26 +60,26 @@ impl<T> Sender<T> {
     pub(crate) async fn send(&self, item: T) -> Result<(), Closed> {
         self.items.send(item).await.map_err(|_| Closed)?;
         let runtime = Handle::current();
-        let mut due = self.bell.due.lock();
+        let mut due = self.wakeup.due.lock();
         if !due.contains(&runtime.id()) {
             due.push(runtime.id());
             drop(due);
-            let ringer = Ringer(self.bell.clone(), runtime.id());
-            runtime.spawn(async move { drop(ringer) });
+            let guard = WakeGuard(self.wakeup.clone(), runtime.id());
+            runtime.spawn(async move { drop(guard) });
         }
         Ok(())
     }
 }
 
 impl<T> Receiver<T> {
-    /// Waits until there is an item.
+    /// Waits until the queue is not empty.
     pub(crate) async fn filled(&self) {
         while self.items.is_empty() {
-            self.bell.rung.notified().await;
+            self.wakeup.notify.notified().await;
         }
     }
 
-    /// All that is there.
+    /// Removes all queued items.
     pub(crate) fn take(&mut self) -> Vec<T> {
         let n = self.items.len();
         let mut items = Vec::with_capacity(n);
@@ -88,25 +88,25 @@ impl<T> Receiver<T> {
     }
 }
 
-/// The way back to one who waits for an answer.
+/// The response channel of one waiting caller.
 pub(crate) struct Caller<T> {
     answer: oneshot::Sender<T>,
     runtime: Handle,
 }
 
 impl<T: Send + 'static> Caller<T> {
-    /// A caller on this runtime, and where it hears its answer.
+    /// Creates a caller on the current runtime, and the receiver for its response.
     pub(crate) fn new() -> (Caller<T>, oneshot::Receiver<T>) {
         let (answer, heard) = oneshot::channel();
         (Caller { answer, runtime: Handle::current() }, heard)
     }
 
-    /// Answers a caller, unless it has given up.
+    /// Sends the response. Does nothing if the caller has gone.
     pub(crate) fn answer(self, answer: T) {
         let _ = self.answer.send(answer);
     }
 
-    /// Has each runtime answer its own callers, so that a connection finds all its answers when it is woken.
+    /// Delivers each response on its caller's runtime, so that a connection finds all its responses in one wakeup.
     pub(crate) fn answer_all(mut answers: Vec<(Caller<T>, T)>) {
         let each = |answers: Vec<(Caller<T>, T)>| {
             answers.into_iter().for_each(|(caller, answer)| caller.answer(answer));
@@ -130,13 +130,13 @@ mod tests {
     use tokio::runtime::{Builder, Runtime};
     use tokio::task::yield_now;
 
-    /// It runs its tasks only while it is told to.
+    /// A runtime that runs tasks only during `block_on`.
     fn runtime() -> Runtime {
         Builder::new_current_thread().build().unwrap()
     }
 
     #[test]
-    fn the_receiver_is_woken_after_the_senders_turn() {
+    fn receiver_is_woken_once_per_batch() {
         let (serving, (sender, mut receiver)) = (runtime(), queue(8));
         for _turn in 0..2 {
             {
@@ -153,7 +153,7 @@ mod tests {
     }
 
     #[test]
-    fn no_item_is_left_by_a_runtime_that_ends_while_another_stands_still() {
+    fn dropped_runtime_still_wakes_the_receiver() {
         let (busy, ending, (sender, receiver)) = (runtime(), runtime(), queue(8));
         let mut filled = pin!(receiver.filled());
         assert_eq!(filled.as_mut().now_or_never(), None);

@@ -1,30 +1,30 @@
-//! What can go wrong between a proposal and its outcome, and what stops a member.
+//! Errors of proposals, reads and leadership transfers, and fatal errors that stop the member.
 //!
-//! Texts for clients are not made here: `api` maps the classes to etcd's errors.
+//! Clients do not see these messages directly: `api` maps the variants to etcd's errors.
 
 use quorate_storage::StorageError;
 use std::sync::Arc;
 
-/// An error after which the member must not go on: a failed sync, damaged files, a state machine that cannot apply.
-/// The node watches for it ([`crate::Raft::fatal`]) and ends the process with a non-zero code.
+/// An error that must stop the member, such as a failed sync, damaged files or an entry that cannot be applied. The
+/// node watches [`crate::Raft::fatal`] and exits with a non-zero code.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{reason}")]
 pub struct Fatal {
     reason: Arc<str>,
-    /// Nothing is wrong: the member was told to stop, and has broken its work off.
-    pub(crate) is_asked_for: bool,
+    /// Not a failure: a requested shutdown interrupted the work.
+    pub(crate) is_shutdown: bool,
 }
 
 impl Fatal {
-    /// A fatal error with its reason: a lower-case fragment that names the file or the step.
+    /// `reason` is a lower-case fragment that names the file or the step that failed.
     pub fn new(reason: impl std::fmt::Display) -> Fatal {
-        Fatal { reason: reason.to_string().into(), is_asked_for: false }
+        Fatal { reason: reason.to_string().into(), is_shutdown: false }
     }
 }
 
 impl From<StorageError> for Fatal {
     fn from(error: StorageError) -> Fatal {
-        Fatal { is_asked_for: matches!(error, StorageError::BrokenOff), ..Fatal::new(error) }
+        Fatal { is_shutdown: matches!(error, StorageError::BrokenOff), ..Fatal::new(error) }
     }
 }
 
@@ -34,29 +34,40 @@ impl From<std::io::Error> for Fatal {
     }
 }
 
-/// Why a request timed out: etcd tells three cases apart (`etcd:server/etcdserver/server.go`, parseProposeCtxErr).
+/// Why a request timed out. etcd distinguishes these three cases (`etcd:server/etcdserver/server.go`,
+/// parseProposeCtxErr).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TimeoutCause {
-    /// Nothing is known.
+    /// No cause is known.
     Plain,
-    /// A leader was elected shortly after the request started: the old one may have taken it along.
+    /// A leader was elected shortly after the request started, so the previous leader may have lost the request.
     LeaderFailure,
-    /// The leader (or, on the leader, a quorum) was not connected since the request started.
+    /// The leader (on the leader: a quorum) has not been continuously connected since the request started.
     ConnectionLost,
 }
 
-/// Why a proposal has no outcome. Except for [`ProposeError::Timeout`] and [`ProposeError::LeaderChanged`], it is
-/// certain that the proposal is not in the log.
+impl std::fmt::Display for TimeoutCause {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter.write_str(match self {
+            TimeoutCause::Plain => "cause unknown",
+            TimeoutCause::LeaderFailure => "possibly due to previous leader failure",
+            TimeoutCause::ConnectionLost => "possibly due to a lost connection",
+        })
+    }
+}
+
+/// Why a proposal failed. Except for [`ProposeError::Timeout`] and [`ProposeError::LeaderChanged`], the proposal is
+/// guaranteed not to be in the log.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ProposeError {
-    /// A leader's own decision was not appended.
-    #[error("rejected: the term has ended, or the log has no room")]
+    /// A proposal made with [`crate::Raft::propose_as_leader`] was not appended.
+    #[error("proposal rejected: the leader's term has ended or its write queue is full")]
     Rejected,
-    /// The entry was taken by a leader that lost its office; it may or may not be applied later.
+    /// The leader accepted the entry and then lost leadership. The entry may still be applied.
     #[error("leader changed")]
     LeaderChanged,
-    /// No outcome in time; it may or may not be applied later.
-    #[error("no outcome in time ({0:?})")]
+    /// No result arrived in time. The entry may still be applied.
+    #[error("proposal timed out ({0}); it may still be applied")]
     Timeout(TimeoutCause),
     /// Commit index and applied index are too far apart, or the queue is full.
     #[error("too many requests")]
@@ -64,8 +75,8 @@ pub enum ProposeError {
     /// The encoded request is larger than `--max-request-bytes` allows.
     #[error("request is too large")]
     TooLarge,
-    /// A configuration change was built on a membership that is no longer in force, or openraft refuses it.
-    #[error("configuration change refused: {0}")]
+    /// A configuration change was based on an outdated membership, or openraft rejected it.
+    #[error("configuration change rejected: {0}")]
     ChangeRefused(String),
     /// This member is stopping.
     #[error("stopped")]
@@ -73,42 +84,42 @@ pub enum ProposeError {
 }
 
 impl ProposeError {
-    /// True when the proposal may still be applied although no outcome is known.
+    /// True if the proposal may still be applied despite the error.
     pub fn is_outcome_unknown(&self) -> bool {
         matches!(self, ProposeError::LeaderChanged | ProposeError::Timeout(_))
     }
 }
 
-/// Why there is no linearizable read point.
+/// Why a linearizable read could not get a read index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadIndexError {
     /// The leader changed while the read waited.
     #[error("leader changed")]
     LeaderChanged,
     /// No quorum confirmed the leader in time.
-    #[error("no read index in time")]
+    #[error("timed out waiting for a read index")]
     Timeout,
     /// This member is stopping.
     #[error("stopped")]
     Stopped,
 }
 
-/// Why leadership was not handed over.
+/// Why a leadership transfer failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TransferError {
-    /// This member does not lead.
     #[error("not leader")]
     NotLeader,
     /// The target is not a voter of this cluster.
     #[error("bad leader transferee")]
     BadTarget,
-    /// The target does not answer, or lacks entries. Nothing was tried, and this member leads on.
-    #[error("the member does not answer or is behind; this member leads on")]
+    /// The target is not responding or is missing entries. No transfer was attempted, and this member is still the
+    /// leader.
+    #[error("the target member is not responding or has not caught up; leadership is unchanged")]
     TargetLags,
     /// The election took place, and the target lost it.
     #[error("another member won the election")]
     OtherWon,
-    /// The target did not lead in time.
+    /// The target did not become leader in time.
     #[error("leader transfer took too long")]
     Timeout,
     /// This member is stopping.
@@ -116,13 +127,13 @@ pub enum TransferError {
     Stopped,
 }
 
-/// Why a forwarded call failed.
+/// Why a forwarded request failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ForwardError {
-    /// The member is unknown, cannot be reached, or did not answer in time.
-    #[error("member cannot be reached: {0}")]
+    /// The member is unknown or unreachable, or did not respond in time.
+    #[error("member is unreachable: {0}")]
     Unreachable(String),
-    /// The member answered with an error of its own, whose encoding is the handler's business.
-    #[error("refused by the member")]
+    /// The member returned an error, encoded by its [`crate::ForwardHandler`].
+    #[error("the member rejected the request")]
     Refused(bytes::Bytes),
 }

@@ -1,5 +1,5 @@
-//! The handle that others hold: what raft knows, and what it can be asked to do. Proposing, reading and
-//! handing leadership over are in files of their own.
+//! [`Raft`], the public handle: status queries, request forwarding and shutdown. Its other methods are in `proposal`,
+//! `read` and `leadership`.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
@@ -15,7 +15,7 @@ use crate::batching;
 use crate::config::{Observer, RaftConfig};
 use crate::disk_health::Stall;
 use crate::error::{Fatal, ForwardError};
-use crate::leadership::leader_ops::Leading;
+use crate::leadership::leader_ops::LeaderOps;
 use crate::leadership::tracker::{LeaderInfo, Role};
 use crate::log::LogStore;
 use crate::membership::StoredMembership;
@@ -38,9 +38,9 @@ pub(crate) struct Shared<O> {
     pub(crate) progress: Arc<Progress>,
     pub(crate) transport: SharedTransport,
     pub(crate) leader: watch::Receiver<LeaderInfo>,
-    pub(crate) leading: Arc<Leading>,
+    pub(crate) leading: Arc<LeaderOps>,
     pub(crate) relay: mpsc::Sender<RelayItem>,
-    pub(crate) intake: batching::Sender<Submission>,
+    pub(crate) proposals: batching::Sender<Submission>,
     pub(crate) reads: batching::Sender<ReadWaiter>,
     pub(crate) observer: Arc<dyn Observer>,
     pub(crate) handler: Arc<dyn PeerHandler>,
@@ -51,13 +51,12 @@ pub(crate) struct Shared<O> {
 }
 
 impl<O> Shared<O> {
-    /// See [`Raft::is_leader`].
     pub(crate) fn is_leader(&self) -> bool {
         self.leader.borrow().leader == Some(self.config.member_id)
     }
 }
 
-/// A running member of the log. Cheap to clone; all clones are the same member.
+/// A running raft member. Cheap to clone; all clones refer to the same member.
 pub struct Raft<O> {
     pub(crate) shared: Arc<Shared<O>>,
 }
@@ -68,14 +67,12 @@ impl<O> Clone for Raft<O> {
     }
 }
 
-/// A look at everything at once, for `Status` and for metrics.
+/// The raft state reported by the `Status` RPC and by metrics.
 #[derive(Clone, Debug, Default)]
 pub struct RaftStatus {
-    /// The leader, while it is heard.
+    /// The leader, if there has been recent contact with it.
     pub leader: Option<MemberId>,
-    /// The present term.
     pub term: u64,
-    /// What this member is.
     pub role: Role,
     /// Index of the last entry in the log.
     pub last_index: u64,
@@ -83,7 +80,7 @@ pub struct RaftStatus {
     pub commit_index: u64,
     /// Index of the last applied entry.
     pub applied_index: u64,
-    /// Proposals of this member without an outcome.
+    /// Proposals of this member that are waiting for a result.
     pub pending_proposals: usize,
     /// Bytes of entries that wait to be written to the log.
     pub unsynced_bytes: usize,
@@ -95,12 +92,12 @@ impl<O: Send + 'static> Raft<O> {
         self.shared.progress.applied.borrow().index
     }
 
-    /// Follows the membership as this member has applied it.
+    /// Subscribes to the applied membership.
     pub fn watch_membership(&self) -> watch::Receiver<Arc<StoredMembership>> {
         self.shared.progress.membership.subscribe()
     }
 
-    /// Waits until this member has applied entry `index`; false when it stops before.
+    /// Waits until this member has applied entry `index`. Returns false if the member stops first.
     pub async fn wait_applied(&self, index: u64) -> bool {
         let mut applied = self.shared.progress.applied.subscribe();
         let stopping = self.shared.stopping.cancelled();
@@ -115,38 +112,35 @@ impl<O: Send + 'static> Raft<O> {
         self.shared.log.committed_index()
     }
 
-    /// The present term.
     pub fn term(&self) -> u64 {
         self.shared.leader.borrow().term
     }
 
-    /// Whom this member voted for in the present term; 0 for nobody, as in etcd.
+    /// The member that this one voted for in the current term; 0 for none, as in etcd.
     pub fn vote(&self) -> MemberId {
         let metrics = self.shared.core.server_metrics();
         metrics.borrow_watched().vote.leader_id.node_id
     }
 
-    /// The leader, while it is heard; `None` is etcd's `no leader`.
+    /// The leader, if there has been recent contact with it. `None` is etcd's `no leader`.
     pub fn leader(&self) -> Option<MemberId> {
         self.shared.leader.borrow().leader
     }
 
-    /// Whether this member was the leader when raft last looked. A hint only: see [`Raft::confirm_leadership`].
+    /// Whether this member was the leader at the last check. Only a hint: see [`Raft::confirm_leadership`].
     pub fn is_leader(&self) -> bool {
         self.shared.is_leader()
     }
 
-    /// What this member is at present.
     pub fn role(&self) -> Role {
         self.shared.leader.borrow().role
     }
 
-    /// Follows leader, term and role.
+    /// Subscribes to changes of leader, term and role.
     pub fn watch_leader(&self) -> watch::Receiver<LeaderInfo> {
         self.shared.leader.clone()
     }
 
-    /// A look at everything at once.
     pub fn status(&self) -> RaftStatus {
         let LeaderInfo { leader, term, role, .. } = *self.shared.leader.borrow();
         RaftStatus {
@@ -161,12 +155,12 @@ impl<O: Send + 'static> Raft<O> {
         }
     }
 
-    /// The part of this member that is stuck waiting for the disk, if any.
+    /// The component that is stuck waiting for the disk, if any.
     pub fn stall(&self) -> Option<Stall> {
         *self.shared.log.stall().borrow()
     }
 
-    /// Who takes part as of the applied entry.
+    /// The membership as of the last applied entry.
     pub fn membership(&self) -> Arc<StoredMembership> {
         self.shared.progress.membership.borrow().clone()
     }
@@ -182,23 +176,22 @@ impl<O: Send + 'static> Raft<O> {
         peers.iter().map(index).collect()
     }
 
-    /// What is known about the connection to a member.
     pub fn peer_stats(&self, member: MemberId) -> PeerStats {
         self.shared.transport.stats(member)
     }
 
-    /// Since when a member has been answering; this member itself is always there.
+    /// Whether `member` has been responding for at least `time`. Always true for this member.
     pub fn is_connected_for(&self, member: MemberId, time: Duration) -> bool {
         member == self.shared.config.member_id
             || self.peer_stats(member).active_since.is_some_and(|since| since.elapsed() >= time)
     }
 
-    /// Set once when the member must not go on. The node ends the process with a non-zero code.
+    /// Set once on a fatal error. The node then exits with a non-zero code.
     pub fn fatal(&self) -> watch::Receiver<Option<Fatal>> {
         self.shared.progress.fatal.subscribe()
     }
 
-    /// Becomes true when a peer says that this member has been removed. The node ends the process with code 0.
+    /// Becomes true when a peer reports that this member has been removed. The node then exits with code 0.
     pub fn removed(&self) -> watch::Receiver<bool> {
         self.shared.removed.subscribe()
     }
@@ -208,20 +201,20 @@ impl<O: Send + 'static> Raft<O> {
         self.shared.config.request_timeout()
     }
 
-    /// What a transport calls for messages from peers.
+    /// The handler to which a transport passes messages from peers.
     pub fn peer_handler(&self) -> Arc<dyn PeerHandler> {
         self.shared.handler.clone()
     }
 
-    /// Registers who answers forwarded requests. Only the first call counts.
+    /// Registers the handler for forwarded requests. Only the first call has an effect.
     pub fn set_forward_handler(&self, handler: Arc<dyn ForwardHandler>) {
         let _ = self.shared.forward.set(handler);
     }
 
-    /// Has another member answer a request.
+    /// Sends a request to another member's [`ForwardHandler`] and returns its response.
     ///
     /// # Errors
-    /// [`ForwardError::Refused`] carries the answer of that member's [`ForwardHandler`].
+    /// [`ForwardError::Refused`] carries the error that the handler returned.
     pub async fn forward(
         &self,
         to: MemberId,
@@ -237,12 +230,12 @@ impl<O: Send + 'static> Raft<O> {
         }
     }
 
-    /// Stops this member: waiting callers hear of it, the log is written and synced, the threads end.
+    /// Stops this member: notifies waiting callers, writes and syncs the log, and joins the threads.
     pub async fn shutdown(&self) {
         let shared = &*self.shared;
         shared.stopping.cancel();
         if let Err(error) = shared.core.shutdown().await {
-            tracing::warn!(%error, "openraft did not stop in order");
+            tracing::warn!(%error, "openraft did not shut down cleanly");
         }
         shared.log.close();
         let threads = std::mem::take(&mut *shared.threads.lock());

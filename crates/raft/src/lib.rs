@@ -1,7 +1,8 @@
-//! The replicated log: order, replicate, forward, wait, read index, snapshots. What entries mean is `apply`'s part.
+//! The replicated log: ordering, replication, forwarding, read indexes and snapshots. The `apply` crate interprets the
+//! entries.
 //!
-//! openraft is named only in this crate. Reading order: [`Raft`] (the handle that `api`, `tasks` and `node` hold),
-//! [`Machine`] (what raft needs of the state), [`PeerTransport`] (how members reach each other).
+//! Only this crate depends on openraft. Start with [`Raft`] (the handle that `api`, `tasks` and `node` hold), then
+//! [`Machine`] (the state machine interface) and [`PeerTransport`] (communication between members).
 
 mod batching;
 mod config;

@@ -1,5 +1,5 @@
-//! Who takes part in the log: voters, learners and where their peers reach them. Names and client URLs are no part of
-//! it; `cluster` has them.
+//! The raft membership: voters, learners and their peer URLs. Names and client URLs are in the `state` crate's
+//! `cluster` module.
 
 use std::collections::BTreeMap;
 
@@ -17,7 +17,6 @@ use quorate_storage::AppliedMark;
 pub struct Peer {
     /// URLs at which other members reach it.
     pub peer_urls: Vec<String>,
-    /// True while it does not vote.
     pub is_learner: bool,
     /// A new voter that does not count towards quorums yet, because counting it would have lost the quorum: the second
     /// member of a cluster before it has started, for example. In every other case a new voter counts at once, as in etcd.
@@ -25,21 +24,20 @@ pub struct Peer {
 }
 
 impl Peer {
-    /// True when its vote and its log count towards quorums.
+    /// True if its vote and its log count towards quorums.
     pub fn counts(&self) -> bool {
         !self.is_learner && !self.is_joining
     }
 }
 
-/// All members after some entry.
+/// The cluster's members as of some log entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Members by id.
     pub members: BTreeMap<MemberId, Peer>,
 }
 
 impl Membership {
-    /// Ids of the voters, ascending, the joining ones among them.
+    /// IDs of the voters in ascending order, including joining ones.
     pub fn voters(&self) -> impl Iterator<Item = MemberId> + '_ {
         self.members.iter().filter(|(_, peer)| !peer.is_learner).map(|(id, _)| *id)
     }
@@ -54,11 +52,11 @@ impl Membership {
         self.members.iter().filter(|(_, peer)| peer.counts()).map(|(id, _)| *id)
     }
 
-    /// The membership after `change`, by etcd's rules: an addition of a known learner as a voter is a promotion, an
-    /// update replaces peer URLs, removal of an unknown member changes nothing.
+    /// The membership after `change`, by etcd's rules. Adding a known learner as a voter promotes it, an update
+    /// replaces the peer URLs, and removing an unknown member has no effect.
     ///
     /// # Errors
-    /// What is wrong with the change's JSON context.
+    /// The change's JSON context is invalid.
     pub fn changed_by(&self, change: &ConfChange) -> Result<Membership, String> {
         let mut next = self.clone();
         let id = change.node_id();
@@ -80,7 +78,7 @@ impl Membership {
             ConfChangeType::ConfChangeAddNode => peer.is_learner = false,
             ConfChangeType::ConfChangeUpdateNode | ConfChangeType::ConfChangeRemoveNode => {}
         }
-        // A promotion's context may come without URLs; the known ones stay.
+        // A promotion's context may have no URLs. Keep the existing ones then.
         if let Some(urls) = peer_urls.filter(|urls| !urls.is_empty()) {
             peer.peer_urls = urls;
         }
@@ -88,17 +86,16 @@ impl Membership {
     }
 }
 
-/// A membership and the entry that put it in force.
+/// A membership and the entry that established it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StoredMembership {
-    /// The entry; index 0 where it was in force from the start.
+    /// The entry; index 0 for the initial membership.
     pub mark: AppliedMark,
-    /// Who takes part since.
     pub membership: Membership,
 }
 
 impl StoredMembership {
-    /// The bytes that a machine keeps with its applied mark, and that a log entry carries in field 1001.
+    /// The encoding that the state machine stores with its applied mark, and that a log entry carries in field 1001.
     pub fn encode(&self) -> Bytes {
         self.to_message().encode_to_vec().into()
     }

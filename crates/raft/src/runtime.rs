@@ -1,4 +1,5 @@
-//! openraft's async runtime: tokio, with election jitter drawn from [`quorate_threads::random`] so that a simulation repeats.
+//! openraft's async runtime: tokio, with election jitter from [`quorate_threads::random`] so that simulations are
+//! reproducible.
 
 use std::time::Duration;
 

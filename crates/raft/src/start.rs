@@ -1,4 +1,4 @@
-//! Start of a member: the log is opened, what is committed is applied again, then openraft runs.
+//! Member startup: opens the log, replays committed entries, and starts openraft and the background tasks.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,49 +19,47 @@ use crate::config::{Observer, PROPOSE_QUEUE, READ_QUEUE, RaftConfig};
 use crate::disk_health::{StallMonitor, step_down_on_bad_disk};
 use crate::error::Fatal;
 use crate::handle::{Raft, Shared};
-use crate::leadership::leader_ops::{Leading, Refusal};
+use crate::leadership::leader_ops::{LeaderOps, Refusal};
 use crate::leadership::reachability;
-use crate::leadership::tracker::{Heard, LeaderInfo, LeaderWatch, Role};
+use crate::leadership::tracker::{LastContact, LeaderInfo, LeaderWatch, Role};
 use crate::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
 use crate::membership::Membership;
 use crate::peer::addresses::Addresses;
 use crate::peer::inbound::{Inbound, IsRemoved};
 use crate::peer::outbound::Network;
-use crate::peer::relay::{Relay, RelayAnswers, RelayItem};
-use crate::peer::snapshot_file::remove_left_overs;
+use crate::peer::relay::{Relay, RelayItem, RelayListener};
+use crate::peer::snapshot_file::remove_temp_files;
 use crate::peer::transport::{PeerError, SharedTransport};
 use crate::proposal::dispatch::{self, Submission};
 use crate::proposal::waiters::{Notice, RequestIds, Waiters};
-use crate::read::quorum_check::{self, Confirmer};
+use crate::read::quorum_check::{self, QuorumChecker};
 use crate::read::read_index;
 use crate::state_machine::apply_thread::{self, Progress};
 use crate::state_machine::interface::{AppliedState, Machine};
 use crate::type_config::Core;
-use crate::type_config::{Setback, SetbackSink};
+use crate::type_config::{FailureSink, SubmitFailure};
 use quorate_storage::SyncedLog;
 
-/// What a member is given: its disk, its peers, and who hears of what.
+/// The dependencies that a member is started with.
 pub struct Environment {
-    /// The way to the peers.
     pub transport: SharedTransport,
-    /// Where the log and received snapshots are.
+    /// Holds the log and received snapshots.
     pub disk: Arc<dyn Disk>,
-    /// The source of request ids that no earlier start has used.
+    /// Seeds request IDs, so that they differ from those of earlier runs.
     pub clock: SharedClock,
-    /// Hears what is measured.
     pub observer: Arc<dyn Observer>,
-    /// Tells whether a member has been removed, so that it can be told.
+    /// Identifies removed members, so that they can be told to stop.
     pub is_removed: IsRemoved,
-    /// How far the log was on disk when the state was last, and where that is noted.
+    /// The synced WAL position that is stored with the state.
     pub synced_log: Arc<SyncedLog>,
 }
 
 impl<O: Send + 'static> Raft<O> {
-    /// Starts a member on a bootstrapped log, or on one that has been running. Returns once all that is known to be
-    /// committed is applied; a leader need not be known yet.
+    /// Starts a member on a freshly bootstrapped or existing log. Returns once every entry known to be committed is
+    /// applied. A leader may not be known yet.
     ///
     /// # Errors
-    /// The log is damaged, another member's, or does not fit the machine's state.
+    /// The log is damaged, belongs to another member, or does not match the state.
     pub async fn start<M: Machine<Outcome = O>>(
         config: RaftConfig,
         machine: M,
@@ -69,14 +67,14 @@ impl<O: Send + 'static> Raft<O> {
     ) -> Result<Raft<O>, Fatal> {
         let commits = machine.commits();
         let addresses = Arc::new(Addresses::new(environment.transport.clone()));
-        let founded = found(&config, machine, &environment, &addresses).await?;
-        let Founded { core, log, progress, waiters, removed, threads } = founded;
+        let components = start_components(&config, machine, &environment, &addresses).await?;
+        let Components { core, log, progress, waiters, removed, threads } = components;
         let Environment { transport, disk, observer, is_removed, clock, .. } = environment;
         let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
-        let heard = Arc::new(Heard::default());
+        let heard = Arc::new(LastContact::default());
         let forward = Arc::new(OnceLock::new());
-        let (questions, asked) = mpsc::channel(quorum_check::QUESTIONS);
-        let leading = Arc::new(Leading {
+        let (questions, asked) = mpsc::channel(quorum_check::QUEUE_CAPACITY);
+        let leading = Arc::new(LeaderOps {
             member_id: config.member_id,
             election: config.election,
             core: core.clone(),
@@ -84,9 +82,9 @@ impl<O: Send + 'static> Raft<O> {
             progress: progress.clone(),
             change: Default::default(),
         });
-        let (intake, submissions) = batching::queue(PROPOSE_QUEUE);
+        let (proposals, submissions) = batching::queue(PROPOSE_QUEUE);
         let handler = Arc::new(Inbound {
-            intake: intake.clone(),
+            proposals: proposals.clone(),
             core: core.clone(),
             log: log.clone(),
             heard: heard.clone(),
@@ -111,7 +109,7 @@ impl<O: Send + 'static> Raft<O> {
             leader: leader_info.subscribe(),
             leading,
             relay,
-            intake,
+            proposals,
             reads,
             observer,
             handler,
@@ -131,8 +129,8 @@ impl<O: Send + 'static> Raft<O> {
     }
 }
 
-/// What stands before the handle does: the log, the machine and openraft, running.
-struct Founded<O> {
+/// The running log, state machine and openraft instance from which the handle is built.
+struct Components<O> {
     core: Core,
     log: LogStore,
     progress: Arc<Progress>,
@@ -141,12 +139,12 @@ struct Founded<O> {
     threads: Vec<JoinHandle<()>>,
 }
 
-async fn found<M: Machine>(
+async fn start_components<M: Machine>(
     config: &RaftConfig,
     machine: M,
     environment: &Environment,
     addresses: &Arc<Addresses>,
-) -> Result<Founded<M::Outcome>, Fatal> {
+) -> Result<Components<M::Outcome>, Fatal> {
     let Environment { transport, observer, .. } = environment;
     let opened = open_log(config, machine.applied(), addresses, environment).await?;
     let Opened { store: log, thread: writer_thread, applied, newest } = opened;
@@ -174,10 +172,12 @@ async fn found<M: Machine>(
     let is_alone = newest.counting().eq([config.member_id]);
     let core_config = Arc::new(core_config(config, is_alone).validate().map_err(Fatal::new)?);
     let core = Core::new(config.member_id, core_config, network, log.clone(), state_machine).await;
-    let core = core.map_err(|error| first_cause(&progress, &log, &unfit(config, &error)))?;
+    let core =
+        core.map_err(|error| first_cause(&progress, &log, &mismatch_message(config, &error)))?;
     started.store(true, Ordering::Release);
     if is_alone {
-        // Else it would wait for the next tick, up to a third of the election timeout. If that fails, the tick comes.
+        // Campaign now instead of at the next tick, up to a third of the election timeout later. If this fails, the
+        // tick retries.
         let _ = core.trigger().elect(false).await;
     }
     if !config.initial_election_tick_advance {
@@ -188,7 +188,7 @@ async fn found<M: Machine>(
         });
     }
     let threads = vec![writer_thread, apply_thread];
-    Ok(Founded { core, log, progress, waiters, removed, threads })
+    Ok(Components { core, log, progress, waiters, removed, threads })
 }
 
 async fn open_log(
@@ -216,34 +216,35 @@ async fn open_log(
     };
     let snap_dir = config.snap_dir.clone();
     let open = move || {
-        remove_left_overs(around.disk.as_ref(), &snap_dir)
+        remove_temp_files(around.disk.as_ref(), &snap_dir)
             .map_err(|error| Fatal::new(format_args!("{}: {error}", snap_dir.display())))?;
         log::open(&identity, applied, around)
     };
     spawn_blocking(open).await.map_err(Fatal::new)?
 }
 
-/// openraft starts on any log and state that belong together.
-fn unfit(config: &RaftConfig, error: &dyn std::fmt::Display) -> String {
+/// openraft starts on any log and state that belong together, so a startup error means that they do not match.
+fn mismatch_message(config: &RaftConfig, error: &dyn std::fmt::Display) -> String {
     format!(
-        "the log in {} does not fit the state in {}: {error}. Put back the directories that belong together, or \
-         restore a snapshot into a new one.",
+        "the log in {} does not match the state in {}: {error}. Use the WAL and data directories of the same \
+         member from the same time, or restore a snapshot into a new directory.",
         config.wal_dir.display(),
         config.snap_dir.display()
     )
 }
 
-/// The error that came first: openraft only knows that something failed.
+/// The root cause of a failure. openraft's own error only says that something failed.
 fn first_cause(progress: &Progress, log: &LogStore, error: &dyn std::fmt::Display) -> Fatal {
     let from_machine = progress.fatal.borrow().clone();
     from_machine.or_else(|| log.fatal().borrow().clone()).unwrap_or_else(|| Fatal::new(error))
 }
 
-/// openraft's settings for etcd's.
+/// Translates etcd's settings into openraft's.
 ///
-/// openraft's election timeout begins after a lease of `election_timeout_max`: with 0.7 and 0.35 of etcd's timeout a
-/// follower campaigns 1.05 to 1.4 timeouts after it last heard the leader (etcd: 1 to 2). Its heartbeat interval is
-/// also the time it waits for an answer, so it is long, and [`LeaderWatch`] sends heartbeats at etcd's interval.
+/// openraft's election timeout starts after a lease of `election_timeout_max`. With a maximum of 0.7 and a minimum of
+/// 0.35 times etcd's timeout, a follower campaigns 1.05 to 1.4 timeouts after its last contact with the leader (etcd: 1
+/// to 2). openraft's heartbeat interval is also its response timeout, so it is set long, and [`LeaderWatch`] sends
+/// heartbeats at etcd's interval.
 pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
     let election = (config.election.as_millis() as u64).max(20);
     let minimum = election * 35 / 100;
@@ -258,15 +259,15 @@ pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_count.max(1)),
         max_in_snapshot_log_to_keep: config.snapshot_catchup_entries,
         purge_batch_size: 1,
-        // A follower that has lost its log ends by itself ([`crate::peer::lost_log`]); the leader must not end with it.
+        // A follower that has lost its log exits by itself ([`crate::peer::lost_log`]). The leader must keep running.
         allow_log_reversion: Some(true),
-        // Switched on after a first election timeout where nothing may shorten that. A lone voter has nobody to wait
-        // for, with etcd too.
+        // Without tick advance, elections are enabled only after one full election timeout. A single voter has no one
+        // to wait for, as in etcd.
         enable_elect: config.initial_election_tick_advance || is_alone,
         enable_pre_vote: Some(config.pre_vote),
         enable_leader_restore: Some(false),
-        // A leader that has lost its quorum falls silent for so long, or its heartbeats would keep those that still hear it
-        // from electing another one. They need up to 1.4 timeouts for that.
+        // A leader that has lost its quorum stops sending for this long. Otherwise its heartbeats would keep the
+        // members that still receive them from electing a new leader, which takes up to 1.4 timeouts.
         quorum_loss_probe_interval: Some(2 * election),
         backoff: "20ms 50ms 100ms 200ms ...500ms".to_owned(),
         ..Config::default()
@@ -275,19 +276,19 @@ pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
 
 /// What the background tasks own.
 struct Tasks {
-    heard: Arc<Heard>,
+    heard: Arc<LastContact>,
     leader_info: watch::Sender<LeaderInfo>,
     relay_items: mpsc::Receiver<RelayItem>,
     submissions: batching::Receiver<Submission>,
     read_waiters: batching::Receiver<read_index::ReadWaiter>,
-    asked: mpsc::Receiver<quorum_check::Question>,
+    asked: mpsc::Receiver<quorum_check::ConfirmRequest>,
     addresses: Arc<Addresses>,
 }
 
 impl Tasks {
     fn spawn<O: Send + 'static>(self, shared: &Arc<Shared<O>>) {
         let config = &shared.config;
-        let answers = Arc::new(RelayHears {
+        let answers = Arc::new(RelayResults {
             waiters: shared.waiters.clone(),
             removed: shared.removed.clone(),
         });
@@ -297,9 +298,9 @@ impl Tasks {
             leader: self.leader_info.subscribe(),
             log: shared.log.clone(),
             answers,
-            patience: config.request_timeout(),
+            time_limit: config.request_timeout(),
         };
-        let confirmer = Confirmer::new(
+        let checker = QuorumChecker::new(
             shared.core.clone(),
             config.member_id,
             shared.transport.clone(),
@@ -317,12 +318,12 @@ impl Tasks {
         spawn_until(stop(), leader_watch.run());
         spawn_until(stop(), dispatch::run(shared.clone(), self.submissions));
         spawn_until(stop(), relay.run(self.relay_items));
-        spawn_until(stop(), confirmer.run(self.asked));
+        spawn_until(stop(), checker.run(self.asked));
         spawn_until(stop(), read_index::collect(shared.clone(), self.read_waiters));
         spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
         spawn_until(stop(), watch_removal(shared.clone()));
         spawn_until(stop(), watch_fatal(shared.clone()));
-        spawn_until(stop(), welcome_joining(shared.clone()));
+        spawn_until(stop(), activate_joining_voters(shared.clone()));
         spawn_until(stop(), step_down_on_bad_disk(Raft { shared: shared.clone() }));
         spawn_until(stop(), reachability::watch(Raft { shared: shared.clone() }));
     }
@@ -340,7 +341,7 @@ fn spawn_until(
     });
 }
 
-/// Tells the transport of memberships as they are applied.
+/// Passes each applied membership to the transport.
 async fn watch_membership<O>(shared: Arc<Shared<O>>, addresses: Arc<Addresses>) {
     let mut membership = shared.progress.membership.subscribe();
     loop {
@@ -352,7 +353,7 @@ async fn watch_membership<O>(shared: Arc<Shared<O>>, addresses: Arc<Addresses>) 
     }
 }
 
-/// Passes on what the transport was told about this member.
+/// Propagates the transport's notice that this member has been removed.
 async fn watch_removal<O>(shared: Arc<Shared<O>>) {
     let mut told = shared.transport.told_removed();
     if told.wait_for(|removed| *removed).await.is_ok() {
@@ -361,8 +362,8 @@ async fn watch_removal<O>(shared: Arc<Shared<O>>) {
     std::future::pending::<()>().await;
 }
 
-/// Brings errors of the log and of openraft to where the node looks for them. openraft's metrics change with every
-/// entry, so they are looked at from time to time; an error of the log itself is told at once.
+/// Propagates errors of the log and of openraft to [`Raft::fatal`]. A log error is reported immediately. openraft's
+/// metrics change with every entry, so they are polled instead.
 async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
     let mut log = shared.log.fatal();
     let mut metrics = shared.core.metrics();
@@ -384,13 +385,13 @@ async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
             }
             return;
         }
-        // A core that broke off has not said so: its metrics are gone with it.
+        // A core that panicked reports no error, but its metrics channel closes.
         let is_gone = metrics.changed().now_or_never();
         if is_gone.is_some_and(|changed| changed.is_err()) {
             if !shared.stopping.is_cancelled() {
-                let text = "raft broke off; the panic before this says where. Restart the member. If it happens \
-                            again, its log and state do not belong together: remove it from the cluster and add it \
-                            again with an empty directory";
+                let text = "raft stopped unexpectedly; see the preceding panic. Restart the member. If it \
+                    happens again, its log and state do not match: remove it from the cluster and add it again \
+                    with an empty directory";
                 shared.progress.fail(&Fatal::new(text));
             }
             return;
@@ -398,8 +399,8 @@ async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
     }
 }
 
-/// On the leader: lets voters count that have caught up.
-async fn welcome_joining<O>(shared: Arc<Shared<O>>) {
+/// On the leader: makes joining voters count towards the quorum once they have caught up.
+async fn activate_joining_voters<O>(shared: Arc<Shared<O>>) {
     let mut ticks = tokio::time::interval(shared.config.heartbeat);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
@@ -407,24 +408,24 @@ async fn welcome_joining<O>(shared: Arc<Shared<O>>) {
         if shared.leader.borrow().role != Role::Leader {
             continue;
         }
-        match shared.leading.welcome().await {
+        match shared.leading.activate_joining().await {
             Ok(()) | Err(Refusal::NotNow | Refusal::Unknown) => {}
             Err(Refusal::Invalid(reason)) => {
-                tracing::debug!(reason, "a joining voter cannot be counted yet");
+                tracing::debug!(reason, "a joining voter cannot count towards the quorum yet");
             }
             Err(Refusal::Stopped) => return,
         }
     }
 }
 
-/// What the relay's answers mean for this member's callers.
-struct RelayHears<O> {
+/// Delivers the relay's responses to this member's callers.
+struct RelayResults<O> {
     waiters: Arc<Waiters<O>>,
     removed: watch::Sender<bool>,
 }
 
-impl<O: Send + 'static> RelayAnswers for RelayHears<O> {
-    fn setback(&self, request_id: u64, setback: Setback) {
+impl<O: Send + 'static> RelayListener for RelayResults<O> {
+    fn setback(&self, request_id: u64, setback: SubmitFailure) {
         self.waiters.setback(request_id, setback);
     }
 

@@ -1,4 +1,4 @@
-//! openraft's type parameters: what an entry, a vote and a member are here, and how a submitted proposal is answered.
+//! openraft's type parameters: entries, votes and memberships, and the responder for submitted proposals.
 
 use std::any::Any;
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,7 +19,6 @@ use crate::state_machine::interface::Command;
 use quorate_state::types::MemberId;
 use quorate_storage::AppliedMark;
 
-/// openraft's parameters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct TypeConfig;
 
@@ -54,17 +53,15 @@ pub(crate) type CoreStoredMembership = openraft::StoredMembership<LeaderId, Memb
 pub(crate) type CoreSnapshotMeta = openraft::SnapshotMeta<LeaderId, MemberId, EmptyNode>;
 pub(crate) type CoreSnapshot<D> = openraft::Snapshot<LeaderId, MemberId, EmptyNode, D>;
 
-/// The place before the first entry. The log begins with entry 1, as etcd's does; openraft counts from 0, so it is
-/// told that entry 0 existed and has been purged.
+/// The position before the first entry. The log starts at index 1, as etcd's does. openraft starts at 0, so it is told
+/// that entry 0 existed and has been purged.
 pub(crate) const ORIGIN: LogId = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: 0 };
 
-/// A log id from an applied mark.
 pub(crate) fn log_id(mark: &AppliedMark) -> LogId {
     let leader_id = LeaderId { term: mark.term, node_id: mark.leader_member_id };
     LogId { leader_id, index: mark.index }
 }
 
-/// An applied mark from a log id.
 pub(crate) fn mark(log_id: &LogId) -> AppliedMark {
     let LogId { leader_id, index } = *log_id;
     AppliedMark { term: leader_id.term, index, leader_member_id: leader_id.node_id }
@@ -73,11 +70,11 @@ pub(crate) fn mark(log_id: &LogId) -> AppliedMark {
 /// A configuration change in an entry.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Change {
-    /// etcd's description.
+    /// The change in etcd's format.
     pub(crate) change: ConfChange,
-    /// Who takes part from this entry on.
+    /// The membership from this entry on.
     pub(crate) after: Membership,
-    /// The same for openraft; empty until the entry knows it.
+    /// The same membership in openraft's form; empty until it is known.
     pub(crate) core: CoreMembership,
 }
 
@@ -88,13 +85,14 @@ impl Change {
     }
 }
 
-/// What openraft needs of a membership: voters that count, and all others that get the log.
+/// Converts a membership for openraft. Only voters that count towards the quorum are voters there; all others are
+/// learners.
 pub(crate) fn core_membership(membership: &Membership) -> CoreMembership {
     let voters: BTreeSet<MemberId> = membership.counting().collect();
     CoreMembership::new_with_defaults(vec![voters], membership.members.keys().copied())
 }
 
-/// The stored membership as openraft wants it.
+/// Converts a stored membership for openraft.
 pub(crate) fn core_stored_membership(stored: &StoredMembership) -> CoreStoredMembership {
     if stored.membership.members.is_empty() {
         return CoreStoredMembership::default();
@@ -111,9 +109,7 @@ pub(crate) type Core =
 pub enum EntryData {
     /// The first entry of a new leader.
     Blank,
-    /// A request.
     Command(Arc<Command>),
-    /// A change of the membership.
     Change(Arc<Change>),
 }
 
@@ -140,8 +136,9 @@ impl RaftPayload for EntryData {
         EntryData::Command(data)
     }
 
-    /// openraft hands back the membership that it was given with this payload; where there was no payload (it has
-    /// no call of ours that does so), peer URLs are unknown and stay as the machine knows them.
+    /// openraft passes back the membership that it was given with this payload. This crate never triggers a call
+    /// without a change payload; in such a call the peer URLs would be unknown, and the state machine would keep those
+    /// it has.
     fn with_membership(self, membership: CoreMembership) -> Self {
         let (change, after) = match self {
             EntryData::Change(change) => (change.change.clone(), change.after.clone()),
@@ -169,31 +166,30 @@ fn from_core(core: &CoreMembership) -> Membership {
     Membership { members: core.nodes().map(peer).collect::<BTreeMap<_, _>>() }
 }
 
-/// What becomes of a proposal that was handed to the leader, as far as the leader can tell before it is applied.
+/// How a proposal can fail on the leader before it is applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Setback {
-    /// It is certainly not in the log.
+pub enum SubmitFailure {
+    /// It is guaranteed not to be in the log.
     Rejected,
-    /// It was in this member's log and was replaced there; another member may still have it.
+    /// It was appended to this member's log and then overwritten. Another member may still have it.
     Discarded,
 }
 
-/// Where setbacks are told: the waiting caller on this member, or the follower that forwarded the proposal.
-pub trait SetbackSink: Send + Sync + 'static {
-    /// The proposal with this request id has met a setback.
-    fn setback(&self, request_id: u64, setback: Setback);
+/// Receives submission failures on behalf of a local caller, or of the follower that relayed the proposal.
+pub trait FailureSink: Send + Sync + 'static {
+    fn setback(&self, request_id: u64, setback: SubmitFailure);
 }
 
-/// Hears from openraft what became of a submission. Success is not told here: the caller waits for the outcome by
-/// request id.
+/// Receives openraft's result for a submission, and reports only failures. On success, the caller gets the outcome by
+/// request ID when the entry is applied.
 pub struct SubmissionResponder<T> {
     request_id: u64,
-    sink: Arc<dyn SetbackSink>,
+    sink: Arc<dyn FailureSink>,
     _result: PhantomData<fn(T)>,
 }
 
 impl<T> SubmissionResponder<T> {
-    pub(crate) fn new(request_id: u64, sink: Arc<dyn SetbackSink>) -> Self {
+    pub(crate) fn new(request_id: u64, sink: Arc<dyn FailureSink>) -> Self {
         SubmissionResponder { request_id, sink, _result: PhantomData }
     }
 }
@@ -204,8 +200,8 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for SubmissionResponder<T> {
         // openraft uses the type for client writes only.
         if let Some(Err(error)) = result.downcast_ref::<ClientWriteResult<TypeConfig>>() {
             let setback = match error {
-                ClientWriteError::LogEntryDiscarded(_) => Setback::Discarded,
-                _ => Setback::Rejected,
+                ClientWriteError::LogEntryDiscarded(_) => SubmitFailure::Discarded,
+                _ => SubmitFailure::Rejected,
             };
             self.sink.setback(self.request_id, setback);
         }

@@ -1,7 +1,7 @@
-//! Time for the replicated core: one narrow trait, so that tests can set it.
+//! The clock trait for the replicated core, so that tests can control time.
 //!
-//! Monotonic time decides deadlines and is never compared between members. Wall-clock time is only ever stamped by a
-//! proposer. Nothing below `raft` reads a clock by itself except through this trait.
+//! Monotonic time is used for deadlines and is never compared between members. Only a proposer puts wall-clock time
+//! into an entry. Code below `raft` reads time only through this trait.
 
 #[cfg(test)]
 mod manual;
@@ -21,7 +21,6 @@ pub trait Clock: Send + Sync + Debug {
     fn unix_time(&self) -> Duration;
 }
 
-/// The clock handle that others hold.
 pub type SharedClock = Arc<dyn Clock>;
 
 /// The operating system's clocks.

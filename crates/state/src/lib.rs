@@ -1,7 +1,7 @@
-//! What the members of a cluster agree on beside the keys: who belongs to it, who may do what, which leases run, which
-//! alarms stand; and the clock and the versions that this rests on.
+//! The replicated state other than keys: membership, auth, leases and alarms. Also the clock trait and the version
+//! constants.
 //!
-//! The modules `alarm`, `auth`, `cluster` and `lease` never import each other: `apply` brings them together.
+//! The `alarm`, `auth`, `cluster` and `lease` modules never import each other. `apply` combines them.
 
 pub mod alarm;
 pub mod auth;

@@ -1,6 +1,6 @@
-//! The numbers and names that several crates must agree on; no logic.
+//! Constants and type aliases that several crates share.
 
-/// The etcd version that this server equals and reports everywhere.
+/// The etcd version that this server is compatible with and reports everywhere.
 pub const ETCD_VERSION: &str = "3.7.4";
 /// Cluster version of a cluster whose members all run [`ETCD_VERSION`].
 pub const CLUSTER_VERSION: &str = "3.7.0";
@@ -8,7 +8,7 @@ pub const CLUSTER_VERSION: &str = "3.7.0";
 pub const STORAGE_VERSION: &str = "3.7.0";
 /// Row of the `meta` keyspace that holds the storage version.
 pub const STORAGE_VERSION_ROW: &[u8] = b"storageVersion";
-/// Quota where `--quota-backend-bytes` is 0, in bytes.
+/// The quota in bytes when `--quota-backend-bytes` is 0.
 pub const QUOTA_BYTES_DEFAULT: i64 = 2 * 1024 * 1024 * 1024;
 
 /// Id of a member. Printed in lower-case hex without leading zeros.

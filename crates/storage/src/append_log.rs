@@ -1,22 +1,22 @@
-//! Rows whose keys only ever ascend, kept so that readers never take a lock and the writer never moves a row.
+//! An append-only buffer for rows with ascending keys. Readers take no lock, and the writer never moves a row.
 //!
-//! Revision keys arrive in ascending order, so the freshest rows of the state can lie in a plain sequence and be found
-//! by bisection. Slots live in blocks, each twice the size of the one before, so a slot never moves once it is
-//! filled. A row is visible when `visible` has passed it, which the writer does once for a whole batch.
+//! Revision keys arrive in ascending order, so the newest rows can be stored in sequence and found by binary search.
+//! Slots are allocated in blocks, each twice the size of the previous one, so a filled slot never moves. The writer
+//! makes rows visible by advancing `visible`, once per batch.
 
 use bytes::Bytes;
 use std::sync::OnceLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// Keys up to this length are stored in the slot itself, which keeps bisection free of pointer chasing. Revision keys
-/// have 17 or 18 bytes.
+/// Keys up to this length are stored inline, so the binary search follows no pointers. Revision keys have 17 or 18
+/// bytes.
 pub(super) const KEY_LENGTH_MAX: usize = 22;
 /// Slots in the first block.
 const FIRST_BLOCK: usize = 256;
-/// Blocks double, so 40 of them hold more rows than any memory.
+/// Blocks double in size, so 40 of them hold more rows than fit in memory.
 const N_BLOCKS: usize = 40;
 
-/// A short key in place.
+/// A key stored inline.
 #[derive(Clone, Copy, Debug)]
 struct ShortKey {
     length: u8,
@@ -41,7 +41,7 @@ struct Slot {
     value: Bytes,
 }
 
-/// See the module. One writer, any number of readers.
+/// Supports one writer and any number of readers.
 #[derive(Debug)]
 pub(super) struct AppendLog {
     blocks: [OnceLock<Box<[OnceLock<Slot>]>>; N_BLOCKS],
@@ -61,7 +61,7 @@ impl Default for AppendLog {
     }
 }
 
-/// Block and position in it of the slot with this number.
+/// The block that holds slot `number`, and the slot's offset in it.
 fn place(number: usize) -> (usize, usize) {
     let scaled = number / FIRST_BLOCK + 1;
     let block = scaled.ilog2() as usize;
@@ -69,8 +69,8 @@ fn place(number: usize) -> (usize, usize) {
 }
 
 impl AppendLog {
-    /// Adds a row that readers do not see yet. False, and nothing happens, where the key does not follow all others or
-    /// is too long.
+    /// Adds a row, invisible to readers until [`Self::publish`]. Returns false and does nothing if the key is too long
+    /// or is not greater than all others.
     pub(super) fn append(&self, key: &[u8], value: &Bytes) -> bool {
         let number = self.filled.load(Ordering::Relaxed);
         let follows = number == 0 || self.slot(number - 1).key.as_slice() < key;
@@ -84,12 +84,11 @@ impl AppendLog {
         true
     }
 
-    /// Shows readers everything appended so far.
+    /// Makes all appended rows visible to readers.
     pub(super) fn publish(&self) {
         self.visible.store(self.filled.load(Ordering::Relaxed), Ordering::Release);
     }
 
-    /// The value under a key.
     pub(super) fn get(&self, key: &[u8]) -> Option<&Bytes> {
         let number = self.lower_bound(key);
         let slot = (number < self.len()).then(|| self.slot(number))?;
@@ -108,7 +107,7 @@ impl AppendLog {
             .take_while(move |(key, _)| to.is_none_or(|to| *key < to))
     }
 
-    /// Number of rows readers see.
+    /// Number of visible rows.
     pub(super) fn len(&self) -> usize {
         self.visible.load(Ordering::Acquire)
     }
@@ -144,7 +143,7 @@ mod tests {
         (number.to_be_bytes(), Bytes::from(format!("value {number}")))
     }
 
-    /// Rows are found across block borders, and only after they were published.
+    /// Rows are found across block boundaries, and only after they are published.
     #[test]
     fn finds_published_rows() {
         let log = AppendLog::default();
@@ -161,9 +160,9 @@ mod tests {
         }
     }
 
-    /// A key that does not ascend, or is too long for a slot, is turned away.
+    /// A key that is out of order or too long for a slot is rejected.
     #[test]
-    fn turns_away_what_it_cannot_order() {
+    fn rejects_unordered_and_long_keys() {
         let log = AppendLog::default();
         assert!(log.append(b"b", &Bytes::new()));
         assert!(!log.append(b"b", &Bytes::new()));
@@ -172,7 +171,7 @@ mod tests {
         assert!(log.append(&[b'z'; KEY_LENGTH_MAX], &Bytes::new()));
     }
 
-    /// A range takes its start and leaves its end.
+    /// A range includes its start and excludes its end.
     #[test]
     fn ranges_are_half_open() {
         let log = AppendLog::default();

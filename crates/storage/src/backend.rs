@@ -1,19 +1,20 @@
-//! The state as the crates above see it: rows written in memory, visible at once, durable soon after.
+//! The storage interface for other crates. Writes go to memory, are visible immediately, and become durable shortly
+//! after.
 //!
 //! ```text
 //!  write ──► newest layer ──(flush: freeze)──► frozen layer ──(one atomic commit)──► engine ──► durable mark
 //!               ▲                                ▲                                    ▲
 //!  get, scan ───┴── first asked ─────────────────┴── then ────────────────────────────┘ last
 //! ```
-//! What was written but not flushed is lost by a crash and comes back from the write-ahead log, which is purged only
-//! below the durable mark. Rows of an entry and its mark reach the engine in one commit, so the mark never lies.
+//! A crash loses unflushed writes. They are recovered from the write-ahead log, which is purged only below the durable
+//! mark. An entry's rows and its applied mark reach the engine in one commit, so the mark always matches the rows.
 //!
-//! Locks, in the order they are taken: `current`, `writer`, `progress`. Reads take none of them.
+//! Lock order: `current`, `writer`, `progress`. Reads take none of these locks.
 
 use super::engine::{EngineView, RowVisitor};
 use super::flusher::{self, Progress};
 use super::generation::{self, Generation, GenerationFiles};
-use super::layer::{Finding, Layer};
+use super::layer::{Layer, Lookup};
 use super::rewrite::CatchUp;
 use super::view::PinnedView;
 use super::{
@@ -34,46 +35,44 @@ use tokio::sync::watch;
 /// Sizes of the state on disk, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Sizes {
-    /// What the database takes, free pages included (etcd's `dbSize`).
+    /// Size of the database, including free pages (etcd's `dbSize`).
     pub total_bytes: u64,
-    /// What live rows take of it (etcd's `dbSizeInUse`).
+    /// Size of the live rows (etcd's `dbSizeInUse`).
     pub in_use_bytes: u64,
 }
 
-/// An engine makes its file this large, in bytes, before it holds anything to speak of: pages ahead of need, and the room
-/// in which it rearranges them.
+/// The size that an engine's file can reach while nearly empty, from preallocated pages and working space.
 const FILE_FLOOR_BYTES: u64 = 2 * 1024 * 1024;
 
 impl Sizes {
-    /// What counts against a quota, in bytes: the whole file, free pages included, as with etcd. A file that is no larger
-    /// than an empty one counts by what is in it, so that a quota of a few pages is a quota too.
+    /// The size that counts against the quota: the whole file including free pages, as in etcd. Up to
+    /// [`FILE_FLOOR_BYTES`] only the live rows count, so that very small quotas also work.
     pub fn quota_bytes(&self) -> u64 {
         if self.total_bytes > FILE_FLOOR_BYTES { self.total_bytes } else { self.in_use_bytes }
     }
 
-    /// What is shown as in use. Before the first flush the file holds the engine's own pages only: they are in use, and etcd
-    /// never says 0 here.
+    /// The in-use size to report. Before the first flush the file holds only the engine's own pages. They are reported
+    /// as in use, because etcd never reports 0.
     pub fn shown_in_use_bytes(&self) -> u64 {
         if self.in_use_bytes == 0 { self.total_bytes } else { self.in_use_bytes }
     }
 }
 
-/// See the module.
+/// A member's persistent state: an in-memory write buffer in front of a storage engine.
 pub struct Backend {
     pub(super) shared: Arc<Shared>,
     flusher: Mutex<Option<JoinHandle<()>>>,
 }
 
-/// What readers look through, newest first. Replaced as a whole.
+/// The layers that readers search, newest first. Replaced atomically.
 pub(super) struct Layers {
     pub(super) newest: Arc<Layer>,
     pub(super) frozen: Option<Arc<Layer>>,
     pub(super) engine: Arc<dyn EngineView>,
-    // After `engine`: the files go last.
+    // Declared after `engine`, so that the files are dropped last.
     pub(super) files: Arc<GenerationFiles>,
 }
 
-/// What the writer knows of its own past.
 #[derive(Debug, Default)]
 pub(super) struct WriterState {
     /// The newest mark written.
@@ -90,27 +89,27 @@ pub(super) struct Shared {
     pub(super) layers: ArcSwap<Layers>,
     /// One defragmentation or replacement at a time.
     pub(super) is_rewriting: Mutex<bool>,
-    /// Told when a rewrite has ended.
+    /// Notified when a rewrite ends.
     pub(super) rewritten: Condvar,
-    /// See [`Backend::break_rewrites_off`].
-    pub(super) breaks_rewrites_off: AtomicBool,
-    /// The live generation; held while it is written to or exchanged.
+    /// See [`Backend::cancel_rewrites`].
+    pub(super) rewrites_cancelled: AtomicBool,
+    /// The live generation. Locked while it is written to or replaced.
     pub(super) current: IoMutex<Current>,
-    /// Told when a rewrite has taken rows from `Current::catch_up`, or has ended.
+    /// Notified when a rewrite takes rows from `Current::catch_up`, or ends.
     pub(super) caught_up: Condvar,
     pub(super) writer: IoMutex<WriterState>,
     /// Commits to the live generation.
     pub(super) commits: Activity,
     /// Bytes in layers, not yet in the engine.
     pub(super) unflushed: AtomicUsize,
-    /// Number of batches written, for the flusher to see without the writer's lock.
+    /// Number of batches written. The flusher reads this copy to avoid the writer's lock.
     pub(super) n_written: AtomicU64,
-    /// True while the flusher sleeps because nothing waits.
+    /// True while the flusher sleeps because there is nothing to flush.
     pub(super) is_idle: AtomicBool,
     pub(super) progress: Mutex<Progress>,
     /// Wakes the flusher.
     pub(super) work: Condvar,
-    /// Wakes those who wait for a flush or for room.
+    /// Wakes threads that are waiting for a flush or for buffer space.
     pub(super) flushed: Condvar,
     pub(super) durable: watch::Sender<Option<AppliedMark>>,
     pub(super) fatal: watch::Sender<Option<StorageError>>,
@@ -118,7 +117,7 @@ pub(super) struct Shared {
     is_closed: AtomicBool,
     total_bytes: AtomicU64,
     in_use_bytes: AtomicU64,
-    /// Keeps other processes out. Let go last.
+    /// Locks out other processes. Released last.
     _lock: Option<std::fs::File>,
 }
 
@@ -128,11 +127,11 @@ pub(super) struct Current {
 }
 
 impl Backend {
-    /// Opens the state in directory `path`, or makes an empty one.
+    /// Opens the state in directory `path`, or creates an empty one.
     ///
     /// # Errors
-    /// [`StorageError::Refused`] for what is not a state of this program and engine, [`StorageError::Engine`] for what
-    /// is damaged, unreadable, or open in another process.
+    /// [`StorageError::Refused`] if the directory was not written by this program and engine. [`StorageError::Engine`]
+    /// if the state is damaged, unreadable, or open in another process.
     pub fn open(path: &Path, mut options: BackendOptions) -> Result<Arc<Backend>, StorageError> {
         options.flush_rows = options.flush_rows.min(options.engine.commit_rows_max());
         let lock = generation::claim(path, &options)?;
@@ -154,7 +153,7 @@ impl Backend {
             layers: ArcSwap::from_pointee(layers),
             is_rewriting: Mutex::new(false),
             rewritten: Condvar::new(),
-            breaks_rewrites_off: AtomicBool::new(false),
+            rewrites_cancelled: AtomicBool::new(false),
             current: IoMutex::new(Current { generation, catch_up: None }),
             caught_up: Condvar::new(),
             commits: Activity::default(),
@@ -190,12 +189,11 @@ impl Backend {
         &self.shared.options.disk
     }
 
-    /// Writes a batch: visible to every later read, durable with one of the next flushes. Waits while too much waits to
-    /// be flushed.
+    /// Writes a batch. It is visible to all later reads and becomes durable with a later flush. Blocks while the write
+    /// buffer is full, so do not call it from async tasks.
     ///
-    /// Meant for one writer, the apply thread; housekeeping may write from another thread between its batches. May wait
-    /// for the disk: not for async tasks. The rows of the mark itself appear with the flush; [`Backend::applied`] knows
-    /// it at once.
+    /// The apply thread is the main writer; housekeeping may write from another thread between its batches. The applied
+    /// mark's own rows appear only with the flush, but [`Backend::applied`] returns the mark immediately.
     ///
     /// # Errors
     /// [`StorageError::Poisoned`] after any failed flush.
@@ -220,20 +218,19 @@ impl Backend {
         Ok(())
     }
 
-    /// The value of a row.
     pub fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
         self.shared.check()?;
         let layers = self.shared.layers.load();
         match layers.find(keyspace, key) {
-            Finding::Present(value) => Ok(Some(value)),
-            Finding::Removed => Ok(None),
-            Finding::Unknown => {
+            Lookup::Present(value) => Ok(Some(value)),
+            Lookup::Removed => Ok(None),
+            Lookup::Unknown => {
                 layers.engine.get(keyspace, key).map_err(|error| self.read_error(error))
             }
         }
     }
 
-    /// The values of many rows, in the order of the keys. Far cheaper than one [`Backend::get`] each where keys ascend.
+    /// Returns the values in the order of `keys`. Much cheaper than repeated [`Backend::get`] calls if the keys ascend.
     pub fn get_many<K: AsRef<[u8]>>(
         &self,
         keyspace: Keyspace,
@@ -246,9 +243,9 @@ impl Backend {
         let mut positions = Vec::with_capacity(keys.len());
         for (position, key) in keys.iter().enumerate() {
             match layers.find(keyspace, key.as_ref()) {
-                Finding::Present(value) => values[position] = Some(value),
-                Finding::Removed => {}
-                Finding::Unknown => {
+                Lookup::Present(value) => values[position] = Some(value),
+                Lookup::Removed => {}
+                Lookup::Unknown => {
                     asked.push(key.as_ref());
                     positions.push(position);
                 }
@@ -260,8 +257,8 @@ impl Backend {
         Ok(values)
     }
 
-    /// Visits the rows of a keyspace from `from` (included) to `to` (excluded; `None` means the end), ascending, as they
-    /// were at one moment. Meant for small keyspaces, short stretches, and start-up.
+    /// Visits the rows of a keyspace in ascending order, from `from` (inclusive) to `to` (exclusive; `None` means the
+    /// end), on a consistent view. Intended for small keyspaces, short ranges and startup.
     pub fn scan(
         &self,
         keyspace: Keyspace,
@@ -272,24 +269,25 @@ impl Backend {
         loop {
             self.shared.check()?;
             let layers = self.shared.layers.load_full();
-            match generation::caught(|| layers.scan(keyspace, from, to, visit)) {
-                // The engine has no snapshots and a flush came between; nothing was visited yet.
+            match generation::catch_panic(|| layers.scan(keyspace, from, to, visit)) {
+                // The engine has no snapshots and a flush intervened. No row has been visited yet, so retry.
                 Err(EngineError::Moved) => std::thread::yield_now(),
                 outcome => return outcome.map_err(|error| self.read_error(error)),
             }
         }
     }
 
-    /// Makes everything written so far durable. Waits for the disk: not for async tasks.
+    /// Makes everything written so far durable. Blocks on the disk, so do not call it from async tasks.
     ///
     /// # Errors
-    /// [`StorageError::Poisoned`] where that failed, now or before.
+    /// [`StorageError::Poisoned`] if this or an earlier flush failed.
     pub fn flush(&self) -> Result<AppliedMark, StorageError> {
         self.shared.flush()?;
         Ok(self.shared.durable.borrow().clone().unwrap_or_default())
     }
 
-    /// Follows the durable mark: the write-ahead log may be purged below it. `None` before the first applied entry.
+    /// Subscribes to the durable mark, below which the write-ahead log may be purged. `None` before the first applied
+    /// entry.
     pub fn durable(&self) -> watch::Receiver<Option<AppliedMark>> {
         self.shared.durable.subscribe()
     }
@@ -299,7 +297,7 @@ impl Backend {
         self.shared.writer.lock().mark.clone()
     }
 
-    /// The mark found at open: where the replay of the log begins. `None` for a new state.
+    /// The mark found at open, where log replay starts. `None` for a new state.
     pub fn applied_at_open(&self) -> Option<AppliedMark> {
         self.shared.applied_at_open.clone()
     }
@@ -309,8 +307,8 @@ impl Backend {
         self.shared.fatal.subscribe()
     }
 
-    /// The whole state at the present mark, for snapshots and hashes. Flushes first, so it waits for the disk: not for
-    /// async tasks.
+    /// A consistent view of the whole state at the current mark, for snapshots and hashes. Flushes first, so do not
+    /// call it from async tasks.
     pub fn view(&self) -> Result<Arc<dyn View>, StorageError> {
         self.shared.flush()?;
         let current = self.shared.current.lock();
@@ -330,7 +328,7 @@ impl Backend {
         }
     }
 
-    /// How far the write-ahead log is known to be on disk: noted here, by whoever writes it, with every flush.
+    /// The synced position of the write-ahead log. The WAL writer updates it, and every flush stores it.
     pub fn synced_log(&self) -> Arc<SyncedLog> {
         self.shared.synced_log.clone()
     }
@@ -340,7 +338,7 @@ impl Backend {
         &self.shared.path
     }
 
-    /// Flushes and stops the flusher. Every later call fails. Dropping the backend does the same, without a verdict.
+    /// Flushes and stops the flusher. All later calls fail. Dropping the backend does the same, but only logs an error.
     pub fn close(&self) -> Result<(), StorageError> {
         let outcome = self.shared.flush();
         self.stop();
@@ -366,15 +364,15 @@ impl Drop for Backend {
         if !self.shared.is_closed.load(Ordering::SeqCst)
             && let Err(error) = self.close()
         {
-            tracing::error!(%error, "the state was dropped with writes that are not on disk");
+            tracing::error!(%error, "the state was closed with unflushed writes");
         }
     }
 }
 
 impl Layers {
-    fn find(&self, keyspace: Keyspace, key: &[u8]) -> Finding {
+    fn find(&self, keyspace: Keyspace, key: &[u8]) -> Lookup {
         match (self.newest.get(keyspace, key), &self.frozen) {
-            (Finding::Unknown, Some(frozen)) => frozen.get(keyspace, key),
+            (Lookup::Unknown, Some(frozen)) => frozen.get(keyspace, key),
             (finding, _) => finding,
         }
     }
@@ -413,13 +411,13 @@ impl Layers {
     }
 }
 
-/// Visits a row of a layer, unless it marks a removed one.
+/// Visits a layer's row, unless it is a tombstone.
 fn visit_present(key: &[u8], value: Option<&Bytes>, visit: &mut RowVisitor<'_>) -> ControlFlow<()> {
     value.map_or(ControlFlow::Continue(()), |value| visit(key, value))
 }
 
 impl Shared {
-    /// Fails where nothing may be served any more.
+    /// Fails if the backend is poisoned or closed.
     pub(super) fn check(&self) -> Result<(), StorageError> {
         if let Some(reason) = self.poison.get() {
             return Err(self.poisoned(reason));
@@ -434,11 +432,11 @@ impl Shared {
         StorageError::Poisoned { path: self.path.clone(), reason: reason.clone() }
     }
 
-    /// Stops everything: what is on disk is not known any more.
+    /// Makes all further operations fail, because the contents of the disk are now unknown.
     pub(super) fn poison(&self, error: &dyn std::fmt::Display) {
         let reason = self.poison.get_or_init(|| Arc::from(error.to_string()));
         let fatal = self.poisoned(reason);
-        tracing::error!(error = %fatal, "the state is poisoned");
+        tracing::error!(error = %fatal, "storage write failed; the state is poisoned and can no longer be used");
         self.fatal.send_if_modified(|known| {
             let is_first = known.is_none();
             known.get_or_insert(fatal);

@@ -1,25 +1,25 @@
-//! The atomic unit of change. A batch with rows of an entry cannot be built without the entry's mark.
+//! The atomic unit of change. A batch that holds an entry's rows cannot be built without that entry's applied mark.
 
 use super::Keyspace;
 use bytes::Bytes;
 
-/// How far the log is applied: what lands in the same batch as the rows of the entry it names.
+/// Identifies the last applied log entry. It is committed in the same batch as that entry's rows.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct AppliedMark {
     /// Term of the last applied entry.
     pub term: u64,
     /// Log index of the last applied entry (etcd's consistent index).
     pub index: u64,
-    /// Member that led when the entry was proposed.
+    /// The member that was leader when the entry was proposed.
     pub leader_member_id: u64,
 }
 
-/// One row to write or to remove.
+/// A put or a delete of one row.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Row {
-    /// Writes a row, over an old one if there is one.
+    /// Writes a row, replacing any existing one.
     Put(Keyspace, Bytes, Bytes),
-    /// Removes a row; nothing happens where there is none.
+    /// Removes a row if it exists.
     Delete(Keyspace, Bytes),
 }
 
@@ -36,29 +36,27 @@ impl Batch {
         Batch { applied: Some(applied), rows: Vec::new() }
     }
 
-    /// Starts a batch of work that no entry asked for by itself, such as the physical part of a compaction. It leaves
-    /// the applied mark as it is, so it must only hold rows whose loss or repetition changes nothing a client can see.
+    /// Starts a batch for background work, such as the physical part of a compaction. It does not change the applied
+    /// mark, so it may hold only changes whose loss or repetition is invisible to clients.
     pub fn housekeeping() -> Batch {
         Batch { applied: None, rows: Vec::new() }
     }
 
-    /// Adds a row to write.
     pub fn put(&mut self, keyspace: Keyspace, key: impl Into<Bytes>, value: impl Into<Bytes>) {
         self.rows.push(Row::Put(keyspace, key.into(), value.into()));
     }
 
-    /// Adds a row to remove.
     pub fn delete(&mut self, keyspace: Keyspace, key: impl Into<Bytes>) {
         self.rows.push(Row::Delete(keyspace, key.into()));
     }
 
-    /// Moves the mark forward: the batch now holds one more whole entry.
+    /// Advances the mark to include one more complete entry.
     pub fn advance(&mut self, applied: AppliedMark) {
         debug_assert!(self.applied.as_ref().is_none_or(|old| old.index < applied.index));
         self.applied = Some(applied);
     }
 
-    /// The mark, absent for housekeeping.
+    /// The mark; `None` for a housekeeping batch.
     pub fn mark(&self) -> Option<&AppliedMark> {
         self.applied.as_ref()
     }
@@ -68,7 +66,6 @@ impl Batch {
         &self.rows
     }
 
-    /// The rows, by value.
     pub fn into_rows(self) -> Vec<Row> {
         self.rows
     }

@@ -1,5 +1,5 @@
-//! Filling a fresh database that nobody depends on yet: one commit is written while the rows of the next are read. Making it the
-//! live one is [`super::rewrite`]'s business.
+//! Bulk-loads a new database that is not in use yet. One commit is written while the rows for the next are read.
+//! [`super::rewrite`] then makes the database live.
 
 use super::backend::Shared;
 use super::engine::{Change, Durability};
@@ -9,36 +9,35 @@ use quorate_threads::JoinHandle;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-/// Rows and bytes of one commit while a database is filled: large enough to be quick, small in memory.
-const FILL_ROWS_MAX: usize = 10_000;
-const FILL_BYTES_MAX: usize = 8 << 20;
-/// Bytes after which a database that is filled is synced. Gigabytes at once would keep the disk from the log's syncs, and from
-/// readers, for seconds.
+/// Limits per commit: large enough to be fast, small enough to use little memory.
+const COMMIT_ROWS_MAX: usize = 10_000;
+const COMMIT_BYTES_MAX: usize = 8 << 20;
+/// The database is synced after this many bytes. Syncing gigabytes at once would block WAL syncs and reads for seconds.
 const UNSYNCED_BYTES_MAX: usize = 32 << 20;
 
-/// A generation being filled. Where it is dropped before it is finished, its files go.
-pub(super) struct Fill {
+/// A generation being loaded. If it is dropped unfinished, its files are removed.
+pub(super) struct BulkLoad {
     pub(super) shared: Arc<Shared>,
     generation: Option<Generation>,
     waiting: Vec<Change>,
     bytes: usize,
     /// Bytes that were committed since the last sync.
     unsynced: usize,
-    /// The commit that is under way.
+    /// The commit in progress.
     writing: Option<JoinHandle<Result<(), EngineError>>>,
 }
 
-impl Fill {
+impl BulkLoad {
     pub(super) fn new(shared: &Arc<Shared>, generation: Generation) -> Self {
         let (shared, generation) = (shared.clone(), Some(generation));
-        Fill { shared, generation, waiting: Vec::new(), bytes: 0, unsynced: 0, writing: None }
+        BulkLoad { shared, generation, waiting: Vec::new(), bytes: 0, unsynced: 0, writing: None }
     }
 
-    /// Adds a change. An error may be that of earlier ones, and ends the fill.
+    /// Adds a change. An error may come from an earlier change, and ends the load.
     pub(super) fn put(&mut self, change: Change) -> Result<(), StorageError> {
         self.bytes += change.bytes();
         self.waiting.push(change);
-        if self.waiting.len() >= FILL_ROWS_MAX || self.bytes >= FILL_BYTES_MAX {
+        if self.waiting.len() >= COMMIT_ROWS_MAX || self.bytes >= COMMIT_BYTES_MAX {
             let is_due = self.unsynced + self.bytes >= UNSYNCED_BYTES_MAX;
             self.begin_commit(if is_due { Durability::Synced } else { Durability::Deferred })?;
         }
@@ -52,15 +51,16 @@ impl Fill {
         changes.into_iter().try_for_each(|change| self.put(change))
     }
 
-    /// Makes all that was added durable.
+    /// Makes all added changes durable.
     pub(super) fn sync(&mut self) -> Result<(), StorageError> {
         self.begin_commit(Durability::Synced)?;
         self.end_commit()
     }
 
-    /// Prepares the exchange of a fill that is synced; returns the generation's number.
+    /// Prepares a synced load for the switch, and returns its generation number.
     pub(super) fn stage(&mut self) -> Result<u64, StorageError> {
-        // Where its last commit is damaged, redb goes back to the one before: that must not be an empty database.
+        // Commit once more: if the last commit is damaged, redb falls back to the previous one, which must not be an
+        // empty database.
         self.sync()?;
         let number = self.generation().number;
         generation::stage_current(&self.shared.path, &self.shared.options, number)?;
@@ -68,8 +68,8 @@ impl Fill {
     }
 
     pub(super) fn into_staged(mut self) -> Generation {
-        assert!(self.waiting.is_empty() && self.writing.is_none(), "a fill ends with a sync");
-        self.generation.take().expect("taken only here, which ends the fill")
+        assert!(self.waiting.is_empty() && self.writing.is_none(), "a bulk load ends with a sync");
+        self.generation.take().expect("taken only here, which ends the load")
     }
 
     pub(super) fn finish(mut self) -> Result<Generation, StorageError> {
@@ -77,11 +77,12 @@ impl Fill {
         Ok(self.into_staged())
     }
 
-    /// Has what waits written, sorted, the last word for each row.
+    /// Starts committing the pending changes, sorted and with only the last change for each row.
     fn begin_commit(&mut self, durability: Durability) -> Result<(), StorageError> {
         let mut changes = std::mem::take(&mut self.waiting);
         if !changes.is_sorted_by(|a, b| a.place() < b.place()) {
-            // Stable, reversed first: of equal keys the last added comes first and is the one kept.
+            // Reverse before the stable sort, so that among equal keys the last one added comes first and survives the
+            // dedup.
             changes.reverse();
             changes.sort_by(|a, b| a.place().cmp(&b.place()));
             changes.dedup_by(|a, b| a.place() == b.place());
@@ -92,8 +93,8 @@ impl Fill {
             Durability::Deferred => self.unsynced + bytes,
         };
         self.end_commit()?;
-        if self.shared.breaks_rewrites_off.load(Ordering::Relaxed) {
-            return Err(StorageError::BrokenOff);
+        if self.shared.rewrites_cancelled.load(Ordering::Relaxed) {
+            return Err(StorageError::Cancelled);
         }
         let engine = self.generation().engine.clone();
         let writing =
@@ -109,17 +110,17 @@ impl Fill {
     }
 
     fn generation(&self) -> &Generation {
-        self.generation.as_ref().expect("taken only by what ends the fill")
+        self.generation.as_ref().expect("taken only when the load ends")
     }
 
     fn failed(&self, error: EngineError) -> StorageError {
-        StorageError::engine("fill", &self.shared.path, error)
+        StorageError::engine("load rows into", &self.shared.path, error)
     }
 }
 
-impl Drop for Fill {
+impl Drop for BulkLoad {
     fn drop(&mut self) {
-        // However it ends, its files go; but not from under it.
+        // The files are removed whatever the result, but only after the running commit has finished with them.
         let _ = self.end_commit();
         if let Some(generation) = self.generation.take() {
             generation.files.supersede();

@@ -1,64 +1,62 @@
-//! What the state asks of a storage engine, and nothing an engine would have to be clever for.
+//! The minimal interface that a storage engine must implement.
 //!
-//! An engine is one ordered map per [`Keyspace`] with atomic, durable commits. It knows nothing of marks, buffers or
-//! revisions. There is one writer at a time; the [`super::Backend`] sees to that. Defragmenting and replacing a state
-//! are not asked of an engine: the backend copies rows into a fresh database, which works alike for all of them.
+//! An engine is one ordered map per [`Keyspace`], with atomic, durable commits. It knows nothing about applied marks,
+//! buffers or revisions. The [`super::Backend`] guarantees one writer at a time. Engines do not implement
+//! defragmentation or snapshot installation: the backend copies rows into a new database, which works the same for all
+//! engines.
 
 use super::{EngineError, Keyspace};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// One row as a commit takes it: a value to write, or `None` to remove the row.
+/// One row change in a commit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Change {
-    /// The map the row is in.
     pub keyspace: Keyspace,
-    /// The row's key.
     pub key: Bytes,
     /// The new value; `None` removes the row.
     pub value: Option<Bytes>,
 }
 
 impl Change {
-    /// Bytes of its key and value.
+    /// Size of the key and the value, in bytes.
     pub fn bytes(&self) -> usize {
         self.key.len() + self.value.as_ref().map_or(0, Bytes::len)
     }
 
-    /// What the changes of a commit are sorted by.
+    /// The sort key for the changes in a commit.
     pub fn place(&self) -> (Keyspace, &[u8]) {
         (self.keyspace, &self.key)
     }
 }
 
-/// When a commit may be forgotten by a power loss.
+/// Whether a commit survives a power loss.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Durability {
-    /// Never, once it has returned.
+    /// Durable as soon as the commit returns.
     Synced,
-    /// Until the next synced commit. For filling a database that nobody depends on yet.
+    /// Durable only after the next synced commit. For loading a database that is not in use yet.
     Deferred,
 }
 
 /// Sizes of a database, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EngineSizes {
-    /// What the files take on disk.
+    /// Disk space used by the files.
     pub total: u64,
     /// Keys and values of live rows.
     pub in_use: u64,
 }
 
-/// Receives rows in ascending order of key until it breaks.
+/// Receives rows in ascending key order until it returns `Break`.
 pub type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
-/// The rows as they were after one commit.
+/// The rows as of one commit.
 pub trait EngineView: Send + Sync {
-    /// The value of a row.
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
 
-    /// The values of many rows, handed over with the position of their key. Keys in ascending order are found fastest.
+    /// Calls `found` with the position and value of each key that exists. Fastest if the keys ascend.
     fn get_many(
         &self,
         keyspace: Keyspace,
@@ -87,15 +85,14 @@ pub trait EngineView: Send + Sync {
 pub trait Engine: Send + Sync {
     /// Writes all changes or none. Changes are sorted by keyspace and key, at most one for each row.
     ///
-    /// An error leaves the outcome unknown: the caller must not use the engine any more.
+    /// After an error the outcome is unknown, and the caller must stop using the engine.
     fn commit(&self, changes: &[Change], durability: Durability) -> Result<(), EngineError>;
 
-    /// The rows after the last commit, for short reads. On an engine without snapshots a later commit shows through
-    /// `get`, and `scan` answers [`EngineError::Moved`] instead of mixing two commits.
+    /// A view of the last commit, for short reads. On an engine without snapshots, `get` can see later commits, and
+    /// `scan` returns [`EngineError::Moved`] instead of mixing two commits.
     fn latest(&self) -> Result<Arc<dyn EngineView>, EngineError>;
 
-    /// The rows after the last commit, unmoved by later commits for as long as the view lives. Never call it while a
-    /// commit runs.
+    /// A view of the last commit that later commits do not affect. Must not be called during a commit.
     fn pin(&self) -> Result<Arc<dyn EngineView>, EngineError>;
 
     /// Sizes after the last commit. Cheap.

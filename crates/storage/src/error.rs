@@ -1,25 +1,24 @@
-//! What can go wrong between the state and its file; every message names the place and says what to do.
+//! Storage errors. Messages include the path and tell the operator what to do.
 
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// An engine's own complaint, before anyone knows which file it concerns.
+/// An error from an engine, without the path that it concerns.
 #[derive(Debug, thiserror::Error)]
 pub enum EngineError {
-    /// The disk refused.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The bytes are there but are not what this engine wrote.
+    /// The data is readable but is not what this engine wrote.
     #[error("damaged: {0}")]
     Corrupt(String),
-    /// A valid database of somebody else, or of a newer Quorate.
-    #[error("not a state of this version: {0}")]
+    /// A valid database of another program, or of a newer Quorate.
+    #[error("not written by a compatible version: {0}")]
     Foreign(String),
     /// Another process, or another handle of this one, has the database open.
     #[error("in use by another process")]
     InUse,
-    /// The engine has no snapshots and has moved on since the view was taken; take the next view and ask again.
+    /// The engine has no snapshots and has committed since the view was taken. Retry with a new view.
     #[error("the view is older than the engine's last commit")]
     Moved,
     /// A pinned view would have to keep more old rows than its limit allows.
@@ -31,7 +30,7 @@ pub enum EngineError {
 }
 
 impl EngineError {
-    /// True where the disk or the file-size limit is used up.
+    /// True if the disk is full, or a disk quota or the file size limit is reached.
     pub fn is_no_space(&self) -> bool {
         match self {
             EngineError::Io(error) => is_no_space(error),
@@ -55,52 +54,47 @@ fn is_no_space(error: &io::Error) -> bool {
 /// Why the state cannot be opened, read or written.
 #[derive(Debug, Clone, thiserror::Error)]
 pub enum StorageError {
-    /// An earlier write failed. Nothing is known about what reached the disk, so nothing more is served.
+    /// An earlier write failed. The contents of the disk are unknown, so the backend serves no more requests.
     #[error(
-        "the state in {path} stopped after a failed write: {reason}. Free disk space or repair the disk, then \
+        "the state in {path} is unusable after a failed write: {reason}. Free disk space or repair the disk, then \
          restart the member; it replays its log"
     )]
     Poisoned {
-        /// Where the state lives.
         path: PathBuf,
         /// The first failure.
         reason: Arc<str>,
     },
-    /// The engine failed while doing what `action` says.
+    /// The engine failed during `action`.
     #[error("failed to {action} the state in {path}: {source}. {advice}")]
     Engine {
         /// What was attempted.
         action: &'static str,
-        /// Where the state lives.
         path: PathBuf,
-        /// The engine's complaint.
         source: Arc<EngineError>,
-        /// What an operator can do.
         advice: &'static str,
     },
-    /// What lies in the directory is not a state that this program may open.
+    /// The directory holds something that this program must not open.
     #[error("refusing to open the state in {path}: {found}. {advice}")]
     Refused {
         /// The file or directory.
         path: PathBuf,
         /// What was found.
         found: String,
-        /// What an operator can do.
         advice: &'static str,
     },
     /// The backend was closed.
     #[error("the state is closed")]
     Closed,
-    /// See [`super::Backend::break_rewrites_off`].
-    #[error("broken off because the member stops; its state is as it was")]
-    BrokenOff,
-    /// The rows for [`super::Backend::replace_all`] are unfit or could not be read; the old state is untouched.
+    /// See [`super::Backend::cancel_rewrites`].
+    #[error("cancelled because the member is stopping; its state is unchanged")]
+    Cancelled,
+    /// The rows for [`super::Backend::replace_all`] are invalid or unreadable. The old state is unchanged.
     #[error("the received state cannot be installed: {0}")]
     BadReplacement(String),
 }
 
 impl StorageError {
-    /// Wraps an engine's complaint with the place and the action, and picks the advice.
+    /// Adds the path, the action and suitable advice to an engine error.
     pub(super) fn engine(
         action: &'static str,
         path: impl Into<PathBuf>,
@@ -124,7 +118,7 @@ impl StorageError {
         StorageError::Engine { action, path: path.into(), source: Arc::new(source), advice }
     }
 
-    /// The text without the advice, for an error that gives its own.
+    /// The message without the advice, for wrapping in an error that has its own.
     pub(super) fn without_advice(&self) -> String {
         match self {
             StorageError::Engine { action, path, source, .. } => {
@@ -135,37 +129,37 @@ impl StorageError {
             }
             StorageError::Poisoned { .. }
             | StorageError::Closed
-            | StorageError::BrokenOff
+            | StorageError::Cancelled
             | StorageError::BadReplacement(_) => self.to_string(),
         }
     }
 
-    /// True where the member must stop: after this error the state in memory may not be trusted to reach the disk.
+    /// True if the member must stop, because in-memory state may never reach the disk after this error.
     pub fn is_fatal(&self) -> bool {
         match self {
             StorageError::Poisoned { .. } | StorageError::Refused { .. } => true,
             StorageError::Engine { source, .. } => {
                 !matches!(**source, EngineError::Moved | EngineError::ViewExpired)
             }
-            StorageError::Closed | StorageError::BrokenOff | StorageError::BadReplacement(_) => {
+            StorageError::Closed | StorageError::Cancelled | StorageError::BadReplacement(_) => {
                 false
             }
         }
     }
 
-    /// True where another process has the state open.
+    /// True if another process has the state open.
     pub fn is_in_use(&self) -> bool {
         matches!(self, StorageError::Engine { source, .. } if matches!(**source, EngineError::InUse))
     }
 
-    /// True where the disk is full.
+    /// True if the disk is full.
     pub fn is_no_space(&self) -> bool {
         match self {
             StorageError::Engine { source, .. } => source.is_no_space(),
             StorageError::Poisoned { .. }
             | StorageError::Refused { .. }
             | StorageError::Closed
-            | StorageError::BrokenOff
+            | StorageError::Cancelled
             | StorageError::BadReplacement(_) => false,
         }
     }

@@ -1,4 +1,4 @@
-//! An engine that fails on demand, around any other; for tests of what stands above it then.
+//! Test-only engine wrapper that fails commits on demand.
 
 use super::EngineError;
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView};
@@ -6,10 +6,10 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-/// The switchboard of injected faults. One may serve several engines.
+/// Controls the injected faults. Several engines can share one.
 #[derive(Debug, Default)]
 pub struct Faults {
-    /// Commits left until one fails; 0 means none will.
+    /// Commits left until one fails; 0 disables the fault.
     commits_left: AtomicU64,
     is_broken: AtomicBool,
 }
@@ -33,14 +33,12 @@ impl Faults {
     }
 }
 
-/// See the module.
 pub struct FaultEngine {
     inner: Arc<dyn Engine>,
     faults: Arc<Faults>,
 }
 
 impl FaultEngine {
-    /// Puts `faults` in front of `inner`.
     pub fn new(inner: Arc<dyn Engine>, faults: Arc<Faults>) -> Self {
         FaultEngine { inner, faults }
     }

@@ -1,4 +1,4 @@
-//! The thread that makes written rows durable: after a short while, after many rows, or when somebody asks.
+//! The thread that makes written rows durable: after the flush interval, when enough rows are pending, or on request.
 
 use super::backend::{Layers, Shared};
 use super::engine::Durability;
@@ -11,20 +11,20 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::time::Instant;
 
-/// How far the flusher is, and what it is asked for. Batches are counted from the open.
+/// The flusher's progress and pending requests. Batches are counted since the backend was opened.
 #[derive(Debug, Default)]
 pub(super) struct Progress {
     /// Batches that are durable.
     n_flushed: u64,
-    /// Batches that somebody waits for.
+    /// Batches that a caller is waiting to have flushed.
     n_wanted: u64,
-    /// Set when the layer is full: flush before the interval is over.
+    /// Set when the layer is full, to flush before the interval ends.
     is_urgent: bool,
     is_stopping: bool,
 }
 
 impl Progress {
-    /// Declares all batches up to this one settled, as a replaced state does.
+    /// Treats the first `n_batches` batches as flushed. Also used when a snapshot replaces the state.
     pub(super) fn settle(&mut self, n_batches: u64) {
         self.n_flushed = self.n_flushed.max(n_batches);
     }
@@ -35,12 +35,11 @@ enum Wake {
     Stop,
 }
 
-/// Starts the flusher of a backend.
 pub(super) fn spawn(shared: Arc<Shared>) -> io::Result<JoinHandle<()>> {
     quorate_threads::spawn("state-flusher", move || run(&shared))
 }
 
-/// Asks the flusher to end without another flush.
+/// Asks the flusher to exit without another flush.
 pub(super) fn stop(shared: &Shared) {
     shared.progress.lock().is_stopping = true;
     shared.work.notify_all();
@@ -49,7 +48,7 @@ pub(super) fn stop(shared: &Shared) {
 
 fn run(shared: &Shared) {
     while let Wake::Flush = wait(shared) {
-        // A panic of the engine must not leave others waiting for a flush that never comes.
+        // An engine panic must not leave other threads waiting for a flush forever.
         match catch_unwind(AssertUnwindSafe(|| flush_once(shared))) {
             Ok(Ok(())) => {}
             Ok(Err(error)) => return shared.poison(&error.without_advice()),
@@ -68,7 +67,7 @@ fn wait(shared: &Shared) -> Wake {
         let has_work = || shared.n_written.load(Ordering::SeqCst) > progress.n_flushed;
         if !has_work() {
             shared.is_idle.store(true, Ordering::SeqCst);
-            // Looked at again after the announcement: a writer that missed it is seen here.
+            // Check again after setting `is_idle`, to catch a writer that wrote before it could see the flag.
             if !has_work() {
                 shared.work.wait(&mut progress);
             }
@@ -86,7 +85,7 @@ fn wait(shared: &Shared) -> Wake {
     }
 }
 
-/// Commits what was written so far, with its mark, as one.
+/// Commits all pending rows and their applied mark atomically.
 fn flush_once(shared: &Shared) -> Result<(), StorageError> {
     let failed = |error| StorageError::engine("flush", &shared.path, error);
     let mut current = shared.current.lock();
@@ -122,7 +121,7 @@ fn flush_once(shared: &Shared) -> Result<(), StorageError> {
     Ok(())
 }
 
-/// Begins a new layer; the old one takes no more rows.
+/// Freezes the newest layer and starts a new one.
 fn freeze(shared: &Shared) -> (Arc<Layer>, Option<AppliedMark>, u64) {
     let writer = shared.writer.lock();
     let layers = shared.layers.load_full();
@@ -136,7 +135,7 @@ fn freeze(shared: &Shared) -> (Arc<Layer>, Option<AppliedMark>, u64) {
 }
 
 impl Shared {
-    /// Wakes the flusher where it has nothing to wait for, or where the layer is full.
+    /// Wakes the flusher if it is idle or the layer is full.
     pub(super) fn note_written(&self, is_full: bool) {
         let was_idle =
             self.is_idle.load(Ordering::SeqCst) && self.is_idle.swap(false, Ordering::SeqCst);
@@ -161,7 +160,7 @@ impl Shared {
         }
     }
 
-    /// Whether a batch would be taken without waiting for a flush.
+    /// Whether a batch can be written without waiting for a flush.
     fn has_room(&self) -> bool {
         self.unflushed.load(Ordering::Relaxed) <= self.options.unflushed_bytes_max
     }
@@ -182,7 +181,6 @@ impl Shared {
         Ok(())
     }
 
-    /// Publishes a durable mark.
     pub(super) fn publish_durable(&self, mark: Option<AppliedMark>) {
         self.durable.send_if_modified(|known| {
             let is_news = *known != mark;

@@ -1,8 +1,9 @@
-//! Which database in the state's directory is the live one, and how another takes its place.
+//! Tracks which database in the state directory is live, and switches to a new one atomically.
 //!
-//! The directory holds `CURRENT` and one database named after its generation, `000001.redb` or `000001.sled`. A state is
-//! replaced by building the next generation beside the live one and moving a new `CURRENT` over the old: a crash
-//! leaves the one or the other, never a mix. A generation that `CURRENT` does not name is removed at the next open.
+//! The directory holds `CURRENT` and one database named after its generation, such as `000001.redb` or `000001.sled`.
+//! To replace the state, the next generation is built next to the live one and a new `CURRENT` is renamed over the old.
+//! A crash therefore leaves one generation or the other, never a mix. The next open removes any generation that
+//! `CURRENT` does not name.
 
 use super::engine::Engine;
 #[cfg(test)]
@@ -19,22 +20,22 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-/// First line of `CURRENT`, the number being the version of the directory's layout.
+/// First line of `CURRENT`. The number is the version of the directory layout.
 const HEADER: &str = "quorate-state 1";
 const HEADER_WORD: &str = "quorate-state ";
 const CURRENT: &str = "CURRENT";
 const CURRENT_NEW: &str = "CURRENT.new";
 const LOCK: &str = "LOCK";
-/// How long an open waits for a process that is just ending (or for a child that was forked and has yet to become its own
-/// program), and how often it looks.
-const LOCK_PATIENCE: Duration = Duration::from_secs(1);
+/// How long an open waits for the lock, and how often it retries. The holder may be a process that is just exiting, or
+/// a forked child that has not called `exec` yet.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
 const LOCK_INTERVAL: Duration = Duration::from_millis(10);
-/// What `CURRENT` says before the first generation is there.
+/// The generation number in `CURRENT` before the first generation exists.
 const NO_GENERATION: u64 = 0;
 
-/// One database of the directory, open. Its files go when it was superseded and the last view of it has ended.
+/// An open database. Its files are removed once it is superseded and its last view is dropped.
 pub(super) struct Generation {
-    // Before `files`, so that the engine has closed them when they are removed.
+    // Declared before `files`, so that the engine closes them before they are removed.
     pub(super) engine: Arc<dyn Engine>,
     pub(super) number: u64,
     pub(super) files: Arc<GenerationFiles>,
@@ -53,7 +54,7 @@ impl GenerationFiles {
         &self.path
     }
 
-    /// Lets the files go with their last holder.
+    /// Marks the files for removal when their last holder drops them.
     pub(super) fn supersede(&self) {
         self.is_superseded.store(true, Ordering::SeqCst);
     }
@@ -64,12 +65,12 @@ impl Drop for GenerationFiles {
         if self.is_superseded.load(Ordering::SeqCst)
             && let Err(error) = remove(&self.options, &self.path)
         {
-            tracing::warn!(path = %self.path.display(), %error, "cannot remove an old state; the next start tries again");
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove an old database; will retry at the next startup");
         }
     }
 }
 
-/// Opens the live generation, or makes the first one in an empty or absent directory.
+/// Opens the live generation, or creates the first one if the directory is empty or missing.
 pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generation, StorageError> {
     if options.engine == EngineKind::Memory {
         return create(directory, options, 1);
@@ -78,8 +79,8 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
         Some(number) => number,
         None => {
             require_empty(directory, options)?;
-            // Written before anything else: a directory with databases but without `CURRENT` has lost it, and nothing
-            // in it may be taken for a stray.
+            // Write `CURRENT` first. A directory with databases but no `CURRENT` has then provably lost it, and its
+            // databases are not mistaken for strays.
             make_current(directory, options, NO_GENERATION)?;
             NO_GENERATION
         }
@@ -91,14 +92,14 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
         make_current(directory, options, 1)?;
         return Ok(generation);
     }
-    let engine = caught(|| open_engine(&path, options))
+    let engine = catch_panic(|| open_engine(&path, options))
         .map_err(|error| StorageError::engine("open", path.clone(), error))?;
     Ok(generation(engine, number, path, options))
 }
 
-/// Makes the directory where it lacks, and keeps every other process out of it. The lock ends with the file.
+/// Creates the directory if necessary, and locks out other processes until the returned file is dropped.
 ///
-/// A simulated disk has no other processes, and nothing is locked.
+/// On a simulated disk there are no other processes, so nothing is locked.
 pub(super) fn claim(
     directory: &Path,
     options: &BackendOptions,
@@ -106,7 +107,7 @@ pub(super) fn claim(
     if options.engine == EngineKind::Memory {
         return Ok(None);
     }
-    let failed = |error: EngineError| StorageError::engine("claim", directory, error);
+    let failed = |error: EngineError| StorageError::engine("lock", directory, error);
     make_directory(directory, options).map_err(|error| failed(error.into()))?;
     if !directory.is_dir() {
         return Ok(None);
@@ -115,7 +116,7 @@ pub(super) fn claim(
     let file =
         open.write(true).create(true).truncate(false).owner_only().open(directory.join(LOCK));
     let file = file.map_err(|error| failed(error.into()))?;
-    let deadline = Instant::now() + LOCK_PATIENCE;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match file.try_lock() {
             Ok(()) => return Ok(Some(file)),
@@ -128,7 +129,7 @@ pub(super) fn claim(
     }
 }
 
-/// Refuses a directory that holds anything but what a first open leaves before `CURRENT`.
+/// Rejects a directory that holds anything other than the files that a first open creates before `CURRENT`.
 fn require_empty(directory: &Path, options: &BackendOptions) -> Result<(), StorageError> {
     let paths = options.disk.list(directory);
     let paths = paths.map_err(|error| StorageError::engine("open", directory, error.into()))?;
@@ -137,14 +138,14 @@ fn require_empty(directory: &Path, options: &BackendOptions) -> Result<(), Stora
         None => Ok(()),
         Some(path) => Err(StorageError::Refused {
             path,
-            found: format!("the directory has no {CURRENT}, yet it is not empty"),
-            advice: "Check --data-dir. Where the file was lost, remove the member and add it again with an empty data \
+            found: format!("the directory has no {CURRENT} file but is not empty"),
+            advice: "Check --data-dir. If the file was lost, remove the member and add it again with an empty data \
                      directory",
         }),
     }
 }
 
-/// Makes the directory and those above it that lack, and makes their names durable.
+/// Creates the directory and any missing parents, and syncs their directory entries.
 fn make_directory(directory: &Path, options: &BackendOptions) -> std::io::Result<()> {
     let disk = &options.disk;
     let is_named = |path: &&Path| !path.as_os_str().is_empty();
@@ -158,7 +159,7 @@ fn make_directory(directory: &Path, options: &BackendOptions) -> std::io::Result
     parents.into_iter().try_for_each(|parent| disk.sync_dir(parent))
 }
 
-/// Makes an empty generation with this number; it is not the live one yet.
+/// Creates an empty generation, which is not live yet.
 pub(super) fn create(
     directory: &Path,
     options: &BackendOptions,
@@ -169,7 +170,7 @@ pub(super) fn create(
     if options.engine != EngineKind::Memory {
         remove(options, &path).map_err(|error| failed(error.into()))?;
     }
-    let engine = caught(|| create_engine(&path, options)).map_err(failed)?;
+    let engine = catch_panic(|| create_engine(&path, options)).map_err(failed)?;
     let generation = generation(engine, number, path, options);
     Ok(generation)
 }
@@ -190,7 +191,7 @@ fn generation(
     Generation { engine, number, files }
 }
 
-/// Makes the generation with this number the live one, in two steps of which only the second decides.
+/// Makes a generation live in two steps. The second step is the commit point.
 pub(super) fn make_current(
     directory: &Path,
     options: &BackendOptions,
@@ -200,7 +201,7 @@ pub(super) fn make_current(
     switch_current(directory, options)
 }
 
-/// Makes durable all that [`switch_current`] will point at. The generation's database must be synced.
+/// Makes everything that [`switch_current`] will refer to durable. The generation's database must already be synced.
 pub(super) fn stage_current(
     directory: &Path,
     options: &BackendOptions,
@@ -221,7 +222,7 @@ pub(super) fn stage_current(
         file.write_all_at(text.as_bytes(), 0)?;
         if options.sync == SyncPolicy::Always {
             file.sync_data()?;
-            // The database's own name too: `CURRENT` must never name what a power loss may take.
+            // Also sync the database's directory entry: `CURRENT` must never name a file that a power loss can remove.
             disk.sync_dir(directory)?;
         }
         Ok(())
@@ -230,7 +231,7 @@ pub(super) fn stage_current(
         .map_err(|error| StorageError::engine("prepare", directory.join(CURRENT_NEW), error.into()))
 }
 
-/// Moves the staged `CURRENT` over the old one. After an error a restart may find either.
+/// Renames the staged `CURRENT` over the old one. After an error, a restart may find either.
 pub(super) fn switch_current(
     directory: &Path,
     options: &BackendOptions,
@@ -248,10 +249,10 @@ pub(super) fn switch_current(
     switch().map_err(|error| StorageError::engine("switch", directory.join(CURRENT), error.into()))
 }
 
-/// The engine that keeps the state in a directory; `None` where there is no state.
+/// The engine of the state in `directory`; `None` if there is no state.
 ///
 /// # Errors
-/// What is there is not Quorate's, of a newer version, or damaged.
+/// The directory was not written by Quorate, was written by a newer version, or is damaged.
 pub fn engine_of(directory: &Path) -> Result<Option<EngineKind>, StorageError> {
     let Some((engine, _)) = read_text(directory, &BackendOptions::default())? else {
         return Ok(None);
@@ -264,7 +265,7 @@ pub fn engine_of(directory: &Path) -> Result<Option<EngineKind>, StorageError> {
     })
 }
 
-/// The number of the live generation; `None` where the directory holds no state.
+/// The number of the live generation; `None` if the directory holds no state.
 fn read_current(directory: &Path, options: &BackendOptions) -> Result<Option<u64>, StorageError> {
     let Some((engine, number)) = read_text(directory, options)? else { return Ok(None) };
     if engine != options.engine.name() {
@@ -278,7 +279,7 @@ fn read_current(directory: &Path, options: &BackendOptions) -> Result<Option<u64
     Ok(Some(number))
 }
 
-/// Engine and generation that `CURRENT` names; `None` where there is no such file.
+/// The engine and generation named in `CURRENT`; `None` if the file does not exist.
 fn read_text(
     directory: &Path,
     options: &BackendOptions,
@@ -301,12 +302,13 @@ fn read_text(
     let version = text.lines().next().unwrap_or_default();
     if version != HEADER {
         return Err(if version.starts_with(HEADER_WORD) {
-            let found = format!("the layout is {version:?}, this program knows {HEADER:?}");
+            let found =
+                format!("the layout is {version:?}, but this version supports only {HEADER:?}");
             refused(found, "Start the newer version that wrote it, or restore from a snapshot")
         } else {
             refused(
-                "the file is not Quorate's".to_owned(),
-                "Check --data-dir; a member starts in an empty directory, or in its own",
+                "the file was not written by Quorate".to_owned(),
+                "Check --data-dir; it must be empty or belong to this member",
             )
         });
     }
@@ -320,7 +322,7 @@ fn read_text(
     Ok(Some((engine.to_owned(), number)))
 }
 
-/// Engine and generation of a `CURRENT` whose checksum is right.
+/// Parses the engine and generation. Returns `None` if the text is malformed or its checksum is wrong.
 fn parse_current(text: &str) -> Option<(&str, u64)> {
     let (body, checksum) = text.split_at(text.find("crc32c ")?);
     let checksum = checksum.strip_prefix("crc32c ")?.trim_end();
@@ -333,7 +335,7 @@ fn parse_current(text: &str) -> Option<(&str, u64)> {
     Some((engine, number))
 }
 
-/// Removes databases that a crash left behind before they were made current, or after they ceased to be.
+/// Removes databases left by a crash: ones that never became live, and ones that were superseded.
 fn remove_strays(
     directory: &Path,
     options: &BackendOptions,
@@ -342,16 +344,16 @@ fn remove_strays(
     let strays = || -> std::io::Result<()> {
         for path in options.disk.list(directory)? {
             if is_database(&path, options.engine) && path != live {
-                tracing::info!(path = %path.display(), "removing a state that was never finished");
+                tracing::info!(path = %path.display(), "removing an unused database left by a crash");
                 remove(options, &path)?;
             }
         }
         Ok(())
     };
-    strays().map_err(|error| StorageError::engine("tidy", directory, error.into()))
+    strays().map_err(|error| StorageError::engine("clean up", directory, error.into()))
 }
 
-/// True for the name of a generation of this engine, whatever its number.
+/// True if `path` names any generation of this engine.
 fn is_database(path: &Path, engine: EngineKind) -> bool {
     let has_suffix = path.extension().is_some_and(|suffix| suffix == engine.name());
     let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
@@ -371,12 +373,14 @@ fn sled_options(options: &BackendOptions) -> SledOptions {
     SledOptions { cache_bytes: options.cache_bytes, syncs: options.sync == SyncPolicy::Always }
 }
 
-/// Runs what parses bytes from the disk; an engine that panics over damaged ones must not take the process down.
-pub(super) fn caught<T>(open: impl FnOnce() -> Result<T, EngineError>) -> Result<T, EngineError> {
+/// Turns an engine panic into an error. An engine that panics on corrupt data must not crash the process.
+pub(super) fn catch_panic<T>(
+    open: impl FnOnce() -> Result<T, EngineError>,
+) -> Result<T, EngineError> {
     catch_unwind(AssertUnwindSafe(open)).unwrap_or_else(|panic| {
         let owned = panic.downcast_ref::<String>().map(String::as_str);
-        let said = owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("nothing");
-        Err(EngineError::Corrupt(format!("the engine panicked and said: {said}")))
+        let said = owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        Err(EngineError::Corrupt(format!("the engine panicked: {said}")))
     })
 }
 
@@ -400,7 +404,7 @@ fn create_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine
     })
 }
 
-/// Removes a database; nothing happens where there is none.
+/// Removes a database if it exists.
 fn remove(options: &BackendOptions, path: &Path) -> std::io::Result<()> {
     if options.engine == EngineKind::Memory || !options.disk.exists(path) {
         return Ok(());

@@ -1,6 +1,6 @@
-//! A view of the state as a bbolt file: what a client saves, a lagging follower is sent, and an export holds.
+//! Writes a view of the state as a bbolt file, for client snapshots, lagging followers and exports.
 //!
-//! Rows go through unchanged. Quorate's private rows stay out, so that etcd finds nothing it did not write.
+//! Rows are copied unchanged. Quorate's private `meta` rows are omitted, so that etcd finds no unexpected ones.
 
 use super::{Keyspace, PRIVATE_META_PREFIX, View};
 use quorate_etcd_files::bbolt::{ImageWriter, Layout};
@@ -8,18 +8,17 @@ use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// Bytes gathered before they are handed on.
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
 
-/// A bbolt image of a view. Its size is known before the first byte is written, because the rows alone determine it:
-/// they are run through once for the size and a second time for the bytes.
+/// A bbolt image of a view. Its size is known before the first byte is written: the rows are scanned once to compute
+/// the size, and again to write them.
 pub struct Image {
     view: Arc<dyn View>,
     layout: Layout,
 }
 
 impl Image {
-    /// Measures the image of a view.
+    /// Computes the size and layout of the view's image.
     ///
     /// # Errors
     /// The view cannot be read.
@@ -28,15 +27,15 @@ impl Image {
         Ok(Image { view, layout })
     }
 
-    /// Bytes of the whole image.
+    /// Size of the whole image, in bytes.
     pub fn size(&self) -> u64 {
         self.layout.size()
     }
 
-    /// Writes the image, front to back.
+    /// Writes the image sequentially.
     ///
     /// # Errors
-    /// The view cannot be read, or `out` takes no more.
+    /// The view cannot be read, or writing to `out` fails.
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = BufWriter::with_capacity(WRITE_BUFFER_BYTES, out);
         out.write_all(&self.layout.head())?;

@@ -1,4 +1,4 @@
-//! The keyspaces of the state: etcd's bucket names, one place for all of them.
+//! The keyspaces of the state, which correspond to etcd's buckets.
 
 /// One ordered map of rows. The discriminant is the prefix byte on engines that have a single tree.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
@@ -8,23 +8,19 @@ pub enum Keyspace {
     Alarm = 1,
     /// `authEnabled`, `authRevision`.
     Auth = 2,
-    /// Roles.
     AuthRoles = 3,
-    /// Users.
     AuthUsers = 4,
     /// `clusterVersion`, `downgrade`.
     Cluster = 5,
     /// MVCC rows: revision key → `mvccpb.KeyValue`.
     Key = 6,
-    /// Leases.
     Lease = 7,
-    /// Members.
     Members = 8,
-    /// Ids that can never come back.
+    /// IDs of removed members, which can never be reused.
     MembersRemoved = 9,
     /// `consistent_index`, `term`, compaction marks, `storageVersion`, and Quorate's own marks.
     Meta = 10,
-    /// The keys of the v2 API. Ours alone: etcd passes over it, and where that API was never used there is none.
+    /// The keys of the v2 API. Specific to Quorate and ignored by etcd. Absent if the v2 API was never used.
     V2 = 11,
 }
 
@@ -44,7 +40,7 @@ impl Keyspace {
         Keyspace::V2,
     ];
 
-    /// The name of its bucket, etcd's where etcd has it.
+    /// The bucket name, which is etcd's if etcd has this bucket.
     pub const fn name(self) -> &'static str {
         match self {
             Keyspace::Alarm => "alarm",
@@ -61,7 +57,8 @@ impl Keyspace {
         }
     }
 
-    /// Whether it comes to be with its first row only, so that a state without such rows is what it always was.
+    /// Whether the keyspace is created only with its first row, so that a state without such rows keeps the older
+    /// format.
     pub const fn is_optional(self) -> bool {
         matches!(self, Keyspace::V2)
     }

@@ -1,8 +1,8 @@
-//! The rows written since a flush began: what readers see before the engine has it.
+//! The write buffer: rows written since the last flush began, which readers see before the engine has them.
 //!
-//! A layer lives from one flush to the next. While it is the newest it takes batches; then it is frozen, committed to
-//! the engine as one, and dropped. Rows with ascending revision keys go to the [`AppendLog`], all others to ordered
-//! maps. Where a key is in both, the map holds the later word.
+//! The newest layer accepts batches. A flush freezes it, commits it to the engine atomically and drops it. Rows with
+//! ascending revision keys go to the [`AppendLog`], and all others to ordered maps. If a key is in both, the map has
+//! the newer value.
 
 use super::append_log::AppendLog;
 use super::engine::Change;
@@ -12,24 +12,22 @@ use parking_lot::RwLock;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-/// What a row costs beyond its key and value while it waits, in bytes: slots, map nodes, reference counts.
+/// Memory overhead of a buffered row, in bytes: slots, map nodes and reference counts.
 const ROW_OVERHEAD: usize = 96;
 
-/// Rows of one keyspace that came out of order; `None` marks a removed row.
+/// The out-of-order rows of one keyspace. `None` is a tombstone.
 type Map = BTreeMap<Bytes, Option<Bytes>>;
 
-/// What a layer says about a key.
+/// The result of looking up a key in one layer.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Finding {
-    /// Nothing: ask the layer below.
+pub(super) enum Lookup {
+    /// Not in this layer; check the next one.
     Unknown,
-    /// The row was removed.
     Removed,
-    /// The row has this value.
     Present(Bytes),
 }
 
-/// See the module. One writer, any number of readers.
+/// Supports one writer and any number of readers.
 #[derive(Debug, Default)]
 pub(super) struct Layer {
     ascending: AppendLog,
@@ -41,12 +39,12 @@ pub(super) struct Layer {
 #[derive(Debug, Default)]
 struct KeyspaceMap {
     rows: RwLock<Map>,
-    /// Lets readers pass by an empty map without its lock.
+    /// Lets readers skip an empty map without locking it.
     n_rows: AtomicUsize,
 }
 
 impl Layer {
-    /// Adds the rows of one batch; readers see all rows of a keyspace at once. Only the writer calls it.
+    /// Adds the rows of one batch. The rows of each keyspace become visible atomically. Only the writer may call this.
     pub(super) fn write(&self, rows: Vec<Row>) {
         let mut n_rows = 0;
         let mut bytes = 0;
@@ -75,7 +73,7 @@ impl Layer {
                 guard
             });
             if keyspace == Keyspace::Key {
-                // Under the map's lock where it changed too, so that a scan sees both or neither.
+                // If the map also changed, publish under its lock, so that a scan sees both changes or neither.
                 self.ascending.publish();
             }
             drop(guard);
@@ -84,8 +82,8 @@ impl Layer {
         self.bytes.fetch_add(bytes, Ordering::Relaxed);
     }
 
-    /// Appends where the key follows all keys of the layer, those in the map included: so that the map always holds the
-    /// later word.
+    /// Appends only if the key is greater than every key in the layer, including those in the map. This guarantees that
+    /// the map always has the newer value.
     fn append_in_order(&self, key: &[u8], value: &Bytes) -> bool {
         let map = &self.maps[position(Keyspace::Key)];
         if map.n_rows.load(Ordering::Relaxed) > 0 {
@@ -97,25 +95,24 @@ impl Layer {
         self.ascending.append(key, value)
     }
 
-    /// What this layer knows about a key.
-    pub(super) fn get(&self, keyspace: Keyspace, key: &[u8]) -> Finding {
+    pub(super) fn get(&self, keyspace: Keyspace, key: &[u8]) -> Lookup {
         let map = &self.maps[position(keyspace)];
         if map.n_rows.load(Ordering::Acquire) > 0 {
             match map.rows.read().get(key) {
-                Some(Some(value)) => return Finding::Present(value.clone()),
-                Some(None) => return Finding::Removed,
+                Some(Some(value)) => return Lookup::Present(value.clone()),
+                Some(None) => return Lookup::Removed,
                 None => {}
             }
         }
         if keyspace == Keyspace::Key
             && let Some(value) = self.ascending.get(key)
         {
-            return Finding::Present(value.clone());
+            return Lookup::Present(value.clone());
         }
-        Finding::Unknown
+        Lookup::Unknown
     }
 
-    /// Lays this layer's rows from `from` to `to` over what `into` holds.
+    /// Merges this layer's rows in `from..to` into `into`, overriding its entries.
     pub(super) fn overlay(
         &self,
         keyspace: Keyspace,
@@ -123,7 +120,7 @@ impl Layer {
         to: Option<&[u8]>,
         into: &mut Map,
     ) {
-        // The lock first: it keeps a batch that changes both from being seen by half.
+        // Lock first, so that a batch that changes both the map and the append log is not seen half applied.
         let guard = self.maps[position(keyspace)].rows.read();
         if keyspace == Keyspace::Key {
             for (key, value) in self.ascending.range(from, to) {
@@ -137,7 +134,7 @@ impl Layer {
         }
     }
 
-    /// All rows, sorted by keyspace and key, one for each key. For a layer that is no longer written to.
+    /// All rows, sorted by keyspace and key, one per key. The layer must be frozen.
     pub(super) fn changes(&self) -> Vec<Change> {
         let mut changes = Vec::with_capacity(self.n_rows());
         for keyspace in Keyspace::ALL {
@@ -145,7 +142,7 @@ impl Layer {
             let map = self.maps[position(keyspace)].rows.read();
             let in_order = keyspace == Keyspace::Key && self.ascending.len() > 0;
             if in_order && map.is_empty() {
-                // The common case, without a detour through a map.
+                // The common case, which needs no intermediate map.
                 changes.extend(self.ascending.range(&[], None).map(|(key, value)| Change {
                     keyspace,
                     key: Bytes::copy_from_slice(key),
@@ -160,18 +157,18 @@ impl Layer {
         changes
     }
 
-    /// Rows written, repeated ones counted.
+    /// Number of rows written, including overwrites.
     pub(super) fn n_rows(&self) -> usize {
         self.n_rows.load(Ordering::Relaxed)
     }
 
-    /// Memory the rows take, roughly, in bytes.
+    /// Approximate memory use of the rows, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.load(Ordering::Relaxed)
     }
 }
 
 fn position(keyspace: Keyspace) -> usize {
-    // The discriminants count from one, in the order of `Keyspace::ALL`.
+    // The discriminants start at one and follow the order of `Keyspace::ALL`.
     keyspace as usize - 1
 }

@@ -1,10 +1,10 @@
-//! Keyspaces, atomic batches and the engine behind them; knows nothing of revisions, leases or raft.
+//! Persistent storage: keyspaces, atomic batches and storage engines. It knows nothing about revisions, leases or raft.
 //!
-//! Reading order: [`Keyspace`], [`AppliedMark`], [`Batch`], [`Backend`], [`View`], then `layer` and `flusher` for what
-//! lies between a write and the disk, [`engine`] for what an engine must do, `generation` and `rewrite` for how one
-//! database takes the place of another.
+//! Start with [`Keyspace`], [`AppliedMark`], [`Batch`], [`Backend`] and [`View`]. `layer` and `flusher` buffer writes
+//! on their way to the disk, [`engine`] defines the engine interface, and `generation` and `rewrite` replace one
+//! database with another.
 //!
-//! A crate of its own, so that `quoratectl` can read and defragment the state of a stopped member without the server.
+//! This is a separate crate so that `quoratectl` can read and defragment a stopped member's state without the server.
 
 mod append_log;
 mod backend;

@@ -1,10 +1,10 @@
-//! The applied mark as rows: etcd's `consistent_index` and `term`, and Quorate's leader of the entry.
+//! Stores the applied mark as rows: etcd's `consistent_index` and `term`, plus Quorate's row for the entry's leader.
 
 use super::engine::{Change, EngineView};
 use super::{AppliedMark, EngineError, Keyspace};
 use bytes::Bytes;
 
-/// Private rows of keyspace `meta` begin with this; they have no place in a snapshot for etcd.
+/// Prefix of Quorate's private rows in the `meta` keyspace. They are omitted from snapshots for etcd.
 pub const PRIVATE_META_PREFIX: &[u8] = b"quorate_";
 
 const INDEX_KEY: &[u8] = b"consistent_index";
@@ -26,7 +26,7 @@ pub(super) fn changes(mark: &AppliedMark) -> [Change; 3] {
     [row(INDEX_KEY, mark.index), row(LEADER_KEY, mark.leader_member_id), row(TERM_KEY, mark.term)]
 }
 
-/// The mark a view holds; `None` before the first applied entry.
+/// Reads the mark from a view; `None` before the first applied entry.
 pub(super) fn read(view: &dyn EngineView) -> Result<Option<AppliedMark>, EngineError> {
     let number = |key: &[u8]| -> Result<Option<u64>, EngineError> {
         let Some(value) = view.get(Keyspace::Meta, key)? else { return Ok(None) };
@@ -42,7 +42,7 @@ pub(super) fn read(view: &dyn EngineView) -> Result<Option<AppliedMark>, EngineE
     Ok(Some(AppliedMark { term, index, leader_member_id }))
 }
 
-/// Puts the rows of a mark, and what else the backend notes, in their places among sorted changes.
+/// Inserts the mark's rows, and the optional extra row `noted`, into sorted changes.
 pub(super) fn insert(changes: &mut Vec<Change>, mark: &AppliedMark, noted: Option<Change>) {
     changes.retain(|change| change.keyspace != Keyspace::Meta || !is_mark_key(&change.key));
     let start = changes.partition_point(|change| change.keyspace < Keyspace::Meta);
@@ -55,7 +55,7 @@ pub(super) fn insert(changes: &mut Vec<Change>, mark: &AppliedMark, noted: Optio
 mod tests {
     use super::*;
 
-    /// An engine goes by this order, also to find the rows that raise its format's version.
+    /// Engines rely on this order, for example to find the rows that raise their format version.
     #[test]
     fn the_mark_stays_before_later_keyspaces() {
         let row = |keyspace, key: &'static str| Change { keyspace, key: key.into(), value: None };

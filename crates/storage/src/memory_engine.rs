@@ -1,4 +1,4 @@
-//! An engine without a disk, for tests and for measuring what the disk costs. Nothing in it survives the process.
+//! An in-memory engine, for tests and as a baseline when measuring disk cost. Nothing survives the process.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
 use super::{EngineError, Keyspace};
@@ -15,7 +15,6 @@ struct Rows {
     in_use: u64,
 }
 
-/// See the module.
 #[derive(Debug, Default)]
 pub struct MemoryEngine {
     rows: ArcSwap<Rows>,
@@ -23,7 +22,7 @@ pub struct MemoryEngine {
 
 impl Engine for MemoryEngine {
     fn commit(&self, changes: &[Change], _durability: Durability) -> Result<(), EngineError> {
-        // A whole copy for each commit keeps views exact at no effort; the engine is for small states.
+        // Copying everything on each commit gives exact views with no extra code. The engine is only for small states.
         let mut rows = Rows::clone(&self.rows.load());
         for change in changes {
             let size = |value: &Bytes| (change.key.len() + value.len()) as u64;

@@ -1,7 +1,7 @@
 //! Point reads that give up instead of waiting for the disk, for threads that serve connections.
 //!
-//! They are served from the write buffer, the engine's cache and the kernel's page cache. The mode is thread-local because an engine
-//! reads its file through a callback that carries no context. Scans are not covered.
+//! They are served from the write buffer, the engine's cache and the kernel's page cache. The mode is thread-local
+//! because an engine reads its file through a callback that carries no context. Scans are not covered.
 
 use super::EngineError;
 use std::cell::Cell;
@@ -29,8 +29,8 @@ impl Drop for Restore {
     }
 }
 
-/// Runs `read`, in which [`Backend::get`](super::Backend::get) and [`Backend::get_many`](super::Backend::get_many) fail instead of
-/// waiting for the disk. Returns `None` if one of them did: repeat the read on a thread that may block.
+/// Runs `read`, in which [`Backend::get`](super::Backend::get) and [`Backend::get_many`](super::Backend::get_many) fail
+/// instead of waiting for the disk. Returns `None` if one of them did: repeat the read on a thread that may block.
 pub fn nonblocking<T>(read: impl FnOnce() -> T) -> Option<T> {
     let _restore = Restore(MODE.replace(Mode::Nonblocking));
     let outcome = read();
@@ -51,10 +51,11 @@ pub(crate) fn give_up() -> EngineError {
 /// The payload of [`interrupt`].
 struct Interrupted;
 
-/// Leaves an engine from inside its file callback, up to the enclosing [`interruptible`].
+/// Unwinds out of an engine from inside its file callback, up to the enclosing [`interruptible`].
 ///
-/// Returning an error is not an option: the engine treats any I/O error as permanent and fails all later reads and writes. Unwinding
-/// bypasses the panic hook and costs a few microseconds, which is less than the disk read that follows.
+/// Returning an error is not an option: the engine treats any I/O error as permanent and fails all later reads and
+/// writes. Unwinding bypasses the panic hook and costs a few microseconds, which is less than the disk read that
+/// follows.
 pub(crate) fn interrupt() -> ! {
     resume_unwind(Box::new(Interrupted))
 }

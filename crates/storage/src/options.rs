@@ -1,4 +1,4 @@
-//! How a [`super::Backend`] is opened: the engine, its limits, and what tests put in place of the real world.
+//! Options for opening a [`super::Backend`]: the engine, its limits, and test hooks.
 
 #[cfg(test)]
 use super::fault_engine::Faults;
@@ -8,13 +8,13 @@ use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Which engine keeps the state. See `docs/adr/0002-state-engine.md` for the choice.
+/// The storage engine. See `docs/adr/0002-state-engine.md` for the comparison.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub enum EngineKind {
     /// redb, the default.
     #[default]
     Redb,
-    /// sled 0.34.7, made to sync for real.
+    /// sled 0.34.7, with real syncs added.
     Sled,
     /// Nothing on disk. For tests.
     Memory,
@@ -30,8 +30,8 @@ impl EngineKind {
         }
     }
 
-    /// Rows after which a flush should begin, so that a commit does not keep readers waiting: sled holds a lock of the
-    /// whole process for 4.5 µs a row.
+    /// Number of pending rows that triggers a flush, so that a commit does not block readers for long. sled holds a
+    /// process-wide lock for 4.5 µs per row.
     pub(super) const fn commit_rows_max(self) -> usize {
         match self {
             EngineKind::Redb | EngineKind::Memory => usize::MAX,
@@ -59,36 +59,34 @@ impl FromStr for EngineKind {
 /// Whether writes wait for the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncPolicy {
-    /// Every flush waits until the disk has it.
+    /// Every flush is synced.
     #[default]
     Always,
-    /// Never wait: a power loss may take everything (`--unsafe-no-fsync`).
+    /// Never sync. A power loss can lose everything (`--unsafe-no-fsync`).
     Never,
 }
 
-/// Told how long each durable commit took.
+/// Called with the duration of each durable commit.
 pub type CommitObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 
-/// See the module. `Default` is what production uses.
+/// `Default` gives the production settings.
 #[derive(Clone)]
 pub struct BackendOptions {
     /// The engine of a new state; an existing one must match.
     pub engine: EngineKind,
-    /// Written rows become durable at the latest after this time (etcd's `--backend-batch-interval`).
+    /// Maximum time before written rows are flushed (etcd's `--backend-batch-interval`).
     pub flush_interval: Duration,
-    /// Or as soon as this many rows wait (etcd's `--backend-batch-limit`).
+    /// A flush also starts once this many rows are pending (etcd's `--backend-batch-limit`).
     pub flush_rows: usize,
-    /// A writer waits while more than this waits to be flushed, in bytes.
+    /// Writers block while more than this many bytes are unflushed.
     pub unflushed_bytes_max: usize,
-    /// Memory for the engine's pages, in bytes. The system caches the file as well, and a page costs little to read from there:
-    /// what counts is room for the inner pages, 2 MiB for a million keys.
+    /// Size of the engine's page cache, in bytes. The OS also caches the file and serves pages cheaply, so this only
+    /// needs to hold the inner pages: 2 MiB per million keys.
     pub cache_bytes: usize,
-    /// From this size of the database on, in bytes, a commit also notes which pages are free and waits for the disk twice, if at
-    /// all. Below it, the engine reads the whole file after a crash: a second for a GiB at best.
+    /// From this database size on, in bytes, each commit also records the free pages and syncs twice (unless syncing is
+    /// off). Below it, the engine reads the whole file after a crash, which takes at least a second per GiB.
     pub quick_repair_from: u64,
-    /// Whether writes wait for the disk.
     pub sync: SyncPolicy,
-    /// Observes every durable commit.
     pub on_commit: Option<CommitObserver>,
     /// The disk. sled does its own I/O and ignores it.
     pub disk: Arc<dyn Disk>,

@@ -1,7 +1,7 @@
-//! A disk that is only read: what is written to it stays in memory and ends with it.
+//! A copy-on-write disk: reads come from the real files, and writes stay in memory.
 //!
-//! An engine that opens the database of a killed member repairs it first, by writing. On this disk it may, and the member's
-//! files stay as they are.
+//! An engine that opens a killed member's database first repairs it, which needs writes. This disk allows that without
+//! modifying the member's files.
 
 use quorate_etcd_files::disk::{Disk, File, OsDisk};
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,10 +12,9 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 
-/// Bytes that are kept together once one of them was written.
+/// The unit of copy-on-write, in bytes.
 const BLOCK_BYTES: u64 = 4096;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) struct OverlayDisk {
     names: Mutex<Names>,
@@ -23,7 +22,7 @@ pub(super) struct OverlayDisk {
 
 #[derive(Debug, Default)]
 struct Names {
-    /// Files that were opened or made.
+    /// Files that were opened or created.
     files: BTreeMap<PathBuf, Arc<OverlayFile>>,
     removed: BTreeSet<PathBuf>,
 }
@@ -100,7 +99,7 @@ impl Disk for OverlayDisk {
     }
 }
 
-/// A file that is only read, under the blocks that were written.
+/// A read-only file, overlaid with the blocks written to it.
 #[derive(Debug)]
 struct OverlayFile {
     below: Option<Arc<dyn File>>,
@@ -111,7 +110,7 @@ struct OverlayFile {
 struct Above {
     blocks: BTreeMap<u64, Vec<u8>>,
     length: u64,
-    /// What is read from below ends here: the file may have been cut and have grown again since.
+    /// How much of the underlying file is still valid. The overlay may have been truncated and then extended again.
     below_length: u64,
 }
 
@@ -122,7 +121,7 @@ impl OverlayFile {
         Ok(OverlayFile { below, above: Mutex::new(above) })
     }
 
-    /// Fills `buffer` from below, with zeros where that has ended.
+    /// Fills `buffer` from the underlying file, with zeros past its valid length.
     fn read_below(&self, above: &Above, buffer: &mut [u8], offset: u64) -> io::Result<()> {
         let n_there = above.below_length.saturating_sub(offset).min(buffer.len() as u64) as usize;
         let (there, behind) = buffer.split_at_mut(n_there);
@@ -134,7 +133,8 @@ impl OverlayFile {
     }
 }
 
-/// The parts of `offset..offset + length` by blocks: number, place in the block, place in the buffer, bytes.
+/// Splits `offset..offset + length` at block boundaries. Yields the block number, offset in the block, offset in the
+/// buffer, and length.
 fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize, usize)> {
     let mut done = 0;
     std::iter::from_fn(move || {
@@ -201,7 +201,7 @@ impl File for OverlayFile {
         Ok(())
     }
 
-    /// Asked for when the file is opened: then it is the one below.
+    /// Called when the file is opened, at which point it still equals the underlying file.
     fn data_ranges(&self) -> io::Result<Vec<Range<u64>>> {
         let above = self.above.lock();
         match &self.below {
@@ -219,7 +219,7 @@ impl File for OverlayFile {
 mod tests {
     use super::*;
 
-    /// Whatever is done to a file through the overlay reads back, and the file below stays as it was.
+    /// Changes made through the overlay can be read back, and the underlying file is not modified.
     #[test]
     fn nothing_reaches_the_file_below() {
         let directory = tempfile::tempdir().unwrap();

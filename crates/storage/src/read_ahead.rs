@@ -1,8 +1,8 @@
-//! Pages that a scan reads one behind the other come from the file many at a time. It is no cache: what was read ahead
-//! belongs to one scan, and ends with it or with the next write.
+//! Read-ahead for scans that read consecutive pages. This is not a cache: the data belongs to one scan and is discarded
+//! when the scan ends or the file is written.
 //!
-//! The system reads ahead too, but it would still be called for each page. An engine does not say for
-//! which scan it reads; it does read on that scan's thread.
+//! The OS also reads ahead, but each page would still cost a system call. The state is thread-local, because an engine
+//! does not say which scan a read is for, but does read on that scan's thread.
 
 use quorate_etcd_files::disk::File;
 use std::cell::RefCell;
@@ -10,19 +10,19 @@ use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes in a row from which on more are expected.
+/// Read-ahead starts after this many consecutive bytes.
 const STREAK_MIN: usize = 16 << 10;
-/// Most that is read ahead: it stays in the processor's cache until it is used.
+/// Maximum read-ahead, small enough to stay in the CPU cache until it is used.
 const AHEAD_MAX: usize = 128 << 10;
 
 thread_local! {
-    /// That of the scan which runs on this thread.
+    /// The window of the scan running on this thread.
     static WINDOW: RefCell<Option<Window>> = const { RefCell::new(None) };
 }
 
-/// Reads on this thread are a scan's until this is dropped.
+/// While this guard lives, reads on this thread belong to a scan.
 pub(crate) struct Scanning {
-    /// That of a scan whose visitor began this one.
+    /// The window of the enclosing scan, if its visitor started this one.
     outer: Option<Window>,
 }
 
@@ -38,11 +38,11 @@ impl Drop for Scanning {
     }
 }
 
-/// A file that reads ahead for scans. Nobody else may write to it.
+/// A file that reads ahead for scans. All writes must go through it.
 #[derive(Debug)]
 pub(crate) struct ReadAhead {
     file: Arc<dyn File>,
-    /// Tells the present content from all others, those of other files too.
+    /// Identifies the current contents. Unique across all files.
     edition: AtomicU64,
 }
 
@@ -51,7 +51,8 @@ impl ReadAhead {
         ReadAhead { file, edition: AtomicU64::new(new_edition()) }
     }
 
-    /// The edition ends after a change, so that what was read during it ends too; a failed one may be made in part.
+    /// Starts a new edition after a write, which also invalidates data read during the write. A failed write counts
+    /// too, because it may be partial.
     fn changed(&self, outcome: io::Result<()>) -> io::Result<()> {
         self.edition.store(new_edition(), Ordering::SeqCst);
         outcome
@@ -103,12 +104,12 @@ struct Window {
     bytes: Vec<u8>,
     /// Where the last read ended.
     next: u64,
-    /// Bytes that were read in a row. No more than these are read ahead, so a scan reads twice what it needs at worst.
+    /// Consecutive bytes read so far. Read-ahead never exceeds this, so a scan reads at most twice what it needs.
     streak: usize,
 }
 
 impl Window {
-    /// The bytes, where they have been read ahead or that is worth it now.
+    /// Returns the bytes if they are already in the window, or if reading ahead is worthwhile now.
     fn read(&mut self, from: &ReadAhead, offset: u64, len: usize) -> Option<&[u8]> {
         let edition = from.edition.load(Ordering::SeqCst);
         if edition != self.edition {
@@ -124,7 +125,7 @@ impl Window {
             }
             self.start = offset;
             self.bytes.resize(ahead, 0);
-            // The file may end, or have a bad sector, behind what was asked for.
+            // The file may end, or have a bad sector, beyond the requested range.
             if from.file.read_exact_at(&mut self.bytes, offset).is_err() {
                 self.forget();
                 return None;
@@ -146,11 +147,11 @@ mod tests {
 
     const PAGE: usize = 4096;
 
-    /// A real file that notes the length of each read.
+    /// A real file that records the length of each read.
     #[derive(Debug)]
-    struct Noting(std::fs::File, Mutex<Vec<usize>>);
+    struct RecordingFile(std::fs::File, Mutex<Vec<usize>>);
 
-    impl File for Noting {
+    impl File for RecordingFile {
         fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
             self.1.lock().push(buffer.len());
             self.0.read_exact_at(buffer, offset)
@@ -173,9 +174,9 @@ mod tests {
         }
     }
 
-    /// A file with a page of each of these bytes.
-    fn pages(bytes: impl Iterator<Item = u8>) -> (ReadAhead, Arc<Noting>) {
-        let file = Arc::new(Noting(tempfile::tempfile().unwrap(), Mutex::default()));
+    /// Creates a file with one page filled with each of `bytes`.
+    fn pages(bytes: impl Iterator<Item = u8>) -> (ReadAhead, Arc<RecordingFile>) {
+        let file = Arc::new(RecordingFile(tempfile::tempfile().unwrap(), Mutex::default()));
         file.write_all_at(&bytes.flat_map(|byte| [byte; PAGE]).collect::<Vec<_>>(), 0).unwrap();
         (ReadAhead::new(file.clone()), file)
     }

@@ -1,19 +1,18 @@
-//! The default engine: redb over the disk interface. The only file that names redb.
+//! The default engine: redb on the `Disk` interface. All uses of redb are in this file, which is why it is long.
 //!
-//! One redb table for each keyspace and one for the engine's own facts, so that one redb transaction is one atomic
-//! commit over all of them. redb's read transactions are the views. redb doubles its file by leaving holes, so the
-//! file's length says little; the size reported is what holds data, as `du` tells it.
+//! Each keyspace is a redb table and one more table holds the engine's metadata, so one redb transaction is an atomic
+//! commit across all of them. Views are redb read transactions. redb doubles its file by adding holes, so the file
+//! length means little. The reported size is the allocated data, as `du` shows it.
 //!
-//! A row has a page to itself where it does not fit into one, and redb gives it a power of two of pages. So a large value is
-//! stored in [`super::large_values`]: the first one in its row, the others in a table of their own.
+//! A row that exceeds one page gets its own pages, rounded up to a power of two. Large values are therefore split (see
+//! [`super::large_values`]): the first piece stays in the row, and the others go to a separate table.
 //!
-//! Long because what names redb stands in one file.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
-use super::large_values::{may_go_on, next_piece};
+use super::large_values::{may_continue, next_piece};
 use super::nonblocking::{self, interruptible};
 use super::read_ahead::{ReadAhead, Scanning};
-use super::written_pages::Written;
+use super::written_pages::WrittenPages;
 use super::{EngineError, Keyspace};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -29,28 +28,28 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// The engine's own table; its presence tells a Quorate state from any other redb file.
-const FACTS: TableDefinition<'_, &str, u64> = TableDefinition::new("quorate");
-/// Fact: version of what lies in the tables.
-const FORMAT_VERSION_FACT: &str = "format_version";
-/// Fact: bytes of keys and values in all keyspaces.
-const IN_USE_FACT: &str = "in_use_bytes";
-/// The first version, in which every value is whole.
+/// The engine's metadata table. Its presence distinguishes a Quorate state from other redb files.
+const METADATA: TableDefinition<'_, &str, u64> = TableDefinition::new("quorate");
+/// Metadata key: the format version of the tables.
+const FORMAT_VERSION_KEY: &str = "format_version";
+/// Metadata key: total bytes of keys and values in all keyspaces.
+const IN_USE_KEY: &str = "in_use_bytes";
+/// The first version, in which no value is split.
 const FORMAT_VERSION: u64 = 1;
-/// The version from the first value in pieces on. What does not know them must not read half of a value.
+/// Set when the first value is split, so that older releases do not read partial values.
 const FORMAT_VERSION_WITH_PIECES: u64 = 2;
-/// The version from the first row of an optional keyspace on. What does not know it would go on without.
+/// Set with the first row of an optional keyspace, so that older releases do not silently ignore it.
 const FORMAT_VERSION_WITH_OPTIONAL: u64 = 3;
 
-/// The pieces of values after their first ones. Keys are those of their rows, with the keyspace before and the piece's number
-/// behind.
+/// All pieces of split values except the first. The key is the keyspace, then the row's key, then the piece number.
 const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces");
 
-/// How many rows `get_many` steps over before it searches from the root again; half as many after every search that
-/// steps could not spare. A step costs a tenth of a search.
+/// How many rows `get_many` steps over before searching from the root again. Halved after every search that stepping
+/// did not avoid. A step costs a tenth of a search.
 const STEPS_MAX: usize = 8;
 
-/// New rows side by side that are worth a cursor: it builds their first page anew, and all pages above it.
+/// Minimum run of adjacent new rows for which a cursor pays off. A cursor rebuilds their first page and all pages above
+/// it.
 const NEIGHBOURS_MIN: usize = 16;
 
 type Rows = ReadOnlyTable<&'static [u8], &'static [u8]>;
@@ -60,36 +59,35 @@ const fn table(keyspace: Keyspace) -> TableDefinition<'static, &'static [u8], &'
     TableDefinition::new(keyspace.name())
 }
 
-/// See the module.
 pub struct RedbEngine {
-    /// The view of the last commit, made once for all readers.
+    /// The view of the last commit, shared by all readers.
     latest: Mutex<Option<Arc<RedbView>>>,
     database: Arc<Database>,
-    written: Arc<Written>,
+    written: Arc<WrittenPages>,
     in_use: AtomicU64,
     quick_repair_from: u64,
 }
 
-/// How to open a redb database.
+/// Options for opening a redb database.
 #[derive(Clone, Copy, Debug)]
 pub struct RedbOptions {
-    /// Memory for pages, in bytes.
+    /// Size of the page cache, in bytes.
     pub cache_bytes: usize,
-    /// The size of the file from which on a crash must not cost a look at all of it.
+    /// The file size from which crash recovery must not scan the whole file.
     pub quick_repair_from: u64,
-    /// False makes every sync a lie (`--unsafe-no-fsync`).
+    /// False turns every sync into a no-op (`--unsafe-no-fsync`).
     pub syncs: bool,
 }
 
 impl RedbEngine {
-    /// Makes a fresh database at `path`.
+    /// Creates a new database at `path`.
     pub fn create(disk: &dyn Disk, path: &Path, options: RedbOptions) -> Result<Self, EngineError> {
         let engine = Self::start(disk.create(path)?, options)?;
         let transaction = engine.database.begin_write().map_err(other)?;
         transaction
-            .open_table(FACTS)
+            .open_table(METADATA)
             .map_err(table_error)?
-            .insert(FORMAT_VERSION_FACT, FORMAT_VERSION)
+            .insert(FORMAT_VERSION_KEY, FORMAT_VERSION)
             .map_err(storage_error)?;
         for keyspace in Keyspace::ALL.into_iter().filter(|keyspace| !keyspace.is_optional()) {
             transaction.open_table(table(keyspace)).map_err(table_error)?;
@@ -98,7 +96,7 @@ impl RedbEngine {
         Ok(engine)
     }
 
-    /// Opens the database at `path`; repairs it first where it was not closed.
+    /// Opens the database at `path`, repairing it first if it was not closed cleanly.
     pub fn open(disk: &dyn Disk, path: &Path, options: RedbOptions) -> Result<Self, EngineError> {
         let file = disk.open(path)?;
         if file.is_empty()? {
@@ -106,27 +104,27 @@ impl RedbEngine {
         }
         let engine = Self::start(file, options)?;
         let transaction = engine.database.begin_read().map_err(other)?;
-        let facts = match transaction.open_table(FACTS) {
-            Ok(facts) => facts,
+        let metadata = match transaction.open_table(METADATA) {
+            Ok(metadata) => metadata,
             Err(redb::TableError::Storage(error)) => return Err(storage_error(error)),
             Err(error) => return Err(EngineError::Foreign(error.to_string())),
         };
-        let fact = |name: &str| -> Result<u64, EngineError> {
-            Ok(facts.get(name).map_err(storage_error)?.map_or(0, |value| value.value()))
+        let metadata_value = |name: &str| -> Result<u64, EngineError> {
+            Ok(metadata.get(name).map_err(storage_error)?.map_or(0, |value| value.value()))
         };
-        let version = fact(FORMAT_VERSION_FACT)?;
+        let version = metadata_value(FORMAT_VERSION_KEY)?;
         if !(FORMAT_VERSION..=FORMAT_VERSION_WITH_OPTIONAL).contains(&version) {
             let found = format!(
-                "format version {version}, this program knows up to {FORMAT_VERSION_WITH_OPTIONAL}"
+                "format version {version}, but this version supports up to {FORMAT_VERSION_WITH_OPTIONAL}"
             );
             return Err(EngineError::Foreign(found));
         }
-        engine.in_use.store(fact(IN_USE_FACT)?, Ordering::Relaxed);
+        engine.in_use.store(metadata_value(IN_USE_KEY)?, Ordering::Relaxed);
         Ok(engine)
     }
 
     fn start(file: Arc<dyn File>, options: RedbOptions) -> Result<Self, EngineError> {
-        let written = Arc::new(Written::default());
+        let written = Arc::new(WrittenPages::default());
         for range in file.data_ranges()? {
             written.note(range);
         }
@@ -141,7 +139,7 @@ impl RedbEngine {
             database: Arc::new(database),
             written,
             in_use: AtomicU64::new(0),
-            // What quick repair goes by holds only where a sync is one.
+            // Quick repair is only safe if syncs are real.
             quick_repair_from: if options.syncs { options.quick_repair_from } else { u64::MAX },
         })
     }
@@ -168,18 +166,18 @@ impl Engine for RedbEngine {
         }
         let has_new_pieces = pieces.is_any_new;
         drop(pieces);
-        let mut facts = transaction.open_table(FACTS).map_err(table_error)?;
+        let mut metadata = transaction.open_table(METADATA).map_err(table_error)?;
         let needed = match changes.last() {
             Some(last) if last.keyspace.is_optional() => FORMAT_VERSION_WITH_OPTIONAL,
             _ if has_new_pieces => FORMAT_VERSION_WITH_PIECES,
             _ => FORMAT_VERSION,
         };
-        let version = facts.get(FORMAT_VERSION_FACT).map_err(storage_error)?;
+        let version = metadata.get(FORMAT_VERSION_KEY).map_err(storage_error)?;
         if version.map_or(0, |version| version.value()) < needed {
-            facts.insert(FORMAT_VERSION_FACT, needed).map_err(storage_error)?;
+            metadata.insert(FORMAT_VERSION_KEY, needed).map_err(storage_error)?;
         }
-        facts.insert(IN_USE_FACT, in_use).map_err(storage_error)?;
-        drop(facts);
+        metadata.insert(IN_USE_KEY, in_use).map_err(storage_error)?;
+        drop(metadata);
         transaction.commit().map_err(commit_error)?;
         self.in_use.store(in_use, Ordering::Relaxed);
         *self.latest.lock() = None;
@@ -214,7 +212,7 @@ struct WrittenPieces<'a> {
 }
 
 impl<'a> WrittenPieces<'a> {
-    /// Makes the changes of one keyspace. Returns the bytes that were added, and those that are gone.
+    /// Applies the changes of one keyspace. Returns the bytes added and the bytes removed.
     fn write_all(
         &mut self,
         rows: &mut WrittenRows<'_>,
@@ -241,7 +239,7 @@ impl<'a> WrittenPieces<'a> {
         Ok((added, removed))
     }
 
-    /// Writes or removes a row with all its pieces. Returns the bytes that were added, and those that are gone.
+    /// Writes or removes a row with all its pieces. Returns the bytes added and the bytes removed.
     fn write(
         &mut self,
         rows: &mut WrittenRows<'_>,
@@ -256,7 +254,7 @@ impl<'a> WrittenPieces<'a> {
         };
         let old = old.map_err(storage_error)?.map(|old| old.value().len());
         let mut removed = old.map_or(0, |old| key.len() + old);
-        if old.is_some_and(|old| may_go_on(key.len(), old)) {
+        if old.is_some_and(|old| may_continue(key.len(), old)) {
             removed += self.remove(*keyspace, key)?;
         }
         if !rest.is_empty() {
@@ -266,8 +264,8 @@ impl<'a> WrittenPieces<'a> {
         Ok((added as u64, removed as u64))
     }
 
-    /// Writes rows between which none is stored, as with new revisions and leases: a cursor builds each of their pages once,
-    /// where an insertion would search for it and move its rows every time. Returns the bytes that were added.
+    /// Writes rows that have no stored row between them, as is typical for new revisions and leases. A cursor builds
+    /// each page once, whereas each insert would search for the page and shift its rows. Returns the bytes added.
     fn fill_gap(
         &mut self,
         rows: &mut WrittenRows<'_>,
@@ -277,7 +275,7 @@ impl<'a> WrittenPieces<'a> {
         let mut gap = rows.lower_bound_mut(start).map_err(storage_error)?;
         let mut added = 0;
         for Change { keyspace, key, value } in changes {
-            // In a gap there is no row to remove.
+            // A gap has no row to delete.
             let Some(whole) = value else { continue };
             let (first, rest) = whole.split_at(next_piece(key.len(), whole.len(), whole.len()));
             gap.insert_before(key.as_ref(), first).map_err(cursor_error)?;
@@ -298,7 +296,7 @@ impl<'a> WrittenPieces<'a> {
         Ok(self.table.insert(table))
     }
 
-    /// Inserts the pieces of what is left of a value of `whole` bytes.
+    /// Inserts the remaining pieces of a value whose total length is `whole`.
     fn insert(
         &mut self,
         of: Keyspace,
@@ -320,7 +318,7 @@ impl<'a> WrittenPieces<'a> {
         Ok(())
     }
 
-    /// Removes the pieces behind the first one; returns their bytes.
+    /// Removes all pieces after the first, and returns their total length.
     fn remove(&mut self, of: Keyspace, key: &[u8]) -> Result<usize, EngineError> {
         let table = self.table()?;
         let mut bytes = 0;
@@ -333,18 +331,19 @@ impl<'a> WrittenPieces<'a> {
     }
 }
 
-/// Where a piece of a value is, the one after the first being number 0.
+/// The key of a piece. Number 0 is the value's second piece.
 fn piece_key(of: Keyspace, key: &[u8], number: u8) -> Vec<u8> {
     [&[of as u8], key, &[number]].concat()
 }
 
 /// A read transaction with its tables open, so that a read pays only for the search.
 struct RedbView {
-    /// None where a keyspace has never had a row.
+    /// `None` for an optional keyspace that has never had a row.
     tables: Vec<Option<Rows>>,
-    /// None where no value has ever been in pieces.
+    /// `None` if no value has ever been split.
     pieces: Option<Rows>,
-    /// redb answers no reads once it is closed, and a view may outlive its engine. After the tables, so that it ends last.
+    /// Keeps the database open, because a view may outlive its engine and a closed redb serves no reads. Declared after
+    /// the tables, so that it is dropped last.
     _database: Arc<Database>,
 }
 
@@ -365,14 +364,14 @@ impl RedbView {
         Ok(RedbView { tables, pieces, _database: database.clone() })
     }
 
-    /// The value of a row whose first piece was found.
+    /// Reassembles a row's value from its first piece.
     fn whole<'a>(
         &self,
         of: Keyspace,
         key: &[u8],
         first: &'a [u8],
     ) -> Result<Cow<'a, [u8]>, EngineError> {
-        let Some(pieces) = self.pieces.as_ref().filter(|_| may_go_on(key.len(), first.len()))
+        let Some(pieces) = self.pieces.as_ref().filter(|_| may_continue(key.len(), first.len()))
         else {
             return Ok(Cow::Borrowed(first));
         };
@@ -381,7 +380,7 @@ impl RedbView {
             let at = piece_key(of, key, number);
             let Some(piece) = pieces.get(at.as_slice()).map_err(storage_error)? else { break };
             value.to_mut().extend_from_slice(piece.value());
-            if !may_go_on(at.len(), piece.value().len()) {
+            if !may_continue(at.len(), piece.value().len()) {
                 break;
             }
         }
@@ -389,7 +388,7 @@ impl RedbView {
     }
 
     fn rows(&self, keyspace: Keyspace) -> Option<&Rows> {
-        // `Keyspace::ALL` is in the order of the discriminants, which count from one.
+        // `Keyspace::ALL` is in the order of the discriminants, which start at one.
         self.tables[keyspace as usize - 1].as_ref()
     }
 
@@ -405,8 +404,8 @@ impl RedbView {
         keys: &[&[u8]],
         found: &mut dyn FnMut(usize, Bytes),
     ) -> Result<(), EngineError> {
-        // Keys written one after the other lie side by side: walking on from the last one found costs a tenth of a
-        // search. Where the next key is not within a few steps, search for it.
+        // Keys written consecutively are adjacent, and stepping from the last hit costs a tenth of a search. Search
+        // only if the next key is not within a few steps.
         let Some(rows) = self.rows(keyspace) else { return Ok(()) };
         let mut walk: Option<Walk> = None;
         let mut steps = STEPS_MAX;
@@ -422,7 +421,7 @@ impl RedbView {
             }
             steps /= 2;
             if steps == 0 && !position.is_multiple_of(STEPS_MAX) {
-                // The keys lie far apart: a plain search is cheaper than one that can be walked on from.
+                // The keys are far apart, and a point lookup is cheaper than creating an iterator.
                 walk = None;
                 if let Some(value) = self.find(keyspace, key)? {
                     found(position, value);
@@ -484,7 +483,7 @@ impl EngineView for RedbView {
 type Walk = redb::Range<'static, &'static [u8], &'static [u8]>;
 
 impl RedbView {
-    /// The value of `key`, where it is among the next rows of the walk.
+    /// The value of `key`, if it is within the next `steps` rows of the iterator.
     fn step_to(
         &self,
         walk: &mut Walk,
@@ -513,12 +512,12 @@ fn owned(value: Cow<'_, [u8]>) -> Bytes {
     }
 }
 
-/// A file of the disk interface as redb wants it.
+/// Adapts a `File` to redb's storage backend.
 #[derive(Debug)]
 struct RedbFile {
     file: ReadAhead,
     syncs: bool,
-    written: Arc<Written>,
+    written: Arc<WrittenPages>,
 }
 
 impl StorageBackend for RedbFile {
@@ -611,7 +610,7 @@ mod tests {
     const OPTIONS: RedbOptions =
         RedbOptions { cache_bytes: 1 << 20, quick_repair_from: u64::MAX, syncs: true };
 
-    /// A redb file of another program is told from a Quorate state.
+    /// A redb file from another program is not accepted as a Quorate state.
     #[test]
     fn foreign_file_is_refused() {
         let directory = tempfile::tempdir().unwrap();
@@ -621,7 +620,7 @@ mod tests {
         assert!(matches!(outcome, Err(EngineError::Foreign(_))));
     }
 
-    /// The version rises with what older programs would pass over, and never sinks.
+    /// The version rises when data appears that older releases would ignore, and never falls.
     #[test]
     fn the_version_tells_what_is_inside() {
         let directory = tempfile::tempdir().unwrap();
@@ -637,8 +636,8 @@ mod tests {
             let key = Bytes::from_static(b"k");
             let change = Change { keyspace, key, value: Some(value.clone()) };
             engine.commit(&[change], Durability::Synced).unwrap();
-            let facts = engine.database.begin_read().unwrap().open_table(FACTS).unwrap();
-            assert_eq!(facts.get(FORMAT_VERSION_FACT).unwrap().unwrap().value(), wanted);
+            let metadata = engine.database.begin_read().unwrap().open_table(METADATA).unwrap();
+            assert_eq!(metadata.get(FORMAT_VERSION_KEY).unwrap().unwrap().value(), wanted);
             assert_eq!(engine.latest().unwrap().get(keyspace, b"k").unwrap(), Some(value));
         }
     }
@@ -646,7 +645,7 @@ mod tests {
     /// A read that gives up at any page leaves redb usable for reads, commits and a clean close.
     #[test]
     fn interrupted_reads_leave_the_engine_usable() {
-        // This disk has no page cache, and the values are larger than redb's.
+        // This disk has no page cache, and the values exceed redb's cache.
         let disk = quorate_etcd_files::lossy_disk::LossyDisk::default();
         disk.create_dir_all(Path::new("/state")).unwrap();
         let engine = RedbEngine::create(&disk, Path::new("/state/a"), OPTIONS).unwrap();
@@ -673,16 +672,16 @@ mod tests {
         assert_eq!(engine.latest().unwrap().get(Keyspace::Key, &key(200)).unwrap(), value(200));
     }
 
-    /// A state of a newer version is told from a damaged one.
+    /// A state from a newer version is reported as such, not as damaged.
     #[test]
     fn newer_format_is_refused() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         let engine = RedbEngine::create(&OsDisk, &path, OPTIONS).unwrap();
         let transaction = engine.database.begin_write().unwrap();
-        let mut facts = transaction.open_table(FACTS).unwrap();
-        facts.insert(FORMAT_VERSION_FACT, FORMAT_VERSION_WITH_OPTIONAL + 1).unwrap();
-        drop(facts);
+        let mut metadata = transaction.open_table(METADATA).unwrap();
+        metadata.insert(FORMAT_VERSION_KEY, FORMAT_VERSION_WITH_OPTIONAL + 1).unwrap();
+        drop(metadata);
         transaction.commit().unwrap();
         drop(engine);
         let outcome = RedbEngine::open(&OsDisk, &path, OPTIONS);

@@ -1,10 +1,11 @@
-//! Building a fresh database beside the live one and putting it in its place: defragmentation, and a received state.
+//! Builds a new database next to the live one and switches to it. Used for defragmentation and for installing a
+//! snapshot.
 //!
-//! Defragmentation copies a view while the member serves; what is committed meanwhile is kept and added, and only the
-//! last of it is added under the lock. So the pause is one small commit and one rename.
+//! Defragmentation copies a view while the member keeps serving. Commits made in the meantime are queued and replayed,
+//! and only the last few are replayed under the lock. The pause is therefore one small commit and one rename.
 
 use super::backend::{Backend, Current, Layers, Shared, Sizes};
-use super::bulk_load::Fill;
+use super::bulk_load::BulkLoad;
 use super::engine::Change;
 use super::generation::{self, Generation};
 use super::layer::Layer;
@@ -15,27 +16,26 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
-/// Flushes wait while a rewrite has more than this to catch up with.
+/// Flushes block while a rewrite's backlog exceeds this size.
 const CATCH_UP_BYTES_MAX: usize = 256 << 20;
-/// Less than this is added under the lock: a few milliseconds.
+/// A backlog below this size is replayed under the lock, which takes a few milliseconds.
 const LAST_CATCH_UP_BYTES: usize = 1 << 20;
-/// Rounds after which the rest is added under the lock whatever it is: then the disk cannot outrun the writes.
+/// After this many rounds the disk evidently cannot outrun the writes, so the backlog is replayed under the lock
+/// whatever its size.
 const CATCH_UP_ROUNDS_MAX: usize = 20;
 
-/// What a defragmentation did.
+/// The result of a defragmentation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct DefragmentReport {
-    /// Sizes before it.
     pub before: Sizes,
-    /// Sizes after it.
     pub after: Sizes,
-    /// How long it took, the copying included.
+    /// Total duration, including the copy.
     pub elapsed: Duration,
-    /// How long flushes had to wait. Reads and writes went on even then.
+    /// How long flushes were blocked. Reads and writes continued during that time.
     pub pause: Duration,
 }
 
-/// Commits that a running rewrite has not seen yet.
+/// The backlog of commits that a running rewrite has yet to replay.
 #[derive(Debug, Default)]
 pub(super) struct CatchUp {
     commits: Vec<Vec<Change>>,
@@ -43,18 +43,16 @@ pub(super) struct CatchUp {
 }
 
 impl CatchUp {
-    /// Keeps a commit for the rewrite.
     pub(super) fn push(&mut self, changes: Vec<Change>) {
         self.bytes += changes.iter().map(Change::bytes).sum::<usize>();
         self.commits.push(changes);
     }
 
-    /// True where no more should be kept.
     pub(super) fn is_full(&self) -> bool {
         self.bytes > CATCH_UP_BYTES_MAX
     }
 
-    fn add_to(self, fill: &mut Fill) -> Result<(), StorageError> {
+    fn add_to(self, fill: &mut BulkLoad) -> Result<(), StorageError> {
         if self.commits.is_empty() {
             return Ok(());
         }
@@ -64,8 +62,8 @@ impl CatchUp {
 }
 
 impl Backend {
-    /// Copies the live rows into a fresh database and puts it in the place of the old one, while serving. A crash
-    /// leaves the old or the new database. Takes seconds for each GiB: not for async tasks.
+    /// Copies the live rows into a new database and switches to it, while serving. A crash leaves either the old or the
+    /// new database. Takes seconds per GiB, so do not call it from async tasks.
     pub fn defragment(&self) -> Result<DefragmentReport, StorageError> {
         let shared = &self.shared;
         let _permit = RewritePermit::wait(shared);
@@ -79,14 +77,13 @@ impl Backend {
         Ok(DefragmentReport { before, after: self.sizes(), elapsed: start.elapsed(), pause })
     }
 
-    /// Replaces the whole state by `rows`, which a leader sent, and `applied`, the entry they include. A crash leaves
-    /// the old state or the new one. Views of the old state go on until they are dropped; what was written but not
-    /// flushed is dropped with it.
+    /// Replaces the whole state with `rows` from a leader's snapshot, whose last entry is `applied`. A crash leaves
+    /// either the old or the new state. Existing views keep seeing the old state. Unflushed writes are discarded.
     ///
-    /// The caller writes nothing meanwhile: neither the apply thread nor housekeeping.
+    /// Nothing else may write in the meantime, neither the apply thread nor housekeeping.
     ///
     /// # Errors
-    /// [`StorageError::BadReplacement`], or any error of `rows`, with the old state untouched.
+    /// [`StorageError::BadReplacement`], or any error from `rows`. The old state is then unchanged.
     pub fn replace_all<I>(&self, rows: I, applied: AppliedMark) -> Result<(), StorageError>
     where
         I: IntoIterator<Item = Result<(Keyspace, Bytes, Bytes), StorageError>>,
@@ -99,22 +96,22 @@ impl Backend {
         replacement.install(applied)
     }
 
-    /// Lets a defragmentation or a replacement that is under way fail soon, and all later ones, with the old state untouched: a
-    /// member that is told to stop does not wait for gigabytes. Everything else goes on.
-    pub fn break_rewrites_off(&self) {
-        self.shared.breaks_rewrites_off.store(true, Ordering::Relaxed);
+    /// Cancels any running defragmentation or replacement, and all later ones, leaving the old state unchanged. Called
+    /// at shutdown, so that the member does not wait for gigabytes of copying. Other operations are not affected.
+    pub fn cancel_rewrites(&self) {
+        self.shared.rewrites_cancelled.store(true, Ordering::Relaxed);
     }
 
-    /// Begins to receive a state piece by piece; see [`Backend::replace_all`]. Dropping it changes nothing.
+    /// Starts an incremental [`Backend::replace_all`]. Dropping the result leaves the state unchanged.
     pub fn begin_replacement(&self) -> Result<Replacement, StorageError> {
         let permit = RewritePermit::wait(&self.shared);
         self.shared.check()?;
         let next = next_generation(&self.shared)?;
-        Ok(Replacement { fill: Fill::new(&self.shared, next), _permit: permit })
+        Ok(Replacement { fill: BulkLoad::new(&self.shared, next), _permit: permit })
     }
 }
 
-/// The right to build the next generation; one exists at a time.
+/// The exclusive right to build the next generation.
 struct RewritePermit(Arc<Shared>);
 
 impl RewritePermit {
@@ -135,9 +132,9 @@ impl Drop for RewritePermit {
     }
 }
 
-/// A state on its way in, not yet the live one.
+/// A new state that is being loaded and is not live yet.
 pub struct Replacement {
-    fill: Fill,
+    fill: BulkLoad,
     _permit: RewritePermit,
 }
 
@@ -154,14 +151,14 @@ impl Replacement {
             let place = keyspace.name();
             return Err(StorageError::BadReplacement(format!("a key in {place} is empty")));
         }
-        // The mark's rows come with `install`.
+        // `install` writes the mark's rows.
         if keyspace == Keyspace::Meta && mark::is_mark_key(&key) {
             return Ok(());
         }
         self.fill.put(Change { keyspace, key, value: Some(value.into()) })
     }
 
-    /// Makes the received state the live one.
+    /// Makes the new state live.
     pub fn install(mut self, applied: AppliedMark) -> Result<(), StorageError> {
         self.fill.extend(mark::changes(&applied))?;
         self.fill.sync()?;
@@ -170,7 +167,7 @@ impl Replacement {
         let mut current = shared.current.lock();
         let mut writer = shared.writer.lock();
         let old = current.exchange(&shared, next)?;
-        // Rows that waited belonged to the old state.
+        // Unflushed rows belong to the old state, so start with an empty layer.
         current.show(&shared, Arc::default())?;
         shared.unflushed.store(0, Ordering::Relaxed);
         writer.mark = Some(applied.clone());
@@ -183,7 +180,7 @@ impl Replacement {
     }
 }
 
-/// The copy and the exchange; returns how long flushes waited.
+/// Copies the rows and switches databases. Returns how long flushes were blocked.
 fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
     let read_error = |error| StorageError::engine("read", &shared.path, error);
     let view = {
@@ -191,7 +188,7 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
         current.catch_up = Some(CatchUp::default());
         current.generation.engine.pin().map_err(read_error)?
     };
-    let mut fill = Fill::new(shared, next_generation(shared)?);
+    let mut fill = BulkLoad::new(shared, next_generation(shared)?);
     for keyspace in Keyspace::ALL {
         let mut outcome = Ok(());
         let mut copy = |key: &[u8], value: &[u8]| {
@@ -213,7 +210,7 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
             break;
         }
     }
-    // Written now, so that only a rename is left to do under the lock.
+    // Stage now, so that only a rename remains to be done under the lock.
     let number = fill.stage()?;
     let start = Instant::now();
     let mut current = shared.current.lock();
@@ -247,12 +244,12 @@ fn next_generation(shared: &Shared) -> Result<Generation, StorageError> {
 }
 
 impl Current {
-    /// Makes `next`, which is staged, the live generation. Readers still look at the old one, which is returned: closing
-    /// it takes time and needs no lock.
+    /// Makes the staged `next` the live generation. Readers still use the old one. It is returned, because closing it
+    /// is slow and needs no lock.
     fn exchange(&mut self, shared: &Shared, next: Generation) -> Result<Generation, StorageError> {
         shared.check()?;
         if let Err(error) = generation::switch_current(&shared.path, &shared.options) {
-            // Which of the two a restart would open is not known.
+            // It is now unknown which generation a restart would open.
             shared.poison(&error.without_advice());
             return Err(error);
         }
@@ -262,12 +259,12 @@ impl Current {
         Ok(old)
     }
 
-    /// Shows readers the live generation, under `newest`.
+    /// Switches readers to the live generation, with `newest` layered on top.
     fn show(&self, shared: &Shared, newest: Arc<Layer>) -> Result<(), StorageError> {
         let path = self.generation.files.path();
         let engine = self.generation.engine.latest();
         let engine = engine.map_err(|error| StorageError::engine("read", path, error));
-        // Readers must not stay with a database that is no longer the live one.
+        // Readers must not keep using a database that is no longer live.
         let engine = engine.inspect_err(|error| shared.poison(&error.without_advice()))?;
         let files = self.generation.files.clone();
         shared.layers.store(Arc::new(Layers { newest, frozen: None, engine, files }));

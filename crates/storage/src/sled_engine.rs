@@ -1,16 +1,17 @@
-//! The second engine: sled 0.34.7 with guards. The only file that names sled.
+//! The alternative engine: sled 0.34.7 with safeguards. All uses of sled are in this file.
 //!
-//! As it is shipped, sled 0.34.7 loses what it called stable in a power loss, and it has no snapshots. What is done
-//! about it (measurements in `docs/adr/0002-state-engine.md`):
-//! 1. `quorate-sled-sync` turns sled's weak sync into `fdatasync`; every open proves that it does, or fails.
-//! 2. Values are cut into chunks, so that no page grows large enough for sled to put it into a file it never syncs.
-//! 3. What sled forgets to sync when it makes a database is synced here. It panics over damaged files: whoever opens
-//!    one catches that.
-//! 4. What a crash during an open left of sled's own snapshot is removed before the next open, which it would stop.
-//! 5. sled's own flush thread is off: it flushes when the backend says so.
-//! 6. A view keeps the old value of every row that is changed while it lives.
+//! Unmodified, sled 0.34.7 can lose flushed data in a power loss, and it has no snapshots. The safeguards (measurements
+//! in `docs/adr/0002-state-engine.md`):
+//! 1. `quorate-sled-sync` replaces sled's weak sync with `fdatasync`. Every open verifies this, and fails otherwise.
+//! 2. Values are split into chunks, so that no page grows large enough for sled to move it to a file that it never
+//!    syncs.
+//! 3. Files that sled does not sync when it creates a database are synced here. sled panics on damaged files, so
+//!    callers of `open` catch panics.
+//! 4. An unfinished sled snapshot, left by a crash during an open, is removed first. It would make the next open fail.
+//! 5. sled's flush thread is disabled. Only the backend triggers flushes.
+//! 6. A view keeps the old value of every row that changes during its lifetime.
 //!
-//! How rows lie in its one tree: see `sled_item.rs`.
+//! See `sled_item.rs` for how rows are laid out in sled's single tree.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
 use super::sled_item::{CHUNK_BYTES, Item, chunk_key, item_key};
@@ -27,36 +28,35 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// Fact: version of this layout.
-const FORMAT_VERSION_FACT: &[u8] = b"\0format_version";
-/// Fact: bytes of keys and values of all rows.
-const IN_USE_FACT: &[u8] = b"\0in_use_bytes";
-/// Fact: the newest stamp of a long value.
-const STAMP_FACT: &[u8] = b"\0stamp";
-/// Fact: how often the database was opened; written at every open so that there is something to flush.
-const OPENS_FACT: &[u8] = b"\0opens";
+/// Metadata key: the format version.
+const FORMAT_VERSION_KEY: &[u8] = b"\0format_version";
+/// Metadata key: total bytes of keys and values.
+const IN_USE_KEY: &[u8] = b"\0in_use_bytes";
+/// Metadata key: the latest stamp given to a chunked value.
+const STAMP_KEY: &[u8] = b"\0stamp";
+/// Metadata key: the number of opens. Written at every open, so that there is something to flush.
+const OPENS_KEY: &[u8] = b"\0opens";
 /// The first version.
 const FORMAT_VERSION: u64 = 1;
-/// The version from the first row of an optional keyspace on. What does not know it would go on without.
+/// Set with the first row of an optional keyspace, so that older releases do not silently ignore it.
 const FORMAT_VERSION_WITH_OPTIONAL: u64 = 2;
 
-/// Rows a pinned view reads at a time, between two looks at what was changed.
+/// Rows that a pinned view reads at a time, between checks of its undo rows.
 const SCAN_ROWS: usize = 256;
 
-/// How long an open waits for the lock of a database that is being closed, and how often it looks.
-const LOCK_PATIENCE: Duration = Duration::from_secs(5);
+/// How long an open waits for the lock of a database that is being closed, and how often it retries.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(5);
 const LOCK_INTERVAL: Duration = Duration::from_millis(10);
 
-/// How to open a sled database.
+/// Options for opening a sled database.
 #[derive(Clone, Copy, Debug)]
 pub struct SledOptions {
-    /// Memory for pages, in bytes. sled takes it as a wish.
+    /// Size of the page cache, in bytes. sled treats it as a hint.
     pub cache_bytes: usize,
-    /// False makes every sync a lie, for all sled databases of the process (`--unsafe-no-fsync`).
+    /// False turns every sync into a no-op, for all sled databases in the process (`--unsafe-no-fsync`).
     pub syncs: bool,
 }
 
-/// See the module.
 pub struct SledEngine {
     store: Arc<Store>,
 }
@@ -65,19 +65,19 @@ struct Store {
     database: sled::Db,
     in_use: AtomicU64,
     total: AtomicU64,
-    /// Held by a commit, and shortly by who needs that none runs. The number of commits so far.
+    /// The number of commits so far. Locked during a commit, and briefly by code that must exclude commits.
     commits: Mutex<u64>,
     stamp: AtomicU64,
     undos: Mutex<Vec<Weak<Undo>>>,
 }
 
 impl SledEngine {
-    /// Makes a fresh database in directory `path`.
+    /// Creates a new database in directory `path`.
     pub fn create(path: &Path, options: SledOptions) -> Result<Self, EngineError> {
         fs::DirBuilder::new().owner_only().create(path)?;
         let engine = Self::start(path, options)?;
-        engine.store.write_fact(FORMAT_VERSION_FACT, FORMAT_VERSION)?;
-        engine.prove_syncs(0)?;
+        engine.store.write_metadata(FORMAT_VERSION_KEY, FORMAT_VERSION)?;
+        engine.verify_syncs(0)?;
         sync_tree(path)?;
         Ok(engine)
     }
@@ -90,19 +90,21 @@ impl SledEngine {
         remove_unfinished_snapshots(path)?;
         let engine = Self::start(path, options)?;
         let store = &engine.store;
-        match store.fact(FORMAT_VERSION_FACT)? {
+        match store.metadata_value(FORMAT_VERSION_KEY)? {
             Some(FORMAT_VERSION | FORMAT_VERSION_WITH_OPTIONAL) => {}
             Some(version) => {
                 let found = format!(
-                    "format version {version}, this program knows up to {FORMAT_VERSION_WITH_OPTIONAL}"
+                    "format version {version}, but this version supports up to {FORMAT_VERSION_WITH_OPTIONAL}"
                 );
                 return Err(EngineError::Foreign(found));
             }
             None => return Err(EngineError::Foreign("a sled database of another program".into())),
         }
-        store.in_use.store(store.fact(IN_USE_FACT)?.unwrap_or_default(), Ordering::Relaxed);
-        store.stamp.store(store.fact(STAMP_FACT)?.unwrap_or_default(), Ordering::Relaxed);
-        engine.prove_syncs(store.fact(OPENS_FACT)?.unwrap_or_default())?;
+        store
+            .in_use
+            .store(store.metadata_value(IN_USE_KEY)?.unwrap_or_default(), Ordering::Relaxed);
+        store.stamp.store(store.metadata_value(STAMP_KEY)?.unwrap_or_default(), Ordering::Relaxed);
+        engine.verify_syncs(store.metadata_value(OPENS_KEY)?.unwrap_or_default())?;
         Ok(engine)
     }
 
@@ -126,10 +128,10 @@ impl SledEngine {
         Ok(SledEngine { store: Arc::new(store) })
     }
 
-    /// Flushes something and sees whether it went through our sync.
-    fn prove_syncs(&self, n_opens: u64) -> Result<(), EngineError> {
+    /// Flushes a write and verifies that the flush used the replacement sync.
+    fn verify_syncs(&self, n_opens: u64) -> Result<(), EngineError> {
         let before = quorate_sled_sync::n_syncs();
-        self.store.write_fact(OPENS_FACT, n_opens + 1)?;
+        self.store.write_metadata(OPENS_KEY, n_opens + 1)?;
         self.store.database.flush().map_err(sled_error)?;
         if quorate_sled_sync::IS_NEEDED && quorate_sled_sync::n_syncs() == before {
             let message =
@@ -140,10 +142,10 @@ impl SledEngine {
     }
 }
 
-/// Opens a database, and waits a while for its lock: threads of sled may hold that of a database which this process, or
-/// one that just ended, has closed.
+/// Opens a database, waiting briefly for its lock. sled's threads can keep the lock for a while after this process, or
+/// one that just exited, has closed the database.
 fn open_when_free(config: &sled::Config) -> Result<sled::Db, EngineError> {
-    let deadline = Instant::now() + LOCK_PATIENCE;
+    let deadline = Instant::now() + LOCK_TIMEOUT;
     loop {
         match config.open().map_err(sled_error) {
             Err(EngineError::InUse) if Instant::now() < deadline => {
@@ -154,8 +156,8 @@ fn open_when_free(config: &sled::Config) -> Result<sled::Db, EngineError> {
     }
 }
 
-/// Removes what a crash left of a snapshot that sled was writing. sled names it `snap.N.generating` and gives it its real
-/// name once it is synced, but at the next open takes it for the newest snapshot, and for a damaged one.
+/// Removes sled snapshots that a crash left unfinished. sled writes them as `snap.N.generating` and renames them once
+/// synced, but the next open treats such a file as the newest snapshot and reports corruption.
 fn remove_unfinished_snapshots(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
@@ -166,7 +168,7 @@ fn remove_unfinished_snapshots(path: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Makes a new database durable: its files, their names, and its own name. Keeps others from reading it.
+/// Syncs a new database's files, its directory and its parent directory. Also makes the files private to their owner.
 fn sync_tree(path: &Path) -> io::Result<()> {
     for entry in fs::read_dir(path)? {
         let path = entry?.path();
@@ -214,10 +216,10 @@ impl Engine for SledEngine {
             }
         }
         if changes.last().is_some_and(|last| last.keyspace.is_optional()) {
-            batch.insert(FORMAT_VERSION_FACT, &FORMAT_VERSION_WITH_OPTIONAL.to_be_bytes());
+            batch.insert(FORMAT_VERSION_KEY, &FORMAT_VERSION_WITH_OPTIONAL.to_be_bytes());
         }
-        batch.insert(IN_USE_FACT, &in_use.to_be_bytes());
-        batch.insert(STAMP_FACT, &store.stamp.load(Ordering::Relaxed).to_be_bytes());
+        batch.insert(IN_USE_KEY, &in_use.to_be_bytes());
+        batch.insert(STAMP_KEY, &store.stamp.load(Ordering::Relaxed).to_be_bytes());
         store.database.apply_batch(batch).map_err(sled_error)?;
         if durability == Durability::Synced {
             store.database.flush().map_err(sled_error)?;
@@ -250,7 +252,7 @@ impl Engine for SledEngine {
 }
 
 impl Store {
-    /// Adds a row to a batch, in chunks where it is long.
+    /// Adds a row to a batch, in chunks if it is long.
     fn insert(&self, batch: &mut sled::Batch, item: Vec<u8>, change: &Change, value: &Bytes) {
         if value.len() <= CHUNK_BYTES {
             batch.insert(item, Item::whole(value));
@@ -265,7 +267,7 @@ impl Store {
         batch.insert(item, Item::chunked(stamp, n_chunks, value.len()));
     }
 
-    /// The value of a row; the latest, whatever commit runs.
+    /// The latest value of a row. Safe to call during a commit.
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let place = item_key(keyspace, key);
         let Some(mut item) = self.database.get(&place).map_err(sled_error)? else {
@@ -275,7 +277,8 @@ impl Store {
             match self.resolve(keyspace, key, &item) {
                 Ok(value) => return Ok(Some(value)),
                 Err(error) => {
-                    // The row may have been replaced between its item and its chunks: look whether the item moved.
+                    // The row may have been replaced between reading its item and its chunks. Retry if the item has
+                    // changed.
                     match self.database.get(&place).map_err(sled_error)? {
                         None => return Ok(None),
                         Some(now) if now == item => return Err(error),
@@ -286,7 +289,7 @@ impl Store {
         }
     }
 
-    /// The value that an item stands for.
+    /// Returns an item's value, reassembling it from chunks if necessary.
     fn resolve(&self, keyspace: Keyspace, key: &[u8], item: &[u8]) -> Result<Bytes, EngineError> {
         let (stamp, n_chunks, length) = match Item::read(item)? {
             Item::Whole(value) => return Ok(Bytes::copy_from_slice(value)),
@@ -303,19 +306,19 @@ impl Store {
         }
         if value.len() != length {
             let place = keyspace.name();
-            return Err(EngineError::Corrupt(format!("a row of {place} has a wrong length")));
+            return Err(EngineError::Corrupt(format!("a row of {place} has the wrong length")));
         }
         Ok(Bytes::from(value))
     }
 
-    fn fact(&self, name: &[u8]) -> Result<Option<u64>, EngineError> {
+    fn metadata_value(&self, name: &[u8]) -> Result<Option<u64>, EngineError> {
         let Some(value) = self.database.get(name).map_err(sled_error)? else { return Ok(None) };
         let bytes = <[u8; 8]>::try_from(value.as_ref())
-            .map_err(|_| EngineError::Corrupt("a fact is not 8 bytes long".to_owned()))?;
+            .map_err(|_| EngineError::Corrupt("a metadata value is not 8 bytes long".to_owned()))?;
         Ok(Some(u64::from_be_bytes(bytes)))
     }
 
-    fn write_fact(&self, name: &[u8], number: u64) -> Result<(), EngineError> {
+    fn write_metadata(&self, name: &[u8], number: u64) -> Result<(), EngineError> {
         self.database.insert(name, &number.to_be_bytes()).map_err(sled_error)?;
         Ok(())
     }
@@ -333,7 +336,7 @@ fn remove_chunks(batch: &mut sled::Batch, change: &Change, old: &[u8]) -> Result
     Ok(())
 }
 
-/// The rows of now. Only `scan` needs them to stand still.
+/// A view of the current rows. Only `scan` needs a stable snapshot.
 struct LatestView {
     store: Arc<Store>,
     commit: u64,
@@ -365,7 +368,7 @@ impl EngineView for LatestView {
     }
 }
 
-/// The rows of one commit: those of now, with the changes since taken back.
+/// The rows as of one commit: the current rows, with later changes undone.
 struct PinnedView {
     store: Arc<Store>,
     undo: Arc<Undo>,
@@ -379,7 +382,7 @@ impl PinnedView {
         PinnedView { store: store.clone(), undo }
     }
 
-    /// Up to [`SCAN_ROWS`] items from `from` on; a value that could not be put together is `None`.
+    /// Reads up to [`SCAN_ROWS`] items starting at `from`. A value that could not be reassembled is `None`.
     fn read_some(
         &self,
         keyspace: Keyspace,
@@ -398,7 +401,7 @@ impl PinnedView {
         for row in self.store.database.range(low..high).take(SCAN_ROWS) {
             let (item_key, item) = row.map_err(sled_error)?;
             let key = Bytes::copy_from_slice(&item_key[1..]);
-            // Chunks that a later commit removed are no harm: the undo rows have the value.
+            // Chunks removed by a later commit do not matter, because the undo rows have the value.
             let value = self.store.resolve(keyspace, &key, &item).ok();
             rows.push((key, value));
         }
@@ -408,7 +411,7 @@ impl PinnedView {
 
 impl EngineView for PinnedView {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        // The tree first: a commit keeps the old value before it changes the tree.
+        // Read the tree first, because a commit saves the old value before it changes the tree.
         let now = self.store.get(keyspace, key);
         match self.undo.get(keyspace, key)? {
             Some(old) => Ok(old),
@@ -427,11 +430,11 @@ impl EngineView for PinnedView {
         loop {
             let found = self.read_some(keyspace, &from, to)?;
             let next = (found.len() == SCAN_ROWS)
-                .then(|| found.last().map(|(key, _)| follower(key)))
+                .then(|| found.last().map(|(key, _)| next_key(key)))
                 .flatten();
             let end = next.as_deref().or(to);
             let mut rows: BTreeMap<_, _> = found.into_iter().collect();
-            self.undo.take_back(keyspace, &from, end, &mut rows)?;
+            self.undo.revert(keyspace, &from, end, &mut rows)?;
             for (key, value) in rows {
                 let value = value.ok_or_else(|| {
                     EngineError::Corrupt(format!("a row of {} lacks a chunk", keyspace.name()))
@@ -448,15 +451,15 @@ impl EngineView for PinnedView {
     }
 }
 
-/// The least key above `key`.
-fn follower(key: &[u8]) -> Vec<u8> {
+/// The smallest key greater than `key`.
+fn next_key(key: &[u8]) -> Vec<u8> {
     [key, &[0]].concat()
 }
 
 fn sled_error(error: sled::Error) -> EngineError {
     match error {
         sled::Error::Io(error) if error.kind() == io::ErrorKind::WouldBlock => EngineError::InUse,
-        // sled wraps the failed lock of a second open in an error without a kind.
+        // When the lock is already held, sled returns an error without a specific kind.
         sled::Error::Io(error) if error.to_string().contains("could not acquire lock") => {
             EngineError::InUse
         }
@@ -475,7 +478,7 @@ mod tests {
 
     const OPTIONS: SledOptions = SledOptions { cache_bytes: 1 << 20, syncs: true };
 
-    /// A snapshot that a crash left unfinished does not stop the next open.
+    /// A snapshot that a crash left unfinished does not prevent the next open.
     #[test]
     fn unfinished_snapshot_is_no_damage() {
         let directory = tempfile::tempdir().unwrap();
@@ -485,7 +488,7 @@ mod tests {
         SledEngine::open(&path, OPTIONS).unwrap();
     }
 
-    /// A sled database of another program is told from a Quorate state.
+    /// A sled database from another program is not accepted as a Quorate state.
     #[test]
     fn foreign_database_is_refused() {
         let directory = tempfile::tempdir().unwrap();

@@ -1,37 +1,36 @@
-//! How rows lie in the one tree of the sled engine: keys, short values, and long values in chunks. Bytes only, no sled.
+//! The byte layout of keys, short values and chunked values in the sled engine's single tree. Does not use sled itself.
 //!
-//! The first byte of a key tells what it is:
+//! The first byte of a key gives its type:
 //! ```text
-//! 0x00 name                                     a fact of the engine
+//! 0x00 name                                     engine metadata
 //! 1..=11 key                                    a row of that keyspace: 0x00 value, or 0x01 stamp n_chunks length
 //! 0x80 + keyspace, key length, key, stamp, n    a chunk of a long value; the stamp is new for every value written
 //! ```
 
 use super::{EngineError, Keyspace};
 
-/// Longest piece of a value in one sled item. With sled's segments of 512 KiB no page then reaches a quarter of one,
-/// from where on sled would put it into a file of its own that it never syncs.
+/// Maximum chunk size. With sled's 512 KiB segments, no page then reaches a quarter of a segment. sled would move such
+/// a page to a separate file that it never syncs.
 pub(super) const CHUNK_BYTES: usize = 4096;
-/// First byte of the keys of chunks, to which the keyspace is added.
+/// First byte of a chunk's key, before the keyspace is added to it.
 const CHUNK_PREFIX: u8 = 0x80;
 const WHOLE: u8 = 0;
 const CHUNKED: u8 = 1;
 
-/// What an item says of its row.
+/// The stored form of a row's value.
 pub(super) enum Item<'a> {
     Whole(&'a [u8]),
     Chunked { stamp: u64, n_chunks: u32, length: usize },
 }
 
 impl<'a> Item<'a> {
-    /// Reads an item.
     pub(super) fn read(item: &'a [u8]) -> Result<Self, EngineError> {
         match item.split_first() {
             Some((&WHOLE, value)) => Some(Item::Whole(value)),
             Some((&CHUNKED, rest)) => Self::read_chunked(rest),
             Some(_) | None => None,
         }
-        .ok_or_else(|| EngineError::Corrupt("an item of an unknown form".to_owned()))
+        .ok_or_else(|| EngineError::Corrupt("an item has an unknown format".to_owned()))
     }
 
     /// An item that holds all of a short value.
@@ -39,7 +38,7 @@ impl<'a> Item<'a> {
         [&[WHOLE], value].concat()
     }
 
-    /// An item that tells where the chunks of a long value are.
+    /// An item that refers to the chunks of a long value.
     pub(super) fn chunked(stamp: u64, n_chunks: u32, length: usize) -> Vec<u8> {
         let length = (length as u64).to_be_bytes();
         [&[CHUNKED][..], &stamp.to_be_bytes(), &n_chunks.to_be_bytes(), &length].concat()
@@ -73,7 +72,7 @@ pub(super) fn item_key(keyspace: Keyspace, key: &[u8]) -> Vec<u8> {
 /// The key of a chunk of a long value.
 pub(super) fn chunk_key(keyspace: Keyspace, key: &[u8], stamp: u64, number: u32) -> Vec<u8> {
     let prefix = CHUNK_PREFIX | keyspace as u8;
-    // Eight bytes for the length: no key is that long, and none can be cut short.
+    // Eight bytes for the length, so that it can never be truncated.
     let length = (key.len() as u64).to_be_bytes();
     [&[prefix], &length[..], key, &stamp.to_be_bytes(), &number.to_be_bytes()].concat()
 }

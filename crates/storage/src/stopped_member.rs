@@ -1,9 +1,9 @@
-//! The data directory of a stopped member, Quorate's or etcd's: whose it is, what it holds, its state as a snapshot file. No
-//! server is started and nobody is asked for a password; only `defragment` changes anything.
+//! Offline access to a stopped Quorate or etcd member's data directory: identify it, inspect it, or export it as a
+//! snapshot. No server is started and no credentials are needed. Only `defragment` modifies the directory.
 //!
-//! Both servers write to their database every 100 ms only, so what a member holds is its database **and** its log. What
-//! replays logs onto databases is [`quorate_etcd_files::rescue`], which reads bbolt files: Quorate's state is staged as one,
-//! beside the member's own log, which has etcd's format.
+//! Both servers commit to their database only every 100 ms, so a member's data is its database **and** its log.
+//! [`quorate_etcd_files::rescue`] replays logs onto bbolt files. Quorate's state is therefore staged as a bbolt file
+//! and combined with the member's log, which is in etcd's format.
 
 use super::overlay_disk::OverlayDisk;
 use super::{
@@ -24,29 +24,27 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-/// Where in `member/snap` Quorate keeps its state.
+/// The directory inside `member/snap` that holds Quorate's state.
 const STATE: &str = "state";
-/// How often a state that a member still has open is tried again.
+/// Retry interval while a member still has the state open.
 const RETRY: Duration = Duration::from_millis(100);
 
-/// Whose directory it is.
+/// Which server wrote a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Owner {
-    /// etcd's.
     Etcd,
-    /// Quorate's, with this engine.
     Quorate(EngineKind),
 }
 
-/// A data directory and how long to wait for who still has it open; `None` means for ever.
+/// A data directory, and how long to wait if a process still has it open (`None` waits forever).
 #[derive(Clone, Debug)]
 pub struct StoppedMember {
     data_dir: DataDir,
-    patience: Option<Duration>,
+    lock_timeout: Option<Duration>,
     scratch: PathBuf,
 }
 
-/// A stopped member's database and log, open to be read. Keeps its server from starting meanwhile.
+/// A stopped member's database and log, open for reading. The server cannot start while this exists.
 #[derive(Debug)]
 pub struct OpenMember {
     survivor: Survivor,
@@ -54,7 +52,7 @@ pub struct OpenMember {
     hold: Hold,
 }
 
-/// What keeps a server out, and what was staged; both end with it.
+/// The lock that keeps the server out, and any staged files. Both are released on drop.
 #[derive(Debug)]
 enum Hold {
     Etcd(#[expect(dead_code, reason = "held, not read")] Claim),
@@ -63,7 +61,7 @@ enum Hold {
 
 struct Stage {
     backend: Arc<Backend>,
-    // After the backend: its files go last.
+    // Declared after the backend, so that its files are removed last.
     _folder: tempfile::TempDir,
 }
 
@@ -73,33 +71,33 @@ impl std::fmt::Debug for Stage {
     }
 }
 
-/// What an export holds.
+/// The result of an export.
 #[derive(Clone, Debug)]
 pub struct Exported {
     /// What was written.
     pub rescued: Rescued,
-    /// Entries of the log of which it is not known whether they were committed.
+    /// Number of log entries that are not known to be committed.
     pub tail: u64,
-    /// What the log has lost although it had been on disk, in words.
+    /// A description of synced entries that the log has lost, if any.
     pub lost: Option<String>,
 }
 
 /// Why a stopped member cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum StoppedError {
-    /// etcd's files, or a log.
+    /// An error in etcd's files or in a log.
     #[error(transparent)]
     Files(#[from] quorate_etcd_files::Error),
-    /// Quorate's state.
+    /// An error in Quorate's state.
     #[error(transparent)]
     State(#[from] StorageError),
-    /// There is no room for the staged state.
+    /// The staged state could not be written.
     #[error("failed to write the state to a temporary file: {0}")]
     Room(#[source] io::Error),
 }
 
 impl StoppedError {
-    /// True where a server still has the directory open.
+    /// True if a server still has the directory open.
     pub fn is_in_use(&self) -> bool {
         match self {
             StoppedError::Files(error) => error.to_string().contains("in use"),
@@ -114,53 +112,56 @@ impl StoppedError {
 enum Extent {
     /// All rows.
     Whole,
-    /// Of the keys only the newest row, which tells the revision.
+    /// Only the newest row of the `key` keyspace, which gives the revision. Other keyspaces are complete.
     Outline,
 }
 
 impl StoppedMember {
-    /// Names the directory; looks at nothing.
-    pub fn new(root: &Path, wal: Option<&Path>, patience: Option<Duration>) -> StoppedMember {
+    /// Does not access the directory.
+    pub fn new(root: &Path, wal: Option<&Path>, lock_timeout: Option<Duration>) -> StoppedMember {
         let data_dir = DataDir::new(root, wal);
-        StoppedMember { data_dir, patience, scratch: std::env::temp_dir() }
+        StoppedMember { data_dir, lock_timeout, scratch: std::env::temp_dir() }
     }
 
-    /// Where temporary files go, which may become as large as the state; the system's place unless named.
+    /// Sets the directory for temporary files, which can be as large as the state. Defaults to the system's temporary
+    /// directory.
     pub fn with_scratch(self, scratch: &Path) -> StoppedMember {
         StoppedMember { scratch: scratch.to_owned(), ..self }
     }
 
-    /// Where etcd's database is.
+    /// The path of etcd's database.
     pub fn database(&self) -> PathBuf {
         self.data_dir.database()
     }
 
-    /// The directory in etcd's terms.
+    /// The directory in etcd's layout.
     pub fn data_dir(&self) -> &DataDir {
         &self.data_dir
     }
 
-    /// Whose directory this is. A directory that is nobody's counts as etcd's, whose missing database is then named.
+    /// Which server wrote this directory. A directory with no state counts as etcd's, so that later errors name etcd's
+    /// missing database.
     ///
     /// # Errors
-    /// A state that is damaged, or of a newer version.
+    /// The state is damaged or from a newer version.
     pub fn owner(&self) -> Result<Owner, StoppedError> {
         let engine = engine_of(&self.state())?;
         Ok(engine.map_or(Owner::Etcd, Owner::Quorate))
     }
 
-    /// Opens what tells who the member is and how far it got: everything but the keys. Takes moments whatever the size.
+    /// Opens everything except the keys, which is enough for the member's identity and progress. Fast regardless of
+    /// size.
     ///
     /// # Errors
-    /// A server has it open, or database or log are damaged or do not meet.
+    /// A server has the directory open, the database or log is damaged, or there is a gap between them.
     pub fn outline(&self) -> Result<OpenMember, StoppedError> {
         self.open(Extent::Outline)
     }
 
-    /// Writes the state, log included, as a snapshot file at `target`, which must not exist.
+    /// Writes the state, with the log replayed, to a snapshot file at `target`, which must not exist.
     ///
     /// # Errors
-    /// As [`StoppedMember::outline`], and where an entry of the log cannot be applied.
+    /// As [`StoppedMember::outline`], or a log entry cannot be applied.
     pub fn export(&self, policy: TailPolicy, target: &Path) -> Result<Exported, StoppedError> {
         let member = self.open(Extent::Whole)?;
         let survivor = &member.survivor;
@@ -171,13 +172,13 @@ impl StoppedMember {
         })
     }
 
-    /// Writes the database anew, so that it takes no more space than its rows need.
+    /// Rewrites the database to release free space.
     ///
     /// # Errors
     /// A server has it open, it is damaged, or the disk is full.
     pub fn defragment(&self) -> Result<Defragmented, StoppedError> {
         let Owner::Quorate(engine) = self.owner()? else {
-            return Ok(defragment(&self.database(), self.patience)?);
+            return Ok(defragment(&self.database(), self.lock_timeout)?);
         };
         let backend = self.open_state(&self.state(), engine, Arc::new(OsDisk))?;
         let report = backend.defragment()?;
@@ -193,14 +194,14 @@ impl StoppedMember {
     fn open(&self, extent: Extent) -> Result<OpenMember, StoppedError> {
         let owner = self.owner()?;
         let Owner::Quorate(engine) = owner else {
-            let claim = Claim::take(&self.database(), Access::Shared, self.patience)?;
+            let claim = Claim::take(&self.database(), Access::Shared, self.lock_timeout)?;
             let survivor = Survivor::open(&self.data_dir)?;
             return Ok(OpenMember { survivor, owner, hold: Hold::Etcd(claim) });
         };
         let folder = tempfile::Builder::new().prefix("quorate-export-").tempdir_in(&self.scratch);
         let folder = folder.map_err(StoppedError::Room)?;
         let backend = match engine {
-            // sled has no disk of ours beneath it, and writes wherever it is opened.
+            // sled bypasses the `Disk` interface and writes on open, so work on a copy.
             EngineKind::Sled => {
                 let copy = folder.path().join(STATE);
                 let _member = self.open_state_lock()?;
@@ -225,7 +226,7 @@ impl StoppedMember {
         Ok(OpenMember { survivor, owner, hold })
     }
 
-    /// Opens a state, which nobody else may have open.
+    /// Opens a state exclusively.
     fn open_state(
         &self,
         path: &Path,
@@ -236,14 +237,14 @@ impl StoppedMember {
         self.when_free(|| Backend::open(path, options.clone()))
     }
 
-    /// Keeps a server out of the state while its files are copied.
+    /// Locks the state, so that no server starts while its files are copied.
     fn open_state_lock(&self) -> Result<Option<File>, StoppedError> {
         let options = BackendOptions::default();
         self.when_free(|| super::generation::claim(&self.state(), &options))
     }
 
     fn when_free<T>(&self, open: impl Fn() -> Result<T, StorageError>) -> Result<T, StoppedError> {
-        let deadline = self.patience.map(|patience| Instant::now() + patience);
+        let deadline = self.lock_timeout.map(|lock_timeout| Instant::now() + lock_timeout);
         loop {
             match open() {
                 Err(error)
@@ -259,12 +260,12 @@ impl StoppedMember {
 }
 
 impl OpenMember {
-    /// Database and log; of a Quorate member opened as an outline, the database lacks the keys.
+    /// The database and log. For a Quorate member opened as an outline, the database has no keys except the newest row.
     pub fn survivor(&self) -> &Survivor {
         &self.survivor
     }
 
-    /// Bytes that its database takes, as far as they are in use.
+    /// Bytes in use in the database.
     pub fn size_bytes(&self) -> u64 {
         match &self.hold {
             Hold::Etcd(_) => self.survivor.database().size(),
@@ -272,7 +273,6 @@ impl OpenMember {
         }
     }
 
-    /// Whose it is.
     pub fn owner(&self) -> Owner {
         self.owner
     }
@@ -292,15 +292,15 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// A view that shows of the keys only the newest row.
+/// A view in which the `key` keyspace has only its newest row.
 struct Outline {
     view: Arc<dyn View>,
     newest: Option<(Vec<u8>, Vec<u8>)>,
 }
 
 impl Outline {
-    /// Rows lie in the order of their revisions, eight bytes to begin with. The newest is found by halving, since a view is
-    /// read forwards only.
+    /// Rows are ordered by revision, which is the first eight bytes of their key. Views scan only forwards, so the
+    /// newest row is found by binary search.
     fn of(view: Arc<dyn View>) -> Result<Arc<dyn View>, StorageError> {
         let has_rows_from = |revision: u64| -> Result<bool, StorageError> {
             let mut is_there = false;
@@ -346,7 +346,7 @@ impl View for Outline {
             return self.view.scan(keyspace, from, to, visit);
         }
         if let Some((key, value)) = &self.newest {
-            // The image is made in one sweep; there is nobody to stop it.
+            // There is only one row, so the visitor's request to stop can be ignored.
             let _ = visit(key, value);
         }
         Ok(())

@@ -1,5 +1,5 @@
-//! How far the write-ahead log was known to be on disk when the state was flushed. It lies with the state, so that a log
-//! that has lost its end is not taken for one that was never longer. Not the log itself, of which this crate knows nothing.
+//! Stores, with each flush of the state, how far the write-ahead log was synced. This distinguishes a log that has lost
+//! its tail from one that was never longer. This crate does not access the log itself.
 
 use super::engine::{Change, EngineView};
 use super::{EngineError, Keyspace};
@@ -7,23 +7,22 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 const KEY: &[u8] = b"quorate_log_end";
-/// What wrote no leader noted the same under this key: term and index.
+/// The older form of the same record, with term and index but no leader.
 const KEY_WITHOUT_LEADER: &[u8] = b"quorate_log_synced";
 
-/// An entry of the log. One term can have several leaders, the later one with the greater id.
+/// A position in the log. One term can have several leaders; the later one has the greater ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LogPlace {
     /// The term of the leader that proposed it.
     pub term: u64,
-    /// That leader; 0 where it is not known.
+    /// That leader's ID; 0 if unknown.
     pub leader_member_id: u64,
-    /// Its index.
     pub index: u64,
 }
 
 impl LogPlace {
-    /// Whether `other` was written to the same log at the same time or later: behind it, or by a later leader, who may have
-    /// cut the log before.
+    /// Whether `other` was written to the same log no earlier than `self`: at the same or a higher index, or by a later
+    /// leader, which may have truncated the log first.
     pub fn is_reached_by(&self, other: &LogPlace) -> bool {
         let leader = |place: &LogPlace| match self.leader_member_id {
             0 => (place.term, 0),
@@ -33,7 +32,7 @@ impl LogPlace {
     }
 }
 
-/// See the module.
+/// The synced position of the write-ahead log, both current and as found at open.
 #[derive(Debug, Default)]
 pub struct SyncedLog {
     at_open: Option<LogPlace>,
@@ -41,7 +40,7 @@ pub struct SyncedLog {
 }
 
 impl SyncedLog {
-    /// Reads what was noted.
+    /// Reads the stored position.
     pub(super) fn open(view: &dyn EngineView) -> Result<SyncedLog, EngineError> {
         let row = |key| view.get(Keyspace::Meta, key);
         let at_open = match (row(KEY)?, row(KEY_WITHOUT_LEADER)?) {
@@ -58,27 +57,27 @@ impl SyncedLog {
         Ok(SyncedLog::since(at_open))
     }
 
-    /// As one finds it who knows that the log was on disk up to there.
+    /// Starts from a known synced position.
     pub fn since(at_open: Option<LogPlace>) -> SyncedLog {
         SyncedLog { at_open, last: Mutex::new(at_open) }
     }
 
-    /// The place up to which the log is known to be on disk now.
+    /// The position up to which the log is currently known to be synced.
     pub fn last(&self) -> Option<LogPlace> {
         *self.last.lock()
     }
 
-    /// The place up to which the log must be there; none where nothing is known.
+    /// The position that the log must reach at startup; `None` if unknown.
     pub fn at_open(&self) -> Option<LogPlace> {
         self.at_open
     }
 
-    /// Notes that the log is on disk up to this place, its end. Written with the next flush.
+    /// Records that the log is synced up to `place`, its last entry. Stored with the next flush.
     pub fn reach(&self, place: LogPlace) {
         *self.last.lock() = Some(place);
     }
 
-    /// What the next flush notes.
+    /// The row for the next flush to write.
     pub(super) fn change(&self) -> Option<Change> {
         let place = self.last()?;
         let value =
@@ -91,7 +90,7 @@ impl SyncedLog {
     }
 }
 
-/// The numbers of a row, as many as it has to have.
+/// Decodes a row of exactly `N` numbers.
 fn numbers<const N: usize>(key: &[u8], row: &[u8]) -> Result<[u64; N], EngineError> {
     let (numbers, rest) = row.as_chunks::<8>();
     <[[u8; 8]; N]>::try_from(numbers)
@@ -119,7 +118,7 @@ mod tests {
         SyncedLog::open(&*engine.latest().unwrap()).unwrap().at_open()
     }
 
-    /// What is noted is read again, and so is what was noted without the leader.
+    /// Both the current record and the older one without a leader can be read.
     #[test]
     fn both_rows_are_read() {
         let place = LogPlace { term: 5, leader_member_id: 2, index: 13 };

@@ -1,7 +1,7 @@
-//! The old values of changed rows, kept for one view of an engine that has no snapshots of its own.
+//! Saves the old values of changed rows, to give a stable view on an engine that has no snapshots.
 //!
-//! A commit keeps the old value of a row before it changes the row. So whoever reads the row first and looks here
-//! afterwards sees it as it was when the view began, whatever happened in between.
+//! A commit saves a row's old value before it changes the row. A reader that reads the row first and checks here
+//! afterwards therefore sees the row as it was when the view began.
 
 use super::engine::Change;
 use super::{EngineError, Keyspace};
@@ -11,12 +11,12 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
-/// A view that had to keep more than this expires, in bytes.
+/// A view expires when its saved rows exceed this many bytes.
 const UNDO_BYTES_MAX: usize = 256 << 20;
-/// What a kept row costs beyond its key and value, in bytes.
+/// Memory overhead of a saved row, in bytes.
 const ROW_OVERHEAD: usize = 96;
 
-/// See the module. `None` stands for a row that was not there.
+/// The saved rows of one view. `None` means that the row did not exist.
 #[derive(Debug, Default)]
 pub(super) struct Undo {
     rows: RwLock<BTreeMap<(Keyspace, Bytes), Option<Bytes>>>,
@@ -25,7 +25,7 @@ pub(super) struct Undo {
 }
 
 impl Undo {
-    /// Keeps the old value of a row, unless an older one is kept.
+    /// Saves a row's old value, unless an older one is already saved.
     pub(super) fn keep(&self, change: &Change, old: Option<&Bytes>) {
         if self.is_expired.load(Ordering::SeqCst) {
             return;
@@ -43,7 +43,7 @@ impl Undo {
         }
     }
 
-    /// The old value of a row, itself `None` where there was none; `None` where the row was not changed.
+    /// Returns `None` if the row has not changed, and `Some(None)` if it did not exist when the view began.
     pub(super) fn get(
         &self,
         keyspace: Keyspace,
@@ -51,13 +51,13 @@ impl Undo {
     ) -> Result<Option<Option<Bytes>>, EngineError> {
         let place = (keyspace, Bytes::copy_from_slice(key));
         let old = self.rows.read().get(&place).cloned();
-        // Last, since a view that expires forgets its rows.
+        // Check after reading, because an expiring view clears its rows.
         self.check()?;
         Ok(old)
     }
 
-    /// Takes back all changes from `from` (included) to `to` (excluded) in rows that were just read.
-    pub(super) fn take_back(
+    /// Reverts, in the rows just read into `into`, all changes from `from` (inclusive) to `to` (exclusive).
+    pub(super) fn revert(
         &self,
         keyspace: Keyspace,
         from: &[u8],

@@ -7,13 +7,11 @@ use bytes::Bytes;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// All rows as they were at one applied mark, unmoved by later writes. Old rows are kept while it lives, so let it
-/// go when done.
+/// All rows as of one applied mark, unaffected by later writes. It retains old rows, so drop it promptly.
 pub trait View: Send + Sync {
     /// The last entry whose rows are in the view; the default mark before the first.
     fn applied(&self) -> &AppliedMark;
 
-    /// The value of a row.
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, StorageError>;
 
     /// Visits the rows of a keyspace from `from` (included) to `to` (excluded; `None` means the end), ascending.

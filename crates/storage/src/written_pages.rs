@@ -1,23 +1,22 @@
-//! Which pages of a database's file hold data. An engine may lengthen its file far ahead of need: the pages that it has never
-//! written are holes, which take no room on the disk and count against no quota.
+//! Tracks which pages of a database file hold data. An engine may extend its file far in advance. Pages that it has
+//! never written are holes, which use no disk space and do not count against the quota.
 
 use parking_lot::Mutex;
 use std::ops::Range;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-/// Bytes of a page: what file systems keep holes by.
+/// The granularity of holes in file systems, in bytes.
 const PAGE: u64 = 4096;
 
-/// See the module.
 #[derive(Debug, Default)]
-pub(super) struct Written {
+pub(super) struct WrittenPages {
     /// One bit for each page.
     pages: Mutex<Vec<u64>>,
     count: AtomicU64,
 }
 
-impl Written {
-    /// Notes that these bytes hold data.
+impl WrittenPages {
+    /// Marks these bytes as holding data.
     pub(super) fn note(&self, bytes: Range<u64>) {
         let mut pages = self.pages.lock();
         let mut added = 0;
@@ -32,7 +31,7 @@ impl Written {
         self.count.fetch_add(added, Ordering::Relaxed);
     }
 
-    /// Notes that the file ends here now.
+    /// Records that the file's length was set to `length`.
     pub(super) fn cut(&self, length: u64) {
         let mut pages = self.pages.lock();
         let end = length.div_ceil(PAGE);
@@ -54,10 +53,10 @@ impl Written {
 mod tests {
     use super::*;
 
-    /// A page counts once, as soon as anything is in it, and no more when the file ends before it.
+    /// A page counts once as soon as it has any data, and stops counting when it is truncated away.
     #[test]
     fn pages_count_once() {
-        let written = Written::default();
+        let written = WrittenPages::default();
         written.note(0..1);
         written.note(100..4096);
         written.note(4095..4097);

@@ -1,10 +1,10 @@
-//! What clients of the v2 API are refused with: a number and a sentence that they know, and the cause.
+//! Errors of the v2 API: etcd's numeric code and message, and the cause.
 
 use bytes::Bytes;
 
-/// etcd's errors, as far as a server sends them.
+/// The etcd v2 error codes that a server can return.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs, reason = "each is told in `message`")]
+#[allow(missing_docs, reason = "each is described in `message`")]
 pub enum Code {
     KeyNotFound = 100,
     CompareFailed = 101,
@@ -26,7 +26,7 @@ pub enum Code {
 }
 
 impl Code {
-    /// etcd's words.
+    /// etcd's message for this code.
     pub fn message(self) -> &'static str {
         match self {
             Code::KeyNotFound => "Key not found",
@@ -50,20 +50,19 @@ impl Code {
     }
 }
 
-/// An answer that is no success.
+/// An error response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{} ({}) [{index}]", code.message(), String::from_utf8_lossy(cause))]
 pub struct Refusal {
-    /// Which.
     pub code: Code,
     /// The key, or what was wrong with the request.
     pub cause: Bytes,
-    /// Index of the store; 0 where it was not asked.
+    /// The store's index; 0 if the request never reached the store.
     pub index: u64,
 }
 
 impl Refusal {
-    /// A refusal of the request itself, whatever is in the store.
+    /// An error in the request itself, independent of the store's contents.
     pub fn of_request(code: Code, cause: impl Into<Bytes>) -> Refusal {
         Refusal { code, cause: cause.into(), index: 0 }
     }

@@ -1,47 +1,45 @@
-//! A change as clients are told of it, and what a request asks for.
+//! Events of the v2 API, and the mapping from requests to actions.
 
 use crate::{Action, Node, Path, Request};
 
-/// Nanoseconds of a second.
+/// Nanoseconds per second.
 const SECOND: i64 = 1_000_000_000;
 
-/// A change. Nodes have their paths, and the time that was left to them when it happened.
+/// A change. Its nodes carry their paths and their remaining TTL at the time of the change.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Event {
-    /// What was done.
     pub action: Action,
-    /// What is there now, or is gone.
+    /// The node after the change, or the deleted node.
     pub node: Node,
-    /// What was there before.
+    /// The node before the change.
     pub prev: Option<Node>,
-    /// It only lengthened a life: nobody is told.
+    /// The change only refreshed a TTL. Watchers are not notified.
     pub is_refresh: bool,
 }
 
 impl Event {
-    /// Index of the store after it.
+    /// The store's index after the change.
     pub fn index(&self) -> u64 {
         self.node.modified_index
     }
 
-    /// The key.
     pub fn path(&self) -> Path {
         Path::of_row(&self.node.path)
     }
 
-    /// True where something came to be that was not there.
+    /// True if the key did not exist before.
     pub fn is_creation(&self) -> bool {
         self.action == Action::Create || (self.action == Action::Set && self.prev.is_none())
     }
 
-    /// Bytes that it takes, roughly, but the same on every member.
+    /// Approximate size in bytes. It must be the same on every member.
     pub(crate) fn size(&self) -> usize {
         let size = |node: &Node| 64 + node.path.len() + node.value.as_ref().map_or(0, |v| v.len());
         size(&self.node) + self.prev.as_ref().map_or(0, size)
     }
 }
 
-/// What a request does, where it can: by it, attempts are counted.
+/// The action that a request performs if it succeeds. Statistics count attempts by it.
 pub fn action_of(request: &Request) -> Action {
     let has_condition = request.prev_index > 0 || !request.prev_value.is_empty();
     match (request.method.as_str(), request.prev_exist) {
@@ -56,7 +54,8 @@ pub fn action_of(request: &Request) -> Action {
     }
 }
 
-/// Whole seconds, rounded up, from `now` until a key ends; 0 for one that stays. Both in nanoseconds since 1970.
+/// Seconds from `now` until a key expires, rounded up; 0 if it never does. Both times are in nanoseconds since the Unix
+/// epoch.
 pub fn seconds_left(expires_at: Option<i64>, now: i64) -> i64 {
     let Some(left) = expires_at.map(|at| at.saturating_sub(now)) else { return 0 };
     left / SECOND + i64::from(left % SECOND > 0)

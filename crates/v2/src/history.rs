@@ -1,4 +1,4 @@
-//! The last events of the whole store, for those who ask for what they have missed.
+//! The most recent events of the whole store, for watches that start at a past index.
 
 use crate::error::{Code, Refusal};
 use crate::tree::FIRST_INDEX;
@@ -7,12 +7,12 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
-/// Events that are remembered, as by etcd.
+/// Number of events to keep, as in etcd.
 const EVENTS_MAX: usize = 1000;
-/// Bytes that they may take: large values are forgotten sooner.
+/// Memory limit for the events, so that large values are evicted sooner.
 const BYTES_MAX: usize = 64 << 20;
 
-/// See the module. Events follow each other without gaps.
+/// Consecutive events, without gaps.
 #[derive(Clone, Debug, Default)]
 pub struct History {
     events: VecDeque<Arc<Event>>,
@@ -20,7 +20,7 @@ pub struct History {
 }
 
 impl History {
-    /// Adds the next event, and returns the indexes of those that are forgotten for it.
+    /// Adds the next event, and returns the indexes of the evicted ones.
     pub(crate) fn push(&mut self, event: Arc<Event>) -> Range<u64> {
         self.bytes += event.size();
         self.events.push_back(event);
@@ -32,15 +32,15 @@ impl History {
         first..self.first()
     }
 
-    /// Index of the first event that is there; 0 where there is none.
+    /// Index of the oldest event; 0 if there is none.
     fn first(&self) -> u64 {
         self.events.front().map_or(0, |event| event.index())
     }
 
-    /// The events of a store at `index`, from `since` on, that somebody who waits for `path` wants.
+    /// The events from `since` on that match a watch on `path`. `index` is the store's current index.
     ///
     /// # Errors
-    /// There were more than are remembered.
+    /// Some of the requested events have been evicted.
     pub(crate) fn since<'a>(
         &'a self,
         since: u64,
@@ -49,7 +49,7 @@ impl History {
         is_recursive: bool,
     ) -> Result<impl Iterator<Item = &'a Arc<Event>> + 'a, Refusal> {
         let first = if self.events.is_empty() { index + 1 } else { self.first() };
-        // Before the very first event there was nothing that could be missed.
+        // Nothing can have been missed before the very first event.
         if since < first && first > FIRST_INDEX + 1 {
             let cause = format!("the requested history has been cleared [{first}/{since}]");
             return Err(Refusal::of_request(Code::EventIndexCleared, cause));
@@ -61,7 +61,7 @@ impl History {
     }
 }
 
-/// Whether an event of the past is shown to somebody who waits for `path`. Hidden keys are, other than when it happens.
+/// Whether a past event matches a watch on `path`. Unlike live notifications, this includes hidden keys.
 fn concerns(event: &Event, path: &Path, is_recursive: bool) -> bool {
     let at = event.path();
     let is_removal = matches!(event.action, Action::Delete | Action::Expire);

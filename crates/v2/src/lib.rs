@@ -1,7 +1,7 @@
-//! The keys of etcd's v2 API: a tree with one index, times to live, and a history of events.
+//! The store behind etcd's v2 API: a tree of keys with a global index, TTLs and an event history.
 //!
-//! [`Machine`] changes it, one entry of the log after the other; [`Store`] shows it to those who read and wait. Nothing here
-//! reads a clock, and nothing is shared with the keys of version 3. What HTTP makes of it is not known here.
+//! [`Machine`] applies log entries to it, and [`Store`] serves readers and watchers. This crate reads no clock, shares
+//! nothing with the v3 keys, and knows nothing about HTTP.
 //!
 //! Reading order: [`Path`], [`Tree`], `machine`, `rows`, `history`, `store`.
 
@@ -23,5 +23,5 @@ pub use path::Path;
 pub use quorate_proto::etcdserverpb::V2Request as Request;
 pub use quorate_proto::quoratepb::{V2Action as Action, V2Node as Node};
 pub use rows::{DamagedRow, Row};
-pub use store::{Store, Watch, Wish};
+pub use store::{Store, Watch, WatchOptions};
 pub use tree::{Listing, Tree};

@@ -1,4 +1,4 @@
-//! One request of the log after the other: what it changes, what it answers, which rows it leaves. The rules are those of
+//! The v2 state machine: applies each request and produces its response and rows. The rules are those of
 //! `etcd:server/etcdserver/api/v2store`.
 
 use crate::error::{Code, Refusal};
@@ -10,37 +10,38 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// Keys that end before the year 2000, in nanoseconds since 1970, stay: their time is one that was too large to count.
-const FIRST_END: i64 = 946_684_800_000_000_000;
+/// The year 2000 in nanoseconds since the Unix epoch. An earlier expiry time is the result of an overflow, and means no
+/// expiry.
+const EXPIRY_MIN: i64 = 946_684_800_000_000_000;
 
-/// What a request is answered: the change that it made, if it asked for one.
+/// A request's result: its event, if it requested a change.
 pub type Outcome = Result<Option<Arc<Event>>, Refusal>;
 
-/// An event that nobody has been told yet, with all paths that went with it.
+/// An unpublished event, with all paths that it removed.
 #[derive(Debug)]
-pub(crate) struct News {
+pub(crate) struct PendingEvent {
     pub(crate) event: Arc<Event>,
     pub(crate) removed: Vec<Path>,
 }
 
-/// See the module.
+/// The writer's copy of the v2 store.
 #[derive(Debug, Default)]
 pub struct Machine {
     tree: Tree,
     history: History,
-    /// When keys end, soonest first.
-    ends: BTreeSet<(i64, Path)>,
+    /// Expiry times, earliest first.
+    expiries: BTreeSet<(i64, Path)>,
     is_used: bool,
-    /// Readers see something older.
+    /// There are unpublished changes.
     is_ahead: bool,
-    news: Vec<News>,
+    pending_events: Vec<PendingEvent>,
 }
 
 impl Machine {
-    /// Takes one row of a store that was, in the order of the keys.
+    /// Loads one stored row. Rows must be passed in key order.
     ///
     /// # Errors
-    /// It is none.
+    /// The row cannot be decoded.
     pub fn restore(&mut self, key: &[u8], value: &[u8]) -> Result<(), DamagedRow> {
         match rows::decode(key, value)? {
             Content::Index(index) => {
@@ -48,7 +49,7 @@ impl Machine {
                 self.is_used = true;
             }
             Content::Key(path, node) => {
-                self.ends.extend(node.expires_at.map(|at| (at, path.clone())));
+                self.expiries.extend(node.expires_at.map(|at| (at, path.clone())));
                 self.tree.insert(path, node);
             }
             Content::Event(event) => drop(self.history.push(Arc::new(event))),
@@ -64,7 +65,7 @@ impl Machine {
     /// Applies a request, and adds the rows that it changes to `rows`.
     ///
     /// # Errors
-    /// What the client is told instead; then nothing is changed.
+    /// The error for the client. Nothing is changed in that case.
     pub fn apply(&mut self, request: &Request, rows: &mut Vec<Row>) -> Outcome {
         let action = action_of(request);
         if action == Action::Expire {
@@ -85,49 +86,54 @@ impl Machine {
         event.map(Some)
     }
 
-    /// Lets go of all keys that end by `time`. The first request of this kind also says that the store is in use.
+    /// Removes all keys that expire by `time`. The first such request also marks the store as used.
     fn expire(&mut self, time: i64, rows: &mut Vec<Row>) {
         if !self.is_used {
             (self.is_used, self.is_ahead) = (true, true);
             rows.push(rows::index(self.tree.index()));
         }
-        while let Some((_, path)) = self.ends.first().filter(|(end, _)| *end <= time).cloned() {
+        while let Some((_, path)) = self.expiries.first().filter(|(end, _)| *end <= time).cloned() {
             let request = &Request { time, ..Request::default() };
             let next = self.tree.index() + 1;
-            // What is in the list is in the tree.
+            // Every path in `expiries` exists in the tree.
             let node = self.tree.get(&path).cloned().unwrap_or_default();
             Change { machine: self, rows, request, next }.remove(&path, &node, Action::Expire);
         }
     }
 
-    /// Shows what has been applied to those who read, and tells those who wait.
+    /// Makes applied changes visible to readers, and notifies watchers.
     pub fn publish(&mut self, store: &Store) {
         if std::mem::take(&mut self.is_ahead) {
-            let end = self.ends.first().map(|(end, _)| *end);
-            store.publish(self.tree.clone(), self.is_used, end, std::mem::take(&mut self.news));
+            let end = self.expiries.first().map(|(end, _)| *end);
+            store.publish(
+                self.tree.clone(),
+                self.is_used,
+                end,
+                std::mem::take(&mut self.pending_events),
+            );
         }
     }
 
-    /// Puts this state in the place of all that `store` showed. Those who wait there have missed something: they end.
+    /// Replaces the contents of `store` with this state. Its watches end, because they have missed events.
     pub fn replace(&self, store: &Store) {
-        let end = self.ends.first().map(|(end, _)| *end);
+        let end = self.expiries.first().map(|(end, _)| *end);
         store.replace(self.tree.clone(), self.history.clone(), self.is_used, end);
     }
 }
 
-/// What one request changes.
+/// The context for applying one request.
 struct Change<'a> {
     machine: &'a mut Machine,
     rows: &'a mut Vec<Row>,
     request: &'a Request,
-    /// The index after it.
+    /// The store's index after the change.
     next: u64,
 }
 
-type Made = Result<Arc<Event>, Refusal>;
+type EventResult = Result<Arc<Event>, Refusal>;
 
 impl Change<'_> {
-    fn set(&mut self, path: Path) -> Made {
+    fn set(&mut self, path: Path) -> EventResult {
         let before = match self.machine.tree.find(&path) {
             Ok(node) => Some(node),
             Err(missing) if missing.code == Code::KeyNotFound && !self.is_refresh() => None,
@@ -142,8 +148,8 @@ impl Change<'_> {
         Ok(self.make(path, value, before, Action::Set))
     }
 
-    /// A POST makes a key in a directory, whose name is the index.
-    fn create(&mut self, mut path: Path) -> Made {
+    /// A POST creates a key inside a directory, named after the index.
+    fn create(&mut self, mut path: Path) -> EventResult {
         if self.request.method == "POST" {
             path = path.child(format!("{:020}", self.next).as_bytes());
         }
@@ -155,7 +161,7 @@ impl Change<'_> {
         Ok(self.make(path, None, None, Action::Create))
     }
 
-    fn update(&mut self, path: Path) -> Made {
+    fn update(&mut self, path: Path) -> EventResult {
         self.check_writable(&path)?;
         let before = self.machine.tree.find(&path)?;
         if before.is_directory && !self.request.value.is_empty() {
@@ -164,14 +170,14 @@ impl Change<'_> {
         Ok(self.rewrite(path, before, Action::Update))
     }
 
-    fn swap(&mut self, path: Path) -> Made {
+    fn swap(&mut self, path: Path) -> EventResult {
         self.check_writable(&path)?;
         let before = self.machine.tree.find(&path)?;
         self.compare(&path, &before)?;
         Ok(self.rewrite(path, before, Action::CompareAndSwap))
     }
 
-    fn delete(&mut self, path: Path, action: Action) -> Made {
+    fn delete(&mut self, path: Path, action: Action) -> EventResult {
         let is_plain = action == Action::Delete;
         if is_plain {
             self.check_writable(&path)?;
@@ -201,7 +207,7 @@ impl Change<'_> {
         Err(Refusal { code: Code::RootIsReadOnly, cause, index })
     }
 
-    /// A condition is about a file: its value, its index, or both.
+    /// Checks the request's conditions on a file's value, index or both.
     fn compare(&self, path: &Path, node: &Node) -> Result<(), Refusal> {
         let Request { prev_value, prev_index, .. } = self.request;
         let Some(value) = &node.value else {
@@ -223,10 +229,10 @@ impl Change<'_> {
     }
 
     fn expires_at(&self) -> Option<i64> {
-        Some(self.request.expires_at).filter(|at| *at >= FIRST_END)
+        Some(self.request.expires_at).filter(|at| *at >= EXPIRY_MIN)
     }
 
-    /// Makes a key anew, and the directories that it lacks. `value` is that of the request where none is given.
+    /// Creates or replaces a key, and creates any missing parent directories. `value` defaults to the request's.
     fn make(
         &mut self,
         path: Path,
@@ -243,15 +249,15 @@ impl Change<'_> {
         for above in missing {
             self.put(above, Node { is_directory: true, ..bare.clone() });
         }
-        // A copy, lest a short value hold on to the whole entry.
+        // Copy, so that a short value does not retain the whole entry.
         let value = value.unwrap_or_else(|| Bytes::copy_from_slice(&self.request.value));
         let value = Some(value).filter(|_| !is_directory);
         let node = Node { value, is_directory, expires_at: self.expires_at(), ..bare };
         self.put(path.clone(), node.clone());
-        self.tell(&path, node, prev, is, Vec::new())
+        self.emit(&path, node, prev, is, Vec::new())
     }
 
-    /// Gives a key that stays the same another value and another end.
+    /// Updates an existing key's value and expiry time.
     fn rewrite(&mut self, path: Path, before: Node, action: Action) -> Arc<Event> {
         let mut node = Node { expires_at: self.expires_at(), ..before.clone() };
         if !before.is_directory {
@@ -261,16 +267,16 @@ impl Change<'_> {
             }
         }
         self.put(path.clone(), node.clone());
-        // The index of a directory rises in the answer only.
+        // A directory's index increases only in the response.
         node.modified_index = self.next;
-        self.tell(&path, node, Some(before), action, Vec::new())
+        self.emit(&path, node, Some(before), action, Vec::new())
     }
 
     fn remove(&mut self, path: &Path, before: &Node, action: Action) -> Arc<Event> {
         let below = self.machine.tree.below(path).map(|(path, _)| path.clone());
         let removed: Vec<Path> = below.chain([path.clone()]).collect();
         for path in &removed {
-            self.forget_end(path);
+            self.forget_expiry(path);
             self.machine.tree.remove(path);
             self.rows.push(rows::key(path, None));
         }
@@ -280,24 +286,24 @@ impl Change<'_> {
             modified_index: self.next,
             ..Node::default()
         };
-        self.tell(path, node, Some(before.clone()), action, removed)
+        self.emit(path, node, Some(before.clone()), action, removed)
     }
 
     fn put(&mut self, path: Path, node: Node) {
-        self.forget_end(&path);
-        self.machine.ends.extend(node.expires_at.map(|at| (at, path.clone())));
+        self.forget_expiry(&path);
+        self.machine.expiries.extend(node.expires_at.map(|at| (at, path.clone())));
         self.rows.push(rows::key(&path, Some(&node)));
         self.machine.tree.insert(path, node);
     }
 
-    fn forget_end(&mut self, path: &Path) {
+    fn forget_expiry(&mut self, path: &Path) {
         let end = self.machine.tree.get(path).and_then(|node| node.expires_at);
         if let Some(end) = end {
-            self.machine.ends.remove(&(end, path.clone()));
+            self.machine.expiries.remove(&(end, path.clone()));
         }
     }
 
-    fn tell(
+    fn emit(
         &mut self,
         path: &Path,
         node: Node,
@@ -308,7 +314,7 @@ impl Change<'_> {
         let Request { time, .. } = *self.request;
         let shown = |node: Node| Node {
             path: path.bytes().clone(),
-            // etcd's own entries do not say when they were made.
+            // Entries written by etcd have no timestamp.
             ttl: if time == 0 { 0 } else { seconds_left(node.expires_at, time) },
             ..node
         };
@@ -322,7 +328,7 @@ impl Change<'_> {
         self.rows.push(rows::event(self.next, Some(&event)));
         let forgotten = self.machine.history.push(event.clone());
         self.rows.extend(forgotten.map(|index| rows::event(index, None)));
-        self.machine.news.push(News { event: event.clone(), removed });
+        self.machine.pending_events.push(PendingEvent { event: event.clone(), removed });
         event
     }
 }

@@ -1,18 +1,18 @@
-//! Paths of keys: `/a/b`, and nothing at all for the root.
+//! Key paths, such as `/a/b`. The root is the empty path.
 
 use bytes::Bytes;
 use std::cmp::Ordering;
 
-/// Below this, etcd's entries have the keys of users.
-const USERS_KEYS: &[u8] = b"/1";
+/// The prefix of user keys in etcd's log entries.
+const USER_KEY_PREFIX: &[u8] = b"/1";
 
-/// Any bytes between slashes. What is below a directory follows it at once, before its siblings, so that it is one
-/// stretch of an ordered map.
+/// A path of arbitrary bytes separated by slashes. A directory's descendants sort directly after it and before its
+/// siblings, so they form one range of an ordered map.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Path(Bytes);
 
 impl Path {
-    /// The path without doubled slashes, `.` and `..`, as etcd reads it.
+    /// Normalizes repeated slashes, `.` and `..`, as etcd does.
     pub fn new(text: &[u8]) -> Path {
         let mut parts: Vec<&[u8]> = Vec::new();
         for part in text.split(|byte| *byte == b'/') {
@@ -25,72 +25,70 @@ impl Path {
         Path(parts.iter().flat_map(|part| [b"/", *part]).flatten().copied().collect())
     }
 
-    /// A path as an event or a row has it.
+    /// A path from an event or a row, which is already normalized.
     pub(crate) fn of_row(path: &[u8]) -> Path {
-        // A copy, lest a key hold on to all that came with it.
+        // Copy, so that the key does not retain the source buffer.
         Path(Bytes::copy_from_slice(path))
     }
 
-    /// The key that an entry is about; `None` where it is about what etcd keeps for itself.
+    /// The key that a log entry refers to; `None` for etcd's internal keys.
     pub fn of_entry(path: &[u8]) -> Option<Path> {
-        let inside = path.strip_prefix(USERS_KEYS)?;
+        let inside = path.strip_prefix(USER_KEY_PREFIX)?;
         (inside.is_empty() || inside[0] == b'/').then(|| Path::new(inside))
     }
 
-    /// The path as entries have it.
+    /// The path in the form that log entries use.
     pub fn to_entry(&self) -> Bytes {
-        [USERS_KEYS, &self.0].concat().into()
+        [USER_KEY_PREFIX, &self.0].concat().into()
     }
 
-    /// Its bytes.
     pub fn bytes(&self) -> &Bytes {
         &self.0
     }
 
-    /// True for the directory of all keys.
     pub fn is_root(&self) -> bool {
         self.0.is_empty()
     }
 
-    /// Number of names in it.
+    /// Number of components.
     pub fn depth(&self) -> usize {
         self.0.iter().filter(|byte| **byte == b'/').count()
     }
 
-    /// The directories that it is in, from the root on, and itself at the end.
+    /// All ancestors, starting at the root, followed by the path itself.
     pub fn lineage(&self) -> impl Iterator<Item = Path> + '_ {
         let slashes = self.0.iter().enumerate().filter(|(_, byte)| **byte == b'/');
         let above = slashes.map(|(at, _)| Path(self.0.slice(..at)));
         above.chain(std::iter::once(self.clone()))
     }
 
-    /// The directory that it is in; none for the root.
+    /// The parent directory; `None` for the root.
     pub fn parent(&self) -> Option<Path> {
         let slash = self.0.iter().rposition(|byte| *byte == b'/')?;
         Some(Path(self.0.slice(..slash)))
     }
 
-    /// A name in this directory.
+    /// The path of `name` inside this directory.
     pub fn child(&self, name: &[u8]) -> Path {
         Path([&self.0, &b"/"[..], name].concat().into())
     }
 
-    /// Whether it is somewhere in `directory`.
+    /// Whether this is a descendant of `directory`.
     pub fn is_below(&self, directory: &Path) -> bool {
         self.0.strip_prefix(&directory.0[..]).is_some_and(|rest| rest.first() == Some(&b'/'))
     }
 
-    /// Whether a name behind `directory`, which it is in, begins with an underscore: lists leave it out.
+    /// Whether any component below the ancestor `directory` starts with an underscore. Listings omit such keys.
     pub fn is_hidden_in(&self, directory: &Path) -> bool {
         self.0[directory.0.len()..].windows(2).any(|pair| pair == b"/_")
     }
 
-    /// Where an ordered map begins with what is in this directory.
+    /// The inclusive lower bound of this directory's descendants.
     pub(crate) fn first_below(&self) -> Path {
         self.child(b"")
     }
 
-    /// Where an ordered map goes on after what is in this directory.
+    /// The exclusive upper bound of this directory's descendants.
     pub(crate) fn after_below(&self) -> Path {
         Path([&self.0, &b"\0"[..]].concat().into())
     }
@@ -117,7 +115,7 @@ impl PartialOrd for Path {
 mod tests {
     use super::*;
 
-    /// Untidy paths become tidy ones; entries about etcd's own keys are not ours.
+    /// Paths are normalized, and entries for etcd's internal keys are ignored.
     #[test]
     fn paths_are_cleaned() {
         let clean = |text: &str| String::from_utf8(Path::new(text.as_bytes()).0.to_vec()).unwrap();
@@ -132,9 +130,9 @@ mod tests {
         assert_eq!(Path::new(b"a/b").to_entry(), "/1/a/b");
     }
 
-    /// What is in a directory lies between it and its next sibling, whatever that is called.
+    /// A directory's descendants sort between it and its next sibling, whatever that sibling's name.
     #[test]
-    fn a_directory_is_one_stretch() {
+    fn directory_is_one_contiguous_range() {
         let paths = ["/a", "/a/b", "/a/b/c", "/a/\0", "/a\0", "/a!", "/a0", "/b"];
         let paths = paths.map(|path| Path::new(path.as_bytes()));
         assert!(paths[..3].is_sorted() && paths[4..].is_sorted());
@@ -145,7 +143,8 @@ mod tests {
         }
     }
 
-    /// Above a key are the root and its directories; what begins with an underscore behind one of them is hidden there.
+    /// A key's lineage is the root and its directories. The key is hidden in each ancestor above a component that
+    /// starts with an underscore.
     #[test]
     fn lineage_and_hidden_names() {
         let path = Path::new(b"/a/_b/c");

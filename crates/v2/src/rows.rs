@@ -1,27 +1,26 @@
-//! How the store lies in its bucket: a row for each key, one for each event that is remembered, and one for the index,
-//! whose presence says that the v2 API has been used.
+//! The v2 store's rows: one per key, one per event in the history, and one for the index. The index row exists only if
+//! the v2 API has been used.
 
 use crate::{Event, Node, Path};
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::quoratepb::V2Event;
 
-/// The key of the index.
+/// The row key of the index.
 const INDEX: &[u8] = b"index";
-/// Before the paths of keys.
+/// Prefix of the rows for keys.
 const KEY: u8 = b'k';
-/// Before the indexes of events.
+/// Prefix of the rows for events.
 const EVENT: u8 = b'e';
 
-/// A row to write, or with no value to remove.
+/// A row to write, or to remove if it has no value.
 pub type Row = (Bytes, Option<Bytes>);
 
-/// A row that nobody has written.
+/// A row that cannot be decoded.
 #[derive(Debug, thiserror::Error)]
 #[error("row {} of the v2 keys is damaged", .0.escape_ascii())]
 pub struct DamagedRow(pub Bytes);
 
-/// What a row holds.
 pub(crate) enum Content {
     Index(u64),
     Key(Path, Node),
@@ -56,7 +55,7 @@ fn decode_event(row: Bytes) -> Option<Event> {
 }
 
 pub(crate) fn decode(key: &[u8], value: &[u8]) -> Result<Content, DamagedRow> {
-    // A copy, lest a short value hold on to the page that it was read from.
+    // Copy, so that a short value does not retain the page that it was read from.
     let copy = || Bytes::copy_from_slice(value);
     let content = match key {
         INDEX => value.try_into().ok().map(|index| Content::Index(u64::from_be_bytes(index))),

@@ -1,10 +1,10 @@
-//! What readers see, and who is told when it changes.
+//! The v2 store as readers see it, and its watchers.
 //!
-//! One lock for moments: a reader takes a copy of the tree, which costs nothing, and reads without it.
+//! The single lock is held only briefly: a reader takes a cheap copy of the tree and reads it without the lock.
 
 use crate::error::Refusal;
 use crate::history::History;
-use crate::machine::News;
+use crate::machine::PendingEvent;
 use crate::{Action, Event, Path, Tree};
 use parking_lot::Mutex;
 use std::collections::{HashMap, VecDeque};
@@ -12,10 +12,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use tokio::sync::mpsc;
 
-/// Events that may wait for one client; one that is further behind is cut off, as by etcd.
+/// Maximum events queued for one watcher. A watcher that lags further is disconnected, as in etcd.
 const WAITING_MAX: usize = 100;
 
-/// See the module.
+/// The published tree, the event history and the watchers.
 #[derive(Debug, Default)]
 pub struct Store {
     inner: Mutex<Inner>,
@@ -28,13 +28,13 @@ struct Inner {
     history: History,
     is_used: bool,
     next_end: Option<i64>,
-    waiting: HashMap<Path, Vec<Waiting>>,
+    waiting: HashMap<Path, Vec<Watcher>>,
     next_id: u64,
 }
 
-/// A client that waits for one path.
+/// A watcher of one path.
 #[derive(Debug)]
-struct Waiting {
+struct Watcher {
     id: u64,
     is_recursive: bool,
     is_stream: bool,
@@ -42,43 +42,43 @@ struct Waiting {
     events: mpsc::Sender<Arc<Event>>,
 }
 
-/// What clients have asked for since the start, by action: with success, and without.
+/// Successful and failed requests since startup, by action.
 #[derive(Debug, Default)]
 struct Counts([[AtomicU64; 2]; 8]);
 
-/// What somebody waits for.
+/// The parameters of a watch.
 #[derive(Clone, Debug)]
-pub struct Wish {
+pub struct WatchOptions {
     /// The key or directory.
     pub path: Path,
-    /// With all that is below it.
+    /// Also watch everything below the path.
     pub is_recursive: bool,
-    /// All events, not only the first.
+    /// Deliver all events, not only the first.
     pub is_stream: bool,
-    /// The first index that counts; 0 for now.
+    /// The first index to deliver; 0 means from now on.
     pub since: u64,
 }
 
-/// The events that somebody waits for. Ends when it is dropped.
+/// A watch's event stream. Dropping it cancels the watch.
 #[derive(Debug)]
 pub struct Watch {
-    /// Index of the store when it began.
+    /// The store's index when the watch started.
     pub index: u64,
     past: VecDeque<Arc<Event>>,
     coming: mpsc::Receiver<Arc<Event>>,
-    _place: Option<Place>,
+    _registration: Option<Registration>,
 }
 
-/// Where a client waits.
+/// A watcher's registration, removed on drop.
 #[derive(Debug)]
-struct Place {
+struct Registration {
     store: Weak<Store>,
     path: Path,
     id: u64,
 }
 
 impl Store {
-    /// All keys as of now.
+    /// A snapshot of all keys.
     pub fn tree(&self) -> Tree {
         self.inner.lock().tree.clone()
     }
@@ -88,35 +88,41 @@ impl Store {
         self.inner.lock().is_used
     }
 
-    /// When the next key ends, in nanoseconds since 1970.
+    /// When the next key expires, in nanoseconds since the Unix epoch.
     pub fn next_end(&self) -> Option<i64> {
         self.inner.lock().next_end
     }
 
-    /// Number of clients that wait.
+    /// Number of watchers.
     pub fn waiting(&self) -> usize {
         self.inner.lock().waiting.values().map(Vec::len).sum()
     }
 
-    /// Counts what a client asked for.
+    /// Counts a client request in the statistics.
     pub fn count(&self, action: Action, is_success: bool) {
         self.counts.0[action as usize][usize::from(!is_success)].fetch_add(1, Ordering::Relaxed);
     }
 
-    /// How often an action had success, and how often not.
+    /// The number of successes and failures of an action.
     pub fn counted(&self, action: Action) -> (u64, u64) {
         let [successes, failures] = &self.counts.0[action as usize];
         (successes.load(Ordering::Relaxed), failures.load(Ordering::Relaxed))
     }
 
-    pub(crate) fn publish(&self, tree: Tree, is_used: bool, end: Option<i64>, news: Vec<News>) {
+    pub(crate) fn publish(
+        &self,
+        tree: Tree,
+        is_used: bool,
+        end: Option<i64>,
+        pending_events: Vec<PendingEvent>,
+    ) {
         let mut inner = self.inner.lock();
         (inner.tree, inner.is_used, inner.next_end) = (tree, is_used, end);
-        for News { event, removed } in news {
+        for PendingEvent { event, removed } in pending_events {
             if event.action == Action::Expire {
                 self.count(Action::Expire, true);
             }
-            inner.tell(&event, &removed);
+            inner.emit(&event, &removed);
             inner.history.push(event);
         }
     }
@@ -128,12 +134,12 @@ impl Store {
         *inner = Inner { tree, history, is_used, next_end: end, waiting, next_id };
     }
 
-    /// Begins to wait.
+    /// Starts a watch.
     ///
     /// # Errors
-    /// What is asked for has been forgotten.
-    pub fn watch(self: &Arc<Self>, wish: Wish) -> Result<Watch, Refusal> {
-        let Wish { path, is_recursive, is_stream, since } = wish;
+    /// The requested index is no longer in the history.
+    pub fn watch(self: &Arc<Self>, options: WatchOptions) -> Result<Watch, Refusal> {
+        let WatchOptions { path, is_recursive, is_stream, since } = options;
         let mut inner = self.inner.lock();
         let index = inner.tree.index();
         let since = if since == 0 { index + 1 } else { since };
@@ -143,42 +149,47 @@ impl Store {
             past.take(if is_stream { usize::MAX } else { 1 }).cloned().collect();
         let (events, coming) = mpsc::channel(WAITING_MAX);
         if !past.is_empty() && !is_stream {
-            return Ok(Watch { index, past, coming, _place: None });
+            return Ok(Watch { index, past, coming, _registration: None });
         }
         let id = inner.next_id;
         inner.next_id += 1;
-        let waiting = Waiting { id, is_recursive, is_stream, since, events };
+        let waiting = Watcher { id, is_recursive, is_stream, since, events };
         inner.waiting.entry(path.clone()).or_default().push(waiting);
-        let _place = Some(Place { store: Arc::downgrade(self), path, id });
-        Ok(Watch { index, past, coming, _place })
+        let _registration = Some(Registration { store: Arc::downgrade(self), path, id });
+        Ok(Watch { index, past, coming, _registration })
     }
 }
 
 impl Inner {
-    /// Tells those above the key, at it, and at every path that went with it.
-    fn tell(&mut self, event: &Arc<Event>, removed: &[Path]) {
+    /// Notifies the watchers of the key, of its ancestors, and of every path that was removed with it.
+    fn emit(&mut self, event: &Arc<Event>, removed: &[Path]) {
         if event.is_refresh || self.waiting.is_empty() {
             return;
         }
         let at = event.path();
         for path in at.lineage() {
             let is_hidden = at.is_hidden_in(&path);
-            self.tell_at(&path, event, |waiting| {
+            self.notify_path(&path, event, |waiting| {
                 path == at || (waiting.is_recursive && !is_hidden)
             });
         }
         for path in removed.iter().filter(|path| **path != at) {
-            self.tell_at(path, event, |_| true);
+            self.notify_path(path, event, |_| true);
         }
     }
 
-    fn tell_at(&mut self, path: &Path, event: &Arc<Event>, is_meant: impl Fn(&Waiting) -> bool) {
+    fn notify_path(
+        &mut self,
+        path: &Path,
+        event: &Arc<Event>,
+        is_meant: impl Fn(&Watcher) -> bool,
+    ) {
         let Some(all) = self.waiting.get_mut(path) else { return };
         all.retain(|waiting| {
             if event.index() < waiting.since || !is_meant(waiting) {
                 return true;
             }
-            // A client that is gone, or too far behind, leaves with this.
+            // This also removes a watcher that has disconnected or lags too far.
             waiting.events.try_send(event.clone()).is_ok() && waiting.is_stream
         });
         if all.is_empty() {
@@ -188,7 +199,7 @@ impl Inner {
 }
 
 impl Watch {
-    /// The next event; none when there will be no more.
+    /// The next event; `None` once the watch has ended.
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         match self.past.pop_front() {
             Some(event) => Some(event),
@@ -197,7 +208,7 @@ impl Watch {
     }
 }
 
-impl Drop for Place {
+impl Drop for Registration {
     fn drop(&mut self) {
         let Some(store) = self.store.upgrade() else { return };
         let mut inner = store.inner.lock();

@@ -1,28 +1,27 @@
-//! All keys as of one index. A copy costs nothing and stays as it is, so that readers and the writer never wait for each
-//! other.
+//! All keys as of one index, in a persistent map. Copies are cheap and immutable, so readers and the writer never block
+//! each other.
 
 use crate::error::{Code, Refusal};
 use crate::{Node, Path};
 use rpds::RedBlackTreeMapSync;
 
-/// Where a store begins. A fresh etcd has noted its own name and version by then, and tutorials show the first key at 4.
+/// The index of a new store. A new etcd has stored its name and version by then, and tutorials show the first key at
+/// index 4.
 pub(crate) const FIRST_INDEX: u64 = 3;
 
-/// See the module.
 #[derive(Clone, Debug)]
 pub struct Tree {
     nodes: RedBlackTreeMapSync<Path, Node>,
     index: u64,
 }
 
-/// What a client is shown of a key.
+/// The result of reading a key.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Listing {
     /// The key itself.
     pub node: Node,
-    /// What is below it, every directory right before what is in it.
+    /// Its descendants, with each directory directly before its contents.
     pub below: Vec<(Path, Node)>,
-    /// Index of the store.
     pub index: u64,
 }
 
@@ -47,7 +46,7 @@ impl Tree {
         self.nodes.size()
     }
 
-    /// Whether there is nothing but the root.
+    /// Whether the tree has only the root.
     pub fn is_empty(&self) -> bool {
         self.nodes.is_empty()
     }
@@ -57,7 +56,6 @@ impl Tree {
         self.nodes.iter()
     }
 
-    /// Whether a path is that of a directory.
     pub fn is_directory(&self, path: &Path) -> bool {
         path.is_root() || self.get(path).is_some_and(|node| node.is_directory)
     }
@@ -78,10 +76,10 @@ impl Tree {
         Refusal { code, cause: cause.bytes().clone(), index: self.index }
     }
 
-    /// A key that must be there.
+    /// Looks up a key that must exist.
     ///
     /// # Errors
-    /// It is not, and which part of its path is missing or is no directory.
+    /// The key does not exist. The error names the first path component that is missing or is not a directory.
     pub(crate) fn find(&self, path: &Path) -> Result<Node, Refusal> {
         if let Some(node) = self.nodes.get(path) {
             return Ok(node.clone());
@@ -95,7 +93,7 @@ impl Tree {
         Err(self.refusal(Code::KeyNotFound, &missing))
     }
 
-    /// Nothing above `path` may be a file.
+    /// Checks that no ancestor of `path` is a file.
     pub(crate) fn check_directories(&self, path: &Path) -> Result<(), Refusal> {
         let is_file = |above: &Path| {
             let node = self.nodes.get(above);
@@ -107,14 +105,14 @@ impl Tree {
         }
     }
 
-    /// What is below a directory, at any depth.
+    /// All descendants of a directory.
     pub(crate) fn below(&self, directory: &Path) -> impl Iterator<Item = (&Path, &Node)> {
         let directory = directory.clone();
         let from_here = self.nodes.range(directory.first_below()..);
         from_here.take_while(move |(path, _)| path.is_below(&directory))
     }
 
-    /// What a client is shown of a key, with all that is below it or only what is in it.
+    /// Reads a key with its children, or with all descendants if `is_recursive`. Hidden keys are omitted.
     ///
     /// # Errors
     /// There is no such key.

@@ -1,12 +1,12 @@
-//! The history of one key in memory: which revisions it has rows for, split into lives. Values are not here.
+//! The in-memory history of one key: the revisions of its rows, grouped into generations. It holds no values.
 //!
-//! etcd keeps a list of generations with a list of revisions each (`etcd:server/storage/mvcc/key_index.go`). Here the
-//! generations lie one after the other in one list, a tombstone closing each but the newest: what etcd stores per
-//! generation follows from the position, except for the oldest one, whose head a compaction may have cut off.
+//! etcd keeps a list of generations, each with a list of revisions (`etcd:server/storage/mvcc/key_index.go`). Here all
+//! generations share one list, and a tombstone ends each but the newest. etcd's per-generation fields follow from the
+//! position, except for the oldest generation, whose start may have been compacted away.
 
 use crate::{Revision, RevisionKey};
 
-/// A row of the key: main and sub revision with the tombstone mark in the lowest bit of the second word.
+/// A row of the key: its main and sub revision, with the tombstone flag in the lowest bit of the second field.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RowRef {
     main: i64,
@@ -55,7 +55,7 @@ impl Rows {
         }
     }
 
-    /// Forgets the `n` oldest rows and gives memory back once most of it is unused.
+    /// Drops the `n` oldest rows, and shrinks the allocation once most of it is unused.
     fn cut_front(&mut self, n: usize) {
         if let Rows::Many(rows) = self {
             rows.drain(..n);
@@ -70,21 +70,21 @@ impl Rows {
     }
 }
 
-/// A pair as the index knows it: all of `mvccpb.KeyValue` but value and lease.
+/// The fields of `mvccpb.KeyValue` that the index knows, which excludes the value and the lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Found {
     /// The row that holds the pair.
     pub(crate) modified: Revision,
-    /// Main revision of the put that began this life of the key.
+    /// Main revision of the put that started this generation.
     pub(crate) created: i64,
-    /// Number of puts in this life up to and including the row.
+    /// Number of puts in this generation, up to and including the row.
     pub(crate) version: i64,
 }
 
 /// What a compaction does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Cut {
-    /// Rows before this position go.
+    /// Rows before this position are removed.
     keep_from: usize,
     /// The row at `keep_from` is at or below the compact revision and stays.
     has_kept_row: bool,
@@ -94,11 +94,11 @@ struct Cut {
 #[derive(Clone, Debug)]
 pub(crate) struct KeyIndex {
     rows: Rows,
-    /// `create_revision` of the oldest generation still known here; 0 where a compaction took its puts.
+    /// `create_revision` of the oldest remaining generation; 0 if all its puts were compacted.
     first_created: i64,
-    /// `version` of the oldest row still known here.
+    /// `version` of the oldest remaining row.
     first_version: i64,
-    /// Lease of the newest pair, 0 for none, so that a put knows what it detaches without reading a row.
+    /// Lease of the newest pair, or 0. Lets a put find the previous lease without reading a row.
     lease: i64,
     /// Position where the newest generation starts; equal to the number of rows when the key is deleted.
     newest_start: u32,
@@ -132,12 +132,11 @@ impl KeyIndex {
         }
     }
 
-    /// The pair of a key that has no other row.
+    /// The key's pair, if the key is live and has exactly one row.
     pub(super) fn only_row(&self) -> Option<Found> {
         matches!(self.rows, Rows::One(_)).then(|| self.newest())?
     }
 
-    /// Records a put.
     pub(crate) fn put(&mut self, revision: Revision, lease: i64) {
         self.push(RowRef::new(revision, false));
         self.lease = lease;
@@ -165,7 +164,7 @@ impl KeyIndex {
         *self.rows.as_slice().last().expect("a key without rows is dropped from the index")
     }
 
-    /// Whether the key has a pair now.
+    /// Whether the key currently exists.
     pub(crate) fn is_alive(&self) -> bool {
         !self.newest_row().is_tombstone()
     }
@@ -175,17 +174,16 @@ impl KeyIndex {
         self.lease
     }
 
-    /// The row that holds the pair at main revision `at`; `None` where the key did not exist then.
+    /// The row that holds the pair at main revision `at`; `None` if the key did not exist then.
     pub(crate) fn row_at(&self, at: i64) -> Option<Revision> {
         self.position_at(at).map(|position| self.rows.as_slice()[position].revision())
     }
 
-    /// The pair at main revision `at` as far as the index knows it.
+    /// The pair's metadata at main revision `at`.
     pub(crate) fn get(&self, at: i64) -> Option<Found> {
         self.position_at(at).map(|position| self.found(position))
     }
 
-    /// The pair now.
     pub(crate) fn newest(&self) -> Option<Found> {
         self.is_alive().then(|| self.found(self.rows.as_slice().len() - 1))
     }
@@ -226,8 +224,8 @@ impl KeyIndex {
         }
     }
 
-    /// Finds what a compaction at `at` leaves: etcd's `doCompact`. In the first generation that is not over before
-    /// `at`, the newest row at or below `at` stays and so does all that follows.
+    /// Finds what a compaction at `at` keeps (etcd's `doCompact`). In the first generation that does not end before
+    /// `at`, the newest row at or below `at` is kept, along with all later rows.
     fn cut(&self, at: i64) -> Cut {
         let rows = self.rows.as_slice();
         let mut start = 0;
@@ -247,21 +245,21 @@ impl KeyIndex {
         }
     }
 
-    /// The row at or below `at` that a compaction at `at` leaves in storage; a tombstone exactly at `at` is one.
+    /// The row at or below `at` that a compaction at `at` keeps in storage. This can be a tombstone exactly at `at`.
     pub(crate) fn available(&self, at: i64) -> Option<Revision> {
         let cut = self.cut(at);
         cut.has_kept_row.then(|| self.rows.as_slice()[cut.keep_from].revision())
     }
 
-    /// The row at or below `at` that counts for a hash at `at`: like [`Self::available`], but never a tombstone.
+    /// The row at or below `at` that a hash at `at` includes: like [`Self::available`], but never a tombstone.
     pub(crate) fn keep(&self, at: i64) -> Option<Revision> {
         let cut = self.cut(at);
         let row = self.rows.as_slice().get(cut.keep_from)?;
         (cut.has_kept_row && !row.is_tombstone()).then(|| row.revision())
     }
 
-    /// Forgets what a compaction at `at` removes and reports each such row. Returns false when nothing is left, so
-    /// that the key must be dropped from the index.
+    /// Drops the rows that a compaction at `at` removes, and reports each one. Returns false if none remain; the key
+    /// must then be dropped from the index.
     pub(crate) fn compact(&mut self, at: i64, mut removed: impl FnMut(RowRef)) -> bool {
         let cut = self.cut(at).keep_from;
         if cut == 0 {
@@ -273,7 +271,7 @@ impl KeyIndex {
             return false;
         }
         if rows[cut].is_tombstone() {
-            // Only the closing tombstone is left of this generation; nobody asks for its puts any more.
+            // Only this generation's tombstone remains, so its creation revision and version are no longer needed.
             (self.first_created, self.first_version) = (0, 1);
         } else {
             let found = self.found(cut);

@@ -1,4 +1,4 @@
-//! Sorted runs become the leaves of the index, each written once. Every thread merges another interval of keys.
+//! Merges sorted runs into the leaves of the index, writing each leaf once. Each thread merges a different key range.
 
 use super::key_index::KeyIndex;
 use super::node::Leaf;
@@ -19,7 +19,7 @@ pub(super) fn leaves(runs: Vec<Run>, n_threads: usize) -> Vec<Leaf> {
     parallel::map(parts, Part::merge).into_iter().flatten().collect()
 }
 
-/// Where up to `n` intervals with about the same number of blocks begin.
+/// The start keys of up to `n` ranges that have about the same number of blocks.
 fn floors(runs: &[Run], n: usize) -> Vec<Vec<u8>> {
     let blocks = runs.iter().flat_map(|run| &run.0);
     let mut keys: Vec<&[u8]> = blocks.map(|block| &*block.first_key).chain([&[][..]]).collect();
@@ -29,7 +29,7 @@ fn floors(runs: &[Run], n: usize) -> Vec<Vec<u8>> {
     floors
 }
 
-/// An interval of keys, and of each run the blocks that may have rows in it.
+/// A key range, and the blocks of each run that may have rows in it.
 struct Part<'a> {
     from: &'a [u8],
     to: Option<&'a [u8]>,
@@ -61,7 +61,7 @@ impl<'a> Part<'a> {
             && to.is_none_or(|to| **key < *to)
         {
             match leaves.last_mut(key) {
-                Some(slot) => slot.grow(|history| go_on(history, *row)),
+                Some(slot) => slot.grow(|history| extend_history(history, *row)),
                 None => leaves.push(key, begin(*row).into()),
             }
             rows.advance();
@@ -70,7 +70,7 @@ impl<'a> Part<'a> {
     }
 }
 
-/// The history of a key whose oldest row is this.
+/// Starts a key's history from its oldest row.
 fn begin(row: Row) -> KeyIndex {
     match row.is_tombstone {
         true => KeyIndex::restored_tombstone(row.revision),
@@ -78,11 +78,11 @@ fn begin(row: Row) -> KeyIndex {
     }
 }
 
-fn go_on(history: &mut KeyIndex, row: Row) {
+fn extend_history(history: &mut KeyIndex, row: Row) {
     if !row.is_tombstone {
         history.put(row.revision, row.lease);
     } else if history.is_alive() {
-        // A second tombstone in a row says nothing new; etcd passes over it as well.
+        // A second consecutive tombstone is redundant. etcd ignores it too.
         history.tombstone(row.revision);
     }
 }

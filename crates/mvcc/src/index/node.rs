@@ -1,14 +1,13 @@
-//! The tree of packed nodes. In a branch, each child lies under a key that is at or below all of its own and above all that
-//! the children before it have.
+//! The index's B-tree. In a branch, each child's separator key is at or below all of that child's keys, and above all
+//! keys of the preceding children.
 
 use super::key_index::KeyIndex;
 use super::packed::{Key, Packed, Packer};
 use super::slot::Slot;
 
-/// The histories of neighbouring keys.
+/// The histories of adjacent keys.
 pub(super) type Leaf = Packed<Slot>;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) enum Node {
     Leaf(Leaf),
@@ -22,13 +21,13 @@ impl Default for Node {
 }
 
 impl Node {
-    /// The tree of leaves that are in order and not empty.
+    /// Builds a tree over sorted, non-empty leaves.
     pub(super) fn above(leaves: Vec<Leaf>) -> Node {
         let mut level: Vec<_> = leaves.into_iter().map(Node::Leaf).collect();
         while level.len() > 1 {
             let mut branches = Packer::default();
             for (position, child) in level.into_iter().enumerate() {
-                // The first child also takes the keys to come that are below all others.
+                // The first child also receives future keys that sort before all others.
                 let floor = if position == 0 { Vec::new() } else { child.floor() };
                 branches.push(&floor, child);
             }
@@ -37,7 +36,7 @@ impl Node {
         level.pop().unwrap_or_default()
     }
 
-    /// The leaf where `key` has its place, and the key where the next leaf begins.
+    /// The leaf that `key` belongs in, and the separator key of the next leaf.
     pub(super) fn leaf(&self, key: &[u8]) -> (&Leaf, Option<Key<'_>>) {
         let (mut node, mut next) = (self, None);
         loop {
@@ -54,14 +53,13 @@ impl Node {
         }
     }
 
-    /// The history of `key`.
     pub(super) fn read<R>(&self, key: &[u8], read: impl FnOnce(&KeyIndex) -> R) -> Option<R> {
         let (leaf, _) = self.leaf(key);
         let position = leaf.find(key).ok()?;
         Some(read(&leaf.item(position).history()))
     }
 
-    /// Adds rows to the history of `key`, or the key with its first ones.
+    /// Calls `grow` on the history of `key`, or inserts the key with the history from `create`.
     pub(super) fn write<R>(
         &mut self,
         key: &[u8],
@@ -78,7 +76,7 @@ impl Node {
         result
     }
 
-    /// Writes, and returns the upper half of a node that was split for it.
+    /// Performs the write. If that splits the node, returns the upper half.
     fn write_below<R>(
         &mut self,
         key: &[u8],
@@ -102,7 +100,7 @@ impl Node {
         }
     }
 
-    /// Lets `change` take keys from the leaf where `key` has its place, then joins nodes that have lost most of theirs.
+    /// Lets `change` remove keys from the leaf that `key` belongs in, then merges underfull nodes.
     pub(super) fn trim(&mut self, key: &[u8], change: impl FnOnce(&mut Leaf)) {
         self.trim_below(key, change);
         while let Node::Branch(children) = self
@@ -129,17 +127,17 @@ impl Node {
         }
     }
 
-    /// Takes in all that the next node has, if both are small. Returns whether the next one is empty.
+    /// Merges `next` into this node if both are small. Returns whether `next` is now empty.
     fn absorb(&mut self, next: &mut Node, floor: &[u8]) -> bool {
         match (self, next) {
             (Node::Leaf(leaf), Node::Leaf(next)) => leaf.absorb(next, None),
-            // Whatever the first child lies under there, here it must not lie lower than its keys do.
+            // The first child of `next` may have a separator that is too low for this node, so use `floor` instead.
             (Node::Branch(children), Node::Branch(next)) => children.absorb(next, Some(floor)),
-            _ => unreachable!("all leaves lie at one depth"),
+            _ => unreachable!("all leaves are at the same depth"),
         }
     }
 
-    /// A key that is at or below all that a node has which was just packed or split off.
+    /// A lower bound for all keys of a node that was just built or split off.
     fn floor(&self) -> Vec<u8> {
         match self {
             Node::Leaf(leaf) => leaf.key(0).to_vec(),
@@ -148,7 +146,7 @@ impl Node {
     }
 }
 
-/// Writes to the leaf where `key` has its place; returns where it grew, if it did.
+/// Writes to the leaf that `key` belongs in. Returns the position if a key was inserted.
 fn write_leaf<R>(
     leaf: &mut Leaf,
     key: &[u8],
@@ -165,7 +163,7 @@ fn write_leaf<R>(
     }
 }
 
-/// The child that has the place of `key`.
+/// The position of the child that `key` belongs in.
 fn child_of(children: &Packed<Node>, key: &[u8]) -> usize {
     children.find(key).unwrap_or_else(|above| above.saturating_sub(1))
 }

@@ -1,7 +1,7 @@
-//! Some neighbouring keys with what belongs to each, packed: what all of the keys begin with is there once.
+//! A prefix-compressed node: adjacent keys and their items, with the keys' common prefix stored once.
 //!
-//! Kubernetes names its objects by kind, namespace and name, so that neighbours differ in their last few bytes. And keys that
-//! lie side by side are searched faster than keys that are spread over the memory.
+//! Kubernetes names objects by kind, namespace and name, so adjacent keys differ only in their last few bytes.
+//! Contiguous keys are also faster to search than separate allocations.
 
 use std::cmp::Ordering;
 use std::iter::zip;
@@ -9,15 +9,16 @@ use std::ops::Range;
 
 /// A node with more keys is split.
 const KEYS_MAX: usize = 64;
-/// So is one with more bytes of keys, because an insertion moves them.
+/// A node with more key bytes is also split, because an insertion has to move them.
 const BYTES_MAX: usize = 16 << 10;
-/// However long keys are, a node is not closed or halved to fewer: a tree whose branches have one child grows a level for each key.
+/// Minimum keys per node when packing or splitting, however long they are. With single-child branches, the tree would
+/// grow one level per key.
 const KEYS_MIN: usize = 2;
-/// By how much lists grow: doubling would leave a quarter of the memory unused.
+/// Growth increments for the vectors. Doubling would leave a quarter of the memory unused.
 const ITEMS_STEP: usize = 8;
 const BYTES_STEP: usize = 128;
 
-/// A key in the two parts that a node has of it.
+/// A key as stored in a node: the shared prefix and its own suffix.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Key<'a> {
     shared: &'a [u8],
@@ -25,23 +26,22 @@ pub(crate) struct Key<'a> {
 }
 
 impl<'a> Key<'a> {
-    /// A key that lies in one piece.
+    /// Wraps a contiguous key.
     pub(super) fn whole(key: &'a [u8]) -> Key<'a> {
         Key { shared: key, rest: &[] }
     }
 
-    /// The key in one piece.
     pub(crate) fn to_vec(self) -> Vec<u8> {
         [self.shared, self.rest].concat()
     }
 }
 
-/// What a node says of a key beside its bytes.
+/// Describes a key's suffix.
 #[derive(Clone, Copy, Debug)]
 struct Rest {
-    /// The first bytes of the key's own part, as a number that sorts like them: enough for most steps of a search.
+    /// The first bytes of the suffix as a number with the same ordering. Enough for most steps of a search.
     head: u32,
-    /// Where in the node's bytes it ends.
+    /// The suffix's end offset in the node's bytes.
     end: u32,
 }
 
@@ -51,10 +51,9 @@ impl Rest {
     }
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Packed<T> {
-    /// What all keys begin with, then the rest of each.
+    /// The common prefix, followed by each key's suffix.
     bytes: Vec<u8>,
     n_shared: usize,
     rests: Vec<Rest>,
@@ -84,7 +83,7 @@ impl<T> Packed<T> {
         &mut self.items[position]
     }
 
-    /// Where `key` is, or where it would be.
+    /// Binary search: `Ok` with the key's position, or `Err` with its insertion point.
     pub(super) fn find(&self, key: &[u8]) -> Result<usize, usize> {
         let shared = &self.bytes[..self.n_shared];
         let Some(wanted) = key.strip_prefix(shared) else {
@@ -104,7 +103,7 @@ impl<T> Packed<T> {
         Err(low)
     }
 
-    /// Adds a key at the position that [`Packed::find`] gave for it.
+    /// Inserts a key at the position returned by [`Packed::find`].
     pub(super) fn insert(&mut self, position: usize, key: &[u8], item: T) {
         if self.items.is_empty() {
             self.bytes = key.to_vec();
@@ -134,7 +133,7 @@ impl<T> Packed<T> {
         [&mut lower[position], &mut upper[0]]
     }
 
-    /// Forgets a key and returns what belonged to it.
+    /// Removes a key and returns its item.
     pub(super) fn remove(&mut self, position: usize) -> T {
         let rest = self.rest(position);
         let removed = offset(rest.len());
@@ -144,8 +143,8 @@ impl<T> Packed<T> {
         self.items.remove(position)
     }
 
-    /// Gives the upper keys away where there are too many. A node that grew at its end keeps all but the last: keys that
-    /// come in order fill their leaves.
+    /// Splits off the upper keys if the node is too large. A node that grew at its end gives up only the last key, so
+    /// that sequential inserts fill their leaves.
     pub(super) fn split(&mut self, grew_at: usize) -> Option<Packed<T>> {
         let n = self.len();
         if n <= KEYS_MAX && (n < 2 * KEYS_MIN || self.bytes.len() <= BYTES_MAX) {
@@ -159,8 +158,8 @@ impl<T> Packed<T> {
         Some(upper)
     }
 
-    /// Takes in the keys of the next node, if it has any and that leaves room for as many again; its first one as `first`, where
-    /// that is given. Returns whether the next one is empty.
+    /// Moves the keys of `next` into this node if the result is at most half full. `first`, if given, replaces the
+    /// first of those keys. Returns whether `next` is now empty.
     pub(super) fn absorb(&mut self, next: &mut Packed<T>, first: Option<&[u8]>) -> bool {
         if next.len() == 0 {
             return true;
@@ -179,7 +178,7 @@ impl<T> Packed<T> {
         is_small
     }
 
-    /// A node with some of this one's keys and these items, which shares all that it can.
+    /// Builds a node from a range of this node's keys and `items`, with the longest possible common prefix.
     fn packed(&self, keys: Range<usize>, mut items: Vec<T>) -> Packed<T> {
         items.shrink_to_fit();
         let [first, last] =
@@ -199,7 +198,7 @@ impl<T> Packed<T> {
         Packed { bytes, n_shared, rests, items }
     }
 
-    /// Gives each key its own copy of what lies behind the first `n_shared` bytes of the shared part.
+    /// Shortens the common prefix to `n_shared` bytes, and prepends the remainder to each suffix.
     fn share_less(&mut self, n_shared: usize) {
         let (shared, own) = self.bytes[..self.n_shared].split_at(n_shared);
         let mut bytes = Vec::with_capacity(self.bytes.len() + own.len() * self.len());
@@ -224,10 +223,10 @@ impl<T> Packed<T> {
     }
 }
 
-/// Makes full nodes of keys that come in order, none with room that it does not use.
+/// Packs sorted keys into full nodes with no spare capacity.
 pub(super) struct Packer<T> {
     full: Vec<Packed<T>>,
-    /// The keys of the next node, each of them whole.
+    /// The keys for the next node, not yet prefix-compressed.
     open: Packed<T>,
 }
 
@@ -238,7 +237,7 @@ impl<T> Default for Packer<T> {
 }
 
 impl<T> Packer<T> {
-    /// Adds a key that lies behind all others.
+    /// Adds a key that is greater than all others.
     pub(super) fn push(&mut self, key: &[u8], item: T) {
         if !self.has_room(key) {
             self.close();
@@ -248,7 +247,7 @@ impl<T> Packer<T> {
         self.open.items.push(item);
     }
 
-    /// What belongs to the last key, if that is `key`.
+    /// The last item, if its key is `key`.
     pub(super) fn last_mut(&mut self, key: &[u8]) -> Option<&mut T> {
         let last = self.open.len().checked_sub(1)?;
         (self.open.key(last).rest == key).then(|| self.open.item_mut(last))
@@ -280,7 +279,7 @@ fn head(rest: &[u8]) -> u32 {
     u32::from_be_bytes(padded(rest))
 }
 
-/// The first bytes of `rest`, and zeros where it ends before.
+/// The first `N` bytes of `rest`, padded with zeros.
 pub(super) fn padded<const N: usize>(rest: &[u8]) -> [u8; N] {
     rest.first_chunk().copied().unwrap_or_else(|| {
         let mut bytes = [0; N];
@@ -289,14 +288,14 @@ pub(super) fn padded<const N: usize>(rest: &[u8]) -> [u8; N] {
     })
 }
 
-/// How many bytes two keys begin with alike.
+/// Length of the common prefix of two keys.
 pub(super) fn n_common(a: &[u8], b: &[u8]) -> usize {
     let words = zip(a.as_chunks::<8>().0, b.as_chunks::<8>().0);
     let n = 8 * words.take_while(|(a, b)| a == b).count();
     n + zip(&a[n..], &b[n..]).take_while(|(a, b)| a == b).count()
 }
 
-/// A place among the bytes of some keys.
+/// Converts a byte offset to `u32`.
 pub(super) fn offset(bytes: usize) -> u32 {
     bytes.try_into().expect("a request with a few keys is far below 4 GiB")
 }

@@ -1,7 +1,8 @@
-//! Stored rows on their way into the index, sorted a batch at a time. Making one order of all runs is `merge`'s part.
+//! Sorts stored rows into runs, one batch at a time, to build the index at startup. `merge` combines the runs.
 //!
-//! Rows lie in the order of their revisions, so each belongs to another leaf, and a large index that is built row by row waits
-//! for the memory most of the time. A batch fits into the processor's cache, and its run is smaller than the index of its rows.
+//! Rows are stored in revision order, so consecutive rows belong to different leaves. Building a large index row by row
+//! is therefore dominated by cache misses. A batch fits in the CPU cache, and its run is smaller than the index of its
+//! rows.
 
 use super::packed::{n_common, offset, padded};
 use crate::{Revision, RevisionKey};
@@ -9,17 +10,17 @@ use quorate_etcd_files::rows::PairFacts;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-/// Memory of the rows that are sorted at once: some 30,000 of Kubernetes.
+/// Size of a batch: about 30,000 Kubernetes rows.
 const BATCH_BYTES: usize = if cfg!(test) { 4 << 10 } else { 2 << 20 };
-/// A run is given back in pieces of this size while the index grows.
+/// A run is freed in blocks of this size as the index grows.
 const BLOCK_BYTES: usize = if cfg!(test) { 64 } else { 16 << 10 };
-/// Bytes of a key that are sorted by in one step.
+/// Key bytes compared in one radix step.
 pub(super) const DIGIT_BYTES: usize = 7;
-/// Bytes of a block that are fetched from the memory at once, and those of a line in the processor's cache.
+/// Bytes of a block to prefetch at once, and the size of a CPU cache line.
 const FETCH_BYTES: usize = 512;
 const LINE_BYTES: usize = 64;
 
-/// A stored row without its key, as far as the index needs it.
+/// The fields of a stored row that the index needs, except the key.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Row {
     pub(super) revision: Revision,
@@ -29,37 +30,37 @@ pub(super) struct Row {
     pub(super) lease: i64,
 }
 
-/// Rows by key, those of one key by revision.
+/// Rows sorted by key, then by revision.
 #[derive(Debug)]
 pub(crate) struct Run(pub(super) Vec<Block>);
 
-/// Neighbours in a run, at least one. Each is how much its key shares with the one before and how much not, those bytes, and
-/// the numbers of its [`Row`].
+/// One or more consecutive rows of a run. Each is encoded as the length of the prefix shared with the previous key, the
+/// suffix length, the suffix, and the numbers of its [`Row`].
 #[derive(Clone, Debug)]
 pub(super) struct Block {
     pub(super) first_key: Box<[u8]>,
     bytes: Arc<[u8]>,
 }
 
-/// Goes through blocks of a run, and lets go of those behind it.
+/// Iterates over the blocks of a run, and releases each once it is read.
 #[derive(Default)]
 pub(super) struct Reader {
     pub(super) key: Vec<u8>,
     pub(super) row: Row,
     bytes: Arc<[u8]>,
     offset: usize,
-    /// How far `bytes` has been fetched.
+    /// How far `bytes` has been prefetched.
     fetched: usize,
     later: VecDeque<Block>,
 }
 
 impl Reader {
-    /// A reader that stands before the first row.
+    /// Creates a reader positioned before the first row.
     pub(super) fn new(blocks: &[Block]) -> Reader {
         Reader { later: blocks.iter().cloned().collect(), ..Reader::default() }
     }
 
-    /// Steps to the next row, if there is one. Returns how many bytes its key shares with the one before.
+    /// Advances to the next row, if any. Returns the length of the prefix that its key shares with the previous key.
     pub(super) fn advance(&mut self) -> Option<usize> {
         if self.offset < self.bytes.len() {
             return Some(self.read());
@@ -75,7 +76,8 @@ impl Reader {
     fn read(&mut self) -> usize {
         let mut rest = &self.bytes[self.offset..];
         if self.offset + LINE_BYTES > self.fetched {
-            // No processor foresees hundreds of runs, and lines that are asked for together arrive together.
+            // Prefetch by hand. No CPU tracks hundreds of streams, and cache lines that are requested together load in
+            // parallel.
             std::hint::black_box(rest.iter().take(FETCH_BYTES).step_by(LINE_BYTES).copied().max());
             self.fetched = self.offset + FETCH_BYTES;
         }
@@ -97,16 +99,16 @@ impl Reader {
     }
 }
 
-/// Makes runs of rows.
+/// Sorts rows into runs.
 #[derive(Debug, Default)]
 pub(crate) struct Sorter {
     runs: Vec<Run>,
-    /// Each row of the batch: its key, then its numbers as a block has them.
+    /// Each row of the batch: its key, then its numbers in block encoding.
     bytes: Vec<u8>,
     places: Vec<Place>,
 }
 
-/// Where a row is in its batch, and what it is being sorted by.
+/// A row's position in the batch, and its current sort digit.
 #[derive(Clone, Copy, Debug)]
 struct Place {
     digit: u64,
@@ -138,7 +140,6 @@ impl Sorter {
         }
     }
 
-    /// The runs of all rows.
     pub(crate) fn finish(mut self) -> Vec<Run> {
         self.close();
         self.runs
@@ -168,9 +169,8 @@ impl Sorter {
     }
 }
 
-/// Brings a batch into the order of a run. A comparison of keys would pass over their long common beginnings again and again.
-/// So a group is sorted by a number, made of the first bytes in which its keys differ, and those with equal numbers are a
-/// group again.
+/// Sorts a batch with an MSD radix sort, because comparing keys would rescan their long common prefixes. Each group is
+/// sorted by a digit made of the first bytes in which its keys differ. Rows with equal digits form a new group.
 fn sort(places: &mut [Place], batch: &[u8]) {
     let mut groups = vec![(places, 0)];
     while let Some((group, n_alike)) = groups.pop() {
@@ -183,7 +183,7 @@ fn sort(places: &mut [Place], batch: &[u8]) {
         group.sort_unstable_by_key(|place| place.digit);
         for tied in group.chunk_by_mut(|a, b| a.digit == b.digit).filter(|tied| tied.len() > 1) {
             match tied[0].key(batch).len() < n_alike + DIGIT_BYTES {
-                // Rows of one key, which came in the order of their revisions.
+                // Rows of the same key. They were added in revision order.
                 true => tied.sort_unstable_by_key(|place| place.start),
                 false => groups.push((tied, n_alike + DIGIT_BYTES)),
             }
@@ -191,12 +191,13 @@ fn sort(places: &mut [Place], batch: &[u8]) {
     }
 }
 
-/// The first bytes of `rest` and how many they are, as a number that sorts like them.
+/// The first bytes of `rest` and their count, as a number with the same ordering.
 pub(super) fn digit(rest: &[u8]) -> u64 {
     u64::from_be_bytes(padded(rest)) & !0xff | rest.len().min(DIGIT_BYTES) as u64
 }
 
-/// Seven bits to a byte. Unlike `prost`'s, these are made for one kind of buffer and check nothing: a run never leaves the memory.
+/// Varint encoding. Unlike `prost`'s, these functions are specialized and do no validation, because a run never leaves
+/// memory.
 fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);

@@ -1,10 +1,10 @@
-//! One key's history as a leaf keeps it: most keys have one row and no lease, and take a third of what others do.
+//! A key's history as stored in a leaf. Most keys have one row and no lease, and use a compact form a third of the
+//! size.
 
 use super::key_index::KeyIndex;
 use crate::Revision;
 use std::borrow::Cow;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) enum Slot {
     /// The key's only row is a put.
@@ -13,10 +13,11 @@ pub(super) enum Slot {
     History(Box<KeyIndex>),
 }
 
-const _: () = assert!(size_of::<Slot>() == 24, "the index of ten million keys is made of these");
+const _: () =
+    assert!(size_of::<Slot>() == 24, "the index holds one slot per key, so keep it small");
 
 impl Slot {
-    /// The history, put together where only its numbers are kept.
+    /// The history, rebuilt if it is stored in the compact form.
     pub(super) fn history(&self) -> Cow<'_, KeyIndex> {
         match self {
             Slot::History(history) => Cow::Borrowed(history),
@@ -38,9 +39,9 @@ impl Slot {
         result
     }
 
-    /// Trims the history as [`KeyIndex::compact`] does. Returns false when nothing is left.
+    /// Trims the history as [`KeyIndex::compact`] does. Returns false if nothing is left.
     pub(super) fn compact(&mut self, at: i64, removed: impl FnMut(super::RowRef)) -> bool {
-        // A pair that is alive survives every compaction.
+        // A live pair survives every compaction.
         let Slot::History(history) = self else { return true };
         let is_left = history.compact(at, removed);
         if let Some(pair) = pair(history) {
@@ -56,7 +57,7 @@ impl From<KeyIndex> for Slot {
     }
 }
 
-/// The small form of a history, where it has one.
+/// The compact form of a history, if it has one.
 fn pair(history: &KeyIndex) -> Option<Slot> {
     let found = history.only_row().filter(|_| history.lease() == 0)?;
     Some(Slot::Pair {

@@ -1,4 +1,4 @@
-//! The packed index against a plain ordered map of histories.
+//! Compares the packed index with a plain ordered map of histories.
 
 use super::{CompactCursor, Index, KeyIndex, Node, Sorter};
 use crate::{KeyRange, Revision, RevisionKey};
@@ -11,11 +11,11 @@ use std::collections::BTreeMap;
 enum Step {
     Put(Vec<u8>, i64),
     Delete(Vec<u8>),
-    /// Forgets the history up to this share of it, and this many rows at a time.
+    /// Compacts this fraction of the history, this many rows at a time.
     Compact(f64, usize),
 }
 
-/// Keys that share much, little or nothing, that begin one another, and that are longer than a leaf.
+/// Keys with long, short or no common prefixes, keys that are prefixes of each other, and keys larger than a leaf.
 fn key() -> impl Strategy<Value = Vec<u8>> {
     let name = (0..3_u8, 0..400_u16).prop_map(|(kind, n)| {
         let kind = ["/registry/pods/default/", "/registry/pods/", ""][usize::from(kind)];
@@ -37,7 +37,7 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// Runs a step on both; the plain map says what the index must answer.
+/// Runs a step on both. The plain map gives the expected results.
 fn take(step: &Step, revision: i64, index: &Index, plain: &mut BTreeMap<Vec<u8>, KeyIndex>) {
     let at = Revision { main: revision, sub: revision % 70_000 };
     match step {
@@ -67,12 +67,12 @@ fn take(step: &Step, revision: i64, index: &Index, plain: &mut BTreeMap<Vec<u8>,
     }
 }
 
-/// A key, its lease, whether it is deleted if it is there, and which of three threads finds the row.
+/// A key, its lease, whether to delete it if it exists, and which of three threads reads the row.
 fn stored() -> impl Strategy<Value = (Vec<u8>, i64, bool, usize)> {
     (key(), prop_oneof![Just(0), any::<i64>()], any::<bool>(), 0..3_usize)
 }
 
-/// An index as a start builds it, and the plain map of the same rows.
+/// An index as built at startup, and the plain map of the same rows.
 fn restored(
     rows: Vec<(Vec<u8>, i64, bool, usize)>,
     n_threads: usize,
@@ -110,9 +110,9 @@ fn n_nodes(node: &Node) -> usize {
     1 + (0..children.len()).map(|position| n_nodes(children.item(position))).sum::<usize>()
 }
 
-/// Keys that each fill a node take memory in proportion to their number, in whatever order they come.
+/// Keys that each fill a node use memory in proportion to their number, in any insertion order.
 #[test]
-fn long_keys_make_no_tower() {
+fn long_keys_keep_the_tree_shallow() {
     const N: usize = 101;
     for step in [1, N - 1, 37] {
         let index = Index::default();
@@ -124,9 +124,9 @@ fn long_keys_make_no_tower() {
     }
 }
 
-/// What keys share counts once towards the size of their leaf.
+/// A common prefix counts only once towards the size of a leaf.
 #[test]
-fn a_start_fills_leaves_of_keys_that_share_much() {
+fn startup_packs_keys_with_a_long_common_prefix() {
     let rows = (0..64).map(|n| ([vec![b'p'; 6_000], vec![n]].concat(), 0, false, 0));
     let (index, _) = restored(rows.collect(), 1);
     assert_eq!(n_nodes(&index.root.read()), 1);

@@ -1,19 +1,21 @@
-//! One order of many runs: a tree of losers with offset-value codes (Graefe, *Implementing Sorting in Database Systems*, 2006).
+//! Merges many runs with a loser tree and offset-value codes (Graefe, *Implementing Sorting in Database Systems*,
+//! 2006).
 //!
-//! Each node keeps the run that lost there, and where that one's key first differs from its winner's. The next row of the
-//! winning run meets only those that lost to the row before it, and its run tells where it differs from that. So nearly every
-//! match is decided by two numbers, and no key is looked at.
+//! Each node stores the run that lost there, and where its key first differs from the winner's. The winning run's next
+//! row plays only the runs that lost to its predecessor, and the run encodes where it differs from that predecessor.
+//! Nearly every match is therefore decided by comparing two numbers, without reading a key.
 
 use super::packed::{n_common, offset};
 use super::run::{DIGIT_BYTES, Reader, digit};
 
-/// A run, and how its key differs from one that is not greater: from the highest bits down, how early, with which digit, and
-/// the run's number. Of two that are told from the same key, the lesser has the lesser key, unless they are tied.
+/// A run and its offset-value code, relative to a base key that is not greater. From the highest bits: the inverted
+/// offset of the first difference, the digit there, and the run number. For the same base key, the smaller code has the
+/// smaller key, unless they tie.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Entrant(u128);
 
 impl Entrant {
-    /// A run without rows. No digit has all bits set.
+    /// An exhausted run. No digit has all bits set.
     const ENDED: Entrant = Entrant(u128::MAX);
 
     fn new(run: usize, key: &[u8], n_shared: usize) -> Entrant {
@@ -31,16 +33,16 @@ impl Entrant {
     }
 }
 
-/// See the module.
 pub(super) struct Tournament {
     readers: Vec<Reader>,
-    /// Node 1 is the final, and `n` is between the winners of `2n` and `2n + 1`. The runs count on from the last node.
+    /// Node 1 is the final, and node `n` matches the winners of `2n` and `2n + 1`. The runs are numbered after the last
+    /// node.
     losers: Vec<Entrant>,
     winner: Entrant,
 }
 
 impl Tournament {
-    /// Each reader stands on its first row.
+    /// Each reader must be positioned on its first row.
     pub(super) fn new(readers: Vec<Reader>) -> Tournament {
         let mut losers = vec![Entrant::ENDED; readers.len()];
         let mut winners = losers.clone();
@@ -53,12 +55,12 @@ impl Tournament {
         Tournament { readers, losers, winner: winners.get(1).copied().unwrap_or(Entrant::ENDED) }
     }
 
-    /// Who has the first row of all, by key and then by revision.
+    /// The reader with the smallest row, by key and then by revision.
     pub(super) fn least(&self) -> Option<&Reader> {
         self.readers.get(self.winner.run())
     }
 
-    /// Steps over that row.
+    /// Advances past the smallest row.
     pub(super) fn advance(&mut self) {
         let run = self.winner.run();
         let reader = &mut self.readers[run];
@@ -73,7 +75,7 @@ impl Tournament {
     }
 }
 
-/// The winner, and the loser as it differs from the winner.
+/// Returns the winner, and the loser with its code relative to the winner.
 fn play(readers: &[Reader], a: Entrant, b: Entrant) -> (Entrant, Entrant) {
     match a.is_tied(b) {
         true => break_tie(readers, a, b),

@@ -1,11 +1,11 @@
-//! HashKV numbers that real etcd 3.7.1 gave for a history, asked through `etcdctl endpoint hashkv --rev`.
+//! HashKV values recorded from etcd 3.7.1 with `etcdctl endpoint hashkv --rev`.
 
 use super::*;
 
-/// Revision asked for (0 for the newest), hash, compact revision of the answer.
+/// The requested revision (0 for the current one), the hash, and the response's compact revision.
 type Answer = (i64, u32, i64);
 
-/// Asks before, during and after the physical part of the compactions that wait: the answer must not depend on it.
+/// Checks the hashes before, during and after the pending physical compactions, which must not affect them.
 fn check(harness: &mut Harness, answers: &[Answer]) {
     let ask = |harness: &Harness| {
         for (at, hash, compact_revision) in answers {
@@ -25,9 +25,9 @@ fn check(harness: &mut Harness, answers: &[Answer]) {
     ask(harness);
 }
 
-/// The same history gives the numbers of real etcd 3.7.1 at every revision, through four compactions.
+/// The same history gives etcd 3.7.1's hashes at every revision, across four compactions.
 #[test]
-fn hash_kv_is_real_etcds() {
+fn hash_kv_matches_etcd() {
     let mut harness = Harness::new();
     for (key, value) in [("a", "1"), ("b", "1"), ("a", "2")] {
         harness.put(key, value);

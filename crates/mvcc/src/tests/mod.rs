@@ -1,4 +1,4 @@
-//! Tests of the store as a whole, on the memory engine; the parts have theirs beside them.
+//! Tests of the whole store, on the memory engine. Unit tests are next to their modules.
 
 mod etcd_hash;
 mod model;
@@ -16,7 +16,7 @@ use std::num::NonZeroUsize;
 use std::path::Path;
 use std::sync::Arc;
 
-/// A store with a counter for the applied index, driven as the apply thread drives it: one batch for each entry.
+/// A store with an applied index, driven like the apply thread drives it, with one batch per entry.
 pub(super) struct Harness {
     folder: tempfile::TempDir,
     engine: EngineKind,
@@ -46,11 +46,11 @@ impl Harness {
         Harness { folder, engine, backend, limits, store, writer, compactions, index: 0 }
     }
 
-    /// Rebuilds everything in memory from the rows; an engine that keeps rows on disk is closed and opened again.
+    /// Rebuilds the in-memory state from the rows. An on-disk engine is closed and reopened.
     pub(super) fn reopen(&mut self) {
         if self.engine != EngineKind::Memory {
             self.backend.close().unwrap();
-            // An empty store takes the place of the old one, so that nobody holds its files any more.
+            // Swap in an empty store, so that the old one releases its files.
             let parked = Harness::new();
             self.backend = parked.backend;
             self.store = parked.store;
@@ -110,12 +110,12 @@ impl Harness {
         self.publish(batch);
     }
 
-    /// Does what the hub's threads would do until there is nothing left.
+    /// Does the work of the hub's threads until none is left.
     pub(super) fn settle_watches(&self) {
         self.store.hub.settle(&self.store);
     }
 
-    /// The physical part of all compactions that wait.
+    /// Runs all pending physical compactions.
     pub(super) fn run_compactions(&mut self) {
         for mut compaction in std::mem::take(&mut self.compactions) {
             compaction.run(NonZeroUsize::new(3).unwrap()).unwrap();

@@ -1,5 +1,5 @@
-//! A naive key-value store to compare with: whole states by revision, all rows in a list, rules spelled out the slow
-//! way. It shares no code with the store but the messages.
+//! A naive reference model of the store: a full state per revision, and all rows in a list. It shares only the message
+//! types with the store.
 
 use bytes::Bytes;
 use prost::Message;
@@ -42,7 +42,7 @@ pub(super) struct Model {
     /// States by revision; the first is that of revision 1.
     states: Vec<Pairs>,
     pub(super) events: Vec<ModelEvent>,
-    /// What a member keeps in storage when all compactions are done.
+    /// The rows that remain in storage after all compactions.
     pub(super) rows: Vec<ModelRow>,
     pub(super) compact: i64,
     pub(super) finished: i64,
@@ -128,8 +128,8 @@ impl Model {
         self.events.push(ModelEvent { revision: main, key: key.clone(), pair });
     }
 
-    /// For every key: its rows split into lives, and of the life that counts at `at` the newest row up to `at`. With
-    /// `with_tombstone` a tombstone can be that row.
+    /// For each key, the newest row up to `at` in the generation that applies at `at`. With `with_tombstone`, that row
+    /// can be a tombstone.
     fn keep(&self, at: i64, with_tombstone: bool) -> Vec<&ModelRow> {
         let mut lives: BTreeMap<&Bytes, Vec<Vec<&ModelRow>>> = BTreeMap::new();
         for row in &self.rows {
@@ -167,7 +167,7 @@ impl Model {
         KvHash { hash, compact_revision: compact, hash_revision: at }
     }
 
-    /// HashKV; `at` lies in the history.
+    /// HashKV at `at`, which must be within the history.
     pub(super) fn hash_kv(&self, at: i64) -> KvHash {
         let remembered = self.hashes.iter().find(|hash| hash.hash_revision == at);
         if let Some(hash) = remembered {
@@ -176,12 +176,12 @@ impl Model {
         self.hash_rows(at, self.compact, &self.keep(at, false))
     }
 
-    /// HashKV at the newest revision, which is never looked up among the remembered ones.
+    /// HashKV at the current revision, which is never looked up among the stored compaction hashes.
     pub(super) fn hash_kv_now(&self) -> KvHash {
         self.hash_rows(self.revision(), self.compact, &self.keep(self.revision(), false))
     }
 
-    /// A compaction with its physical part done at once, and the hash it leaves.
+    /// Compacts logically and physically, and stores the hash.
     pub(super) fn compact(&mut self, at: i64) {
         let keep = self.keep(at, true);
         let hash = self.hash_rows(at, self.compact, &keep);

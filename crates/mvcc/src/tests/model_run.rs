@@ -13,7 +13,7 @@ use quorate_storage::Keyspace;
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-/// One step of a history. Revisions are given as a share of what there is, in 255ths.
+/// One step of a history. Revisions are given as a fraction of the current history, in 255ths.
 #[derive(Clone, Debug)]
 enum Step {
     /// Entries that share a batch, each a transaction.
@@ -61,7 +61,7 @@ fn write_op() -> impl Strategy<Value = WriteOp> {
     prop_oneof![3 => put, 1 => delete]
 }
 
-/// What `api` lets through: no key is put twice, and none is put that is deleted.
+/// A transaction that `api` accepts: no key is put twice, or both put and deleted.
 fn txn() -> impl Strategy<Value = Vec<WriteOp>> {
     vec(write_op(), 1..4).prop_map(|ops| {
         let mut allowed: Vec<WriteOp> = Vec::new();
@@ -138,11 +138,11 @@ fn step() -> impl Strategy<Value = Step> {
     ]
 }
 
-/// A watcher as its client knows it.
+/// A watcher as its client sees it.
 #[derive(Clone, Debug)]
 struct ModelWatcher {
     request: WatchCreateRequest,
-    /// The next revision it has to be shown, `None` until it is told that it exists.
+    /// The next revision that it must receive; `None` until its creation is confirmed.
     next: Option<i64>,
     asked_start: i64,
 }
@@ -333,7 +333,7 @@ mod check;
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 4000, ..ProptestConfig::with_cases(1000) })]
 
-    /// Whatever happens in whatever order, the store answers like the model and every watcher sees what it should.
+    /// For any sequence of steps, the store matches the model and every watcher gets the expected events.
     #[test]
     fn the_store_behaves_like_the_model(steps in vec(step(), 1..60)) {
         let mut run = Run::on(EngineKind::Memory);
@@ -347,7 +347,7 @@ proptest! {
 proptest! {
     #![proptest_config(ProptestConfig { max_shrink_iters: 200, ..ProptestConfig::with_cases(25) })]
 
-    /// The same holds where rows lie on disk and reopening means closing the database and opening it again.
+    /// The same with an on-disk engine, where reopening closes and reopens the database.
     #[test]
     fn the_store_behaves_like_the_model_on_disk(steps in vec(step(), 1..60)) {
         let mut run = Run::on(EngineKind::Redb);

@@ -1,4 +1,4 @@
-//! Golden behaviour of reads, writes and compactions: what etcd does, one rule a test.
+//! Reads, writes and compactions behave as in etcd. Each test covers one rule.
 
 use super::*;
 use crate::{BoundedRead, ChangeKind, EncodedPair, MvccError, NEVER_COMPACTED, RangeStream};
@@ -37,9 +37,9 @@ fn a_fresh_store_is_at_revision_one() {
     assert_eq!(harness.store.range(&request("a", "")).unwrap().revision, 1);
 }
 
-/// A key's version counts its puts, and a delete begins a new life with a new create revision.
+/// A key's version counts its puts. After a delete, a put starts a new generation with a new create revision.
 #[test]
-fn a_delete_begins_a_new_life() {
+fn delete_starts_a_new_generation() {
     let mut harness = Harness::new();
     harness.put("a", "1");
     harness.put("a", "2");
@@ -57,7 +57,7 @@ fn a_delete_begins_a_new_life() {
     assert_eq!(pair(0), Some((5, 5, 1)));
 }
 
-/// Rows are what etcd writes: 17 and 18 byte keys, a whole pair or just the key as the value.
+/// Rows match etcd's: keys of 17 or 18 bytes, with a whole pair or only the user key as the value.
 #[test]
 fn rows_are_etcds() {
     let mut harness = Harness::new();
@@ -70,7 +70,7 @@ fn rows_are_etcds() {
     assert_eq!(rows[1], (b"\0\0\0\0\0\0\0\x03_\0\0\0\0\0\0\0\0t".to_vec(), tombstone));
 }
 
-/// A transaction takes one revision for all its changes, numbered from 0, and none if it changes nothing.
+/// A transaction uses one revision for all its changes, numbered from 0, and none if it changes nothing.
 #[test]
 fn a_transaction_takes_one_revision() {
     let mut harness = Harness::new();
@@ -89,7 +89,7 @@ fn a_transaction_takes_one_revision() {
     assert_eq!(rows(&harness)[1].0[16], 1);
 }
 
-/// Entries of one batch see each other; readers see nothing of them before they are published.
+/// Entries in one batch see each other's changes. Readers see none of them until they are published.
 #[test]
 fn unpublished_changes_are_the_writers_own() {
     let mut harness = Harness::new();
@@ -121,9 +121,9 @@ fn changes_name_the_previous_lease() {
     assert_eq!(harness.put_leased("a", "1", 0).changes[0].previous_lease, 0);
 }
 
-/// `count` is the whole interval whatever the limit; `more` says that the limit cut.
+/// `count` covers the whole range regardless of the limit, and `more` reports truncation.
 #[test]
-fn a_limit_cuts_pairs_but_not_the_count() {
+fn limit_truncates_pairs_but_not_the_count() {
     let mut harness = Harness::new();
     for key in ["a", "b", "c"] {
         harness.put(key, "v");
@@ -138,7 +138,7 @@ fn a_limit_cuts_pairs_but_not_the_count() {
     assert_eq!(keys(&harness, &counted), [""; 0]);
 }
 
-/// Sorting and filters look at the whole interval before the limit cuts; the count ignores both.
+/// Sorting and filters apply to the whole range before the limit. The count ignores both.
 #[test]
 fn sorting_and_filters_come_before_the_limit() {
     let mut harness = Harness::new();
@@ -161,7 +161,7 @@ fn sorting_and_filters_come_before_the_limit() {
     assert_eq!((result.kvs[0].mod_revision, result.more, result.count), (5, true, 3));
 }
 
-/// A sort target without an order sorts ascending, but only what the limit lets through: etcd's own oddity.
+/// A sort target without an order sorts ascending, but after applying the limit. This is an etcd quirk.
 #[test]
 fn an_implied_order_sorts_after_the_limit() {
     let mut harness = Harness::new();
@@ -173,7 +173,7 @@ fn an_implied_order_sorts_after_the_limit() {
     assert_eq!(keys(&harness, &implied), ["c", "b"]);
 }
 
-/// A keys-only answer has no lease, as in etcd 3.7, unless it is sorted by value and so had to read the rows.
+/// A keys-only response has no lease, as in etcd 3.7, unless sorting by value required reading the rows.
 #[test]
 fn keys_only_has_no_lease_unless_sorted_by_value() {
     let mut harness = Harness::new();
@@ -202,9 +202,9 @@ fn reads_are_refused_outside_the_history() {
     assert_eq!(refusal(&harness, &unknown), Some(EtcdError::InvalidSortOption));
 }
 
-/// A negative revision means the newest one, as in etcd, but is refused in the check that a transaction makes.
+/// A negative revision means the current one, as in etcd, but a transaction's revision check rejects it.
 #[test]
-fn negative_revisions_are_etcds() {
+fn negative_revisions_match_etcd() {
     let mut harness = Harness::new();
     harness.put("a", "1");
     let negative = RangeRequest { revision: -2, ..request("a", "") };
@@ -214,7 +214,7 @@ fn negative_revisions_are_etcds() {
     assert_eq!((check(0), check(3)), (Ok(()), Err(EtcdError::FutureRevision)));
 }
 
-/// A retired store refuses reads, and its compactions leave the rows of its successor alone.
+/// A retired store rejects reads, and its compactions do not touch its successor's rows.
 #[test]
 fn a_retired_store_does_nothing_more() {
     let mut harness = Harness::new();
@@ -227,7 +227,7 @@ fn a_retired_store_does_nothing_more() {
     assert_eq!(rows(&harness).len(), 2);
 }
 
-/// A compaction refuses what is compacted already and what is in the future.
+/// A compaction at an already compacted or future revision is rejected.
 #[test]
 fn compactions_only_go_forward() {
     let mut harness = Harness::new();
@@ -238,9 +238,9 @@ fn compactions_only_go_forward() {
     assert_eq!(harness.writer.compact(&mut batch, 3), Err(EtcdError::FutureRevision));
 }
 
-/// A compaction leaves the newest row of each live key, everything above, and a tombstone exactly at its revision.
+/// A compaction keeps the newest row of each live key, all later rows, and a tombstone exactly at its revision.
 #[test]
-fn a_compaction_removes_what_nobody_can_read() {
+fn compaction_removes_unreachable_rows() {
     let mut harness = Harness::new();
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "1"), ("c", "1")] {
         harness.put(key, value);
@@ -259,7 +259,7 @@ fn a_compaction_removes_what_nobody_can_read() {
     assert_eq!(mains, [8]);
 }
 
-/// Reopening gives the same revisions, pairs and versions, and takes up a compaction that was not finished.
+/// Reopening gives the same revisions, pairs and versions, and resumes an unfinished compaction.
 #[test]
 fn reopening_rebuilds_everything() {
     let mut harness = Harness::new();
@@ -281,7 +281,7 @@ fn reopening_rebuilds_everything() {
     assert_eq!(harness.store.range(&request("a", "")).unwrap().kvs[0].version, 3);
 }
 
-/// HashKV does not depend on how far the physical part of a compaction has come.
+/// HashKV does not depend on the progress of a physical compaction.
 #[test]
 fn hash_kv_is_the_same_before_and_after_the_physical_part() {
     let mut harness = Harness::new();
@@ -300,7 +300,7 @@ fn hash_kv_is_the_same_before_and_after_the_physical_part() {
     assert_eq!(hashes(&harness), before);
 }
 
-/// A streamed range gives the same pairs as a range, all at the revision of the first chunk, and the sums at the end.
+/// A streamed range returns the same pairs as a range, all at the first chunk's revision, with the totals at the end.
 #[test]
 fn a_streamed_range_is_pinned_to_its_first_chunk() {
     let mut harness = Harness::new();
@@ -330,7 +330,7 @@ fn a_streamed_range_is_pinned_to_its_first_chunk() {
     }
 }
 
-/// However a pair is asked for, before it is published or after, a row that is in memory is given itself and no copy of it.
+/// Every kind of read, before or after publishing, returns an in-memory row without copying it.
 #[test]
 fn every_read_gives_the_stored_row() {
     let mut harness = Harness::new();
@@ -350,7 +350,8 @@ fn every_read_gives_the_stored_row() {
     assert_eq!(read.iter().map(|pair| pair.as_ptr()).collect::<Vec<_>>(), [row.as_ptr(); 4]);
 }
 
-/// A bounded read goes by the work that it does, whatever its limit. It is either exact or abandoned, and is counted once.
+/// A bounded read is limited by its actual work, not by its `limit`. It is either exact or abandoned, and is counted
+/// once.
 #[test]
 fn bounded_reads_are_exact_or_abandoned() {
     let mut harness = Harness::new();
@@ -392,7 +393,7 @@ fn bounded_reads_are_exact_or_abandoned() {
     assert!(!is_small(RangeRequest { max_mod_revision: 1, ..first("keys") }));
 }
 
-/// sled cannot read without the risk of waiting, so only rows in the write buffer are served.
+/// Any sled read may block, so only rows in the write buffer are served.
 #[test]
 fn nonblocking_reads_do_not_reach_sled() {
     let mut harness = Harness::on(EngineKind::Sled, WatchLimits::default());

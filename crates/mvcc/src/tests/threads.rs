@@ -1,4 +1,4 @@
-//! The store under real threads: a writer, readers, a compactor and watchers that never see a half-made state.
+//! Runs a writer, readers, a compactor and watchers on real threads. None may see a partial state.
 
 use super::*;
 use crate::watch::{DeliveryBody, WatchCreate, WatchStream, WatchThreads};
@@ -10,16 +10,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::sync::mpsc;
 use std::thread;
 
-/// Transactions of the writer; each puts the number of the transaction under both keys.
+/// Number of write transactions. Each stores its own number under both keys.
 const N_TXNS: i64 = 3000;
-/// History that the writer leaves at least when it compacts.
+/// Minimum number of revisions that the writer keeps when it compacts.
 const HISTORY: i64 = 20;
 
 fn number(value: &[u8]) -> i64 {
     std::str::from_utf8(value).unwrap().parse().unwrap()
 }
 
-/// Compacts close behind the newest revision, but not under a watcher that is still behind: that would end it.
+/// Compacts close to the newest revision, but never past a lagging watcher, which would cancel it.
 fn write(harness: &mut Harness, compactions: &mpsc::Sender<Compaction>, seen: &[AtomicI64]) {
     for n in 1..=N_TXNS {
         let mut batch = harness.batch();
@@ -40,7 +40,7 @@ fn write(harness: &mut Harness, compactions: &mpsc::Sender<Compaction>, seen: &[
     }
 }
 
-/// Reads until the writer is done: both keys always have the same number, now and in the past.
+/// Reads until the writer is done. Both keys must have the same number, at current and past revisions.
 fn read(store: &Store, is_done: &AtomicBool) {
     let both = request("x", "z");
     while !is_done.load(Ordering::Relaxed) {
@@ -76,7 +76,7 @@ fn watch_stream(store: &Arc<Store>, prev_kv: bool) -> WatchStream {
     stream
 }
 
-/// Receives until the last transaction was seen: none is missing, each is whole.
+/// Receives until the last transaction. None may be missing or incomplete.
 fn watch(stream: &WatchStream, seen_by_watcher: &AtomicI64) {
     let runtime = tokio::runtime::Builder::new_current_thread().build().unwrap();
     let mut seen = 0;
@@ -109,7 +109,7 @@ impl Drop for SetOnDrop<'_> {
     }
 }
 
-/// Nobody sees a half-made, reordered or missing change while everything goes on at once.
+/// Under full concurrency, no change is seen partially, out of order or not at all.
 #[test]
 fn everything_at_once_is_consistent() {
     let queue_deliveries_max = 16;
@@ -127,7 +127,7 @@ fn everything_at_once_is_consistent() {
                 while compaction.step(limit).unwrap() == Progress::Working {}
             }
         });
-        // Set when this closure ends, by a panic too: the readers must not wait for ever.
+        // Set when this closure ends, even by a panic, so that the readers do not wait forever.
         let is_done = SetOnDrop(&is_done);
         for _ in 0..2 {
             scope.spawn(|| read(&store, is_done.0));

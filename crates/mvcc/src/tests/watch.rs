@@ -1,4 +1,4 @@
-//! Golden behaviour of watches, one rule a test. The hub's threads do not run: the tests do their work step by step.
+//! Watches behave as in etcd. Each test covers one rule, and steps the hub by hand instead of running its threads.
 
 use super::*;
 use crate::watch::{
@@ -22,7 +22,7 @@ fn create(stream: &WatchStream, request: &WatchCreateRequest) -> Result<i64, Wat
     stream.create(WatchCreate::from_request(request)?)
 }
 
-/// Does what the two threads would have done by now, then takes all messages.
+/// Does the pending work of the hub's threads, then takes all messages.
 fn receive(harness: &Harness, stream: &WatchStream) -> Vec<Delivery> {
     harness.settle_watches();
     std::iter::from_fn(|| stream.try_recv()).collect()
@@ -35,7 +35,7 @@ fn events(delivery: &Delivery) -> Vec<Event> {
     }
 }
 
-/// Key and revision of all events in the messages; other messages are passed over.
+/// The key and revision of each event in the messages. Other messages are ignored.
 fn seen(deliveries: &[Delivery]) -> Vec<(String, i64)> {
     let bodies =
         deliveries.iter().filter(|delivery| matches!(delivery.body, DeliveryBody::Events { .. }));
@@ -46,7 +46,7 @@ fn seen(deliveries: &[Delivery]) -> Vec<(String, i64)> {
     pairs.collect()
 }
 
-/// A watcher without start revision sees what comes after the revision of its created message.
+/// A watcher without a start revision sees the changes after the revision of its created message.
 #[test]
 fn a_watch_from_now_sees_what_comes_next() {
     let mut harness = Harness::new();
@@ -64,7 +64,7 @@ fn a_watch_from_now_sees_what_comes_next() {
     assert_eq!(event.kv.as_ref().unwrap().value, "2");
 }
 
-/// A watcher that starts in the past gets the history first, from memory or from rows, then goes on live.
+/// A watcher that starts in the past gets the history first, from memory or storage, and then live events.
 #[test]
 fn a_watch_from_the_past_is_complete() {
     let mut harness = Harness::new();
@@ -93,7 +93,7 @@ fn a_watch_from_the_past_is_complete() {
     }
 }
 
-/// All events of a revision come in one message in order, and whoever sees the same ones gets the same encoding.
+/// All events of a revision arrive in order in one message. Watchers of the same events share one encoding.
 #[test]
 fn a_revision_is_one_message_and_encoded_once() {
     let mut harness = Harness::new();
@@ -118,7 +118,7 @@ fn a_revision_is_one_message_and_encoded_once() {
     assert!(Arc::ptr_eq(&bodies[0], &bodies[1]));
 }
 
-/// What is published together comes in one message, one for all who watch the same, and for each from where it begins.
+/// Revisions published together arrive in one message. Watchers of the same range share it, unless they start later.
 #[test]
 fn revisions_published_together_are_one_message() {
     let mut harness = Harness::new();
@@ -153,7 +153,7 @@ fn revisions_published_together_are_one_message() {
     assert!(Arc::ptr_eq(one, other));
 }
 
-/// A start revision in the future is waited for, and counts as not reached for progress.
+/// A watcher waits for a future start revision, and gets no progress until then.
 #[test]
 fn a_future_start_waits() {
     let mut harness = Harness::new();
@@ -167,9 +167,10 @@ fn a_future_start_waits() {
     assert_eq!(seen(&receive(&harness, &stream)), [("a".to_owned(), 3)]);
 }
 
-/// A start below the compact revision is created, then ended with the compact revision and header revision 0.
+/// A watcher that starts below the compact revision is created, then canceled with the compact revision and header
+/// revision 0.
 #[test]
-fn a_compacted_start_is_created_then_ended() {
+fn watch_at_a_compacted_revision_is_created_then_canceled() {
     let mut harness = Harness::new();
     for value in ["1", "2", "3"] {
         harness.put("a", value);
@@ -207,7 +208,7 @@ fn filters_drop_kinds_of_events() {
     assert_eq!((deliveries.len(), deliveries[0].watch_id), (1, no_put));
 }
 
-/// `prev_kv` is the pair before the change; there is none for the put that creates a key, nor below the compaction.
+/// `prev_kv` is the pair before the change. It is absent for a put that creates a key, and below the compact revision.
 #[test]
 fn prev_kv_is_the_pair_before() {
     let mut harness = Harness::new();
@@ -226,7 +227,7 @@ fn prev_kv_is_the_pair_before() {
     assert_eq!(previous(&receive(&harness, &stream)), Some("2".into()));
     harness.compact(4);
     harness.run_compactions();
-    // What was encoded before may live on in memory; rows tell no more than they should.
+    // Cached encodings may outlive a compaction. Reopen, to check that storage does not return compacted pairs.
     harness.reopen();
     let stream = harness.store.watch_stream();
     create(&stream, &WatchCreateRequest { start_revision: 4, ..request }).unwrap();
@@ -235,9 +236,9 @@ fn prev_kv_is_the_pair_before() {
     assert_eq!(previous(&deliveries), None);
 }
 
-/// Ids count from 0; a given id is used unless it is taken; empty and negative requests are refused.
+/// IDs start at 0, a requested ID is used unless taken, and empty ranges and negative revisions are rejected.
 #[test]
-fn ids_and_refusals_are_etcds() {
+fn watch_ids_and_errors_match_etcd() {
     let harness = Harness::new();
     let stream = harness.store.watch_stream();
     let with_id = |watch_id| WatchCreateRequest { watch_id, ..watch("a", "", 0) };
@@ -252,7 +253,7 @@ fn ids_and_refusals_are_etcds() {
     assert_eq!(reason, "etcdserver: mvcc: required revision has been compacted");
 }
 
-/// A canceled watcher is told so and sees nothing more.
+/// A canceled watcher gets a confirmation and no further events.
 #[test]
 fn a_canceled_watch_is_silent() {
     let mut harness = Harness::new();
@@ -266,7 +267,8 @@ fn a_canceled_watch_is_silent() {
     assert_eq!(harness.store.counters().watchers.get(), 0);
 }
 
-/// A progress request is answered at once with the store's revision, after the events up to it, if all are caught up.
+/// If all watchers are caught up, a progress request is answered immediately with the store's revision, after the
+/// events up to it.
 #[test]
 fn progress_follows_the_events() {
     let mut harness = Harness::new();
@@ -277,7 +279,7 @@ fn progress_follows_the_events() {
     receive(&harness, &stream);
     harness.put("a", "1");
     harness.put("b", "1");
-    // The threads have not run; the request brings the watchers up to date itself.
+    // The threads have not run, so the request itself must deliver the pending events.
     stream.request_progress();
     assert_eq!(seen(&[stream.try_recv().unwrap()]), [("a".to_owned(), 2)]);
     let progress = Delivery { watch_id: -1, revision: 3, body: DeliveryBody::Progress };
@@ -288,9 +290,9 @@ fn progress_follows_the_events() {
     assert_eq!(stream.try_recv(), None);
 }
 
-/// The progress timer tells those who asked for it and were idle since the last time.
+/// Periodic progress goes to watchers that requested it and were idle since the last tick.
 #[test]
-fn progress_ticks_skip_the_busy() {
+fn progress_ticks_skip_busy_watchers() {
     let mut harness = Harness::new();
     let stream = harness.store.watch_stream();
     create(&stream, &WatchCreateRequest { progress_notify: true, ..watch("a", "", 0) }).unwrap();
@@ -304,7 +306,7 @@ fn progress_ticks_skip_the_busy() {
     assert_eq!(receive(&harness, &stream), [progress]);
 }
 
-/// A stream that does not listen keeps only a bounded queue, holds nobody up, and misses nothing in the end.
+/// A stream that does not read has a bounded queue, delays no other stream, and eventually gets every event.
 #[test]
 fn a_slow_stream_misses_nothing() {
     let queue_deliveries_max = 32;
@@ -336,7 +338,7 @@ fn a_slow_stream_misses_nothing() {
     assert_eq!(harness.store.counters().pending_events.get(), 0);
 }
 
-/// With the threads running, a receiver that waits is woken for live events and for history.
+/// With the threads running, a waiting receiver is woken for both live events and history.
 #[test]
 fn threads_wake_receivers() {
     let mut harness = Harness::new();

@@ -1,14 +1,14 @@
 //! A [`WatchStream`] for async tasks.
 //!
-//! Whoever holds the hub's lock may be fanning out to every watcher, or reading previous values from a slow disk. So every operation
-//! that takes the lock runs on the blocking pool. Receiving does not take it.
+//! The holder of the hub's lock may be fanning out to every watcher, or reading previous values from a slow disk. Every
+//! operation that takes the lock therefore runs on the blocking pool. Receiving does not take it.
 
 use super::{Delivery, WatchCreate, WatchRefusal, WatchStream};
 use crate::{KeyRange, Store};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
 
-/// Has the methods of [`WatchStream`], none of which blocks the calling thread.
+/// The methods of [`WatchStream`], without blocking the calling thread.
 #[derive(Debug)]
 pub struct AsyncWatchStream(Option<Arc<WatchStream>>);
 
@@ -75,7 +75,7 @@ impl AsyncWatchStream {
 
 impl Drop for AsyncWatchStream {
     fn drop(&mut self) {
-        // The inner stream closes when its last reference goes, which is on the blocking pool.
+        // The inner stream closes when its last reference is dropped. Make that happen on the blocking pool.
         if let (Some(stream), Ok(runtime)) = (self.0.take(), tokio::runtime::Handle::try_current())
         {
             runtime.spawn(run(stream, |_| ()));

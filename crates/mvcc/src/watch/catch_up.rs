@@ -1,7 +1,7 @@
-//! Bringing watchers that are behind back to the present: one bounded stretch of history each in turn, read without any
-//! lock, until a watcher has everything that the synced ones have.
+//! Catches up unsynced watchers. They take turns, each reading one bounded chunk of history without any lock, until
+//! they reach the synced watchers' revision.
 
-use super::history::{self, Stretch};
+use super::history::{self, HistoryChunk};
 use super::hub::{Hub, State};
 use super::message::{Message, Messages};
 use super::watcher::{Interest, WatcherKey};
@@ -15,7 +15,7 @@ struct Task {
 }
 
 impl Hub {
-    /// Reads one stretch of history for the watcher whose turn it is. Returns false when nobody is behind.
+    /// Reads one chunk of history for the next unsynced watcher. Returns false if there is none.
     pub(super) fn catch_up_one(&self, store: &Store) -> bool {
         let Some(key) = self.behind.lock().pop_front() else { return false };
         let Some(task) = self.plan(key, store) else { return true };
@@ -25,7 +25,7 @@ impl Hub {
         true
     }
 
-    /// Decides what to read, or does without: the watcher may be gone, compacted, or waiting for room in its queue.
+    /// Decides what to read. Returns `None` if the watcher is gone, compacted, or waiting for room in its queue.
     fn plan(&self, key: WatcherKey, store: &Store) -> Option<Task> {
         let mut state = self.state.lock();
         let watcher = state.watchers.get(&key).filter(|watcher| !watcher.is_synced)?;
@@ -40,7 +40,7 @@ impl Hub {
         Some(Task { interest: watcher.interest.clone(), from: watcher.next, to: state.served })
     }
 
-    /// Reads and encodes; also returns the last revision that was looked at.
+    /// Reads and encodes the events. Also returns the last revision examined.
     fn read(&self, task: &Task, store: &Store) -> Result<(Vec<Message>, i64), MvccError> {
         if task.from > task.to {
             return Ok((Vec::new(), task.from - 1));
@@ -49,7 +49,7 @@ impl Hub {
         let n_max = n_max.min(self.limits.stretch_revisions_max);
         let recent = self.recent.lock().since(task.from, n_max);
         let stretch = match recent {
-            Some(events) => Stretch::recent(events, task.from),
+            Some(events) => HistoryChunk::recent(events, task.from),
             None => history::read(store, &task.interest.range, task.from, task.to, &self.limits)?,
         };
         let mut messages = Messages::new(self.limits.message_bytes_max);
@@ -61,7 +61,7 @@ impl Hub {
         Ok((messages.finish(), stretch.reached))
     }
 
-    /// Sends what was read and decides whether the watcher is synced now.
+    /// Sends the messages, and marks the watcher as synced if it has caught up.
     fn conclude(
         &self,
         state: &mut State,
@@ -72,7 +72,7 @@ impl Hub {
         let Some(watcher) = state.watchers.get_mut(&key) else { return };
         let compact = store.compact_revision();
         if watcher.next < compact {
-            // Rows may have gone while they were read.
+            // A compaction may have removed rows during the read.
             return self.end_compacted(state, key, compact);
         }
         let (messages, reached) = match outcome {
@@ -81,7 +81,7 @@ impl Hub {
                 if store.is_retired() {
                     return;
                 }
-                // The state is damaged or gone; whoever applies the next entry stops the member for it.
+                // The state is damaged or gone. Applying the next entry will stop the member.
                 tracing::error!(%error, watch_id = watcher.id, "cannot read history for a watcher");
                 return;
             }
@@ -99,7 +99,7 @@ impl Hub {
         }
         let rest = self.recent.lock().since(reached + 1, sprint_max);
         let Some(rest) = rest else { return self.enqueue_behind([key]) };
-        // What was published but is not served yet comes to the watcher like to all synced ones.
+        // Revisions that are published but not yet served will reach this watcher through the normal fan-out.
         for events in rest.iter().take_while(|events| events.revision() <= state.served) {
             if let Some(encoded) = watcher.interest.select(events, store)
                 && !watcher.send(key, encoded, events.revision())

@@ -1,5 +1,4 @@
-//! Events in the form in which they go over the wire, encoded at most once for each of the two forms that watchers ask
-//! for: without and with the pair before the change.
+//! Events in wire format. Each is encoded at most once per variant: with and without the previous pair.
 
 use crate::{Change, ChangeKind, Changes};
 use bytes::{Bytes, BytesMut};
@@ -31,13 +30,13 @@ impl EncodedEvents {
         self.segments.len()
     }
 
-    /// Bytes of all segments.
+    /// Total length of the segments.
     pub fn encoded_len(&self) -> usize {
         self.len
     }
 
-    /// Cuts the events into pieces of at most `bytes_max`, one event at least, for clients that take fragments. The
-    /// ranges index [`EncodedEvents::segments`].
+    /// Splits the events into fragments of at most `bytes_max`, each with at least one event. The ranges index
+    /// [`EncodedEvents::segments`].
     pub fn fragments(&self, bytes_max: usize) -> Vec<Range<usize>> {
         let mut pieces = Vec::new();
         let (mut start, mut bytes) = (0, 0);
@@ -52,10 +51,10 @@ impl EncodedEvents {
         pieces
     }
 
-    /// The events as messages, for those who send something else than protobuf.
+    /// Decodes the events, for callers that send a format other than protobuf.
     ///
     /// # Errors
-    /// Never for what this crate has encoded.
+    /// Never fails for events encoded by this crate.
     pub fn decode(&self) -> Result<Vec<Event>, prost::DecodeError> {
         let events = self.segments.iter().map(|segment| {
             let mut segment = segment.clone();
@@ -79,19 +78,19 @@ impl EncodedEvents {
 /// Finds the pair of a key just before a revision.
 pub(super) type Previous<'a> = &'a dyn Fn(&[u8], i64) -> Option<KeyValue>;
 
-/// The changes of one revision and what has been encoded of them.
+/// The changes of one revision, with their cached encodings.
 #[derive(Debug)]
 pub(super) struct RevisionEvents {
     changes: Arc<Changes>,
-    /// One for each change, made when the first watcher wants one.
+    /// One per change, allocated when a watcher first needs any.
     encoded: OnceLock<Box<[EncodedForms]>>,
-    /// All changes together, for the watchers that want them all.
+    /// All changes together, for watchers that match the whole revision.
     whole: Forms<Arc<EncodedEvents>>,
 }
 
 type EncodedForms = Forms<Bytes>;
 
-/// A thing in the form without and with the previous pair.
+/// A lazily computed value in two variants: with and without the previous pair.
 #[derive(Debug)]
 struct Forms<T> {
     plain: OnceLock<T>,
@@ -123,7 +122,7 @@ impl RevisionEvents {
         &self.changes.changes
     }
 
-    /// Memory that is held by keeping these events, in bytes, roughly.
+    /// Approximate memory use of these events, in bytes.
     pub(super) fn bytes(&self) -> usize {
         let rows = self
             .changes()
@@ -132,7 +131,7 @@ impl RevisionEvents {
         size_of::<Self>() + rows.sum::<usize>()
     }
 
-    /// Encodes the changes at `positions`, with the pairs before them where `previous` can find those.
+    /// Encodes the changes at `positions`, including the previous pairs that `previous` finds.
     pub(super) fn encode(
         &self,
         positions: &[usize],
@@ -195,7 +194,7 @@ mod tests {
         RevisionEvents::new(Arc::new(Changes { revision: 5, changes }))
     }
 
-    /// Segments put behind an encoded response decode as the response's events.
+    /// Segments appended to an encoded response decode as that response's events.
     #[test]
     fn segments_are_event_fields_of_a_response() {
         let find = |key: &[u8], _| {

@@ -1,7 +1,7 @@
-//! Showing what was published to the watchers that are up to date, a few revisions at a time.
+//! Delivers published changes to the synced watchers, a few revisions at a time.
 //!
-//! Who watches the same range gets the same messages. They are put together once for all of them, so that a thousand watchers of a busy
-//! prefix cost little more than the copies that go to them.
+//! Watchers of the same range get the same messages, which are built once. A thousand watchers of a busy prefix
+//! therefore cost little more than the copies sent to them.
 
 use super::events::RevisionEvents;
 use super::hub::{Hub, State};
@@ -10,14 +10,14 @@ use super::watcher::{Form, Interest, WatcherKey};
 use crate::Store;
 use std::sync::Arc;
 
-/// A change that a group of watchers sees. The order is that in which they see them.
+/// A change that matches a group of watchers. Within a group, hits sort in delivery order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Hit {
-    /// The first watcher of the group, by which it is known: each watches one range.
+    /// Identifies the group by its first watcher. This is unique, because each watcher has one range.
     group: WatcherKey,
-    /// Which revision of the batch.
+    /// Index of the revision in the batch.
     revision: usize,
-    /// Which change of the revision.
+    /// Index of the change in the revision.
     position: usize,
 }
 
@@ -35,14 +35,20 @@ impl Hub {
         }
         hits.sort_unstable();
         for of_group in hits.chunk_by(|a, b| a.group == b.group) {
-            self.show(state, batch, of_group, store);
+            self.deliver(state, batch, of_group, store);
         }
         hits.clear();
         state.hits = hits;
     }
 
-    /// Sends a group of watchers what it sees.
-    fn show(&self, state: &mut State, batch: &[Arc<RevisionEvents>], hits: &[Hit], store: &Store) {
+    /// Sends one group of watchers its matching events.
+    fn deliver(
+        &self,
+        state: &mut State,
+        batch: &[Arc<RevisionEvents>],
+        hits: &[Hit],
+        store: &Store,
+    ) {
         let Some(first) = state.watchers.get(&hits[0].group) else { return };
         let range = first.interest.range.clone();
         let watchers: Vec<WatcherKey> = state.synced.of(&range).collect();

@@ -1,4 +1,4 @@
-//! Reading past changes for watchers that are behind: from memory where it reaches back far enough, else from the rows.
+//! Reads past changes for unsynced watchers: from memory if it reaches back far enough, otherwise from storage.
 
 use super::WatchLimits;
 use super::events::RevisionEvents;
@@ -9,33 +9,33 @@ use quorate_proto::mvccpb::KeyValue;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-/// The changes in a range of keys over a stretch of revisions.
+/// The changes to a key range within a span of revisions.
 #[derive(Debug)]
-pub(super) struct Stretch {
-    /// Revisions with changes for the range. They may hold changes of other keys.
+pub(super) struct HistoryChunk {
+    /// The revisions that change the range. They may also contain changes to other keys.
     pub(super) events: Vec<Arc<RevisionEvents>>,
-    /// The last revision that was looked at.
+    /// The last revision examined.
     pub(super) reached: i64,
 }
 
-impl Stretch {
-    /// What the recent changes say.
-    pub(super) fn recent(events: Vec<Arc<RevisionEvents>>, from: i64) -> Stretch {
+impl HistoryChunk {
+    /// Builds the result from the in-memory recent changes.
+    pub(super) fn recent(events: Vec<Arc<RevisionEvents>>, from: i64) -> HistoryChunk {
         let reached = events.last().map_or(from - 1, |events| events.revision());
-        Stretch { events, reached }
+        HistoryChunk { events, reached }
     }
 }
 
-/// Reads the changes in `range` from revision `from` to `to`, both included, or as far as one go should take.
+/// Reads the changes in `range` from revision `from` to `to`, inclusive. Stops early at the limits.
 ///
-/// A compaction above `from` may run at the same time: the caller throws the result away if one was published.
+/// A compaction past `from` may run concurrently. If one was published, the caller discards the result.
 pub(super) fn read(
     store: &Store,
     range: &KeyRange,
     from: i64,
     to: i64,
     limits: &WatchLimits,
-) -> Result<Stretch, MvccError> {
+) -> Result<HistoryChunk, MvccError> {
     match range.as_single() {
         Some(key) => read_key(store, key, from, to, limits),
         None => read_rows(store, range, from, to, limits),
@@ -45,19 +45,21 @@ pub(super) fn read(
 /// Rows of one key that are read at a time.
 const KEY_ROWS: usize = 16;
 
-/// The index knows all revisions of a key, so nothing else is read; only its rows tell how many bytes they are.
+/// For a single key, the index has all revisions, so no other rows are read. The byte count is known only after
+/// reading.
 fn read_key(
     store: &Store,
     key: &Bytes,
     from: i64,
     to: i64,
     limits: &WatchLimits,
-) -> Result<Stretch, MvccError> {
+) -> Result<HistoryChunk, MvccError> {
     let n_max = limits.stretch_revisions_max;
     let mut rows = store.index.rows_between(key, from, to, n_max + 1);
     let mut reached = to;
     if rows.len() > n_max {
-        // The first row too many may belong to the last revision in, so that one is left for the next time.
+        // The first excess row may share its revision with the last included row, so leave that whole revision for the
+        // next read.
         let cut = rows[n_max].revision.main;
         rows.retain(|row| row.revision.main < cut);
         reached = cut - 1;
@@ -82,17 +84,17 @@ fn read_key(
             collector.add(*row, kv);
         }
     }
-    Ok(Stretch { events: collector.finish(), reached })
+    Ok(HistoryChunk { events: collector.finish(), reached })
 }
 
-/// Reads the rows of the revisions one after the other and keeps those whose key is in the range.
+/// Scans the rows in revision order, and keeps those whose key is in the range.
 fn read_rows(
     store: &Store,
     range: &KeyRange,
     from: i64,
     to: i64,
     limits: &WatchLimits,
-) -> Result<Stretch, MvccError> {
+) -> Result<HistoryChunk, MvccError> {
     let mut collector = Collector::default();
     let mut reached = to;
     let mut current = from;
@@ -100,7 +102,7 @@ fn read_rows(
     let mut failed = None;
     store.rows.scan(Revision { main: from, sub: 0 }, to, |row, key, value| {
         if row.revision.main != current {
-            // Only between revisions: a revision is never split.
+            // Stop only between revisions, because a revision is never split.
             if n_rows >= limits.stretch_rows_max || collector.is_full(limits) {
                 reached = row.revision.main - 1;
                 return ControlFlow::Break(());
@@ -124,7 +126,7 @@ fn read_rows(
     })?;
     match failed {
         Some(error) => Err(error),
-        None => Ok(Stretch { events: collector.finish(), reached }),
+        None => Ok(HistoryChunk { events: collector.finish(), reached }),
     }
 }
 
@@ -135,7 +137,7 @@ fn key_of(row: &[u8]) -> Option<&[u8]> {
     rest.get(..usize::try_from(len).ok()?)
 }
 
-/// Puts rows that come in order together into revisions.
+/// Groups ordered rows by revision.
 #[derive(Default)]
 struct Collector {
     revisions: Vec<Changes>,
@@ -167,7 +169,7 @@ impl Collector {
 }
 
 impl Store {
-    /// The pair of `key` just before main revision `revision`; `None` where there was none or it is compacted.
+    /// The pair of `key` just before main revision `revision`; `None` if there was none or it is compacted.
     pub(super) fn pair_before(&self, key: &[u8], revision: i64) -> Option<KeyValue> {
         let at = revision - 1;
         if at < self.compact_revision() {
@@ -176,12 +178,12 @@ impl Store {
         let row = self.index.row_at(key, at)?;
         match self.rows.get(row) {
             Ok(pair) => Some(pair),
-            // Compacted just now.
+            // A concurrent compaction removed the row.
             Err(MvccError::MissingRow(_)) if at < self.compact_revision() => None,
             Err(_) if self.is_retired() => None,
             Err(error) => {
-                // The state is damaged or gone; whoever applies the next entry stops the member for it.
-                tracing::error!(%error, "cannot read the previous pair of a watched key");
+                // The state is damaged or gone. Applying the next entry will stop the member.
+                tracing::error!(%error, "cannot read the previous value of a watched key");
                 None
             }
         }

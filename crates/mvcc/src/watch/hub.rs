@@ -1,11 +1,11 @@
-//! Where published changes and watchers meet. What is new goes out in `fan_out`, what is not in `catch_up`; the face towards a
-//! connection is in `stream`.
+//! The watch hub, which connects published changes to watchers. `fan_out` delivers new changes, `catch_up` delivers
+//! history, and `stream` is the interface for a connection.
 
 use super::WatchLimits;
 use super::delivery::{ALL_WATCHERS, Delivery, DeliveryBody};
 use super::events::RevisionEvents;
 use super::fan_out::Hit;
-use super::queue::{Crowd, Queue};
+use super::queue::{Queue, SharedBudgets};
 use super::recent::Recent;
 use super::registry::Registry;
 use super::stream::{WatchCreate, WatchRefusal};
@@ -23,18 +23,18 @@ const LOCK_WAITERS_MAX: usize = 4;
 
 #[derive(Debug)]
 pub(super) struct State {
-    /// The revision up to which all synced watchers have what they want in their queues.
+    /// The revision up to which all synced watchers have their events queued.
     pub(super) served: i64,
     pub(super) watchers: HashMap<WatcherKey, Watcher>,
     pub(super) synced: Registry,
-    /// A stream is entered by its first request, so that opening one needs no lock.
+    /// A stream is added on its first request, so that opening one needs no lock.
     streams: HashMap<StreamKey, StreamIds>,
     last_key: u64,
     /// Scratch space of [`Hub::fan_out`].
     pub(super) hits: Vec<Hit>,
 }
 
-/// See the module's description.
+/// The watch state of one store.
 #[derive(Debug)]
 pub(crate) struct Hub {
     pub(super) state: Mutex<State>,
@@ -42,17 +42,17 @@ pub(crate) struct Hub {
     pub(super) lock_waiters: Arc<Semaphore>,
     last_stream: AtomicU64,
     pub(super) recent: Mutex<Recent>,
-    /// Told when there is something new in `recent`.
+    /// Notified when `recent` has new changes.
     published: Condvar,
-    /// Watchers to catch up, in turn.
+    /// Unsynced watchers, in round-robin order.
     pub(super) behind: Mutex<VecDeque<WatcherKey>>,
     has_behind: Condvar,
-    /// So that publishing wakes nobody when nobody watches.
+    /// Lets publishing skip the wakeup when there are no watchers.
     n_watchers: AtomicUsize,
     is_closed: AtomicBool,
     pub(super) limits: WatchLimits,
     pub(super) counters: Arc<Counters>,
-    crowd: Crowd,
+    budgets: SharedBudgets,
 }
 
 impl Hub {
@@ -77,18 +77,20 @@ impl Hub {
             is_closed: AtomicBool::new(false),
             limits,
             counters,
-            crowd: Crowd::new(&limits),
+            budgets: SharedBudgets::new(&limits),
         }
     }
 
-    /// What all queues share.
-    pub(super) fn crowd(&self) -> Crowd {
-        self.crowd.clone()
+    /// The budgets that all queues share.
+    pub(super) fn budgets(&self) -> SharedBudgets {
+        self.budgets.clone()
     }
 
-    /// Takes the changes of published transactions and returns at once; `make_visible` shows them to readers.
+    /// Records the changes of published transactions without waiting for delivery. `make_visible` exposes them to
+    /// readers.
     ///
-    /// Both happen under one lock: who has read a revision and then asks for progress is told of that revision.
+    /// Both happen under one lock, so a client that has read a revision and then requests progress gets at least that
+    /// revision.
     pub(crate) fn publish(&self, changes: Vec<Arc<Changes>>, make_visible: impl FnOnce()) {
         let mut recent = self.recent.lock();
         make_visible();
@@ -99,12 +101,12 @@ impl Hub {
         }
     }
 
-    /// Shows synced watchers everything that is published.
+    /// Delivers all published revisions to the synced watchers.
     pub(super) fn serve_all(&self, state: &mut State, store: &Store) {
         while self.serve_some(state, store) {}
     }
 
-    /// Shows synced watchers the next few revisions. Returns false when there is nothing left.
+    /// Delivers the next few revisions to the synced watchers. Returns false if none remain.
     fn serve_some(&self, state: &mut State, store: &Store) -> bool {
         let (head, events) = {
             let recent = self.recent.lock();
@@ -116,8 +118,8 @@ impl Hub {
             }
         };
         match events {
-            // Memory no longer reaches back to where the watchers are: whoever is concerned reads history.
-            None => self.leave_behind(state, head),
+            // The recent changes no longer reach back to `served`, so the affected watchers must read history.
+            None => self.mark_unsynced(state, head),
             Some(events) if events.is_empty() => state.served = head,
             Some(events) => {
                 self.fan_out(state, &events, store);
@@ -127,8 +129,8 @@ impl Hub {
         state.served < head
     }
 
-    /// Lets all synced watchers catch up by reading history.
-    fn leave_behind(&self, state: &mut State, head: i64) {
+    /// Marks the synced watchers that need revisions up to `head` as unsynced.
+    fn mark_unsynced(&self, state: &mut State, head: i64) {
         let (first, mut behind) = (state.served + 1, Vec::new());
         for (key, watcher) in &mut state.watchers {
             if watcher.is_synced && watcher.start <= head {
@@ -143,7 +145,7 @@ impl Hub {
         self.enqueue_behind(behind);
     }
 
-    /// Gives watchers a turn at catching up.
+    /// Queues watchers for the catch-up thread.
     pub(super) fn enqueue_behind(&self, watchers: impl IntoIterator<Item = WatcherKey>) {
         self.behind.lock().extend(watchers);
         self.has_behind.notify_one();
@@ -157,7 +159,7 @@ impl Hub {
         self.counters.slow_watchers.add(-1);
         let (stream, queue) = (watcher.stream, watcher.queue.clone());
         if state.streams.get(&stream).is_some_and(|ids| ids.owes_progress) {
-            Self::tell_progress(state, stream, &queue);
+            Self::send_progress_if_due(state, stream, &queue);
         }
     }
 
@@ -183,7 +185,7 @@ impl Hub {
     ) -> Result<i64, WatchRefusal> {
         let mut state = self.state.lock();
         let state = &mut *state;
-        // Counted first: what is published from here on wakes the thread that serves this watcher.
+        // Count the watcher first, so that every publish from here on wakes the fan-out thread.
         self.n_watchers.fetch_add(1, Ordering::SeqCst);
         self.serve_all(state, store);
         let Some(id) = state.streams.entry(stream).or_default().allot(request.watch_id) else {
@@ -213,7 +215,7 @@ impl Hub {
         Ok(id)
     }
 
-    /// Ends a watcher at the client's wish. Returns false for an id that the stream does not have.
+    /// Cancels a watcher at the client's request. Returns false if the stream has no such ID.
     pub(super) fn cancel(&self, stream: StreamKey, id: i64, queue: &Queue, store: &Store) -> bool {
         let mut state = self.state.lock();
         let ids = state.streams.get_mut(&stream);
@@ -224,7 +226,7 @@ impl Hub {
         true
     }
 
-    /// What the watchers of a stream watch.
+    /// The ID and key range of each watcher of a stream.
     pub(super) fn ranges(&self, stream: StreamKey) -> Vec<(i64, KeyRange)> {
         let state = self.state.lock();
         let Some(ids) = state.streams.get(&stream) else { return Vec::new() };
@@ -234,7 +236,7 @@ impl Hub {
         ids.watchers.iter().filter_map(range).collect()
     }
 
-    /// Ends a watcher whose history is gone.
+    /// Cancels a watcher whose next revision is compacted.
     pub(super) fn end_compacted(&self, state: &mut State, key: WatcherKey, compact_revision: i64) {
         let Some(watcher) = self.remove_watcher(state, key) else { return };
         if let Some(ids) = state.streams.get_mut(&watcher.stream) {
@@ -256,17 +258,17 @@ impl Hub {
         Some(watcher)
     }
 
-    /// Answers a progress request: one message for the whole stream, as soon as none of its watchers misses anything
+    /// Handles a progress request. One message is sent for the whole stream, as soon as all its watchers are caught up
     /// (`etcd:server/etcdserver/api/v3rpc/watch.go`, deferredWatchProgress).
     pub(super) fn request_progress(&self, stream: StreamKey, queue: &Queue, store: &Store) {
         let mut state = self.state.lock();
         let state = &mut *state;
         self.serve_all(state, store);
         state.streams.entry(stream).or_default();
-        Self::tell_progress(state, stream, queue);
+        Self::send_progress_if_due(state, stream, queue);
     }
 
-    fn tell_progress(state: &mut State, stream: StreamKey, queue: &Queue) {
+    fn send_progress_if_due(state: &mut State, stream: StreamKey, queue: &Queue) {
         let Some(ids) = state.streams.get_mut(&stream) else { return };
         let is_current = |key| {
             let watcher = state.watchers.get(key);
@@ -280,7 +282,8 @@ impl Hub {
         }
     }
 
-    /// Sends progress to the watchers of a stream that asked for it, were idle since the last call and miss nothing.
+    /// Sends progress to each watcher of a stream that requested it, has been idle since the last call, and is caught
+    /// up.
     pub(super) fn tick_progress(&self, stream: StreamKey, queue: &Queue, store: &Store) {
         let mut state = self.state.lock();
         let state = &mut *state;
@@ -295,7 +298,7 @@ impl Hub {
         }
     }
 
-    /// Serves synced watchers until the hub is closed. Blocks; for a thread of its own.
+    /// Serves synced watchers until the hub is closed. Needs a dedicated thread.
     pub(super) fn run_fan_out(&self, store: &Store) {
         let mut served = 0;
         loop {
@@ -314,7 +317,7 @@ impl Hub {
         }
     }
 
-    /// Catches watchers up until the hub is closed. Blocks; for a thread of its own.
+    /// Catches up unsynced watchers until the hub is closed. Needs a dedicated thread.
     pub(super) fn run_catch_up(&self, store: &Store) {
         while !self.is_closed() {
             if !self.catch_up_one(store) {
@@ -330,29 +333,29 @@ impl Hub {
         self.is_closed.load(Ordering::SeqCst)
     }
 
-    /// Does one round of the first loop's work.
+    /// Runs one iteration of the fan-out loop.
     #[cfg(test)]
     pub(crate) fn step_fan_out(&self, store: &Store) {
         self.serve_some(&mut self.state.lock(), store);
     }
 
-    /// Does one round of the second loop's work.
+    /// Runs one iteration of the catch-up loop.
     #[cfg(test)]
     pub(crate) fn step_catch_up(&self, store: &Store) {
         self.catch_up_one(store);
     }
 
-    /// Does the work of both loops until there is nothing left.
+    /// Runs both loops until they have no work.
     #[cfg(test)]
     pub(crate) fn settle(&self, store: &Store) {
         self.serve_all(&mut self.state.lock(), store);
         while self.catch_up_one(store) {}
     }
 
-    /// Ends the two loops above.
+    /// Stops the fan-out and catch-up loops.
     pub(super) fn close(&self) {
         self.is_closed.store(true, Ordering::SeqCst);
-        // Taken so that nobody is between looking at the flag and waiting.
+        // Take each lock, so that no thread is between checking the flag and waiting.
         drop(self.recent.lock());
         self.published.notify_all();
         drop(self.behind.lock());

@@ -1,36 +1,36 @@
-//! How much the hub keeps and does at a time. Tests make the numbers small to reach the edges.
+//! Limits on the hub's memory and work per step. Tests lower them to reach the edge cases.
 
-/// Named limits; the defaults are what production uses.
+/// The defaults are the production values.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchLimits {
-    /// Messages with events that may wait for one connection. etcd has 128; a message here is a few words, the events
-    /// are shared.
+    /// Event messages that may be queued for one connection. etcd allows 128. A message here is only a few words,
+    /// because events are shared.
     pub queue_deliveries_max: usize,
-    /// Bytes of events that may wait for one connection, but for one message more.
+    /// Bytes of events that may be queued for one connection. One message may overshoot.
     pub queue_bytes_max: usize,
-    /// Bytes of events that may wait for all connections together: above it, a connection that has some waiting gets no
-    /// more. Events that several wait for count for each, and what a connection has taken counts until it has
-    /// handed it on.
+    /// Bytes of events that may be queued for all connections together. Above this, a connection with queued events
+    /// gets no more. A shared event counts once per queue, and a received message counts until the connection has
+    /// passed it on.
     pub all_queues_bytes_max: usize,
-    /// Messages above that for connections that ask while others have it all, so that those who do not read cannot starve
-    /// those who do.
+    /// Messages allowed above that total, for connections that have drained their queue. This keeps clients that do not
+    /// read from starving those that do.
     pub extra_messages_max: usize,
-    /// Newest revisions kept in memory, for live watchers and for those who are only a little behind.
+    /// Newest revisions kept in memory, for synced and slightly lagging watchers.
     pub recent_revisions_max: usize,
-    /// Memory for them, in bytes, but for the newest revision, which is always kept.
+    /// Memory limit for those revisions, in bytes. The newest revision is always kept.
     pub recent_bytes_max: usize,
-    /// Revisions shown to synced watchers under one hold of the hub's lock.
+    /// Revisions delivered to synced watchers per acquisition of the hub's lock.
     pub serve_revisions_max: usize,
-    /// Revisions of history read at a time for one watcher, etcd's number.
+    /// Revisions of history read at a time for one watcher, as in etcd.
     pub stretch_revisions_max: usize,
-    /// Rows looked at in one go for one watcher, but for the rest of a revision.
+    /// Rows scanned at a time for one watcher. The current revision is always completed.
     pub stretch_rows_max: usize,
-    /// Bytes of pairs read in one go for one watcher, but for the rest of a revision.
+    /// Bytes of pairs read at a time for one watcher. The current revision is always completed.
     pub stretch_bytes_max: usize,
-    /// Bytes of events in one message of history, but for a single larger revision: well below what clients accept.
+    /// Bytes of events in one history message, unless a single revision is larger. Well below what clients accept.
     pub message_bytes_max: usize,
-    /// A watcher that is at most so many revisions behind is brought up under the hub's lock, so that a fast writer
-    /// cannot stay ahead of it for ever.
+    /// A watcher that lags by at most this many revisions catches up under the hub's lock, so that a fast writer cannot
+    /// outrun it forever.
     pub sprint_revisions_max: usize,
 }
 

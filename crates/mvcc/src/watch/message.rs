@@ -1,18 +1,18 @@
-//! Events of several revisions in one message: fewer messages for the same events, as etcd sends them to watchers that catch up.
+//! Combines the events of several revisions into one message, as etcd does for watchers that are catching up.
 
 use super::events::EncodedEvents;
 use std::sync::Arc;
 
-/// Events of whole revisions.
+/// The events of one or more complete revisions.
 #[derive(Debug)]
 pub(super) struct Message {
-    /// Where a watcher goes on that did not get it.
+    /// Where a watcher resumes if it could not accept this message.
     pub(super) first_revision: i64,
     pub(super) last_revision: i64,
     pub(super) events: Arc<EncodedEvents>,
 }
 
-/// Messages in the making, in order.
+/// Builds a sequence of messages.
 #[derive(Debug)]
 pub(super) struct Messages {
     bytes_max: usize,
@@ -20,7 +20,7 @@ pub(super) struct Messages {
 }
 
 impl Messages {
-    /// No message gets more than `bytes_max` bytes, but for a single larger revision.
+    /// No message exceeds `bytes_max`, unless a single revision does.
     pub(super) fn new(bytes_max: usize) -> Messages {
         Messages { bytes_max, done: Vec::new() }
     }

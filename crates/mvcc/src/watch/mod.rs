@@ -1,13 +1,13 @@
-//! Watches: every change is shown to those who asked for its key, in order, once, without gaps, and nobody who is slow
-//! holds anyone up. The wire format of a response is `api`'s; what costs time in it is encoded here once.
+//! Watches. Every change is delivered to the watchers of its key in order, exactly once and without gaps. A slow
+//! watcher delays no one else. `api` builds the responses; the expensive part, the events, is encoded once here.
 //!
-//! How a change travels: publishing puts it into the log of recent changes ([`recent`]) and wakes a thread. That
-//! thread finds the watchers that are up to date ([`registry`]) and puts the change into the queues of their streams
-//! ([`queue`]). A watcher that cannot take it, or that began in the past, is behind: a second thread reads history for
-//! it ([`history`], `catch_up`) until it has caught up. Memory for a stream is bounded by its queue.
+//! Publishing adds a change to the log of recent changes ([`recent`]) and wakes the fan-out thread. That thread finds
+//! the synced watchers ([`registry`]) and puts the change into their streams' queues ([`queue`]). A watcher whose queue
+//! is full, or that starts in the past, is unsynced: a second thread reads history for it ([`history`], `catch_up`)
+//! until it has caught up. A stream's memory is bounded by its queue.
 //!
-//! Locks are taken in this order: the hub's state, a stream's queue, the recent log or the list of watchers behind.
-//! The apply thread takes only the recent log's.
+//! Lock order: the hub's state, a stream's queue, then the recent log or the list of unsynced watchers. The apply
+//! thread takes only the recent log's lock.
 
 mod async_stream;
 mod catch_up;

@@ -1,67 +1,67 @@
-//! The queue between the hub and one connection. Full means that a watcher waits in history, not that anyone waits for
-//! the connection.
+//! The queue between the hub and one connection. The hub never blocks on a full queue: the watcher becomes unsynced and
+//! catches up from history later.
 
 use super::watcher::WatcherKey;
 use super::{Delivery, WatchLimits};
 use crate::Counters;
 use parking_lot::Mutex;
-use quorate_budget::{Budget, Part};
+use quorate_threads::{Budget, Part};
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Pause before a connection asks again that got nothing for want of room.
-const ASK_AGAIN: Duration = Duration::from_millis(100);
+/// Delay before a connection polls again after getting nothing for lack of room.
+const POLL_RETRY: Duration = Duration::from_millis(100);
 
-/// Messages in order, and the watchers that wait for room.
+/// The queued messages, and the watchers that are waiting for room.
 #[derive(Debug)]
 pub(super) struct Queue {
     state: Mutex<QueueState>,
     ready: Notify,
     limits: WatchLimits,
     counters: Arc<Counters>,
-    crowd: Crowd,
+    budgets: SharedBudgets,
 }
 
 #[derive(Debug, Default)]
 struct QueueState {
-    /// Each with its part of what all queues share.
+    /// Each message with its share of the global memory budget.
     deliveries: VecDeque<(Delivery, Option<Part>)>,
     bytes: usize,
-    /// Watchers that are behind and found the queue full.
+    /// Unsynced watchers that found the queue full.
     starved: Vec<WatcherKey>,
-    /// The connection has taken everything and asked for more.
-    is_asked: bool,
-    /// What it has taken and not handed on yet: its bytes, and their part of what all queues share.
-    on_the_way: (usize, Option<Part>),
-    /// One of the places for messages that have no room.
+    /// The connection has drained the queue and polled for more.
+    is_polling: bool,
+    /// The message that the connection has received but not yet passed on: its size and its share of the memory budget.
+    in_transit: (usize, Option<Part>),
+    /// An overflow slot, held for a message that exceeded the memory budget.
     extra: Option<Part>,
 }
 
-/// What all queues share.
+/// The budgets that all queues share.
 #[derive(Clone, Debug)]
-pub(super) struct Crowd {
+pub(super) struct SharedBudgets {
     /// Bytes of events ([`WatchLimits::all_queues_bytes_max`]).
     memory: Budget,
-    /// Places for messages that have no room any more ([`WatchLimits::extra_messages_max`]).
+    /// Overflow slots for messages that exceed `memory` ([`WatchLimits::extra_messages_max`]).
     extra: Budget,
 }
 
-impl Crowd {
-    pub(super) fn new(limits: &WatchLimits) -> Crowd {
+impl SharedBudgets {
+    pub(super) fn new(limits: &WatchLimits) -> SharedBudgets {
         let memory = Budget::new(limits.all_queues_bytes_max);
-        Crowd { memory, extra: Budget::new(limits.extra_messages_max) }
+        SharedBudgets { memory, extra: Budget::new(limits.extra_messages_max) }
     }
 }
 
 impl QueueState {
-    /// Its own limits are reached.
+    /// Whether this queue has reached its own limits.
     fn is_full(&self, limits: &WatchLimits) -> bool {
         self.deliveries.len() >= limits.queue_deliveries_max || self.bytes >= limits.queue_bytes_max
     }
 
-    /// Room enough to be worth reading history for.
+    /// Whether there is enough room to make reading history worthwhile.
     fn is_roomy(&self, limits: &WatchLimits) -> bool {
         self.deliveries.len() <= limits.queue_deliveries_max / 2
             && self.bytes <= limits.queue_bytes_max / 2
@@ -69,24 +69,28 @@ impl QueueState {
 }
 
 impl Queue {
-    pub(super) fn new(limits: WatchLimits, counters: Arc<Counters>, crowd: Crowd) -> Queue {
-        Queue { state: Mutex::default(), ready: Notify::new(), limits, counters, crowd }
+    pub(super) fn new(
+        limits: WatchLimits,
+        counters: Arc<Counters>,
+        budgets: SharedBudgets,
+    ) -> Queue {
+        Queue { state: Mutex::default(), ready: Notify::new(), limits, counters, budgets }
     }
 
-    /// Adds events, or notes that `watcher` waits for room and returns false.
+    /// Queues events. If there is no room, records that `watcher` is waiting and returns false.
     pub(super) fn push_events(&self, watcher: WatcherKey, delivery: Delivery) -> bool {
         self.push_if_room(Some(watcher), delivery)
     }
 
-    /// Adds a message that may be left out, if there is room.
+    /// Queues a progress message, or drops it if there is no room.
     pub(super) fn push_progress(&self, delivery: Delivery) {
         self.push_if_room(None, delivery);
     }
 
     fn push_if_room(&self, watcher: Option<WatcherKey>, delivery: Delivery) -> bool {
         let mut state = self.state.lock();
-        // Up to the end of what all share, but for one message more.
-        let part = self.crowd.memory.take_what_is_left(delivery.bytes());
+        // The last message may overshoot the shared budget.
+        let part = self.budgets.memory.take_what_is_left(delivery.bytes());
         let has_room = !state.is_full(&self.limits)
             && (delivery.bytes() == 0 || part.is_some() || self.make_room(&mut state));
         if !has_room {
@@ -97,59 +101,61 @@ impl Queue {
         self.counters.pending_event_bytes.add(delivery.bytes() as i64);
         state.bytes += delivery.bytes();
         state.deliveries.push_back((delivery, part));
-        state.is_asked = false;
+        state.is_polling = false;
         drop(state);
         self.ready.notify_one();
         true
     }
 
-    /// Adds a message that answers a request or ends a watcher. There are at most as many as the client has asked for.
+    /// Queues a message that answers a request or ends a watcher. It needs no limit here, because the client's requests
+    /// bound the number of these.
     pub(super) fn push_answer(&self, delivery: Delivery) {
         self.state.lock().deliveries.push_back((delivery, None));
         self.ready.notify_one();
     }
 
-    /// Where there is a crowd, only a connection that asks gets something, and one thing, from the extra places: if each had
-    /// one whatever the others have, those that do not read could fill the memory by their number.
+    /// When the shared budget is spent, only a connection that is polling gets a message, and only one, from the
+    /// overflow slots. Granting one to every connection would let many idle clients exhaust memory.
     fn make_room(&self, state: &mut QueueState) -> bool {
-        if state.is_asked && state.extra.is_none() {
-            state.extra = self.crowd.extra.try_take(1);
+        if state.is_polling && state.extra.is_none() {
+            state.extra = self.budgets.extra.try_take(1);
             return state.extra.is_some();
         }
         false
     }
 
-    /// Notes who waits for room; a connection that asks and gets nothing has to ask again.
+    /// Records that `watcher` is waiting for room. Wakes a polling connection, so that it polls again.
     fn starve(&self, state: &mut QueueState, watcher: Option<WatcherKey>) {
         state.starved.extend(watcher);
-        if state.is_asked {
+        if state.is_polling {
             self.ready.notify_one();
         }
     }
 
-    /// Whether there is room; if not, `watcher` is noted as waiting for it.
+    /// Whether there is room. If not, records that `watcher` is waiting.
     pub(super) fn has_room_for(&self, watcher: WatcherKey) -> bool {
         let mut state = self.state.lock();
-        let may_have_extra = || state.is_asked && !self.crowd.extra.is_spent();
+        let may_have_extra = || state.is_polling && !self.budgets.extra.is_spent();
         let has_room =
-            !state.is_full(&self.limits) && (!self.crowd.memory.is_spent() || may_have_extra());
+            !state.is_full(&self.limits) && (!self.budgets.memory.is_spent() || may_have_extra());
         if !has_room {
             self.starve(&mut state, Some(watcher));
         }
         has_room
     }
 
-    /// Takes the oldest message, or asks for one; and the watchers that waited for room once there is some.
+    /// Takes the oldest message, or marks the connection as polling. Also returns the waiting watchers once there is
+    /// room for them.
     pub(super) fn pop(&self) -> (Option<Delivery>, Vec<WatcherKey>) {
         let mut state = self.state.lock();
-        // Who takes the next message is done with the last one.
+        // Taking the next message implies that the previous one has been passed on.
         self.release(&mut state);
         let Some((delivery, part)) = state.deliveries.pop_front() else {
-            state.is_asked = true;
+            state.is_polling = true;
             return (None, std::mem::take(&mut state.starved));
         };
         state.bytes -= delivery.bytes();
-        state.on_the_way = (delivery.bytes(), part);
+        state.in_transit = (delivery.bytes(), part);
         let starved = match state.is_roomy(&self.limits) {
             true => std::mem::take(&mut state.starved),
             false => Vec::new(),
@@ -161,20 +167,20 @@ impl Queue {
         (Some(delivery), starved)
     }
 
-    /// What was taken is with those who send it, and counted there.
+    /// Releases the last received message, which the sender now accounts for.
     pub(super) fn handed_on(&self) {
         self.release(&mut self.state.lock());
     }
 
     fn release(&self, state: &mut QueueState) {
-        let (bytes, _) = std::mem::take(&mut state.on_the_way);
+        let (bytes, _) = std::mem::take(&mut state.in_transit);
         self.counters.pending_event_bytes.add(-(bytes as i64));
         if bytes > 0 {
             state.extra = None;
         }
     }
 
-    /// Waits until there may be a message, or something to ask for again.
+    /// Waits until there may be a message, or it is time to poll again.
     pub(super) async fn ready(&self) {
         self.ready.notified().await;
         let is_starved = {
@@ -182,16 +188,15 @@ impl Queue {
             state.deliveries.is_empty() && !state.starved.is_empty()
         };
         if is_starved {
-            tokio::time::sleep(ASK_AGAIN).await;
+            tokio::time::sleep(POLL_RETRY).await;
         }
     }
 
-    /// Number of messages that wait.
     pub(super) fn len(&self) -> usize {
         self.state.lock().deliveries.len()
     }
 
-    /// Throws all messages away.
+    /// Discards all messages.
     pub(super) fn clear(&self) {
         let mut state = self.state.lock();
         let n_events: usize = state.deliveries.iter().map(|(it, _)| it.n_events()).sum();
@@ -215,8 +220,8 @@ mod tests {
         Delivery { watch_id: 0, revision: 1, body }
     }
 
-    /// When much waits for all connections together, one that has something waiting gets no more, one that has nothing
-    /// and asks gets one message, and one that does not ask gets none; what is taken or thrown away makes room.
+    /// When the shared budget is spent, a connection with queued messages gets no more, an empty one that polls gets
+    /// one, and one that does not poll gets none. Receiving or discarding messages frees the budget.
     #[test]
     fn all_connections_share_a_limit() {
         let limits = WatchLimits {
@@ -224,19 +229,19 @@ mod tests {
             extra_messages_max: 1,
             ..WatchLimits::default()
         };
-        let (counters, crowd) = (Arc::new(Counters::default()), Crowd::new(&limits));
+        let (counters, budgets) = (Arc::new(Counters::default()), SharedBudgets::new(&limits));
         let [slow, other, third] =
-            [0; 3].map(|_| Queue::new(limits, Arc::clone(&counters), crowd.clone()));
+            [0; 3].map(|_| Queue::new(limits, Arc::clone(&counters), budgets.clone()));
         let watcher = WatcherKey::new(1);
         assert!(slow.push_events(watcher, delivery(60)));
         assert!(slow.push_events(watcher, delivery(60)));
         assert!(!slow.push_events(watcher, delivery(60)));
         assert!(!other.push_events(watcher, delivery(60)));
         let (nothing, starved) = other.pop();
-        assert!(nothing.is_none() && starved == [watcher], "who asks has its watchers served");
+        assert!(nothing.is_none() && starved == [watcher], "polling returns the waiting watchers");
         assert!(other.push_events(watcher, delivery(60)));
         assert!(!other.push_events(watcher, delivery(60)));
-        // There is one extra place, and it is taken until what was taken from it has been handed on.
+        // There is one overflow slot, and it is held until its message has been passed on.
         assert!(third.pop().0.is_none() && !third.push_events(watcher, delivery(60)));
         assert!(other.pop().0.is_some() && !third.push_events(watcher, delivery(60)));
         other.handed_on();

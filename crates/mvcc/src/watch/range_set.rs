@@ -1,13 +1,14 @@
-//! The ranges that are watched, so that those which hold a key are found without asking all. Equal ranges are one.
+//! An interval tree of watched ranges, to find those that contain a key without checking all. Equal ranges share one
+//! entry.
 //!
-//! Ranges are sorted by start in an array that is read as a balanced tree; each node knows the farthest end below it.
-//! New ranges wait in a short list that is searched from end to end, until it is worth sorting them in.
+//! Ranges are sorted by start in an array that serves as an implicit balanced tree. Each node records the greatest end
+//! in its subtree. New ranges go to a short list that is searched linearly, until a rebuild is worthwhile.
 
 use super::watcher::WatcherKey;
 use crate::KeyRange;
 use std::collections::{BTreeSet, HashMap};
 
-/// Ranges that may wait unsorted, and ranges without watchers that may stay, beside a share of all.
+/// The tree is rebuilt when unsorted and unwatched ranges together exceed this number plus a fraction of all ranges.
 const UNSORTED_MAX: usize = 32;
 
 /// Watchers by range.
@@ -16,21 +17,21 @@ pub(super) struct RangeSet {
     watchers: HashMap<KeyRange, BTreeSet<WatcherKey>>,
     sorted: Vec<Node>,
     unsorted: Vec<KeyRange>,
-    /// Ranges in `sorted` that nobody watches any more.
+    /// Number of ranges that no longer have watchers.
     n_dead: usize,
 }
 
 #[derive(Debug)]
 struct Node {
     range: KeyRange,
-    /// Position of the range with the farthest end in the subtree under this node.
+    /// Position of the range with the greatest end in this node's subtree.
     farthest: usize,
 }
 
 impl RangeSet {
     pub(super) fn add(&mut self, range: &KeyRange, watcher: WatcherKey) {
         if let Some(watchers) = self.watchers.get_mut(range) {
-            // A dead range stays in place and lives again.
+            // A range without watchers is still in place and can be reused.
             if watchers.is_empty() {
                 self.n_dead -= 1;
             }
@@ -55,7 +56,7 @@ impl RangeSet {
         self.watchers.get(range)
     }
 
-    /// Calls `found` with the watchers of each range that holds `key`.
+    /// Calls `found` with the watchers of each range that contains `key`.
     pub(super) fn find(&self, key: &[u8], mut found: impl FnMut(&BTreeSet<WatcherKey>)) {
         let mut visit =
             |range: &KeyRange| self.watchers.get(range).into_iter().for_each(&mut found);
@@ -83,7 +84,7 @@ impl RangeSet {
         }
     }
 
-    /// Sorts anew once enough has changed since the last time.
+    /// Rebuilds the tree if enough has changed since the last rebuild.
     fn tidy(&mut self) {
         let n_changed_max = UNSORTED_MAX + self.sorted.len() / 16;
         if self.unsorted.len() + self.n_dead <= n_changed_max {
@@ -135,7 +136,7 @@ mod tests {
     }
 
     proptest! {
-        /// The set finds what asking every range finds, whatever was added and removed before.
+        /// After any sequence of additions and removals, the set finds the same watchers as a linear search.
         #[test]
         fn finds_what_a_linear_search_finds(
             steps in proptest::collection::vec((range(), 0..30u64, any::<bool>()), 1..300),

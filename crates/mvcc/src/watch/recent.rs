@@ -1,5 +1,5 @@
-//! The newest changes, kept in memory: the way from publishing to the watchers, and history for those who are only a
-//! little behind.
+//! The in-memory log of the newest changes. It feeds the synced watchers, and serves as history for those that lag
+//! slightly.
 
 use super::WatchLimits;
 use super::events::RevisionEvents;
@@ -40,7 +40,7 @@ impl Recent {
         }
     }
 
-    /// The changes from revision `from` on, at most `n_max` revisions; `None` where they are no longer here.
+    /// The changes of at most `n_max` revisions starting at `from`; `None` if they have been evicted.
     pub(super) fn since(&self, from: i64, n_max: usize) -> Option<Vec<Arc<RevisionEvents>>> {
         let first = self.head + 1 - self.events.len() as i64;
         let skip = usize::try_from(from - first).ok()?;

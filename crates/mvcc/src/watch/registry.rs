@@ -1,4 +1,4 @@
-//! The watchers that are up to date, by what they watch. Ten thousands of them on other keys cost a change nothing.
+//! The synced watchers, indexed by key and range, so that watchers of other keys add no cost to a change.
 
 use super::range_set::RangeSet;
 use super::watcher::WatcherKey;
@@ -40,7 +40,7 @@ impl Registry {
         self.n_watchers == 0
     }
 
-    /// Calls `found` with the watchers of each range that holds `key`.
+    /// Calls `found` with the watchers of each range that contains `key`.
     pub(super) fn find(&self, key: &[u8], mut found: impl FnMut(&BTreeSet<WatcherKey>)) {
         if let Some(watchers) = self.keys.get(key) {
             found(watchers);

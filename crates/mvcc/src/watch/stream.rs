@@ -1,4 +1,4 @@
-//! The face of the hub towards one connection: create, cancel, ask for progress, receive.
+//! The hub's interface for one connection: create and cancel watchers, request progress, and receive messages.
 
 use super::Delivery;
 use super::queue::Queue;
@@ -10,7 +10,7 @@ use quorate_proto::etcdserverpb::WatchCreateRequest;
 use quorate_proto::etcdserverpb::watch_create_request::FilterType;
 use std::sync::Arc;
 
-/// A request for a watcher, checked and in the store's own types.
+/// A validated request to create a watcher.
 #[derive(Clone, Debug)]
 pub struct WatchCreate {
     pub(super) watch_id: i64,
@@ -21,16 +21,16 @@ pub struct WatchCreate {
 }
 
 impl WatchCreate {
-    /// Reads a client's request. etcd refuses a negative start before it looks at permissions, which it checks on the
-    /// interval as it was sent, and an empty interval after that.
+    /// Validates a client's request. etcd first rejects a negative start revision, then checks permissions on the range
+    /// as sent, and then rejects an empty range.
     ///
     /// # Errors
-    /// The interval is empty or the start revision negative.
+    /// The range is empty or the start revision is negative.
     pub fn from_request(request: &WatchCreateRequest) -> Result<WatchCreate, WatchRefusal> {
         if request.start_revision < 0 {
             return Err(WatchRefusal::NegativeRevision);
         }
-        // Copies, so that a watcher does not hold on to the buffer that its request came in.
+        // Copy, so that the watcher does not retain the request buffer.
         let key = match request.key.as_ref() {
             [] => Bytes::from_static(&[0]),
             key => Bytes::copy_from_slice(key),
@@ -55,13 +55,13 @@ impl WatchCreate {
     }
 }
 
-/// Why a watcher is not created. The client is told by a message with `created`, `canceled` and id -1.
+/// Why a watcher was not created. The client gets a response with `created`, `canceled` and ID -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchRefusal {
     /// The id is in use on the stream.
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
-    /// The interval ends where it starts, or before.
+    /// The range ends at or before its start.
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
     /// The start revision is below zero.
@@ -69,9 +69,9 @@ pub enum WatchRefusal {
     NegativeRevision,
 }
 
-/// The watchers of one connection. Dropping it ends them.
+/// The watchers of one connection. Dropping the stream cancels them.
 ///
-/// Requests may come from one task and [`WatchStream::recv`] be called from another, but from only one.
+/// Requests and [`WatchStream::recv`] may come from different tasks, but only one task may receive.
 #[derive(Debug)]
 pub struct WatchStream {
     store: Arc<Store>,
@@ -83,14 +83,14 @@ impl Store {
     /// Opens a stream without watchers.
     pub fn watch_stream(self: &Arc<Self>) -> WatchStream {
         let queue =
-            Arc::new(Queue::new(self.hub.limits, Arc::clone(&self.counters), self.hub.crowd()));
+            Arc::new(Queue::new(self.hub.limits, Arc::clone(&self.counters), self.hub.budgets()));
         WatchStream { store: Arc::clone(self), key: self.hub.open_stream(), queue }
     }
 }
 
 impl WatchStream {
-    /// Creates a watcher and returns its id. Its first message is [`super::DeliveryBody::Created`], whose revision is
-    /// the store's: a watcher without start revision sees what comes after it.
+    /// Creates a watcher and returns its ID. Its first message is [`super::DeliveryBody::Created`], with the store's
+    /// revision. A watcher without a start revision sees the changes after that revision.
     ///
     /// # Errors
     /// The id is in use.
@@ -98,30 +98,31 @@ impl WatchStream {
         self.store.hub.create(self.key, &self.queue, request, &self.store)
     }
 
-    /// Ends a watcher; [`super::DeliveryBody::Canceled`] follows. Returns false, and nothing follows, for an unknown
-    /// id.
+    /// Cancels a watcher and queues [`super::DeliveryBody::Canceled`]. For an unknown ID, returns false and queues
+    /// nothing.
     pub fn cancel(&self, watch_id: i64) -> bool {
         self.store.hub.cancel(self.key, watch_id, &self.queue, &self.store)
     }
 
-    /// What each watcher watches, by id.
+    /// The ID and key range of each watcher.
     pub fn ranges(&self) -> Vec<(i64, KeyRange)> {
         self.store.hub.ranges(self.key)
     }
 
-    /// Asks for one progress message for the whole stream. It comes at once, with the store's revision, if the stream
-    /// has watchers and all of them are caught up and have reached their start; else nothing comes.
+    /// Requests one progress message for the whole stream. It is sent immediately, with the store's revision, if the
+    /// stream has watchers and all are caught up and have reached their start revision. Otherwise it is deferred, and
+    /// the condition is checked again whenever a watcher becomes synced.
     pub fn request_progress(&self) {
         self.store.hub.request_progress(self.key, &self.queue, &self.store);
     }
 
-    /// To be called at every progress interval: sends a progress message to each watcher that wants them, is caught up
-    /// and was sent no events since the last call.
+    /// Call this at every progress interval. Sends progress to each watcher that requested it, is caught up, and has
+    /// had no events since the last call.
     pub fn tick_progress(&self) {
         self.store.hub.tick_progress(self.key, &self.queue, &self.store);
     }
 
-    /// Waits for the next message. May be dropped and called again without losing one.
+    /// Waits for the next message. Cancel-safe.
     pub async fn recv(&self) -> Delivery {
         loop {
             if let Some(delivery) = self.try_recv() {
@@ -140,14 +141,14 @@ impl WatchStream {
         delivery
     }
 
-    /// Says that what was received last is with those who send it, and counted there: until then, or until the next is
-    /// received, it counts here.
+    /// Reports that the last received message has been passed to the sender, which now accounts for its memory. It
+    /// counts against this queue until this call or the next receive.
     pub fn handed_on(&self) {
         self.queue.handed_on();
     }
 
-    /// Messages that wait to be received. A connection that takes no further requests while this is large bounds the
-    /// memory that a client can claim by asking without listening.
+    /// Number of queued messages. A connection should stop accepting requests while this is large, to bound the memory
+    /// used by a client that sends requests but does not read.
     pub fn n_waiting(&self) -> usize {
         self.queue.len()
     }

@@ -1,4 +1,4 @@
-//! The two threads that move changes to watchers. Without them nothing is delivered.
+//! The fan-out and catch-up threads. No events are delivered unless they run.
 
 use super::Hub;
 use crate::Store;
@@ -6,7 +6,7 @@ use quorate_threads::JoinHandle;
 use std::io;
 use std::sync::Arc;
 
-/// Runs the hub of a store for as long as it lives; dropping it ends and joins the threads.
+/// Runs a store's hub. Dropping it stops and joins the threads.
 #[derive(Debug)]
 #[must_use = "the threads end when this is dropped"]
 pub struct WatchThreads {
@@ -15,10 +15,10 @@ pub struct WatchThreads {
 }
 
 impl WatchThreads {
-    /// Starts the threads. Once for a store.
+    /// Starts the threads. Call it once per store.
     ///
     /// # Errors
-    /// The system gives no more threads.
+    /// The operating system cannot create another thread.
     pub fn spawn(store: &Arc<Store>) -> io::Result<WatchThreads> {
         let mut threads = WatchThreads { store: Arc::clone(store), threads: Vec::new() };
         threads.start("watch-fan-out", Hub::run_fan_out)?;
@@ -38,7 +38,7 @@ impl Drop for WatchThreads {
     fn drop(&mut self) {
         self.store.hub.close();
         for thread in self.threads.drain(..) {
-            // A panic was reported by the thread itself.
+            // The thread has already reported its panic.
             let _ = thread.join();
         }
     }

@@ -1,4 +1,4 @@
-//! One watcher: what it wants, where it stands, and how events reach its stream. The hub decides when.
+//! One watcher: its range and filters, its position in the history, and its stream's queue.
 
 use super::delivery::{Delivery, DeliveryBody};
 use super::events::{EncodedEvents, Previous, RevisionEvents};
@@ -8,7 +8,7 @@ use crate::{ChangeKind, KeyRange, Store};
 use std::collections::HashMap;
 use std::sync::Arc;
 
-/// Names a watcher for as long as the process lives; never given twice.
+/// An internal watcher ID that is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct WatcherKey(u64);
 
@@ -18,7 +18,7 @@ impl WatcherKey {
     }
 }
 
-/// Names a stream for as long as the process lives.
+/// An internal stream ID that is never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) struct StreamKey(u64);
 
@@ -28,7 +28,7 @@ impl StreamKey {
     }
 }
 
-/// What a watcher wants to see.
+/// A watcher's key range, filters and `prev_kv` option.
 #[derive(Clone, Debug)]
 pub(super) struct Interest {
     pub(super) range: KeyRange,
@@ -37,7 +37,7 @@ pub(super) struct Interest {
     pub(super) prev_kv: bool,
 }
 
-/// In which form a watcher wants to see its range. There are eight.
+/// A watcher's combination of filters and `prev_kv`. There are eight.
 pub(super) type Form = [bool; 3];
 
 impl Interest {
@@ -52,7 +52,7 @@ impl Interest {
         }
     }
 
-    /// The changes of a revision that the watcher wants, encoded.
+    /// Encodes the changes of a revision that match the range and the filters.
     pub(super) fn select(
         &self,
         events: &RevisionEvents,
@@ -64,7 +64,7 @@ impl Interest {
         self.encode(events, &hits, store)
     }
 
-    /// Encodes those changes among `hits`, which are in the range, that pass the filters.
+    /// Encodes the changes in `hits` that pass the filters. All `hits` must be in the range.
     pub(super) fn encode(
         &self,
         events: &RevisionEvents,
@@ -83,20 +83,19 @@ impl Interest {
     }
 }
 
-/// One subscription.
 #[derive(Debug)]
 pub(super) struct Watcher {
     pub(super) stream: StreamKey,
     pub(super) queue: Arc<Queue>,
     pub(super) id: i64,
     pub(super) interest: Interest,
-    /// The first revision that the watcher wants; may lie in the future.
+    /// The first revision that the watcher wants, possibly a future one.
     pub(super) start: i64,
-    /// The start revision as the client sent it; 0 for "from now", which is reached at once.
+    /// The start revision as the client sent it. 0 means "from now", which counts as already reached.
     asked_start: i64,
-    /// While behind: the next revision to show.
+    /// While unsynced: the next revision to deliver.
     pub(super) next: i64,
-    /// Whether the watcher is in the registry and misses nothing up to `State::served`.
+    /// Whether the watcher is in the registry and has all events up to `State::served`.
     pub(super) is_synced: bool,
     may_fragment: bool,
     wants_progress: bool,
@@ -105,7 +104,7 @@ pub(super) struct Watcher {
 }
 
 impl Watcher {
-    /// A watcher that is behind for now.
+    /// Creates a watcher, initially unsynced.
     pub(super) fn new(
         stream: StreamKey,
         queue: Arc<Queue>,
@@ -128,19 +127,19 @@ impl Watcher {
         }
     }
 
-    /// Whether the watcher misses nothing up to `served` and did not ask to begin above it
+    /// Whether the watcher has all events up to `served` and did not request a later start
     /// (`etcd:server/storage/mvcc/watchable_store.go`, progressIfSync).
     pub(super) fn is_current(&self, served: i64) -> bool {
         self.is_synced && self.asked_start <= served
     }
 
-    /// Whether the progress timer concerns this watcher; a busy one is passed over once.
+    /// Whether a periodic progress message is due. A watcher that received events skips one tick.
     pub(super) fn take_progress_due(&mut self) -> bool {
         let was_busy = std::mem::take(&mut self.was_busy);
         self.wants_progress && !was_busy
     }
 
-    /// Puts events into the stream's queue; false where it is full and the watcher now waits for room.
+    /// Queues events. Returns false if the queue is full; the watcher then waits for room.
     pub(super) fn send(
         &mut self,
         key: WatcherKey,
@@ -154,17 +153,17 @@ impl Watcher {
     }
 }
 
-/// The watchers of a stream by the ids that its client knows.
+/// The watchers of a stream, by the watch IDs that its client uses.
 #[derive(Debug, Default)]
 pub(super) struct StreamIds {
     pub(super) watchers: HashMap<i64, WatcherKey>,
-    /// Progress was asked for while a watcher was behind: it is told once all have caught up.
+    /// Progress was requested while a watcher was unsynced. It is sent once all have caught up.
     pub(super) owes_progress: bool,
     next_id: i64,
 }
 
 impl StreamIds {
-    /// The id that is asked for, or the next free one for 0.
+    /// Returns the requested ID if it is free, or the next free ID if 0 was requested.
     pub(super) fn allot(&mut self, asked: i64) -> Option<i64> {
         if asked != 0 {
             return (!self.watchers.contains_key(&asked)).then_some(asked);

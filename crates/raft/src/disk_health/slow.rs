@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Number of recent WAL syncs whose median stands for a disk's speed.
+/// Number of recent WAL syncs whose median represents a disk's speed.
 const SAMPLES: usize = 16;
 /// A faster disk than this is never worth an election, however fast the others are.
 const SLOW_SYNC: Duration = Duration::from_millis(20);
@@ -47,7 +47,7 @@ impl SyncTimes {
     }
 }
 
-/// The damping of transfers away from a slow disk.
+/// Limits how often leadership is transferred away from a slow disk.
 pub(super) struct Damping {
     election: Duration,
     /// When the leader was first seen to be slower, and its number of syncs at that time.

@@ -9,7 +9,7 @@ use tokio::time::MissedTickBehavior;
 
 use crate::config::RaftConfig;
 
-/// The part of a member that makes no progress.
+/// The component that is making no progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stall {
     /// A write or sync of the write-ahead log.
@@ -30,7 +30,7 @@ impl fmt::Display for Stall {
     }
 }
 
-/// The current stall, if any. Where several parts are stalled it names the first in the order of [`Stall`].
+/// The current stall, if any. If several components are stalled, the first in the order of [`Stall`].
 pub(crate) type StallState = watch::Sender<Option<Stall>>;
 
 struct Worker {

@@ -1,5 +1,5 @@
-//! The calling end of a peer connection: streams of appends, calls with their time limits, and what an answer says
-//! about the peer. How a connection comes about is the dialer's part.
+//! The client side of the peer transport: append streams, unary RPCs with timeouts, and liveness pings. Connections are
+//! made by the dialer.
 
 use std::collections::HashMap;
 use std::error::Error as _;
@@ -30,12 +30,13 @@ use crate::Membership;
 use crate::peer::transport::{Answers, Call, Lane, PeerError, PeerStats, PeerTransport};
 use quorate_state::types::MemberId;
 
-/// Shortest pause between two pings of a peer.
+/// Minimum interval between two pings of a peer.
 const PING_MIN: Duration = Duration::from_millis(100);
-/// Time for a leader that has hung up to apply the removal that made it do so.
+/// When a leader closes its stream because it removed this member, it gets this long to apply the removal before it is
+/// pinged.
 const APPLY_TIME: Duration = Duration::from_millis(20);
 
-/// gRPC to the peers. Clones share everything.
+/// The gRPC transport to the peers. Clones share all state.
 #[derive(Clone)]
 pub struct GrpcTransport {
     inner: Arc<Inner>,
@@ -52,21 +53,21 @@ struct Inner {
     round_trips: OnceLock<HearRoundTrip>,
 }
 
-/// Hears how long a peer took to answer; returns at once.
+/// Callback for a peer's round-trip time. Must not block.
 pub type HearRoundTrip = Box<dyn Fn(MemberId, Duration) + Send + Sync>;
 
 impl GrpcTransport {
-    /// Registers who hears of round trips. Only the first call counts.
+    /// Registers the round-trip callback. Only the first call has an effect.
     pub fn hear_round_trips(&self, hear: HearRoundTrip) {
         let _ = self.inner.round_trips.set(hear);
     }
 
-    /// What is known about a peer, for whoever serves its streams.
+    /// The state of a peer, for the server side to update.
     pub(super) fn link(&self, peer: MemberId) -> Option<Arc<PeerLink>> {
         self.inner.peers.read().get(&peer).cloned()
     }
 
-    /// A transport for one member. Must be called within the runtime that its calls shall run on.
+    /// Must be called inside the runtime that will run the transport's RPCs.
     pub fn new(
         identity: Identity,
         dialer: Arc<dyn Dialer>,
@@ -84,7 +85,7 @@ impl GrpcTransport {
 
 impl Inner {
     fn peer(&self, id: MemberId) -> Result<Arc<PeerLink>, PeerError> {
-        let unknown = || PeerError::Unreachable("it is not a member that is known here".to_owned());
+        let unknown = || PeerError::Unreachable("not a known cluster member".to_owned());
         self.peers.read().get(&id).cloned().ok_or_else(unknown)
     }
 
@@ -93,16 +94,16 @@ impl Inner {
         peer: &PeerLink,
         lane: Lane,
     ) -> Result<(PeerClient<Channel>, Route), PeerError> {
-        let patience = self.election.max(Duration::from_millis(500));
+        let time_limit = self.election.max(Duration::from_millis(500));
         let settings = ChannelSettings {
             lane,
-            connect_timeout: patience,
-            // A dead connection must be given up before TCP would: after a while without packets TCP waits longer
-            // and longer before it tries again. Bulk may keep a ping waiting, so it gets more time.
-            ping_interval: patience,
+            connect_timeout: time_limit,
+            // Drop a dead connection before TCP would, because TCP's retransmission backoff keeps growing while no
+            // packets get through. Bulk traffic can delay a ping, so that lane gets a longer timeout.
+            ping_interval: time_limit,
             ping_timeout: match lane {
-                Lane::Control => 2 * patience,
-                Lane::Bulk => 5 * patience,
+                Lane::Control => 2 * time_limit,
+                Lane::Bulk => 5 * time_limit,
             },
         };
         let (channel, route) = peer.channel(self.dialer.as_ref(), &settings)?;
@@ -136,7 +137,7 @@ impl Inner {
         }
     }
 
-    /// One call with its time limit, and the notes about it.
+    /// Makes one RPC with an optional timeout, and records the result in the peer's state.
     fn call<Q, A>(
         self: &Arc<Self>,
         to: MemberId,
@@ -163,7 +164,7 @@ impl Inner {
                 None => sending.await,
                 Some(limit) => match timeout(limit, sending).await {
                     Ok(answer) => answer,
-                    Err(_) => Err(Status::deadline_exceeded("no answer in time")),
+                    Err(_) => Err(Status::deadline_exceeded("no response within the timeout")),
                 },
             };
             let answer = answer.map(Response::into_inner).map_err(|status| inner.error(&status));
@@ -198,7 +199,7 @@ impl Inner {
             .boxed()
     }
 
-    /// Counts what is sent.
+    /// Adds the size of each request to the peer's sent bytes.
     fn counted<Q: Send + 'static>(
         &self,
         to: MemberId,
@@ -212,7 +213,7 @@ impl Inner {
         requests.inspect(count).boxed()
     }
 
-    /// Asks a peer again and again whether it is there, as long as it is a peer.
+    /// Pings a peer periodically until it leaves the membership.
     async fn ping(self: Arc<Self>, peer: Arc<PeerLink>) {
         let limit = self.election.max(PING_MIN);
         let mut ticks = tokio::time::interval((5 * self.heartbeat).max(PING_MIN).min(limit));
@@ -220,7 +221,7 @@ impl Inner {
         let mut prober = Prober::default();
         loop {
             let news = async {
-                // Whoever calls and cannot be reached is not asked without a pause.
+                // Rate limit: a peer that can reach us but is unreachable itself must not cause a ping loop.
                 tokio::time::sleep(PING_MIN).await;
                 tokio::select! {
                     () = peer.appeared.notified() => {}
@@ -269,8 +270,8 @@ fn with_root_cause(status: &Status) -> String {
     }
 }
 
-/// A stream of requests under a name of its own: the compiler cannot prove that a boxed one may move between threads
-/// inside the generated client's futures.
+/// A newtype for a request stream. The compiler cannot prove that a bare boxed stream is `Send` inside the generated
+/// client's futures.
 struct Outgoing<Q>(BoxStream<'static, Q>);
 
 impl<Q> Stream for Outgoing<Q> {
@@ -281,12 +282,13 @@ impl<Q> Stream for Outgoing<Q> {
     }
 }
 
-/// Bytes of an append that matter.
+/// Approximate size of an append request, in bytes.
 pub(super) fn append_size(request: &pb::AppendRequest) -> usize {
-    const AROUND: usize = 48;
-    let entry =
-        |entry: &quorate_proto::raftpb::Entry| AROUND + entry.data.as_ref().map_or(0, |d| d.len());
-    AROUND + request.entries.iter().map(entry).sum::<usize>()
+    const OVERHEAD: usize = 48;
+    let entry = |entry: &quorate_proto::raftpb::Entry| {
+        OVERHEAD + entry.data.as_ref().map_or(0, |d| d.len())
+    };
+    OVERHEAD + request.entries.iter().map(entry).sum::<usize>()
 }
 
 pub(super) fn relay_size(request: &pb::RelayRequest) -> usize {

@@ -1,4 +1,4 @@
-//! From a peer URL to a connection for gRPC; sockets and TLS are `tls`' business.
+//! Turns a peer URL into a gRPC channel. Sockets and TLS are handled by the `tls` crate.
 
 use std::time::Duration;
 
@@ -9,27 +9,26 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use crate::peer::transport::{Lane, PeerError};
 use quorate_tls::TlsDialer;
 
-/// Window of one stream on the bulk connection, in bytes.
+/// HTTP/2 flow-control window of one stream on the bulk connection, in bytes.
 const STREAM_WINDOW: u32 = 4 << 20;
-/// Window of the whole bulk connection, in bytes.
+/// HTTP/2 flow-control window of the whole bulk connection, in bytes.
 const CONNECTION_WINDOW: u32 = 16 << 20;
 
-/// What a connection is for, and how soon a dead one must be noticed.
+/// The lane and the timeouts of a connection.
 #[derive(Clone, Copy, Debug)]
 pub struct ChannelSettings {
-    /// Which of the two connections.
     pub lane: Lane,
     /// Limit for connecting to one address, and for the TLS handshake. Name lookups have a separate limit.
     pub connect_timeout: Duration,
-    /// Pause between pings on a silent connection.
+    /// Interval between keepalive pings on an idle connection.
     pub ping_interval: Duration,
-    /// An unanswered ping ends the connection after this time.
+    /// The connection is closed if a ping gets no response within this time.
     pub ping_timeout: Duration,
 }
 
-/// Makes connections. They connect when first used and again when they broke.
+/// Creates channels, which connect on first use and reconnect after a failure.
 pub trait Dialer: Send + Sync + 'static {
-    /// A connection to the peer behind `url`.
+    /// Creates a channel to the peer at `url`.
     ///
     /// # Errors
     /// The URL cannot be used.
@@ -49,7 +48,8 @@ fn endpoint(uri: Uri, settings: &ChannelSettings) -> Endpoint {
     }
 }
 
-/// The URI that requests carry. TLS is spoken below, so that its scheme is always `http`; a socket file has no host.
+/// The URI that requests carry. TLS is handled by a lower layer, so the scheme is always `http`. A Unix socket has no
+/// host, so it gets a placeholder.
 fn request_uri(url: &str) -> Option<Uri> {
     let (scheme, address) = url.split_once("://")?;
     let address = if scheme.starts_with("unix") { "unix.socket" } else { address };
@@ -60,7 +60,7 @@ impl Dialer for TlsDialer {
     fn dial(&self, url: &str, settings: &ChannelSettings) -> Result<Channel, PeerError> {
         self.check(url).map_err(|error| PeerError::Unreachable(error.to_string()))?;
         let uri = request_uri(url)
-            .ok_or_else(|| PeerError::Unreachable(format!("peer URL {url}: not a URL")))?;
+            .ok_or_else(|| PeerError::Unreachable(format!("invalid peer URL {url}")))?;
         let (dialer, url, limit) = (self.clone(), url.to_owned(), settings.connect_timeout);
         let connect = tower::service_fn(move |_: Uri| {
             let (dialer, url) = (dialer.clone(), url.clone());

@@ -1,8 +1,8 @@
-//! The peer transport in production: gRPC over HTTP/2 on the peer URLs.
+//! The production peer transport: gRPC over HTTP/2 on the peer URLs.
 //!
-//! Two connections to each peer: one for heartbeats, votes and small calls, one for log entries, proposals and
-//! snapshots, so that the former never wait behind the latter. How a URL becomes a connection (plain, TLS) is the
-//! [`Dialer`]'s part.
+//! There are two connections to each peer, so that heartbeats never queue behind bulk data. One carries heartbeats,
+//! votes and small RPCs; the other carries log entries, proposals and snapshots. The [`Dialer`] turns a URL into a
+//! plain or TLS connection.
 
 mod client;
 mod dialer;

@@ -1,4 +1,4 @@
-//! One peer: its addresses, its two connections, and what is known about it.
+//! Per-peer state: URLs, the two connections, liveness and traffic counters.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,7 +16,7 @@ use quorate_state::types::MemberId;
 #[derive(Default)]
 struct Connections {
     urls: Vec<String>,
-    /// Which URL is in use; advances when it does not work.
+    /// Index of the URL in use. Advances when that URL fails.
     current: usize,
     /// Whether a request to the current URL has succeeded.
     has_responded: bool,
@@ -28,29 +28,28 @@ struct Connections {
 #[derive(Clone, Copy)]
 pub(super) struct Route(usize);
 
-/// A peer that merely takes long to answer is not taken for gone before this time, as with etcd (`ConnReadTimeout`): a
-/// membership change needs members that have been there for a while, and a hiccup must not begin that while anew.
+/// A peer that is merely slow stays active for this long, as in etcd (`ConnReadTimeout`). A membership change requires
+/// members to have been active for some time, and a brief delay must not restart that time.
 const SLOW_MAX: Duration = Duration::from_secs(5);
 
-/// When the peer was heard.
+/// When the peer was last in contact.
 #[derive(Default)]
-struct Signs {
-    /// It has been answering since.
+struct Liveness {
+    /// Start of the current period in which the peer has been responding.
     active_since: Option<Instant>,
     answered_at: Option<Instant>,
-    /// The first call that came from it since it ceased to answer.
+    /// Time of the first request from the peer since it stopped responding.
     appeared_at: Option<Instant>,
     called_at: Option<Instant>,
 }
 
-/// A peer.
 pub(super) struct PeerLink {
     pub(super) id: MemberId,
     connections: Mutex<Connections>,
-    signs: Mutex<Signs>,
-    /// Told when a peer that did not answer has called: it is worth asking again.
+    liveness: Mutex<Liveness>,
+    /// Notified when an inactive peer sends a request, so that it is pinged early.
     pub(super) appeared: Notify,
-    /// Told when a stream of the peer has ended: that is all that a removed member hears from its leader.
+    /// Notified when the peer closes a stream. A removed member gets no other signal from its leader.
     pub(super) hung_up: Notify,
     pub(super) sent_bytes: AtomicU64,
     pub(super) received_bytes: AtomicU64,
@@ -65,7 +64,7 @@ impl PeerLink {
         Arc::new(PeerLink {
             id,
             connections: Mutex::default(),
-            signs: Mutex::default(),
+            liveness: Mutex::default(),
             appeared: Notify::new(),
             hung_up: Notify::new(),
             sent_bytes: AtomicU64::new(0),
@@ -77,7 +76,7 @@ impl PeerLink {
         })
     }
 
-    /// Takes over addresses. Connections to old ones are dropped; what runs over them ends by itself.
+    /// Replaces the URLs. If they differ, the old connections are dropped; requests in flight on them run to their end.
     pub(super) fn set_urls(&self, urls: &[String]) {
         let mut connections = self.connections.lock();
         if connections.urls != urls {
@@ -89,7 +88,7 @@ impl PeerLink {
         self.connections.lock().urls.clone()
     }
 
-    /// The connection of a lane, made when there is none.
+    /// Returns the lane's channel, creating it if necessary.
     pub(super) fn channel(
         &self,
         dialer: &dyn Dialer,
@@ -105,10 +104,9 @@ impl PeerLink {
             return Ok((channel.clone(), route));
         }
         let count = connections.urls.len().max(1);
-        let url = connections
-            .urls
-            .get(connections.current % count)
-            .ok_or_else(|| PeerError::Unreachable("its address is not known".to_owned()))?;
+        let url = connections.urls.get(connections.current % count).ok_or_else(|| {
+            PeerError::Unreachable("no peer URL is known for the member".to_owned())
+        })?;
         let channel = dialer.dial(url, settings)?;
         let slot = match settings.lane {
             Lane::Control => &mut connections.control,
@@ -142,63 +140,63 @@ impl PeerLink {
         }
     }
 
-    /// Notes that the peer answered; true when it did not before. It counts as there from its own first call on, as with
-    /// etcd, where a member that starts connects to the others before it is ready for clients.
+    /// Records a ping response, and returns true if the peer was inactive. The peer is active from its own first
+    /// request, as in etcd, where a starting member connects to the others before it is ready for clients.
     pub(super) fn answered(&self, round_trip: Duration) -> bool {
         self.round_trip_us.store(round_trip.as_micros() as u64, Ordering::Relaxed);
-        let (mut signs, now) = (self.signs.lock(), Instant::now());
-        signs.answered_at = Some(now);
-        let is_new = signs.active_since.is_none();
+        let (mut liveness, now) = (self.liveness.lock(), Instant::now());
+        liveness.answered_at = Some(now);
+        let is_new = liveness.active_since.is_none();
         if is_new {
-            signs.active_since = signs.appeared_at.or(Some(now));
+            liveness.active_since = liveness.appeared_at.or(Some(now));
         }
         is_new
     }
 
-    /// Notes that the peer did not answer; true when it counts as gone from now on.
+    /// Records a failed ping, and returns true if this makes the peer inactive.
     pub(super) fn silent(&self, error: &PeerError) -> bool {
-        let mut signs = self.signs.lock();
+        let mut liveness = self.liveness.lock();
         let is_slow = *error == PeerError::Timeout;
-        if is_slow && signs.answered_at.is_some_and(|at| at.elapsed() < SLOW_MAX) {
+        if is_slow && liveness.answered_at.is_some_and(|at| at.elapsed() < SLOW_MAX) {
             return false;
         }
-        signs.appeared_at = None;
-        let was_active = signs.active_since.take().is_some();
+        liveness.appeared_at = None;
+        let was_active = liveness.active_since.take().is_some();
         self.disconnects.fetch_add(u64::from(was_active), Ordering::Relaxed);
         was_active
     }
 
-    /// Notes that the peer has called: it gets through to this member.
+    /// Records a request from the peer, which proves that it can reach this member.
     pub(super) fn called(&self) {
-        let (mut signs, now) = (self.signs.lock(), Instant::now());
-        signs.called_at = Some(now);
-        if signs.active_since.is_none() && signs.appeared_at.is_none() {
-            signs.appeared_at = Some(now);
+        let (mut liveness, now) = (self.liveness.lock(), Instant::now());
+        liveness.called_at = Some(now);
+        if liveness.active_since.is_none() && liveness.appeared_at.is_none() {
+            liveness.appeared_at = Some(now);
             self.appeared.notify_one();
         }
     }
 
-    /// Counts what came from the peer on a stream that it opened.
+    /// Counts bytes received on a stream that the peer opened.
     pub(super) fn received(&self, bytes: usize) {
         self.received_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Counts what went back on a stream that the peer opened.
-    pub(super) fn answered_with(&self, bytes: usize) {
+    /// Counts bytes sent on a stream that the peer opened.
+    pub(super) fn count_sent(&self, bytes: usize) {
         self.sent_bytes.fetch_add(bytes as u64, Ordering::Relaxed);
     }
 
-    /// Notes that a stream of the peer's broke.
-    pub(super) fn broke_off(&self) {
+    /// Counts the failure of a stream that the peer opened.
+    pub(super) fn count_stream_failure(&self) {
         self.received_failures.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(super) fn stats(&self) -> PeerStats {
         let round_trip_us = self.round_trip_us.load(Ordering::Relaxed);
-        let signs = self.signs.lock();
+        let liveness = self.liveness.lock();
         PeerStats {
-            active_since: signs.active_since,
-            called_at: signs.called_at,
+            active_since: liveness.active_since,
+            called_at: liveness.called_at,
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
             received_bytes: self.received_bytes.load(Ordering::Relaxed),
             failures: self.failures.load(Ordering::Relaxed),
@@ -217,9 +215,10 @@ mod tests {
         tokio::time::advance(Duration::from_secs_f32(seconds)).await;
     }
 
-    /// A peer counts from its first call on, goes on to count through a hiccup, and begins anew when it was gone.
+    /// A peer is active from its first request and stays active through a brief timeout. An outage resets its active
+    /// time.
     #[tokio::test(start_paused = true)]
-    async fn a_peer_counts_from_its_first_call_on() {
+    async fn peer_is_active_from_its_first_request() {
         let link = PeerLink::new(2);
         let age = || link.stats().active_since.map(|since| since.elapsed().as_secs_f32());
         let gone = PeerError::Unreachable("refused".to_owned());

@@ -26,7 +26,11 @@ impl Prober {
     pub(super) fn succeeded(&mut self, peer: &PeerLink, round_trip: Duration) {
         self.outage = None;
         if peer.answered(round_trip) {
-            tracing::info!(peer_id = format_args!("{:x}", peer.id), "peer became active");
+            tracing::info!(
+                peer_id = format_args!("{:x}", peer.id),
+                peer = format_args!("{:x}", peer.id),
+                "peer became active"
+            ); // `peer` is the released field name.
         }
     }
 
@@ -34,7 +38,7 @@ impl Prober {
         let id = format!("{:x}", peer.id);
         if peer.silent(error) {
             tracing::warn!(
-                peer_id = id,
+                peer_id = id, peer = id,
                 %error,
                 "peer became inactive (message send to peer failed)"
             );

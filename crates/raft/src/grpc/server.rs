@@ -1,4 +1,4 @@
-//! The called end: checks who calls, then hands on to raft.
+//! The server side of the peer transport: checks the caller's identity, then passes the request to raft.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -17,25 +17,25 @@ use super::wire::{CALLER, CLUSTER, Identity, KIND_PING, MESSAGE_MAX, REMOVED, TA
 use crate::peer::transport::{Answers, PeerError, PeerHandler};
 use quorate_state::types::MemberId;
 
-/// Time between two log lines about strangers.
-const STRANGER_LOG_EVERY: Duration = Duration::from_secs(10);
+/// Minimum interval between log lines about requests from another cluster.
+const MISMATCH_LOG_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The service on the peer port.
 pub struct PeerService {
     identity: Identity,
     handler: Arc<dyn PeerHandler>,
-    /// Where the traffic with each peer is counted.
+    /// Holds the per-peer traffic counters.
     transport: GrpcTransport,
-    stranger_logged: Mutex<Option<Instant>>,
+    mismatch_logged: Mutex<Option<Instant>>,
 }
 
-/// The service, ready to be mounted in a server.
+/// Creates the service, ready to be added to a server.
 pub fn peer_service(
     identity: Identity,
     handler: Arc<dyn PeerHandler>,
     transport: GrpcTransport,
 ) -> PeerServer<PeerService> {
-    let service = PeerService { identity, handler, transport, stranger_logged: Mutex::default() };
+    let service = PeerService { identity, handler, transport, mismatch_logged: Mutex::default() };
     PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_MAX)
         .max_encoding_message_size(MESSAGE_MAX)
@@ -63,22 +63,22 @@ fn status(error: &PeerError) -> Status {
 }
 
 impl PeerService {
-    /// Who calls, if it is welcome.
+    /// Checks the cluster and member IDs of a request, and returns the caller's member ID.
     fn admit<T>(&self, request: &Request<T>) -> Result<MemberId, Status> {
         let metadata = request.metadata();
         let ours = self.identity.cluster_id;
         let theirs = id(metadata, CLUSTER);
         let from = id(metadata, CALLER).unwrap_or(0);
         if theirs != Some(ours) {
-            self.log_stranger(from, theirs);
+            self.log_cluster_mismatch(from, theirs);
             let mut status = Status::failed_precondition("cluster ID mismatch");
             status.metadata_mut().insert(CLUSTER, AsciiMetadataValue::from(ours));
             return Err(status);
         }
         if id(metadata, TARGET) != Some(self.identity.member_id) {
-            // Somebody else lived at this address before.
+            // The request is for another member that used to have this address.
             return Err(Status::unavailable(format!(
-                "this is member {:x}",
+                "wrong recipient: this is member {:x}",
                 self.identity.member_id
             )));
         }
@@ -89,12 +89,12 @@ impl PeerService {
         Ok(from)
     }
 
-    fn log_stranger(&self, from: MemberId, theirs: Option<u64>) {
-        let mut stranger_logged = self.stranger_logged.lock();
-        if stranger_logged.is_some_and(|at| at.elapsed() < STRANGER_LOG_EVERY) {
+    fn log_cluster_mismatch(&self, from: MemberId, theirs: Option<u64>) {
+        let mut mismatch_logged = self.mismatch_logged.lock();
+        if mismatch_logged.is_some_and(|at| at.elapsed() < MISMATCH_LOG_INTERVAL) {
             return;
         }
-        *stranger_logged = Some(Instant::now());
+        *mismatch_logged = Some(Instant::now());
         let theirs = theirs.map_or_else(|| "none".to_owned(), |id| format!("{id:x}"));
         tracing::error!(
             remote_member_id = format_args!("{from:x}"),
@@ -105,29 +105,29 @@ impl PeerService {
     }
 }
 
-/// Bytes of an answer to an append or a relayed request, as the calling end counts them.
+/// Nominal size of a response to an append or a relayed request, for the traffic counters.
 const ANSWER_BYTES: usize = 16;
 
-/// Whose stream it is, for as long as that lives.
-struct Calling(Arc<PeerLink>);
+/// Signals `hung_up` when the peer's stream is dropped.
+struct StreamGuard(Arc<PeerLink>);
 
-impl Drop for Calling {
+impl Drop for StreamGuard {
     fn drop(&mut self) {
         self.0.hung_up.notify_one();
     }
 }
 
-/// The messages of a peer's stream until it ends or breaks, counted.
+/// Yields the messages of a peer's stream until it ends or fails, and counts their bytes.
 fn until_broken<T: Send + 'static>(
     stream: Streaming<T>,
     link: Option<Arc<PeerLink>>,
     size: fn(&T) -> usize,
 ) -> futures::stream::BoxStream<'static, T> {
-    let calling = link.map(Calling);
+    let calling = link.map(StreamGuard);
     let count = move |item: Result<T, Status>| {
         match (&item, &calling) {
-            (Ok(message), Some(Calling(link))) => link.received(size(message)),
-            (Err(_), Some(Calling(link))) => link.broke_off(),
+            (Ok(message), Some(StreamGuard(link))) => link.received(size(message)),
+            (Err(_), Some(StreamGuard(link))) => link.count_stream_failure(),
             _ => {}
         }
         std::future::ready(item.ok())
@@ -141,7 +141,7 @@ fn output<T: Send + 'static>(
 ) -> Response<Output<T>> {
     let answers = answers.map(move |answer| {
         if let Some(link) = &link {
-            link.answered_with(ANSWER_BYTES);
+            link.count_sent(ANSWER_BYTES);
         }
         answer.map_err(|error| status(&error))
     });

@@ -1,25 +1,23 @@
-//! What both ends of a peer connection agree on: metadata keys, limits, and who speaks. Messages are `quorate_proto`'s.
+//! Metadata keys, limits and identities shared by both ends of a peer connection. The messages are in `quorate_proto`.
 
 use quorate_state::types::MemberId;
 
-/// Metadata key: the cluster of whoever speaks.
+/// Metadata key: the sender's cluster ID.
 pub(super) const CLUSTER: &str = "quorate-cluster-id";
-/// Metadata key: the member that calls.
+/// Metadata key: the caller's member ID.
 pub(super) const CALLER: &str = "quorate-member-id";
-/// Metadata key: the member that is called.
+/// Metadata key: the intended recipient's member ID.
 pub(super) const TARGET: &str = "quorate-target-id";
-/// Metadata key of a refusal: the caller has been removed from the cluster.
+/// Metadata key on an error: the caller has been removed from the cluster.
 pub(super) const REMOVED: &str = "quorate-removed";
-/// Largest message. A single entry may hold the largest request that an operator allows.
+/// Maximum message size. A single entry may hold the largest request that an operator allows.
 pub(super) const MESSAGE_MAX: usize = 512 << 20;
-/// A forwarded request of this kind is answered at once: it only asks whether somebody is there.
+/// The kind of forwarded request that serves as a ping. The transport answers it immediately.
 pub(super) const KIND_PING: u32 = 0;
 
-/// Who speaks.
+/// The IDs that a member presents to its peers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster.
     pub cluster_id: u64,
-    /// The member.
     pub member_id: MemberId,
 }

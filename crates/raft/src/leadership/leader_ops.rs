@@ -1,4 +1,4 @@
-//! What only the leader can do, for itself and for followers that ask: read indexes and configuration changes.
+//! Leader-only operations, run for this member or for a follower: read indexes and configuration changes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
 use crate::membership::Membership;
-use crate::read::quorum_check::{Question, is_majority};
+use crate::read::quorum_check::{ConfirmRequest, is_majority};
 use crate::state_machine::apply_thread::Progress;
 use crate::type_config::{
     Change, Core, EntryData, LeaderId, LogId, core_membership, core_stored_membership,
@@ -23,40 +23,40 @@ use quorate_state::types::MemberId;
 /// A new voter that lags by at most this many entries does not delay commits noticeably.
 const CAUGHT_UP: u64 = 64;
 
-/// Why the leader did not do it. Except for [`Refusal::Unknown`], nothing is in the log.
+/// Why a leader operation failed. Except for [`Refusal::Unknown`], nothing was appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Refusal {
-    /// This member does not lead (any more), or has no quorum at present: worth asking again.
+    /// This member is not the leader or currently has no quorum. The caller can retry.
     NotNow,
     /// The change cannot be made.
     Invalid(String),
-    /// The change may be in the log: leadership, or openraft, ended in between.
+    /// The change may be in the log: leadership was lost, or openraft stopped, while it was in progress.
     Unknown,
-    /// openraft has ended.
+    /// openraft has stopped.
     Stopped,
 }
 
-/// The leader's side.
-pub(crate) struct Leading {
+pub(crate) struct LeaderOps {
     pub(crate) member_id: MemberId,
     pub(crate) election: Duration,
     pub(crate) core: Core,
-    pub(crate) questions: mpsc::Sender<Question>,
+    pub(crate) questions: mpsc::Sender<ConfirmRequest>,
     pub(crate) progress: Arc<Progress>,
-    /// Held over a whole change, so that each is based on the one before.
+    /// Held for the duration of a change, so that each change is based on the previous one.
     pub(crate) change: Mutex<()>,
 }
 
-impl Leading {
-    /// This leader's entry at which a read is linearizable: all that was acknowledged before this call is at or below it.
+impl LeaderOps {
+    /// Returns the read index: every write acknowledged before this call is at or below this entry.
     ///
-    /// A follower that asks says whom it followed after its read had begun. With the leader itself that is a majority of
-    /// three, and nobody else needs to be asked.
+    /// `asking` is the requesting follower and the leader that it followed after its read began. In a three-member
+    /// cluster, that follower and the leader are a majority, so no heartbeat round is needed.
     pub(crate) async fn read_index(
         &self,
         asking: Option<(MemberId, LeaderId)>,
     ) -> Result<LogId, Refusal> {
-        // This tells the index at once where a quorum has answered lately. Whether it follows still is asked below.
+        // Returns the index immediately if a quorum has responded recently. Whether a quorum still follows this leader
+        // is checked below.
         let last = match self.core.get_read_linearizer(LinearizerOption::new(None, true)).await {
             Ok(linearizer) => *linearizer.read_log_id().log_id(),
             Err(RaftError::APIError(
@@ -71,7 +71,7 @@ impl Leading {
             return Ok(last);
         }
         let (answer, is_followed) = oneshot::channel();
-        let asked = self.questions.send(Question { leader, answer }).await;
+        let asked = self.questions.send(ConfirmRequest { leader, answer }).await;
         asked.map_err(|_| Refusal::Stopped)?;
         let is_followed = is_followed.await.map_err(|_| Refusal::Stopped)?;
         is_followed.then_some(last).ok_or(Refusal::NotNow)
@@ -85,7 +85,7 @@ impl Leading {
         let id = change.node_id();
         let refuse = |error: EtcdError| Refusal::Invalid(error.text().to_owned());
         check_change(&base.membership, &change, &after).map_err(refuse)?;
-        // A change takes effect when it is appended. If the new quorum then does not respond, nothing commits any more.
+        // A change takes effect when it is appended. If the new quorum then does not respond, nothing can commit.
         let voters: Vec<MemberId> = after.counting().collect();
         match (change.r#type(), base.membership.members.contains_key(&id)) {
             (ConfChangeType::ConfChangeAddNode, false) => {
@@ -103,8 +103,9 @@ impl Leading {
         self.append(base, change, after).await
     }
 
-    /// Lets joining voters count as soon as the cluster keeps its quorum by that. Returns at once where there are none.
-    pub(crate) async fn welcome(&self) -> Result<(), Refusal> {
+    /// Makes each joining voter count towards the quorum as soon as that does not lose the quorum. Returns immediately
+    /// if there are none.
+    pub(crate) async fn activate_joining(&self) -> Result<(), Refusal> {
         let joining: Vec<MemberId> = {
             let membership = self.progress.membership.borrow();
             let members = membership.membership.members.iter();
@@ -113,13 +114,13 @@ impl Leading {
         for id in joining {
             let membership = self.progress.membership.borrow().clone();
             if self.may_count(&membership.membership, id) {
-                self.welcome_one(id).await?;
+                self.activate_voter(id).await?;
             }
         }
         Ok(())
     }
 
-    async fn welcome_one(&self, id: MemberId) -> Result<(), Refusal> {
+    async fn activate_voter(&self, id: MemberId) -> Result<(), Refusal> {
         let _one_at_a_time = self.change.lock().await;
         let base = self.settled().await?;
         let mut after = base.membership.clone();
@@ -131,7 +132,7 @@ impl Leading {
         if !self.quorum_responds(&after.counting().collect::<Vec<_>>()).await {
             return Err(Refusal::NotNow);
         }
-        // To etcd's eyes: an update of the member that changes nothing.
+        // Logged as a member update that, to etcd, changes nothing.
         let member = Member { id, peer_urls, ..Member::default() };
         let context = ConfChangeContext { member, is_promote: false };
         let context =
@@ -146,8 +147,8 @@ impl Leading {
         self.append(base, change, after).await
     }
 
-    /// Whether the joining voter `new` is worth a call of [`Leading::quorum_responds`]: it has caught up, or the others
-    /// have lately been a quorum without it. That call can hold up other changes for an election timeout.
+    /// A cheap precheck for [`LeaderOps::quorum_responds`], which can block other changes for an election timeout. True
+    /// if a quorum has responded recently, counting the joining voter `new` only if it has caught up.
     fn may_count(&self, membership: &Membership, new: MemberId) -> bool {
         let metrics = self.core.data_metrics();
         let metrics = metrics.borrow_watched();
@@ -184,13 +185,13 @@ impl Leading {
         members.iter().filter(has_responded).count()
     }
 
-    /// The membership that is in force, once everything that an earlier leader left in the log is applied here.
+    /// Waits until every entry left by earlier leaders is applied here, then returns the current membership.
     async fn settled(&self) -> Result<crate::membership::StoredMembership, Refusal> {
         let index = self.read_index(None).await?.index;
         let mut applied = self.progress.applied.subscribe();
         applied.wait_for(|mark| mark.index >= index).await.map_err(|_| Refusal::Stopped)?;
         let stored = self.progress.membership.borrow().as_ref().clone();
-        // A leader that has removed itself leads on for a moment, but must leave further changes to its successor.
+        // A leader that has removed itself remains leader briefly, but must leave further changes to its successor.
         let is_member = stored.membership.members.contains_key(&self.member_id);
         is_member.then_some(stored).ok_or(Refusal::NotNow)
     }
@@ -217,8 +218,8 @@ impl Leading {
     }
 }
 
-/// Checks a change against the membership that it will be applied to. The API makes the same checks, but against its own
-/// member's state, which can lag and which concurrent changes can overtake.
+/// Checks a change against the membership that it will be applied to. The API makes the same checks, but against its
+/// local state, which can lag or be outdated by concurrent changes.
 fn check_change(
     before: &Membership,
     change: &ConfChange,

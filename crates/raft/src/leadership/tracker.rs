@@ -1,7 +1,7 @@
-//! Who leads, as this member sees it; and the leader's heartbeat clock.
+//! Tracks the current leader as this member sees it, and drives the leader's heartbeat timer.
 //!
-//! openraft keeps naming a leader until a new vote is seen. Here a leader counts only while it is heard: a follower
-//! hears its appends, a leader its quorum's answers. So a client is told `no leader` after one election timeout.
+//! openraft reports a leader until it sees a new vote. Here a leader counts only while there is recent contact: appends
+//! on a follower, responses from a quorum on the leader. Clients therefore get `no leader` after one election timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,30 +15,25 @@ use tokio::time::{Instant, MissedTickBehavior};
 use crate::type_config::{Core, LeaderId};
 use quorate_state::types::MemberId;
 
-/// What this member is at present.
+/// This member's raft role.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Role {
-    /// Follows, or looks for a leader.
+    /// Also the role while no leader is known.
     #[default]
     Follower,
-    /// Asks for votes.
     Candidate,
-    /// Leads.
     Leader,
-    /// Does not vote.
     Learner,
 }
 
-/// Who leads.
+/// This member's view of the current leadership.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct LeaderInfo {
-    /// The leader, while it is heard.
+    /// The leader, if there has been recent contact with it.
     pub leader: Option<MemberId>,
-    /// The present term.
     pub term: u64,
-    /// What this member is.
     pub role: Role,
-    /// When the present leader was first seen.
+    /// When the current leader was first seen.
     pub elected_at: Option<Instant>,
 }
 
@@ -62,11 +57,11 @@ fn log_change(own: MemberId, old: &LeaderInfo, new: &LeaderInfo) {
     tracing::info!(logger = "raft", "raft.node: {own:x} {change} at term {term}");
 }
 
-/// When a leader was heard last.
+/// The sender and time of the last message from a leader.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<Option<(MemberId, Instant)>>);
+pub(crate) struct LastContact(Mutex<Option<(MemberId, Instant)>>);
 
-impl Heard {
+impl LastContact {
     pub(crate) fn note(&self, from: MemberId) {
         *self.0.lock() = Some((from, Instant::now()));
     }
@@ -76,18 +71,18 @@ impl Heard {
     }
 }
 
-/// Watches openraft and tells who leads.
+/// Watches openraft and publishes [`LeaderInfo`].
 pub(crate) struct LeaderWatch {
     pub(crate) core: Core,
     pub(crate) member_id: MemberId,
-    pub(crate) heard: Arc<Heard>,
+    pub(crate) heard: Arc<LastContact>,
     pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
     pub(crate) info: watch::Sender<LeaderInfo>,
 }
 
 impl LeaderWatch {
-    /// Runs until openraft ends.
+    /// Runs until openraft stops.
     pub(crate) async fn run(self) {
         let mut metrics = self.core.server_metrics();
         let mut ticks = tokio::time::interval(self.heartbeat);
@@ -111,8 +106,8 @@ impl LeaderWatch {
                 *old = info;
                 is_new
             });
-            // openraft's own interval is longer: it is also the time it waits for an answer, and on a slow network
-            // answers take more than one heartbeat.
+            // Heartbeats are triggered here because openraft's own interval is set longer. That interval is also its
+            // response timeout, and on a slow network responses take more than one heartbeat interval.
             if is_tick
                 && info.role == Role::Leader
                 && self.core.trigger().heartbeat().await.is_err()
@@ -122,7 +117,8 @@ impl LeaderWatch {
         }
     }
 
-    /// `first_seen` is the leader named last, and since when. A term does not tell it: one can have several leaders.
+    /// `first_seen` is the leader that openraft last reported, and since when. The term alone does not identify it,
+    /// because one term can have several leaders.
     fn look(&self, first_seen: &mut Option<(LeaderId, Instant)>) -> LeaderInfo {
         let metrics = self.core.server_metrics();
         let (term, state, named) = {
@@ -135,7 +131,7 @@ impl LeaderWatch {
         }
         let elected_at = first_seen.map(|(_, at)| at);
         let leader = named.filter(|leader| {
-            // A new leader has a moment to be heard.
+            // A new leader gets one election timeout to make contact.
             elected_at.is_some_and(|at| at.elapsed() <= self.election) || self.is_alive(*leader)
         });
         let role = match state {
@@ -151,7 +147,7 @@ impl LeaderWatch {
         if leader != self.member_id {
             return self.heard.is_recent(leader, self.election);
         }
-        // Alone, there is nobody to hear from: openraft's last answer of a quorum then stays as it was at first.
+        // A single voter gets no responses, so openraft never updates its last quorum acknowledgement.
         let server = self.core.server_metrics();
         if server.borrow_watched().membership_config.voter_ids().eq([leader]) {
             return true;

@@ -1,4 +1,4 @@
-//! Handing leadership to another member, by wish or because this one ends. The election itself is openraft's matter.
+//! Leadership transfer, on request or at shutdown. openraft runs the election itself.
 
 use openraft::Instant as _;
 use openraft::async_runtime::WatchReceiver;
@@ -9,10 +9,10 @@ use crate::handle::{Raft, Shared};
 use quorate_state::types::MemberId;
 
 impl<O: Send + 'static> Raft<O> {
-    /// Hands leadership to a voter and waits until it leads, at exactly one term higher.
+    /// Transfers leadership to a voter and waits until it is the leader, exactly one term later.
     ///
     /// # Errors
-    /// See [`TransferError`]. After [`TransferError::Timeout`] another member may lead, or none for a moment.
+    /// See [`TransferError`]. After [`TransferError::Timeout`], another member may be the leader, or briefly none.
     pub async fn transfer_leader(&self, target: MemberId) -> Result<(), TransferError> {
         let shared = &*self.shared;
         if !self.is_leader() {
@@ -21,7 +21,7 @@ impl<O: Send + 'static> Raft<O> {
         if target == shared.config.member_id {
             return Ok(());
         }
-        // A voter that has only just started counts within a few heartbeats.
+        // A voter that has just started counts towards the quorum within a few heartbeats.
         let mut membership = self.watch_membership();
         let counts = membership.wait_for(|stored| {
             stored.membership.members.get(&target).is_none_or(|peer| !peer.is_joining)
@@ -32,7 +32,7 @@ impl<O: Send + 'static> Raft<O> {
         if !self.membership().membership.members.get(&target).is_some_and(|peer| peer.counts()) {
             return Err(TransferError::BadTarget);
         }
-        if !shared.keeps_up(target).await {
+        if !shared.has_caught_up(target).await {
             return Err(TransferError::TargetLags);
         }
         tracing::info!(to = format_args!("{target:x}"), "leadership transfer starting");
@@ -60,7 +60,7 @@ impl<O: Send + 'static> Raft<O> {
 
     /// The connected voters that could take over leadership: those with little lag first, then the longest connected.
     pub(crate) fn successors(&self) -> Vec<MemberId> {
-        /// Entries that a target catches up with in no time.
+        /// A lag of this many entries is negligible.
         const NEAR: u64 = 1000;
         let membership = self.membership();
         let (own, last) = (self.shared.config.member_id, self.shared.log.last().index);
@@ -77,15 +77,15 @@ impl<O: Send + 'static> Raft<O> {
 }
 
 impl<O> Shared<O> {
-    /// Waits until a member has answered once more and has every entry that the log has now; not longer than one election
-    /// timeout.
+    /// Waits, for at most one election timeout, until `target` has answered a new heartbeat and has every entry now in
+    /// the log.
     ///
-    /// From the moment it hands leadership over, openraft takes no proposal any more and lets the others elect whom they
-    /// will. A target that cannot lead would cost an election, or several, with nobody leading meanwhile.
-    async fn keeps_up(&self, target: MemberId) -> bool {
+    /// Once a transfer starts, openraft accepts no proposals and lets the others elect any member. A target that cannot
+    /// win would cost one or more elections, with no leader in the meantime.
+    async fn has_caught_up(&self, target: MemberId) -> bool {
         let (start, last) = (Instant::now(), self.log.last().index);
         let mut metrics = self.core.data_metrics();
-        let keeps_up = async {
+        let has_caught_up = async {
             if self.core.trigger().heartbeat().await.is_err() {
                 return false;
             }
@@ -107,6 +107,6 @@ impl<O> Shared<O> {
                 }
             }
         };
-        timeout(self.config.election, keeps_up).await.unwrap_or(false)
+        timeout(self.config.election, has_caught_up).await.unwrap_or(false)
     }
 }

@@ -1,4 +1,4 @@
-//! Entries as etcd writes them and as openraft knows them, one from the other.
+//! Converts between etcd's WAL entries and openraft's entries.
 
 use std::sync::Arc;
 
@@ -12,22 +12,23 @@ use crate::state_machine::interface::Command;
 use crate::type_config::{Change, Entry, EntryData, LeaderId, LogId};
 use quorate_storage::LogPlace;
 
-/// The log id in an entry. Entries that etcd wrote name no leader: it is then 0 on all members alike.
+/// The log ID of an entry. Entries written by etcd have no leader ID, so it is 0 on every member.
 pub(crate) fn entry_log_id(entry: &raftpb::Entry) -> LogId {
     let leader_id = LeaderId { term: entry.term(), node_id: entry.leader_member_id() };
     LogId { leader_id, index: entry.index() }
 }
 
-/// Where an entry stands among all that a member has ever had in its log.
+/// The entry's position among all entries that this member's log has ever held.
 pub(super) fn place(log_id: &LogId) -> LogPlace {
     let LogId { leader_id, index } = *log_id;
     LogPlace { term: leader_id.term, leader_member_id: leader_id.node_id, index }
 }
 
-/// The entry for openraft. `known` is the membership after it, for configuration entries that do not carry theirs.
+/// Converts an entry for openraft. For a configuration entry that does not carry its resulting membership, `known`
+/// supplies it.
 ///
 /// # Errors
-/// What the entry is that this version does not understand.
+/// Describes what this version cannot decode.
 pub(crate) fn from_wire(entry: raftpb::Entry, known: Option<&Membership>) -> Result<Entry, String> {
     let log_id = entry_log_id(&entry);
     let index = log_id.index;
@@ -41,7 +42,7 @@ pub(crate) fn from_wire(entry: raftpb::Entry, known: Option<&Membership>) -> Res
             let after = match (membership_in(&entry), known) {
                 (Some(membership), _) => membership?,
                 (None, Some(known)) => known.clone(),
-                (None, None) => return Err(format!("entry {index} does not say who takes part")),
+                (None, None) => return Err(format!("entry {index} has no membership information")),
             };
             EntryData::Change(Arc::new(Change::new(conf_change(&entry)?, after)))
         }
@@ -54,10 +55,10 @@ pub(crate) fn from_wire(entry: raftpb::Entry, known: Option<&Membership>) -> Res
     Ok(Entry { log_id, payload })
 }
 
-/// What an entry is. The decoder gives a number that it does not know the name of the first one.
+/// The entry's type. Checked explicitly, because the decoder maps an unknown number to the first variant.
 fn entry_type(entry: &raftpb::Entry) -> Result<EntryType, String> {
     EntryType::try_from(entry.r#type.unwrap_or_default())
-        .map_err(|error| format!("entry {} is of a newer release: {error}", entry.index()))
+        .map_err(|error| format!("entry {} was written by a newer release: {error}", entry.index()))
 }
 
 /// The configuration change in an entry.
@@ -66,7 +67,7 @@ pub(crate) fn conf_change(entry: &raftpb::Entry) -> Result<ConfChange, String> {
     let change = ConfChange::decode(data).map_err(|error| error.to_string()).and_then(|change| {
         match ConfChangeType::try_from(change.r#type.unwrap_or_default()) {
             Ok(_) => Ok(change),
-            Err(error) => Err(format!("a change of a newer release: {error}")),
+            Err(error) => Err(format!("configuration change from a newer release: {error}")),
         }
     });
     change.map_err(|error| format!("entry {}: {error}", entry.index()))
@@ -79,7 +80,7 @@ pub(crate) fn membership_in(entry: &raftpb::Entry) -> Option<Result<Membership, 
     Some(stored.map(|s| s.membership).map_err(|error| format!("entry {}: {error}", entry.index())))
 }
 
-/// The encoded parts of an entry that are not there yet as bytes.
+/// The fields of an entry, encoded for the WAL or the wire.
 #[derive(Default)]
 pub(super) struct Encoded {
     kind: EntryType,
@@ -114,7 +115,6 @@ impl Encoded {
     }
 }
 
-/// The entry for the wire.
 pub(crate) fn to_wire(entry: &Entry) -> raftpb::Entry {
     let Encoded { kind, data, membership } = Encoded::of(entry);
     raftpb::Entry {
@@ -127,10 +127,10 @@ pub(crate) fn to_wire(entry: &Entry) -> raftpb::Entry {
     }
 }
 
-/// Bytes that an entry takes in memory and on the wire, roughly.
+/// Approximate size of an entry in memory and on the wire, in bytes.
 pub(crate) fn size(entry: &Entry) -> usize {
-    const AROUND: usize = 96;
-    AROUND
+    const OVERHEAD: usize = 96;
+    OVERHEAD
         + match &entry.payload {
             EntryData::Blank => 0,
             EntryData::Command(command) => command.bytes().len(),
@@ -138,7 +138,7 @@ pub(crate) fn size(entry: &Entry) -> usize {
         }
 }
 
-/// etcd's readers expect all scalars of a change to be written.
+/// etcd's readers expect every scalar field of a change to be present.
 fn encode_change(change: &ConfChange) -> Bytes {
     let explicit = ConfChange {
         id: Some(change.id()),
@@ -149,7 +149,7 @@ fn encode_change(change: &ConfChange) -> Bytes {
     explicit.encode_to_vec().into()
 }
 
-/// Inside an entry the membership carries no mark: it is that of the entry.
+/// Inside an entry, the membership has no mark of its own: the entry's log ID is its mark.
 fn encode_membership(membership: &Membership) -> Bytes {
     let stored = StoredMembership { membership: membership.clone(), ..StoredMembership::default() };
     stored.encode()

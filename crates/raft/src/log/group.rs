@@ -1,5 +1,5 @@
-//! What writes a group of operations into the log: frames, one sync, then everyone who waited is told. Who writes when
-//! is the queue's matter ([`super::writer`]).
+//! Group commit: writes a group of operations to the WAL, syncs once and notifies the waiters. [`super::writer`] forms
+//! the groups.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +12,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use super::codec::{Encoded, place};
-use super::reconcile::new_beginning;
+use super::reconcile::restart_record;
 use super::view::View;
 use super::writer::Op;
 use crate::config::Observer;
@@ -20,12 +20,12 @@ use crate::error::Fatal;
 use crate::type_config::TypeConfig;
 use quorate_storage::{LogPlace, SyncedLog};
 
-/// Buffered bytes after which frames are handed to the operating system in the middle of a group.
+/// Once this many bytes are buffered, they are written to the operating system without waiting for the end of the
+/// group.
 const BUFFER_MAX: usize = 4 << 20;
 /// A sync that takes longer is logged, as etcd does.
 const SYNC_SLOW: Duration = Duration::from_secs(1);
 
-/// What is needed to write.
 pub(super) struct GroupWriter {
     pub(super) writer: Writer,
     pub(super) view: Arc<Mutex<View>>,
@@ -33,28 +33,28 @@ pub(super) struct GroupWriter {
     pub(super) segments_kept: usize,
     pub(super) is_sync_off: bool,
     pub(super) observer: Arc<dyn Observer>,
-    /// Told what is on disk.
+    /// Records how far the WAL is synced.
     pub(super) synced: Arc<SyncedLog>,
     /// Set with the first error; nothing is written after it.
     pub(super) fatal: watch::Sender<Option<Fatal>>,
 }
 
-/// How a group went.
+/// The result of writing a group.
 pub(super) enum Written {
-    /// It is on disk; how long the sync took, if there was one.
+    /// The group was written. Holds the duration of the sync, if there was one.
     Synced(Option<Duration>),
-    /// Nothing is written any more: a failed write, or the end that was asked for.
+    /// Nothing more will be written, because a write failed or the log was closed.
     Ended(Fatal),
 }
 
-/// A written run of entries, of which the view has to be told.
+/// Consecutive written entries whose file positions have not been reported to the view yet.
 struct Run {
     first_index: u64,
     first_sequence: u64,
     places: Vec<EntryRef>,
 }
 
-/// What a group has done and whom to tell.
+/// The progress of the current group, and its waiters.
 #[derive(Default)]
 struct Group {
     runs: Vec<Run>,
@@ -69,12 +69,12 @@ struct Group {
 }
 
 impl GroupWriter {
-    /// Writes a group, syncs it and tells all that wait for it.
+    /// Writes and syncs a group, and notifies its waiters.
     pub(super) fn write(&mut self, ops: Vec<Op>) -> Written {
         let mut group = Group::default();
         let result = self.write_group(ops, &mut group);
         if let Err(error) = &result {
-            // Before anyone is told, so that whoever is told can say why.
+            // Set before the waiters are notified, so that they can report the cause.
             self.fatal.send_replace(Some(error.clone()));
         }
         let told = result.as_ref().map(|_| ()).map_err(Fatal::clone);
@@ -82,7 +82,7 @@ impl GroupWriter {
             done.io_completed(told.clone().map_err(std::io::Error::other));
         }
         for done in group.voted {
-            // Whoever asked may be gone.
+            // The caller may be gone.
             let _ = done.send(told.clone());
         }
         match result {
@@ -98,7 +98,7 @@ impl GroupWriter {
     fn write_group(&mut self, ops: Vec<Op>, group: &mut Group) -> Result<Option<Duration>, Fatal> {
         let mut failure = None;
         for op in ops {
-            // After a failure the rest is only collected, so that all hear of it.
+            // After a failure, the remaining operations are only collected, so that every waiter gets the error.
             if let Err(error) = self.encode(op, group, failure.is_some()) {
                 failure.get_or_insert(error);
             }
@@ -123,7 +123,9 @@ impl GroupWriter {
             self.synced.reach(last);
         }
         if took > SYNC_SLOW {
-            tracing::warn!(?took, expected_duration = ?SYNC_SLOW, "slow fdatasync");
+            // `took_ms` is the released field name.
+            let took_ms = took.as_millis() as u64;
+            tracing::warn!(?took, took_ms, expected_duration = ?SYNC_SLOW, "slow fdatasync");
         }
         Ok(Some(start.elapsed()))
     }
@@ -158,10 +160,10 @@ impl GroupWriter {
                 group.is_state_due = true;
             }
             Op::Snapshot(snapshot) => self.writer.append_snapshot(&snapshot),
-            Op::BeginAnew(after) => {
+            Op::Restart(after) => {
                 group.needs_sync = true;
                 group.last = Some(place(&after));
-                self.writer.append_snapshot(&new_beginning(&after));
+                self.writer.append_snapshot(&restart_record(&after));
             }
             Op::Purge { below } => group.purge_below = group.purge_below.max(below),
             Op::Stop => group.is_last = true,
@@ -172,7 +174,7 @@ impl GroupWriter {
         Ok(())
     }
 
-    /// Hands frames to the operating system; from here on the entries can be read from the file.
+    /// Writes the buffered frames to the operating system. After that, the entries can be read from the file.
     fn flush(&mut self, group: &mut Group) -> Result<(), Fatal> {
         let (bytes, start) = (self.writer.buffered_bytes(), Instant::now());
         self.writer.write().map_err(Fatal::new)?;
@@ -192,7 +194,7 @@ impl GroupWriter {
         if below == 0 || self.segments_kept == 0 {
             return;
         }
-        // A segment that cannot be removed costs space, nothing else.
+        // A segment that cannot be removed only wastes space.
         if let Err(error) = self.writer.purge(below, self.segments_kept) {
             tracing::warn!(%error, "could not remove an old write-ahead log segment");
         }

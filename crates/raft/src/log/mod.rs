@@ -1,8 +1,8 @@
-//! The log on disk and in memory: etcd's write-ahead log underneath, openraft's storage traits on top.
+//! The raft log, on disk and in memory: openraft's storage traits implemented on etcd's write-ahead log (WAL).
 //!
-//! Reading order: [`codec`] (an entry in both worlds), [`view`] (what is in memory), [`writer`] (who writes when),
-//! [`group`] (how a group is written), [`open`] (start), [`reconcile`] (log and state), [`store`] (openraft's traits). Replication
-//! and commitment are decided elsewhere.
+//! Reading order: [`codec`] (entry conversion), [`view`] (in-memory index and cache), [`writer`] (queue and writer
+//! thread), [`group`] (group commit), [`open`] (startup), [`reconcile`] (checking the log against the state), [`store`]
+//! (openraft's traits).
 
 pub(super) mod codec;
 mod group;

@@ -1,4 +1,5 @@
-//! Start: reads the log that is there, whoever wrote it (this server, etcd, or a restore), and prepares the view.
+//! Startup: reads the existing WAL, whether written by this server, by etcd or by a restore, and builds the in-memory
+//! view.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -23,35 +24,35 @@ use crate::state_machine::interface::AppliedState;
 use crate::type_config::{LeaderId, LogId, ORIGIN, Vote, log_id, mark};
 use quorate_storage::SyncedLog;
 
-/// Entries read in one go while memberships are looked for.
+/// Entries per read while scanning for memberships.
 const SCAN: usize = 256;
 
-/// Whose log is expected, and how it is kept.
+/// The expected owner of the log, and its retention and sync settings.
 pub(crate) struct LogIdentity {
     pub(crate) dir: PathBuf,
     pub(crate) member_id: u64,
     pub(crate) cluster_id: u64,
     /// The state lists this member as removed.
     pub(crate) is_removed: bool,
-    /// Entries below the applied one that are kept at hand for followers.
+    /// Entries kept below the applied index for lagging followers.
     pub(crate) catchup_entries: u64,
-    /// Segments kept although purged; 0 keeps all.
+    /// Number of segments to retain even if their entries are purged; 0 retains all.
     pub(crate) segments_kept: usize,
     pub(crate) is_sync_off: bool,
     pub(crate) limits: WalLimits,
 }
 
-/// What a log needs of its environment.
+/// The dependencies of a log.
 pub(crate) struct LogEnvironment {
     pub(crate) disk: Arc<dyn Disk>,
-    /// Hears of memberships in appended entries.
+    /// Called with each membership in an appended entry.
     pub(crate) seen: MembershipSeen,
     pub(crate) observer: Arc<dyn Observer>,
-    /// How far the log was on disk when the state was last, and where that is noted.
+    /// The synced WAL position that is stored with the state.
     pub(crate) synced: Arc<SyncedLog>,
 }
 
-/// A log that is ready, and what it says of the state.
+/// An open log, and what it reveals about the state.
 pub(crate) struct Opened {
     pub(crate) store: LogStore,
     /// The writer thread ends after [`LogStore::close`].
@@ -62,10 +63,10 @@ pub(crate) struct Opened {
     pub(crate) newest: Membership,
 }
 
-/// Opens the log for a machine that has applied `applied`.
+/// Opens the log for a state machine that has applied entries up to `applied`.
 ///
 /// # Errors
-/// The log is another member's, damaged, or does not reach back to what the machine has applied.
+/// The log belongs to another member, is damaged, or does not reach back to the applied entry.
 pub(crate) fn open(
     identity: &LogIdentity,
     applied: Option<AppliedState>,
@@ -82,7 +83,8 @@ pub(crate) fn open(
         );
     }
     let mut applied = applied.unwrap_or_default();
-    // A member can apply its own removal before its log has the entry on disk. That state is its own all the same.
+    // A member can apply its own removal before that entry is synced to its log. The state still belongs to this
+    // member.
     let removed = identity.is_removed.then_some(identity.member_id);
     let state = StateSide {
         applied: &applied.mark,
@@ -118,7 +120,7 @@ pub(crate) fn open(
     Ok(Opened { store, thread, applied, newest })
 }
 
-/// A damaged log is never mended by guessing.
+/// A damaged log is never repaired by guessing.
 fn unreadable(error: &quorate_etcd_files::Error) -> Fatal {
     Fatal::new(format_args!(
         "{error}. Remove this member from the cluster and add it again with an empty directory, or restore a snapshot \
@@ -132,7 +134,7 @@ fn check_identity(replay: &Replay, identity: &LogIdentity) -> Result<(), Fatal> 
         return Ok(());
     }
     Err(Fatal::new(format_args!(
-        "the write-ahead log in {} belongs to member {member:x} of cluster {cluster:x}, this is member {:x} of \
+        "the write-ahead log in {} belongs to member {member:x} of cluster {cluster:x}, but this is member {:x} of \
          cluster {:x}",
         identity.dir.display(),
         identity.member_id,
@@ -155,12 +157,12 @@ struct Boot {
     applied: AppliedState,
 }
 
-/// What the configuration entries say.
+/// The result of scanning the configuration entries.
 #[derive(Default)]
 struct Found {
-    /// Memberships after entries that do not carry theirs.
+    /// The resulting membership of each entry that does not carry its own.
     known: BTreeMap<u64, Membership>,
-    /// The membership in force at the applied entry, computed from the log.
+    /// The membership at the applied entry, computed from the log.
     at_applied: StoredMembership,
     /// The membership after the last configuration entry, if there is one.
     newest: Option<Membership>,
@@ -170,32 +172,33 @@ impl Boot {
     /// Decides which entries are presented as purged, and scans the rest for memberships.
     fn cut_and_scan(&self, catchup_entries: u64) -> Result<(LogId, Found), Fatal> {
         let applied = self.applied.mark.index;
-        // The machine knows nothing of its members: only the whole log can tell.
+        // The state has no membership, so it must be computed from the whole log.
         let needs_all = self.applied.membership.membership.members.is_empty();
         let wanted = if needs_all { 0 } else { applied.saturating_sub(catchup_entries) };
         if let Some(found) = self.scan(self.cut_at(wanted)?)? {
             return Ok((self.cut_at(wanted.max(self.first_state(applied)))?, found));
         }
-        // Entries that etcd wrote do not carry their membership. The machine's is known from its own entry on; what is
-        // before that is not offered to followers, and one that lags so far gets a snapshot.
+        // Entries written by etcd do not carry their membership. It is known only from the entry that set the state's
+        // membership onwards. Earlier entries are not offered to followers; a follower that needs them gets a snapshot.
         let purged = self.cut_at(wanted.max(self.applied.membership.mark.index))?;
         let found = self.scan(purged)?;
         let purged = self.cut_at(purged.index.max(self.first_state(applied)))?;
         match found {
             Some(found) => Ok((purged, found)),
             None => Err(Fatal::new(
-                "the write-ahead log does not say who the members are, and neither does the state",
+                "neither the write-ahead log nor the state contains the cluster membership",
             )),
         }
     }
 
-    /// The entry up to which only a state tells what is true: a restored directory begins with a database that no
-    /// entry describes, and a snapshot record at its place. Whoever lacks it must be sent a snapshot, never the entries.
+    /// The index up to which the log does not describe the state. A restored directory starts with a database that no
+    /// entry produced, and a snapshot record at its index. A follower without that state must get a snapshot, never the
+    /// entries.
     fn first_state(&self, applied: u64) -> u64 {
         first_state(&self.replay).min(applied)
     }
 
-    /// The log id of the entry at `wanted`, or of the first one that is possible, for the purged mark.
+    /// The log ID to report as last purged: that of `wanted`, or of the nearest entry that the log allows.
     fn cut_at(&self, wanted: u64) -> Result<LogId, Fatal> {
         let before_first = self.replay.first_index - 1;
         let last = self.replay.last_index();
@@ -210,7 +213,7 @@ impl Boot {
             self.log_id_at(self.replay.first_index)?
         } else {
             return Err(Fatal::new(format_args!(
-                "the write-ahead log is empty from entry {} on and does not say what was before",
+                "the write-ahead log has no entries from {} onwards and no record of the preceding entry",
                 self.replay.first_index
             )));
         };
@@ -224,7 +227,7 @@ impl Boot {
         Ok(purged)
     }
 
-    /// The log id of an entry that is gone, if a snapshot record or the machine names it.
+    /// The log ID of a purged entry, if a snapshot record or the state machine has it.
     fn recorded(&self, index: u64) -> Option<LogId> {
         if self.applied.mark.index == index {
             return Some(log_id(&self.applied.mark));
@@ -252,7 +255,8 @@ impl Boot {
         self.replay.entries.iter().skip(skip as usize).copied().collect()
     }
 
-    /// What is known to be committed: the hard state's mark, but never more than there is, nor less than applied.
+    /// The last entry known to be committed: the hard state's commit index, at most the last entry and at least the
+    /// applied one.
     fn committed(&self, state: &HardState, purged: LogId, last: LogId) -> Result<LogId, Fatal> {
         let applied = &self.applied.mark;
         let index = state.commit().min(last.index);
@@ -262,7 +266,7 @@ impl Boot {
         if index <= purged.index { Ok(purged) } else { self.log_id_at(index) }
     }
 
-    /// Walks the entries after `purged`; `None` when a membership cannot be known.
+    /// Scans the entries after `purged`. Returns `None` if a membership cannot be determined.
     fn scan(&self, purged: LogId) -> Result<Option<Found>, Fatal> {
         let mut found = Found::default();
         let mut current = (purged.index == 0).then(Membership::default);
@@ -279,7 +283,7 @@ impl Boot {
                 if entry.r#type() != EntryType::EntryNormal {
                     let is_settled = machines_index < index && index <= applied;
                     let after = match &machines {
-                        // A change that was refused when it was applied is in the log all the same.
+                        // The log also contains changes that were rejected when they were applied.
                         Some(machines) if is_settled => Some(machines.clone()),
                         _ => self.after(&entry, current.as_ref())?,
                     };

@@ -1,5 +1,5 @@
-//! Whether a log and a state belong together, and what a crash between the two has left to be done. Everything is judged
-//! before the log is changed.
+//! Checks that a WAL and a state belong together, and completes a snapshot installation that a crash interrupted. All
+//! checks run before the WAL is modified.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -12,12 +12,12 @@ use crate::error::Fatal;
 use crate::type_config::{LogId, log_id, mark};
 use quorate_storage::{AppliedMark, LogPlace};
 
-/// What to do with a log and a state of two places.
-const ADVICE: &str =
-    "Put back the directories that belong together, or restore a snapshot into a new one.";
+/// The remedy for a WAL and a state that do not belong together.
+const ADVICE: &str = "Use the WAL and data directories of the same member from the same time, or restore a \
+    snapshot into a new directory.";
 
-/// The snapshot record that says: the state came from the leader, and the log begins anew behind it.
-pub(super) fn new_beginning(last: &LogId) -> walpb::Snapshot {
+/// The snapshot record meaning that the state came from the leader and the log restarts after `last`.
+pub(super) fn restart_record(last: &LogId) -> walpb::Snapshot {
     walpb::Snapshot {
         index: Some(last.index),
         term: Some(last.leader_id.term),
@@ -26,21 +26,21 @@ pub(super) fn new_beginning(last: &LogId) -> walpb::Snapshot {
     }
 }
 
-/// What a state knows of the log that belongs to it.
+/// What the state records about its WAL.
 pub struct StateSide<'a> {
     /// The last applied entry.
     pub applied: &'a AppliedMark,
-    /// How far the log was on disk when the state was last.
+    /// How far the WAL was synced when the state was last flushed.
     pub synced: Option<LogPlace>,
-    /// Whose cluster it is; empty where the state does not say.
+    /// The cluster's member IDs; empty if the state has none.
     pub members: BTreeSet<u64>,
 }
 
-/// Sees that a log and the state that is said to belong to it do, and lets the log begin anew where the state has overtaken
-/// it.
+/// Verifies that the log and the state belong together. If an installed snapshot has superseded the log, restarts the
+/// log after it.
 ///
 /// # Errors
-/// One of them is another time's or another member's, or the log has lost its end. Then nothing has been changed.
+/// They are from different times or different members, or the log has lost its tail. Nothing is modified in that case.
 pub fn join_log_and_state(
     dir: &Path,
     writer: &mut Writer,
@@ -60,20 +60,20 @@ pub fn join_log_and_state(
         Some(logged) => !is_committed && logged != applied,
         None => applied.index > replay.last_index(),
     };
-    // Before the lost end, since another cluster's log may look like one.
+    // Checked before the lost tail, because another cluster's log can look like a log that lost its tail.
     if is_overtaken {
-        refuse_stranger(dir, replay, state)?;
+        reject_other_cluster(dir, replay, state)?;
     } else if let Some(logged) = logged.filter(|logged| logged != applied) {
-        refuse_other_entry(dir, replay, applied, &logged)?;
+        reject_conflicting_entry(dir, replay, applied, &logged)?;
     }
-    refuse_lost_end(dir, replay, state.synced)?;
-    if is_overtaken { note_installed(writer, replay, applied) } else { Ok(()) }
+    reject_lost_tail(dir, replay, state.synced)?;
+    if is_overtaken { finish_snapshot_install(writer, replay, applied) } else { Ok(()) }
 }
 
-/// What was on disk stays there: a log that does not hold what it was known to hold has lost entries that others count
-/// on. Without them this member would vote and answer as if it had never seen them. Entries that were cut off since count
-/// as well, since they are still in the file.
-fn refuse_lost_end(dir: &Path, replay: &Replay, synced: Option<LogPlace>) -> Result<(), Fatal> {
+/// Synced entries must still be in the file. Otherwise the log has lost entries that other members rely on, and this
+/// member would vote and respond as if it had never seen them. Entries that raft has since truncated satisfy the check,
+/// because they remain in the file.
+fn reject_lost_tail(dir: &Path, replay: &Replay, synced: Option<LogPlace>) -> Result<(), Fatal> {
     let Some(synced) = synced else { return Ok(()) };
     let mut written = replay.written.iter().map(|(&(term, leader_member_id), &index)| LogPlace {
         term,
@@ -84,10 +84,10 @@ fn refuse_lost_end(dir: &Path, replay: &Replay, synced: Option<LogPlace>) -> Res
         return Ok(());
     }
     Err(Fatal::new(format_args!(
-        "the write-ahead log in {} has lost its end: it was on disk up to entry {} of term {}, and ends with entry {}. \
-         Put back what is missing of it, or remove this member from the cluster and add it again with an empty directory. \
-         Where no other member is left, restore a snapshot; `quoratectl snapshot export` makes one of what this directory \
-         still holds.",
+        "the write-ahead log in {} has lost its tail: it was synced up to entry {} of term {}, but ends at entry \
+         {}. Restore the missing WAL files, or remove this member from the cluster and add it again with an \
+         empty directory. If no other member is left, restore a snapshot; `quoratectl snapshot export` creates \
+         one from the remaining data.",
         dir.display(),
         synced.index,
         synced.term,
@@ -95,9 +95,10 @@ fn refuse_lost_end(dir: &Path, replay: &Replay, synced: Option<LogPlace>) -> Res
     )))
 }
 
-/// A committed entry never changes: a state that applied another one than the log holds is not this log's. A restored
-/// directory begins with a state that no entry describes, and a snapshot record at its place.
-fn refuse_other_entry(
+/// A committed entry never changes, so a state that applied a different entry does not belong to this log. The
+/// exception is a restored directory, which starts with a state that no entry produced and a snapshot record at its
+/// index.
+fn reject_conflicting_entry(
     dir: &Path,
     replay: &Replay,
     applied: &AppliedMark,
@@ -107,8 +108,8 @@ fn refuse_other_entry(
         return Ok(());
     }
     Err(Fatal::new(format_args!(
-        "the log in {} does not fit the state: entry {} was applied in term {} of leader {:x}, the log has it in term {} of \
-         leader {:x}. {ADVICE}",
+        "the log in {} does not match the state: entry {} was applied in term {} of leader {:x}, but the log has \
+         it in term {} of leader {:x}. {ADVICE}",
         dir.display(),
         applied.index,
         applied.term,
@@ -118,39 +119,40 @@ fn refuse_other_entry(
     )))
 }
 
-/// A leader's snapshot has its receiver among the members. One from before it joined finds a log in which nothing is
-/// committed yet; any other state that does not know the log's member is another cluster's.
-fn refuse_stranger(dir: &Path, replay: &Replay, state: &StateSide<'_>) -> Result<(), Fatal> {
+/// A leader's snapshot lists its recipient as a member, unless it predates the recipient's joining; in that case
+/// nothing in the log is committed yet. Any other state that does not list the log's member is from another cluster.
+fn reject_other_cluster(dir: &Path, replay: &Replay, state: &StateSide<'_>) -> Result<(), Fatal> {
     let member = replay.metadata.node_id();
     let is_new = replay.hard_state.commit() == 0;
     if is_new || state.members.is_empty() || state.members.contains(&member) {
         return Ok(());
     }
     Err(Fatal::new(format_args!(
-        "the log in {} does not fit the state: it is that of member {member:x}, whom the state does not know. {ADVICE}",
+        "the log in {} does not match the state: it belongs to member {member:x}, which the state does not list \
+         as a member. {ADVICE}",
         dir.display(),
     )))
 }
 
-/// The first entry at which a snapshot record stands; 0 where there is none.
+/// The lowest non-zero index of a snapshot record, or 0 if there is none.
 pub(super) fn first_state(replay: &Replay) -> u64 {
     let recorded = replay.snapshots.iter().map(|snapshot| snapshot.index());
     recorded.filter(|index| *index > 0).min().unwrap_or(0)
 }
 
-/// Makes up for a crash that came after a leader's snapshot had become the state, and before the log knew of it. The log
-/// then still has what this member held instead: it ends before the state, or has another entry at its place, one that was
-/// never committed. Neither that nor anything else in it may be offered to anybody again.
-fn note_installed(
+/// Recovers from a crash after a leader's snapshot replaced the state but before the log recorded that. The log then
+/// holds this member's old entries: it either ends before the snapshot's index, or has a different, uncommitted entry
+/// there. None of these entries may ever be sent to a peer again.
+fn finish_snapshot_install(
     writer: &mut Writer,
     replay: &mut Replay,
     applied: &AppliedMark,
 ) -> Result<(), Fatal> {
     tracing::info!(
         index = applied.index,
-        "the log begins anew behind the snapshot that was installed last"
+        "restarting the write-ahead log after the last installed snapshot"
     );
-    let record = new_beginning(&log_id(applied));
+    let record = restart_record(&log_id(applied));
     writer.append_snapshot(&record);
     writer.write().map_err(Fatal::new)?;
     writer.sync().map_err(Fatal::new)?;

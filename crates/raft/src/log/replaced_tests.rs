@@ -1,4 +1,4 @@
-//! Logs whose end was replaced, by a leader's snapshot or by another leader: what was given up stays so.
+//! Tests of logs whose tail was replaced by a snapshot or by another leader. Discarded entries must never come back.
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
@@ -6,7 +6,7 @@ use super::tests::{Bench, all, applied, close, entries, log_id};
 use crate::state_machine::interface::AppliedState;
 use crate::type_config::{Entry, LeaderId, LogId};
 
-/// Entries by a leader of its own choice.
+/// Entries proposed by the given leader.
 fn entries_of(leader: u64, term: u64, range: std::ops::Range<u64>) -> Vec<Entry> {
     let mut entries = entries(term, range);
     for entry in &mut entries {
@@ -15,15 +15,15 @@ fn entries_of(leader: u64, term: u64, range: std::ops::Range<u64>) -> Vec<Entry>
     entries
 }
 
-/// The state of this member after a snapshot that ends with an entry.
+/// This member's state after installing a snapshot that ends at `log_id`.
 fn installed(log_id: LogId) -> Option<AppliedState> {
     let mut state = applied(0).unwrap();
     state.mark = crate::type_config::mark(&log_id);
     Some(state)
 }
 
-/// Where a leader's snapshot replaces entries that were never committed, they are gone for good: neither those that it
-/// covers nor those behind it are offered after a restart, whoever of the term's leaders wrote them.
+/// Uncommitted entries that a snapshot replaces are gone permanently. After a restart, neither the entries that it
+/// covers nor later ones are offered, whichever of the term's leaders wrote them.
 #[tokio::test]
 async fn entries_below_a_snapshot_stay_cut_off() {
     for later in [LogId { leader_id: LeaderId { term: 2, node_id: 1 }, index: 50 }, {
@@ -51,8 +51,8 @@ async fn entries_below_a_snapshot_stay_cut_off() {
     }
 }
 
-/// The state of a snapshot is on disk before the log hears of it. A crash between the two leaves a log that ends before
-/// the state, or has other entries in its place: it begins anew behind the state, and stays so.
+/// A snapshot's state is durable before the log records it. After a crash in between, the log ends before the state or
+/// conflicts with it. The log then restarts after the snapshot, permanently.
 #[tokio::test]
 async fn a_crash_after_an_installed_snapshot_is_made_up_for() {
     let snapshot = log_id(2, 50);
@@ -61,7 +61,7 @@ async fn a_crash_after_an_installed_snapshot_is_made_up_for() {
         drop(bench.create());
         let mut store = bench.open(None);
         store.blocking_append(entries_of(2, 1, 1..11)).await.unwrap();
-        // A later term than that of the snapshot's last entry, as of a leader that soon lost its followers.
+        // A later term than the snapshot's last entry, as if from a leader that soon lost its followers.
         store.blocking_append(entries(3, 11..last + 1)).await.unwrap();
         store.save_committed(Some(entries_of(2, 1, 10..11)[0].log_id)).await.unwrap();
 
@@ -78,9 +78,9 @@ async fn a_crash_after_an_installed_snapshot_is_made_up_for() {
     }
 }
 
-/// An entry that is known to be committed does not change: such a state is not this log's.
+/// Committed entries never change, so a state that conflicts with one does not belong to this log.
 #[tokio::test]
-async fn a_state_of_other_committed_entries_is_refused() {
+async fn state_that_conflicts_with_committed_entries_is_rejected() {
     let bench = Bench::new();
     drop(bench.create());
     let mut store = bench.open(None);
@@ -88,11 +88,11 @@ async fn a_state_of_other_committed_entries_is_refused() {
     store.save_committed(Some(log_id(1, 60))).await.unwrap();
     close(&store);
     let Err(error) = bench.try_open(installed(log_id(2, 50))) else { panic!("it is taken") };
-    assert!(error.to_string().contains("does not fit the state"), "{error}");
+    assert!(error.to_string().contains("does not match the state"), "{error}");
 }
 
-/// Another cluster's log is not taken for one that a snapshot has overtaken, however late its leaders and short it is. A
-/// member that has only just joined may be unknown to the snapshot that it got, and so is one that has applied its own removal.
+/// Another cluster's log is not mistaken for one superseded by a snapshot, however short it is or late its terms are. A
+/// snapshot may still omit a member that has just joined or has applied its own removal.
 #[tokio::test]
 async fn another_clusters_log_is_refused() {
     let all = Some(log_id(9, 20));
@@ -117,15 +117,15 @@ async fn another_clusters_log_is_refused() {
             }
             Err(error) => {
                 assert!(!is_taken, "{error}");
-                assert!(error.to_string().contains("does not fit the state"), "{error}");
+                assert!(error.to_string().contains("does not match the state"), "{error}");
             }
         }
     }
 }
 
-/// One term can have several leaders, and the later one may cut the log: that is no lost end.
+/// One term can have several leaders. If the later one truncates the log, that is not a lost tail.
 #[tokio::test]
-async fn a_second_leader_of_a_term_may_cut_the_log() {
+async fn second_leader_of_a_term_may_truncate_the_log() {
     let bench = Bench::new();
     drop(bench.create());
     let mut store = bench.open(None);

@@ -1,4 +1,4 @@
-//! openraft's log storage over the view and the writer thread.
+//! openraft's log storage traits, implemented on the in-memory view and the writer thread.
 
 use std::fmt::Debug;
 use std::io;
@@ -23,14 +23,14 @@ use crate::membership::Membership;
 use crate::state_machine::interface::AppliedState;
 use crate::type_config::{Entry, EntryData, LogId, TypeConfig, Vote};
 
-/// Most bytes of entries that are read for one append or one step of applying.
+/// Limit on the bytes of entries read for one append or one apply step.
 const READ_BYTES: usize = 2 << 20;
 
-/// Hears of memberships as soon as they are in the log, before they are committed: a leader must know where to reach
-/// the member that it is adding.
+/// Called as soon as a membership is appended, before it is committed: a leader needs the URLs of the member that it is
+/// adding.
 pub(crate) type MembershipSeen = Arc<dyn Fn(&Membership) + Send + Sync>;
 
-/// The log. Clones share everything.
+/// The raft log. Clones share all state.
 #[derive(Clone)]
 pub(crate) struct LogStore {
     pub(super) view: Arc<Mutex<View>>,
@@ -42,17 +42,17 @@ pub(crate) struct LogStore {
 }
 
 impl LogStore {
-    /// Set once when the log cannot be written any more.
+    /// Set once, when the log can no longer be written.
     pub(crate) fn fatal(&self) -> tokio::sync::watch::Receiver<Option<Fatal>> {
         self.writer.fatal.clone()
     }
 
-    /// Marks in the log that the state up to `state` is on disk elsewhere; etcd's tools start to read there.
+    /// Writes a snapshot record, meaning that the backend is durable up to `state`. etcd's tools start reading there.
     pub(crate) fn mark_snapshot(&self, state: &AppliedState) {
         self.writer.push(Op::Snapshot(Box::new(snapshot_record(state))));
     }
 
-    /// Drops the entries up to index `last` from the cache, as far as they are on disk.
+    /// Evicts the entries up to index `last` from the cache, if they are on disk.
     pub(crate) fn release(&self, last: u64) {
         self.view.lock().evict(last);
     }
@@ -91,12 +91,12 @@ impl LogStore {
         commit_index(self.view.lock().committed.as_ref())
     }
 
-    /// The last entry, on disk or on its way.
+    /// The last entry, which may not be on disk yet.
     pub(crate) fn last(&self) -> LogId {
         self.view.lock().last
     }
 
-    /// The vote that counts. A new one is known here before whoever asked for it is told that it has it.
+    /// The current vote. A new vote is visible here before it is granted to the candidate.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.view.lock().vote
     }
@@ -116,7 +116,7 @@ impl LogStore {
     }
 }
 
-/// Fills what is not in memory.
+/// Reads the entries that are not cached.
 fn read_from_disk(reader: &EntryReader, found: Vec<Found>) -> io::Result<Vec<Entry>> {
     let place = |found: &Found| match found {
         Found::OnDisk(place, _) => Some(*place),
@@ -127,8 +127,9 @@ fn read_from_disk(reader: &EntryReader, found: Vec<Found>) -> io::Result<Vec<Ent
     let entry = |found| match found {
         Found::Cached(entry) => Ok(entry),
         Found::OnDisk(_, known) => {
-            let entry: raftpb::Entry =
-                from_disk.next().ok_or_else(|| io::Error::other("fewer entries than asked for"))?;
+            let entry: raftpb::Entry = from_disk
+                .next()
+                .ok_or_else(|| io::Error::other("read fewer entries than requested"))?;
             from_wire(entry, known.as_ref()).map_err(io::Error::other)
         }
     };
@@ -172,7 +173,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         range: RB,
     ) -> io::Result<Vec<Entry>> {
         let (start, end) = bounds(&range);
-        // Entry 0 is a fiction, and what is purged is not there: the range begins with what there is.
+        // Entry 0 does not exist and purged entries are gone, so start at the first available entry.
         let start = start.max(self.view.lock().purged.index + 1);
         self.read(start, end, usize::MAX).await
     }
@@ -181,7 +182,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         self.read(start, end, READ_BYTES).await
     }
 
-    /// Reads step by step, so that a long replay does not hold the whole log in memory.
+    /// Reads in chunks, so that a long replay does not hold the whole log in memory.
     async fn entries_stream<RB: RangeBounds<u64> + Clone + Debug + Send>(
         &mut self,
         range: RB,
@@ -251,14 +252,14 @@ impl RaftLogStorage<TypeConfig> for LogStore {
                 (self.seen)(&change.after);
             }
         }
-        // Nobody else appends meanwhile, so sequence numbers reach the writer in order.
+        // There are no concurrent appends, so sequence numbers reach the writer in order.
         let first_sequence = self.view.lock().append(&entries).map_err(io::Error::other)?;
         self.writer.push(Op::Append { entries, first_sequence, done });
         Ok(())
     }
 
-    /// Only in memory: on disk the entries that follow replace what is there. Where a crash comes between, the old
-    /// entries are back, which is as if the truncation had not happened yet.
+    /// Truncates only in memory. On disk, the next appended entries supersede the old ones. A crash before that brings
+    /// the old entries back, as if the truncation had not happened yet.
     async fn truncate_after(&mut self, last_log_id: Option<LogId>) -> io::Result<()> {
         let keep = last_log_id.unwrap_or(crate::type_config::ORIGIN);
         self.view.lock().truncate_after(keep);
@@ -273,9 +274,9 @@ impl RaftLogStorage<TypeConfig> for LogStore {
             is_beyond
         };
         if is_beyond {
-            // The state came as a snapshot: no entry that the log has on disk counts any more, and those to come leave a
-            // hole that it has to explain.
-            self.writer.push(Op::BeginAnew(log_id));
+            // A snapshot replaced the state. All entries on disk are now obsolete, and the record explains the gap
+            // before the next entry.
+            self.writer.push(Op::Restart(log_id));
         }
         self.writer.push(Op::Purge { below: log_id.index + 1 });
         Ok(())

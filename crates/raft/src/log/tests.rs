@@ -1,7 +1,7 @@
 //! Tests of the log: openraft's contract, restarts, and logs that etcd wrote.
 //!
-//! openraft's own suite (`openraft::testing::log::Suite`) does not fit: it begins with entry 0 and expects an empty
-//! store to know no log id, whereas this log begins with entry 1, as etcd's does. What it checks is checked here.
+//! openraft's own suite (`openraft::testing::log::Suite`) cannot be used. It starts at entry 0 and expects an empty
+//! store to have no log ID, but this log starts at entry 1, as etcd's does. These tests cover the same checks.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use quorate_storage::{AppliedMark, SyncedLog};
 /// Small segments, so that the tests see many.
 const OPTIONS: Options = Options { segment_bytes: 4096, prepare_ahead: false };
 
-/// A log on a disk of its own.
+/// A log on its own disk.
 pub(super) struct Bench {
     pub(super) is_removed: bool,
     synced: Mutex<Arc<SyncedLog>>,
@@ -73,7 +73,7 @@ impl Bench {
             is_sync_off: false,
             limits: crate::WalLimits { segments: OPTIONS, ..Default::default() },
         };
-        // What one start saw on disk, the next must find.
+        // Carry the synced position over, so that the next start checks it.
         let synced = Arc::new(SyncedLog::since(self.synced.lock().last()));
         *self.synced.lock() = synced.clone();
         let around = LogEnvironment {
@@ -89,7 +89,7 @@ impl Bench {
         self.try_open(applied).unwrap().store
     }
 
-    /// Opens a log that was closed in order.
+    /// Closes the log cleanly and reopens it.
     pub(super) fn reopen(&self, store: &LogStore, applied: Option<AppliedState>) -> LogStore {
         close(store);
         self.open(applied)
@@ -98,7 +98,7 @@ impl Bench {
 
 pub(super) fn close(store: &LogStore) {
     store.close();
-    // The thread has ended once it refuses work.
+    // The thread has exited once the queue rejects work.
     while !store.writer.is_closed() {
         std::thread::yield_now();
     }
@@ -129,7 +129,7 @@ pub(super) fn applied(index: u64) -> Option<AppliedState> {
     Some(AppliedState { mark, membership })
 }
 
-/// Entries, vote and commit mark are there again after a restart.
+/// Entries, the vote and the commit index survive a restart.
 #[tokio::test]
 async fn survives_a_restart() {
     let bench = Bench::new();
@@ -150,7 +150,7 @@ async fn survives_a_restart() {
     close(&store);
 }
 
-/// Every kind of entry comes back as it was.
+/// Every kind of entry round-trips unchanged.
 #[tokio::test]
 async fn keeps_every_kind_of_entry() {
     let bench = Bench::new();
@@ -178,7 +178,7 @@ async fn keeps_every_kind_of_entry() {
     close(&store);
 }
 
-/// After a truncation the new entries are in force, also after a restart.
+/// Entries written after a truncation replace the old ones, also after a restart.
 #[tokio::test]
 async fn truncation_is_overwritten() {
     let bench = Bench::new();
@@ -195,7 +195,7 @@ async fn truncation_is_overwritten() {
     close(&store);
 }
 
-/// A purged log begins later, and a restart knows the id of what is gone.
+/// Purging moves the start of the log, and a restart recovers the last purged log ID.
 #[tokio::test]
 async fn purge_moves_the_beginning() {
     let mut bench = Bench::new();
@@ -213,7 +213,7 @@ async fn purge_moves_the_beginning() {
     close(&store);
 }
 
-/// A snapshot from the leader lies beyond the log: the log goes on behind it, also after a restart.
+/// After a snapshot beyond the end of the log, the log continues from the snapshot, also after a restart.
 #[tokio::test]
 async fn snapshot_leaves_a_hole() {
     let mut bench = Bench::new();
@@ -236,7 +236,7 @@ async fn snapshot_leaves_a_hole() {
     close(&store);
 }
 
-/// Entries that are not in memory any more are read from the file.
+/// Entries evicted from the cache are read from the file.
 #[tokio::test]
 async fn evicted_entries_are_read_back() {
     let bench = Bench::new();
@@ -251,7 +251,7 @@ async fn evicted_entries_are_read_back() {
         found.iter().filter(|found| matches!(found, Found::Cached(_))).count()
     };
     assert!((3..20).contains(&n_cached()));
-    // A follower keeps only what it has still to apply.
+    // A follower caches only the entries that it has yet to apply.
     let mut applied = log_id(1, 197);
     applied.leader_id.node_id = u64::MAX;
     store.release(applied.index);
@@ -263,7 +263,7 @@ async fn evicted_entries_are_read_back() {
     close(&store);
 }
 
-/// After a failed write nothing is acknowledged any more, and nobody waits for ever.
+/// After a failed write, nothing is acknowledged and no caller waits forever.
 #[tokio::test]
 async fn failed_write_is_final() {
     let bench = Bench::new();
@@ -283,7 +283,7 @@ async fn failed_write_is_final() {
     assert!(store.fatal().borrow().is_some());
 }
 
-/// Whatever was acknowledged is there after any loss of power; what was not may be there, but only as a whole prefix.
+/// Acknowledged entries survive any power loss. Unacknowledged ones may survive, but only as a complete prefix.
 #[tokio::test]
 async fn acknowledged_entries_survive_power_losses() {
     for seed in 0..20 {
@@ -313,7 +313,7 @@ async fn acknowledged_entries_survive_power_losses() {
     }
 }
 
-/// The control of the test above: with a disk that ignores syncs, it would fail.
+/// Control for the previous test: it fails on a disk that ignores syncs.
 #[tokio::test]
 async fn ignored_syncs_are_noticed() {
     let bench = Bench::new();
@@ -323,8 +323,8 @@ async fn ignored_syncs_are_noticed() {
     store.blocking_append(entries(1, 1..30)).await.unwrap();
     bench.disk.power_loss(PowerLoss::All);
     close(&store);
-    let Err(error) = bench.try_open(None) else { panic!("what was lost is not missed") };
-    assert!(error.to_string().contains("has lost its end"), "{error}");
+    let Err(error) = bench.try_open(None) else { panic!("the loss was not detected") };
+    assert!(error.to_string().contains("has lost its tail"), "{error}");
 }
 
 fn add(id: u64) -> Vec<u8> {
@@ -339,7 +339,7 @@ fn add(id: u64) -> Vec<u8> {
     change.encode_to_vec()
 }
 
-/// The log of a cluster of three as etcd leaves it: three changes, a leader's first entry, some requests.
+/// A three-member log as etcd writes it: three configuration changes, a leader's first entry, and some requests.
 fn etcd_log(bench: &Bench) {
     let mut writer = bench.create();
     for index in 1..=3 {
@@ -357,9 +357,9 @@ fn etcd_log(bench: &Bench) {
     writer.sync().unwrap();
 }
 
-/// A log that etcd wrote is understood from its first entry on, although it does not carry memberships.
+/// Memberships are computed from the first entry of a log written by etcd, whose entries do not carry them.
 #[tokio::test]
-async fn etcd_log_tells_its_members() {
+async fn membership_is_computed_from_an_etcd_log() {
     let bench = Bench::new();
     etcd_log(&bench);
     let opened = bench.try_open(None).unwrap();
@@ -376,7 +376,7 @@ async fn etcd_log_tells_its_members() {
     close(&store);
 }
 
-/// A restored state knows its mark but not its members: the log tells them.
+/// A restored state has an applied mark but no membership, so the log supplies it.
 #[tokio::test]
 async fn restored_state_gets_its_members_from_the_log() {
     let bench = Bench::new();
@@ -389,7 +389,7 @@ async fn restored_state_gets_its_members_from_the_log() {
     close(&opened.store);
 }
 
-/// Where the beginning of etcd's log is not offered, what is before the machine's own membership is presented as purged.
+/// If the start of etcd's log is not offered, the entries before the state's membership are reported as purged.
 #[tokio::test]
 async fn etcd_log_without_its_beginning() {
     let mut bench = Bench::new();
@@ -398,7 +398,7 @@ async fn etcd_log_without_its_beginning() {
     let mut state = applied(8).unwrap();
     state.mark.term = 2;
     state.mark.leader_member_id = 0;
-    // Entry 2 and 3 are changes whose membership depends on entry 1, which is cut off; the machine's is known.
+    // The memberships of entries 2 and 3 depend on entry 1, which is cut off. The state's membership is known.
     state.membership.mark.index = 3;
     let mut store = bench.open(Some(state));
     let purged = store.get_log_state().await.unwrap().last_purged_log_id.unwrap();
@@ -407,7 +407,7 @@ async fn etcd_log_without_its_beginning() {
     close(&store);
 }
 
-/// Another member's log, and a state that the log does not reach back to, are refused with the reason.
+/// Another member's log, and a log that does not reach back to the state, are rejected with the reason.
 #[test]
 fn foreign_logs_are_refused() {
     let bench = Bench::new();
@@ -438,7 +438,7 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(48))]
 
-    /// The log behaves like a list with a moving beginning, through any order of appends, truncations, purges and
+    /// The log behaves like a list with a moving start, under any sequence of appends, truncations, purges and
     /// restarts.
     #[test]
     fn behaves_like_a_list(steps in steps()) {
@@ -468,7 +468,7 @@ async fn run_steps(steps: Vec<Step>) {
                 let last = model.last().map_or(purged, |entry| entry.log_id);
                 store.truncate_after(Some(last)).await.unwrap();
                 term += 1;
-                // On disk a truncation is what overwrites it.
+                // A truncation reaches the disk only when an entry overwrites the old ones.
                 let new = entries(term, last.index + 1..last.index + 2);
                 store.blocking_append(new.clone()).await.unwrap();
                 model.extend(new);

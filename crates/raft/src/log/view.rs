@@ -1,4 +1,4 @@
-//! What is in memory of the log: recent entries, and for every entry that is not purged its place on disk.
+//! The in-memory part of the log: a cache of recent entries, and the file position of every unpurged entry.
 //!
 //! Plain data under one lock that is held for microseconds; nothing here touches a file.
 
@@ -10,52 +10,49 @@ use super::codec::size;
 use crate::membership::Membership;
 use crate::type_config::{Entry, LogId, ORIGIN, Vote};
 
-/// Bytes of entries that are kept in memory although they are on disk: a quarter of a second of the fastest writing. A follower
-/// that is further behind is read to from the files.
+/// Bytes of already written entries to keep cached: a quarter of a second at peak write throughput. Entries for a
+/// follower that lags further are read from the files.
 const CACHE_BYTES: usize = 4 << 20;
 
-/// One entry.
 #[derive(Debug)]
 struct Slot {
-    /// Counts appends, so that a place that was found for a replaced entry is not taken for its successor's.
+    /// Numbers the appends, so that the file position of a truncated entry is not assigned to its replacement.
     sequence: u64,
     entry: Option<Entry>,
     place: Option<EntryRef>,
 }
 
-/// Where an entry is to be had.
+/// Where an entry can be read from.
 #[derive(Clone, Debug)]
 pub(super) enum Found {
-    /// In memory.
     Cached(Entry),
-    /// On disk only; for configuration entries that do not carry it, the membership after it.
+    /// Only on disk. Includes the resulting membership for a configuration entry that does not carry it.
     OnDisk(EntryRef, Option<Membership>),
 }
 
-/// The log in memory.
 #[derive(Debug)]
 pub(super) struct View {
-    /// The last entry that is gone; all after it are here.
+    /// The last purged entry. All later entries are available.
     pub(super) purged: LogId,
-    /// The last entry; `purged` where there is none.
+    /// The last entry, or `purged` if the log is empty.
     pub(super) last: LogId,
     /// The vote that is on disk.
     pub(super) vote: Option<Vote>,
-    /// The commit mark as last handed to the writer.
+    /// The last commit position passed to the writer.
     pub(super) committed: Option<LogId>,
     slots: VecDeque<Slot>,
     /// Memberships after configuration entries that etcd wrote.
     known: BTreeMap<u64, Membership>,
-    /// All entries below are evicted from memory.
+    /// All entries below this index have been evicted from the cache.
     cached_from: u64,
     cached_bytes: usize,
-    /// [`CACHE_BYTES`]; tests set less.
+    /// [`CACHE_BYTES`], or less in tests.
     pub(super) cache_max: usize,
     next_sequence: u64,
 }
 
 impl View {
-    /// A view of a log that was just read from disk: `places` are those of the entries after `purged`.
+    /// Builds the view of a log just read from disk. `places` are the file positions of the entries after `purged`.
     pub(super) fn new(
         purged: LogId,
         last: LogId,
@@ -79,10 +76,10 @@ impl View {
         }
     }
 
-    /// Adds entries behind the last one; returns the sequence number of the first.
+    /// Appends entries and returns the sequence number of the first.
     ///
     /// # Errors
-    /// The entries leave a hole.
+    /// The entries would leave a gap.
     pub(super) fn append(&mut self, entries: &[Entry]) -> Result<u64, String> {
         let first_sequence = self.next_sequence;
         for entry in entries {
@@ -101,7 +98,7 @@ impl View {
         Ok(first_sequence)
     }
 
-    /// Notes where written entries are, and lets the oldest cached ones go.
+    /// Records the file positions of written entries, and trims the cache.
     pub(super) fn placed(&mut self, first_index: u64, first_sequence: u64, places: &[EntryRef]) {
         for (offset, place) in (0..).zip(places) {
             let Some(position) = self.position(first_index + offset) else { continue };
@@ -113,7 +110,8 @@ impl View {
         self.evict(0);
     }
 
-    /// Lets entries go from memory that are on disk: those up to index `unwanted`, and more while there are too many.
+    /// Evicts written entries from the cache: all up to index `unwanted`, then more until the cache is within its
+    /// limit.
     pub(super) fn evict(&mut self, unwanted: u64) {
         while (self.cached_from <= unwanted || self.cached_bytes > self.cache_max)
             && self.cached_from <= self.last.index
@@ -131,7 +129,7 @@ impl View {
         }
     }
 
-    /// Forgets all entries after `keep`.
+    /// Drops all entries after `keep`.
     pub(super) fn truncate_after(&mut self, keep: LogId) {
         while self.last.index > keep.index {
             let Some(slot) = self.slots.pop_back() else { break };
@@ -143,7 +141,7 @@ impl View {
         self.known.split_off(&(keep.index + 1));
     }
 
-    /// Forgets all entries up to `upto`, which may lie beyond the last one.
+    /// Drops all entries up to `upto`, which may be beyond the last one.
     pub(super) fn purge(&mut self, upto: LogId) {
         while self.purged.index < upto.index {
             let Some(slot) = self.slots.pop_front() else { break };
@@ -158,7 +156,7 @@ impl View {
         self.known = self.known.split_off(&(upto.index + 1));
     }
 
-    /// The entries from `start` to before `end`, as far as there are any, until `bytes_max` is passed.
+    /// The available entries in `start..end`. Stops once their size exceeds `bytes_max`.
     pub(super) fn find(&self, start: u64, end: u64, bytes_max: usize) -> Vec<Found> {
         let mut found = Vec::new();
         let mut bytes = 0;
@@ -176,7 +174,7 @@ impl View {
                     bytes += place.position.length as usize;
                     Found::OnDisk(place, self.known.get(&index).cloned())
                 }
-                // An entry stays cached until its place is known.
+                // Cannot happen: an entry stays cached until its file position is known.
                 (None, None) => break,
             });
         }
@@ -188,7 +186,7 @@ impl View {
         (position < self.slots.len()).then_some(position)
     }
 
-    /// The last log id as openraft wants it.
+    /// The last purged and the last log ID, in openraft's form.
     pub(super) fn state(&self) -> (Option<LogId>, Option<LogId>) {
         debug_assert!(self.purged >= ORIGIN);
         (Some(self.purged), Some(self.last))

@@ -25,7 +25,7 @@ use crate::type_config::{Entry, LogId, TypeConfig, Vote};
 /// nothing, and under load it saves waking the thread.
 const COMMIT_DELAY: Duration = Duration::from_millis(10);
 
-/// One thing to write.
+/// A queued WAL operation.
 pub(super) enum Op {
     /// Entries; `first_sequence` is the view's number of the first.
     Append { entries: Vec<Entry>, first_sequence: u64, done: IOFlushed<TypeConfig> },
@@ -36,7 +36,7 @@ pub(super) enum Op {
     /// The backend is durable up to here.
     Snapshot(Box<walpb::Snapshot>),
     /// A leader's snapshot up to here has replaced the state, and the log restarts after it.
-    BeginAnew(LogId),
+    Restart(LogId),
     /// Entries below the index are no longer needed.
     Purge { below: u64 },
     /// Stops the thread after everything before it is written and synced.
@@ -51,13 +51,13 @@ impl Op {
         }
     }
 
-    /// Notifies whoever waits that this was not written.
+    /// Reports to the waiter that the operation was not written.
     fn fail(self, error: &Fatal) {
         match self {
             Op::Append { done, .. } => done.io_completed(Err(std::io::Error::other(error.clone()))),
             // The caller may be gone.
             Op::Vote { done, .. } => drop(done.send(Err(error.clone()))),
-            Op::Commit(_) | Op::Snapshot(_) | Op::BeginAnew(_) | Op::Purge { .. } | Op::Stop => {}
+            Op::Commit(_) | Op::Snapshot(_) | Op::Restart(_) | Op::Purge { .. } | Op::Stop => {}
         }
     }
 }
@@ -135,8 +135,10 @@ impl WriterHandle {
 pub(super) fn start(writer: GroupWriter) -> Result<(WriterHandle, JoinHandle<()>), Fatal> {
     let queue = Arc::new(Queue::default());
     let handle = WriterHandle { queue: queue.clone(), fatal: writer.fatal.subscribe() };
-    let thread = quorate_threads::spawn("wal-writer", move || queue.run(writer))
-        .map_err(|error| Fatal::new(format_args!("start the log writer: {error}")))?;
+    let thread =
+        quorate_threads::spawn("wal-writer", move || queue.run(writer)).map_err(|error| {
+            Fatal::new(format_args!("failed to start the WAL writer thread: {error}"))
+        })?;
     Ok((handle, thread))
 }
 
@@ -155,13 +157,13 @@ impl Queue {
                 Ok(Written::Ended(end)) => break end,
                 // What is on disk is unknown now, so the member must stop.
                 Err(_) => {
-                    let panicked = Fatal::new("the log writer has panicked");
+                    let panicked = Fatal::new("the WAL writer thread panicked");
                     writer.fatal.send_replace(Some(panicked.clone()));
                     break panicked;
                 }
             }
         };
-        // Released first: whoever sees the end may reopen the files.
+        // Close the files first: a thread that sees `end` may reopen them.
         drop(writer);
         let unwritten = {
             let mut state = self.state.lock();
@@ -171,7 +173,8 @@ impl Queue {
         unwritten.into_iter().for_each(|op| op.fail(&end));
     }
 
-    /// Waits for work. A commit index follows most appends, so the thread first dozes to let it join the next append.
+    /// Waits for work. A commit index follows most appends, so the thread holds it briefly to write it with the next
+    /// append.
     fn next_group(&self) -> Vec<Op> {
         let mut state = self.state.lock();
         let deadline = Instant::now() + COMMIT_DELAY;

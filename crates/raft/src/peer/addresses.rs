@@ -1,12 +1,12 @@
-//! Which members' addresses the transport is told, and when.
+//! Keeps the transport's list of peer addresses up to date.
 
 use parking_lot::Mutex;
 
 use crate::membership::Membership;
 use crate::peer::transport::SharedTransport;
 
-/// Which addresses the transport is told: those in force, and those of the newest change in the log, which may not come
-/// into force and so takes nobody away.
+/// The transport gets the applied membership plus the members of the newest change in the log. That change may never
+/// commit, so it only adds addresses and never removes any.
 pub(crate) struct Addresses {
     transport: SharedTransport,
     known: Mutex<(Membership, Option<Membership>)>,

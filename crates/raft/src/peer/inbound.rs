@@ -1,4 +1,4 @@
-//! What arrives from peers: decoded, handed to openraft or to the leader's side, and answered.
+//! Handles messages from peers: decodes them, passes them to openraft or to the leader operations, and responds.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
@@ -18,12 +18,12 @@ use crate::batching;
 use crate::config::{Observer, PROPOSALS_MAX};
 use crate::disk_health::{DISK_REPORT, DiskReport};
 use crate::error::Fatal;
-use crate::leadership::leader_ops::{Leading, Refusal};
-use crate::leadership::tracker::Heard;
+use crate::leadership::leader_ops::{LeaderOps, Refusal};
+use crate::leadership::tracker::LastContact;
 use crate::log::LogStore;
 use crate::membership::StoredMembership;
-use crate::peer::lost_log::Claimed;
-use crate::peer::snapshot_file::Incoming;
+use crate::peer::lost_log::AckClaim;
+use crate::peer::snapshot_file::SnapshotFile;
 use crate::peer::transport::{Answers, Call, ForwardHandler, PeerError, PeerHandler};
 use crate::peer::wire;
 use crate::proposal::dispatch::{Origin, Submission};
@@ -31,34 +31,35 @@ use crate::read::quorum_check;
 use crate::state_machine::apply_thread::{Image, Progress};
 use crate::state_machine::interface::Command;
 use crate::type_config::{
-    Core, CoreSnapshot, CoreSnapshotMeta, LeaderId, Setback, SetbackSink, TypeConfig,
+    Core, CoreSnapshot, CoreSnapshotMeta, FailureSink, LeaderId, SubmitFailure, TypeConfig,
     core_stored_membership,
 };
 use quorate_state::types::MemberId;
 
-/// Answers to a relaying follower that wait to be sent: as many as it may have proposals under way, so that none is lost.
+/// Capacity of the response queue to a relaying follower. Equals its limit of pending proposals, so that no response is
+/// lost.
 const RELAY_ANSWERS: usize = PROPOSALS_MAX;
 
-/// How long an append waits for room in the log before its stream is ended, and how often it checks.
+/// How long an append waits for room in the log before its stream is closed, and how often it checks.
 const ROOM_WAIT: Duration = Duration::from_secs(1);
 const ROOM_POLL: Duration = Duration::from_millis(10);
 
-/// Tells whether a member has been removed from the cluster.
+/// Returns whether a member has been removed from the cluster.
 pub type IsRemoved = Arc<dyn Fn(MemberId) -> bool + Send + Sync>;
 
-/// The receiving end of a member.
+/// This member's [`PeerHandler`].
 pub(crate) struct Inbound {
     pub(crate) core: Core,
-    pub(crate) intake: batching::Sender<Submission>,
+    pub(crate) proposals: batching::Sender<Submission>,
     pub(crate) log: LogStore,
-    pub(crate) heard: Arc<Heard>,
-    pub(crate) leading: Arc<Leading>,
+    pub(crate) heard: Arc<LastContact>,
+    pub(crate) leading: Arc<LeaderOps>,
     pub(crate) is_removed: IsRemoved,
     pub(crate) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) snap_dir: PathBuf,
     pub(crate) observer: Arc<dyn Observer>,
-    /// Where is told that this member must end.
+    /// Used to report fatal errors.
     pub(crate) progress: Arc<Progress>,
 }
 
@@ -143,21 +144,26 @@ impl PeerHandler for Inbound {
         mut requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Answers<pb::RelayResponse> {
         let (answers, receiver) = mpsc::channel(RELAY_ANSWERS);
-        let (intake, leading) = (self.intake.clone(), self.leading.clone());
-        let sink: Arc<dyn SetbackSink> = Arc::new(FollowerSink(answers.clone()));
+        let (proposals, leading) = (self.proposals.clone(), self.leading.clone());
+        let sink: Arc<dyn FailureSink> = Arc::new(FollowerSink(answers.clone()));
         tokio::spawn(async move {
             while let Some(request) = requests.next().await {
                 let ids = request.request_ids.iter().copied();
                 for (id, bytes) in ids.zip(request.proposals) {
                     let command = Command::encoded(bytes);
                     if let Err(error) = command.prepare() {
-                        tracing::error!(from = format_args!("{from:x}"), %error, "no request was relayed");
-                        sink.setback(id, Setback::Discarded);
+                        tracing::error!(
+                            from = format_args!("{from:x}"),
+                            %error,
+                            "discarding a relayed proposal that cannot be decoded"
+                        );
+                        sink.setback(id, SubmitFailure::Discarded);
                         continue;
                     }
                     let (command, origin) = (Arc::new(command), Origin::Follower(sink.clone()));
-                    if intake.send(Submission { request_id: id, command, origin }).await.is_err() {
-                        sink.setback(id, Setback::Rejected);
+                    if proposals.send(Submission { request_id: id, command, origin }).await.is_err()
+                    {
+                        sink.setback(id, SubmitFailure::Rejected);
                     }
                 }
                 if let Some(number) = request.read {
@@ -170,7 +176,7 @@ impl PeerHandler for Inbound {
                     tokio::spawn(answer_change(leading.clone(), change, answers.clone()));
                 }
             }
-            tracing::debug!(from = format_args!("{from:x}"), "a follower's line has ended");
+            tracing::debug!(from = format_args!("{from:x}"), "relay stream from a follower closed");
         });
         ReceiverStream::new(receiver).map(Ok).boxed()
     }
@@ -192,7 +198,8 @@ impl PeerHandler for Inbound {
     }
 }
 
-/// Holds entries back while the log has no room. If that lasts, the stream ends and the leader retries with a backoff.
+/// Delays entries while the log has no room. After [`ROOM_WAIT`], the stream ends and the leader retries with a
+/// backoff.
 fn admitted(
     log: LogStore,
     requests: BoxStream<'static, pb::AppendRequest>,
@@ -212,23 +219,27 @@ fn admitted(
     stream::unfold((log, requests), next).boxed()
 }
 
-/// Hands a leader's entries and heartbeats to openraft.
+/// Passes a leader's entries and heartbeats to openraft.
 fn append(
     core: Core,
     from: MemberId,
-    heard: Arc<Heard>,
+    heard: Arc<LastContact>,
     progress: Arc<Progress>,
     requests: BoxStream<'static, pb::AppendRequest>,
 ) -> Answers<pb::AppendResponse> {
-    let claimed = Claimed::default();
+    let claimed = AckClaim::default();
     let claims = claimed.clone();
     let requests = requests.scan((), move |(), request| {
         heard.note(from);
         claims.note(&request);
         let request = wire::append_from(request);
         if let Err(reason) = &request {
-            // Ends the stream; the leader sends again, and if it was damage it is seen again.
-            tracing::error!(from = format_args!("{from:x}"), reason, "cannot read an append");
+            // This ends the stream and the leader resends. Persistent corruption is then logged again.
+            tracing::error!(
+                from = format_args!("{from:x}"),
+                reason,
+                "cannot decode an append request"
+            );
         }
         ready(request.ok())
     });
@@ -245,15 +256,15 @@ fn append(
     core.stream_append(requests).map(answer).boxed()
 }
 
-/// Tells a follower of setbacks.
+/// Reports failed submissions to the follower that relayed them.
 struct FollowerSink(mpsc::Sender<pb::RelayResponse>);
 
-impl SetbackSink for FollowerSink {
-    fn setback(&self, request_id: u64, setback: Setback) {
+impl FailureSink for FollowerSink {
+    fn setback(&self, request_id: u64, setback: SubmitFailure) {
         let mut answer = pb::RelayResponse::default();
         match setback {
-            Setback::Rejected => answer.rejected.push(request_id),
-            Setback::Discarded => answer.discarded.push(request_id),
+            SubmitFailure::Rejected => answer.rejected.push(request_id),
+            SubmitFailure::Discarded => answer.discarded.push(request_id),
         }
         // Called from openraft's core, which must not wait.
         let _ = self.0.try_send(answer);
@@ -261,7 +272,7 @@ impl SetbackSink for FollowerSink {
 }
 
 async fn answer_read(
-    leading: Arc<Leading>,
+    leading: Arc<LeaderOps>,
     number: u64,
     asking: Option<(MemberId, LeaderId)>,
     answers: mpsc::Sender<pb::RelayResponse>,
@@ -273,14 +284,14 @@ async fn answer_read(
 }
 
 async fn answer_change(
-    leading: Arc<Leading>,
+    leading: Arc<LeaderOps>,
     change: quorate_proto::raftpb::ConfChange,
     answers: mpsc::Sender<pb::RelayResponse>,
 ) {
     let id = change.id();
     let mut answer = pb::RelayResponse::default();
     match leading.change(change).await {
-        // The follower's caller hears of it when the follower applies it.
+        // The follower answers its caller when it applies the change.
         Ok(()) => return,
         Err(Refusal::NotNow | Refusal::Stopped) => answer.rejected.push(id),
         Err(Refusal::Unknown) => answer.discarded.push(id),
@@ -293,28 +304,30 @@ async fn answer_change(
     let _ = answers.send(answer).await;
 }
 
-/// Receives an image into a temporary file and installs it.
+/// Receives a snapshot into a temporary file and installs it.
 async fn receive(
     core: &Core,
     disk: Arc<dyn Disk>,
     dir: &Path,
-    heard: &Heard,
+    heard: &LastContact,
     observer: &dyn Observer,
     mut chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
 ) -> Result<pb::SnapshotResponse, PeerError> {
     let refused = |reason: &str| PeerError::Refused(reason.to_owned());
-    let first = chunks.next().await.ok_or_else(|| refused("an empty snapshot"))??;
-    let header = first.header.ok_or_else(|| refused("a snapshot without description"))?;
+    let first = chunks.next().await.ok_or_else(|| refused("the snapshot stream is empty"))??;
+    let header = first.header.ok_or_else(|| refused("the snapshot has no header"))?;
     let vote = wire::ballot_from(header.ballot);
-    let last = wire::log_id_from(header.last.ok_or_else(|| refused("a snapshot of nothing"))?);
+    let last = wire::log_id_from(
+        header.last.ok_or_else(|| refused("the snapshot header has no last log ID"))?,
+    );
     let membership = StoredMembership::from_message(header.membership.unwrap_or_default());
     let from = vote.leader_id.node_id;
     tracing::info!(from = format_args!("{from:x}"), index = last.index, "receiving a snapshot");
-    let mut arrival = Arrival::new(observer, from);
+    let mut arrival = SnapshotTransfer::new(observer, from);
     let path = dir.join(format!("tmp{:016x}{:08x}", last.index, quorate_threads::random() >> 32));
     let interrupted = |error: Interrupted| PeerError::Refused(error.to_string());
     let mut incoming =
-        spawn_blocking(move || Incoming::create(disk, path)).await.map_err(interrupted)??;
+        spawn_blocking(move || SnapshotFile::create(disk, path)).await.map_err(interrupted)??;
     while let Some(chunk) = chunks.next().await {
         heard.note(vote.leader_id.node_id);
         let chunk = chunk?;
@@ -335,22 +348,22 @@ async fn receive(
     Ok(pb::SnapshotResponse { ballot: Some(wire::ballot_to(&answer.vote)) })
 }
 
-/// A snapshot under way; told of when it ends, however it ends.
-struct Arrival<'a> {
+/// Reports the end of a snapshot transfer to the observer on drop, whether it succeeded or not.
+struct SnapshotTransfer<'a> {
     observer: &'a dyn Observer,
     from: MemberId,
     start: Instant,
     is_whole: bool,
 }
 
-impl<'a> Arrival<'a> {
-    fn new(observer: &'a dyn Observer, from: MemberId) -> Arrival<'a> {
+impl<'a> SnapshotTransfer<'a> {
+    fn new(observer: &'a dyn Observer, from: MemberId) -> SnapshotTransfer<'a> {
         observer.snapshot_receiving(from);
-        Arrival { observer, from, start: Instant::now(), is_whole: false }
+        SnapshotTransfer { observer, from, start: Instant::now(), is_whole: false }
     }
 }
 
-impl Drop for Arrival<'_> {
+impl Drop for SnapshotTransfer<'_> {
     fn drop(&mut self) {
         self.observer.snapshot_received(self.from, self.start.elapsed(), !self.is_whole);
     }

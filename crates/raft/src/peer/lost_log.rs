@@ -1,6 +1,8 @@
-//! What a leader has had acknowledged by a follower, told to it with every append: so a follower that has lost it (its
-//! directory was emptied, or put back from an older copy) learns of it and ends, as etcd's does when it is told to commit
-//! what it does not have. What is replicated, and up to where, is openraft's matter.
+//! Detects a follower that has lost entries that it acknowledged, for example because its data directory was emptied or
+//! replaced with an older copy.
+//!
+//! Every append carries the follower's last acknowledged entry. A follower that lacks it exits, as an etcd follower
+//! does when told to commit an entry that it does not have. This does not affect what openraft replicates.
 
 use crate::type_config::{LogId, Vote};
 use parking_lot::Mutex;
@@ -12,13 +14,13 @@ use std::sync::Arc;
 pub(crate) struct Acknowledged(Arc<Mutex<Option<(Vote, LogId)>>>);
 
 impl Acknowledged {
-    /// Forgets it, for a member that joins under an id that was known.
+    /// Resets the state, for a member that joins with a previously used ID.
     pub(crate) fn clear(&self) {
         *self.0.lock() = None;
     }
 
-    /// Notes an answer to a request that was sent under `vote`. What was acknowledged under another vote does not count:
-    /// a leader of a term between may have had it cut away.
+    /// Records the response to a request sent under `vote`. Acknowledgements under another vote do not count, because
+    /// the leader of an intermediate term may have truncated those entries.
     pub(crate) fn note(&self, vote: &Vote, stored: &LogId) {
         let mut known = self.0.lock();
         match &mut *known {
@@ -32,33 +34,33 @@ impl Acknowledged {
         }
     }
 
-    /// What was acknowledged under `vote`.
+    /// The last entry acknowledged under `vote`.
     pub(crate) fn under(&self, vote: &Vote) -> Option<LogId> {
         self.0.lock().as_ref().filter(|(of, _)| of == vote).map(|(_, last)| *last)
     }
 }
 
-/// The follower's side: what the leader of one stream of appends has been told.
+/// The follower's side: the last entry that the leader of an append stream says this member acknowledged.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Claimed(Arc<Mutex<Option<pb::LogId>>>);
+pub(crate) struct AckClaim(Arc<Mutex<Option<pb::LogId>>>);
 
-impl Claimed {
-    /// Notes what a request says.
+impl AckClaim {
     pub(crate) fn note(&self, request: &pb::AppendRequest) {
         if request.acknowledged.is_some() {
             *self.0.lock() = request.acknowledged;
         }
     }
 
-    /// Why this member must end, if it misses an entry up to one that it has acknowledged. Only asked where openraft has
-    /// found the entry at `conflict` missing or another one, and so has accepted the leader's vote.
+    /// Returns a fatal error message if `conflict` is at or below an acknowledged entry. Called only after openraft
+    /// found the entry at `conflict` missing or different, which implies that it accepted the leader's vote.
     pub(crate) fn lost(&self, conflict: &LogId) -> Option<String> {
         let claimed = (*self.0.lock())?;
         (conflict.index <= claimed.index).then(|| {
             format!(
-                "this member has lost entries that it had acknowledged: its leader had entry {} of term {} from it, and entry \
-                 {} is not in its log. Its data directory was emptied, damaged, or put back from an older copy. Remove this \
-                 member from the cluster and add it again with an empty directory.",
+                "this member has lost entries that it had acknowledged: the leader recorded its acknowledgement \
+                 of entry {} of term {}, but entry {} is not in its log. Its data directory was emptied, \
+                 damaged, or replaced with an older copy. Remove this member from the cluster and add it again \
+                 with an empty directory.",
                 claimed.index, claimed.term, conflict.index
             )
         })

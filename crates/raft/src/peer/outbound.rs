@@ -1,5 +1,5 @@
-//! openraft's network over a [`PeerTransport`]: appends as pipelined streams, heartbeats on a lane of their own,
-//! snapshots in chunks. Connections and addresses are the transport's business.
+//! openraft's network traits, implemented on a [`PeerTransport`]: pipelined append streams, heartbeats on a separate
+//! lane, and chunked snapshots. The transport manages connections and addresses.
 
 use std::collections::BTreeMap;
 use std::future::Future;
@@ -28,21 +28,21 @@ use tokio_stream::wrappers::ReceiverStream;
 
 use crate::config::{Observer, SNAPSHOT_CHUNK};
 use crate::peer::lost_log::Acknowledged;
-use crate::peer::request_stream::Exchange;
+use crate::peer::request_stream::RequestStream;
 use crate::peer::transport::{Lane, PeerError, SharedTransport};
 use crate::peer::wire;
 use crate::state_machine::apply_thread::Image;
 use crate::type_config::{CoreSnapshot, LogId, TypeConfig, Vote};
 use quorate_state::types::MemberId;
 
-/// Chunks of a snapshot that are in memory at once.
+/// Maximum number of snapshot chunks queued in memory.
 const CHUNKS: usize = 4;
 
-/// Makes links to peers.
+/// Creates a [`Link`] for each peer.
 pub(crate) struct Network {
     pub(crate) transport: SharedTransport,
     pub(crate) observer: Arc<dyn Observer>,
-    /// Told when a peer says that this member has been removed.
+    /// Set when a peer reports that this member has been removed.
     pub(crate) removed: tokio::sync::watch::Sender<bool>,
     pub(crate) heartbeat_interval: Duration,
     pub(crate) acknowledged: BTreeMap<MemberId, Acknowledged>,
@@ -79,7 +79,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// The way to one peer, for one purpose of openraft.
+/// openraft's client for one peer and one lane.
 pub(crate) struct Link {
     target: MemberId,
     lane: Lane,
@@ -87,7 +87,7 @@ pub(crate) struct Link {
     transport: SharedTransport,
     observer: Arc<dyn Observer>,
     removed: tokio::sync::watch::Sender<bool>,
-    heartbeats: Option<Exchange>,
+    heartbeats: Option<RequestStream>,
     heartbeat_interval: Duration,
     last_heartbeat: Option<Instant>,
     /// When the previous heartbeat was answered, if it was.
@@ -108,10 +108,10 @@ impl Link {
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
         self.warn_if_late();
-        // Taken out, so that it is gone if this future is dropped in the middle.
+        // Take the stream, so that it is discarded if this future is cancelled midway.
         let heartbeats = match self.heartbeats.take() {
             Some(heartbeats) => heartbeats,
-            None => Exchange::open(&self.transport, self.target).await?,
+            None => RequestStream::open(&self.transport, self.target).await?,
         };
         let now = Instant::now();
         if let Some(last) = self.last_heartbeat.replace(now) {
@@ -148,7 +148,7 @@ fn note_removal(removed: &tokio::sync::watch::Sender<bool>, error: &PeerError) {
 
 fn rpc_error(error: &PeerError) -> RPCError<TypeConfig> {
     match error {
-        // Worth an immediate retry: the connection is there.
+        // The connection exists, so an immediate retry is worthwhile.
         PeerError::Refused(_) | PeerError::Timeout => RPCError::Network(NetworkError::new(error)),
         _ => RPCError::Unreachable(Unreachable::new(error)),
     }
@@ -178,11 +178,11 @@ impl NetStreamAppend<TypeConfig> for Link {
                 Ok(stream::once(std::future::ready(answer)).boxed())
             });
         }
-        // Boxed before anything is built on it: openraft's own type in each layer costs the compiler minutes.
+        // Box before adding adapters: openraft's concrete type in every layer adds minutes of compile time.
         let acknowledged = self.acknowledged.clone();
         Box::pin(async move {
-            // Taken before the way is opened: it is here, and nowhere else, that openraft waits after an error. A member
-            // that is down would otherwise be called without a pause.
+            // Wait for the first request before opening the stream. This is the only place where openraft backs off
+            // after an error; otherwise a member that is down would be retried in a tight loop.
             let Some(first) = input.next().await else {
                 return Ok(stream::empty().boxed());
             };
@@ -249,7 +249,7 @@ impl NetTransferLeader<TypeConfig> for Link {
         tracing::warn!(
             target_member = self.target,
             reason = answer.reason,
-            "leadership transfer refused"
+            "leadership transfer rejected"
         );
         let expected = request.last_log_id().copied();
         Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))
@@ -314,7 +314,7 @@ fn header(
     }
 }
 
-/// Writes the image as chunks, on a thread of its own: reading it may block, and so may the network.
+/// Writes the snapshot as chunks. Runs on a dedicated thread, because both reading and sending can block.
 fn produce(
     header: pb::SnapshotHeader,
     write: crate::state_machine::interface::WriteImage,
@@ -325,9 +325,9 @@ fn produce(
         return;
     }
     let mut chunks = ChunkWriter { sender, buffer: Vec::with_capacity(SNAPSHOT_CHUNK), crc: 0 };
-    // Without the last chunk the receiver knows that the image is not whole.
+    // The missing final chunk tells the receiver that the snapshot is incomplete.
     if let Err(error) = write(&mut chunks).and_then(|()| chunks.flush()) {
-        tracing::warn!(%error, "the snapshot was not sent to its end");
+        tracing::warn!(%error, "snapshot transfer was interrupted");
         return;
     }
     let end = pb::SnapshotChunk { crc: Some(chunks.crc), ..Default::default() };

@@ -1,5 +1,5 @@
-//! The follower's line to the leader: one long-lived stream that carries proposals, questions for a read index and
-//! configuration changes, in batches. Nothing is sent twice.
+//! Relays a follower's proposals, read index requests and configuration changes to the leader, in batches on one
+//! long-lived stream. Nothing is sent twice.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,55 +18,55 @@ use crate::log::LogStore;
 use crate::peer::transport::{Answers, PeerError, SharedTransport};
 use crate::peer::wire;
 use crate::state_machine::interface::Command;
-use crate::type_config::Setback;
+use crate::type_config::SubmitFailure;
 use quorate_state::types::MemberId;
 
-/// Batches that are under way to the transport.
+/// Maximum number of batches queued for the transport.
 const BATCHES: usize = 16;
-/// Most proposals in one batch.
+/// Maximum number of proposals in a batch.
 const BATCH_MAX: usize = 1024;
-/// Bytes of proposals after which a batch is full.
+/// A batch is full once its proposals reach this many bytes.
 const BATCH_BYTES: usize = 1 << 20;
-/// Time for a line to open.
+/// Timeout for opening a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
-/// Pause after a line that could not be opened.
+/// Delay after a failed attempt to open a stream.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// Something for the leader.
+/// A request to relay to the leader.
 pub(crate) enum RelayItem {
     /// A proposal with its request id.
     Proposal(u64, Arc<Command>),
-    /// A read; the answer is the index, or `None` when the leader could not tell.
+    /// A read index request. The response is `None` if the leader could not provide an index.
     Read(oneshot::Sender<Option<u64>>),
     /// A configuration change.
     Change(Box<ConfChange>),
 }
 
-/// What the leader said.
-pub(crate) trait RelayAnswers: Send + Sync + 'static {
-    /// A proposal or change met a setback.
-    fn setback(&self, request_id: u64, setback: Setback);
-    /// A configuration change was refused.
+/// Receives the leader's responses.
+pub(crate) trait RelayListener: Send + Sync + 'static {
+    /// A proposal or configuration change failed.
+    fn setback(&self, request_id: u64, setback: SubmitFailure);
+    /// A configuration change was rejected as invalid.
     fn refused(&self, request_id: u64, reason: String);
-    /// A peer's error, for what it says about this member.
+    /// The stream failed. The error may reveal that this member has been removed.
     fn peer_error(&self, error: &PeerError);
 }
 
-/// The task that owns the line.
+/// The task that owns the stream to the leader.
 pub(crate) struct Relay {
     pub(crate) member_id: MemberId,
     pub(crate) transport: SharedTransport,
     pub(crate) leader: watch::Receiver<LeaderInfo>,
     pub(crate) log: LogStore,
-    pub(crate) answers: Arc<dyn RelayAnswers>,
-    /// How long a caller waits at most, and so how long a line that was left is listened to.
-    pub(crate) patience: Duration,
+    pub(crate) answers: Arc<dyn RelayListener>,
+    /// The longest time that a caller waits. An abandoned stream is read for this long.
+    pub(crate) time_limit: Duration,
 }
 
 type Reads = Arc<Mutex<BTreeMap<u64, Vec<oneshot::Sender<Option<u64>>>>>>;
 
-/// An open line to one leader in one term.
-struct Line {
+/// An open stream to one leader in one term.
+struct Session {
     leader: MemberId,
     requests: mpsc::Sender<pb::RelayRequest>,
     reads: Reads,
@@ -75,9 +75,9 @@ struct Line {
     _left: DropGuard,
 }
 
-impl Drop for Line {
+impl Drop for Session {
     fn drop(&mut self) {
-        // A read may be asked again at once; a proposal may not, so what becomes of it is still listened to.
+        // Reads can be retried immediately. Proposals cannot, so the reader task keeps waiting for their responses.
         self.reads.lock().clear();
     }
 }
@@ -85,32 +85,31 @@ impl Drop for Line {
 impl Relay {
     /// Runs until the handle's end of the queue is dropped.
     pub(crate) async fn run(self, mut items: mpsc::Receiver<RelayItem>) {
-        let mut line: Option<Line> = None;
+        let mut session: Option<Session> = None;
         let mut batch = Vec::new();
         while items.recv_many(&mut batch, BATCH_MAX).await > 0 {
             let leader = self.leader.borrow().leader;
-            if line
-                .as_ref()
-                .is_some_and(|line| Some(line.leader) != leader || line.reader.is_finished())
-            {
-                line = None;
+            if session.as_ref().is_some_and(|session| {
+                Some(session.leader) != leader || session.reader.is_finished()
+            }) {
+                session = None;
             }
-            if line.is_none() {
-                line = self.open(leader).await;
+            if session.is_none() {
+                session = self.open(leader).await;
             }
-            match &mut line {
+            match &mut session {
                 Some(open) => {
                     if !self.send(open, &mut batch).await {
-                        line = None;
+                        session = None;
                     }
                 }
-                None => self.give_back(&mut batch),
+                None => self.reject_batch(&mut batch),
             }
             batch.clear();
         }
     }
 
-    async fn open(&self, leader: Option<MemberId>) -> Option<Line> {
+    async fn open(&self, leader: Option<MemberId>) -> Option<Session> {
         let leader = leader.filter(|leader| *leader != self.member_id)?;
         let (requests, receiver) = mpsc::channel(BATCHES);
         let opening = self.transport.relay(leader, ReceiverStream::new(receiver).boxed());
@@ -119,15 +118,15 @@ impl Relay {
             Ok(answers) => {
                 let reads = Reads::default();
                 let reader = read_answers(answers, self.answers.clone(), reads.clone());
-                let (left, patience) = (CancellationToken::new(), self.patience);
+                let (left, time_limit) = (CancellationToken::new(), self.time_limit);
                 let over = left.clone().cancelled_owned();
                 let reader = tokio::spawn(async move {
                     tokio::select! {
                         () = reader => {}
-                        () = over.then(|()| tokio::time::sleep(patience)) => {}
+                        () = over.then(|()| tokio::time::sleep(time_limit)) => {}
                     }
                 });
-                Some(Line {
+                Some(Session {
                     leader,
                     requests,
                     reads,
@@ -144,21 +143,23 @@ impl Relay {
         }
     }
 
-    /// Nothing of the batch was sent: its callers may try elsewhere.
-    fn give_back(&self, batch: &mut Vec<RelayItem>) {
+    /// Rejects a batch that was not sent, so that its callers can retry.
+    fn reject_batch(&self, batch: &mut Vec<RelayItem>) {
         for item in batch.drain(..) {
             match item {
-                RelayItem::Proposal(id, _) => self.answers.setback(id, Setback::Rejected),
-                RelayItem::Change(change) => self.answers.setback(change.id(), Setback::Rejected),
+                RelayItem::Proposal(id, _) => self.answers.setback(id, SubmitFailure::Rejected),
+                RelayItem::Change(change) => {
+                    self.answers.setback(change.id(), SubmitFailure::Rejected)
+                }
                 // The reader may have given up.
                 RelayItem::Read(answer) => drop(answer.send(None)),
             }
         }
     }
 
-    /// Sends a batch, in several messages where it is large. False when the line is broken; what was not handed to it
-    /// is given back, what was is unknown.
-    async fn send(&self, line: &mut Line, batch: &mut Vec<RelayItem>) -> bool {
+    /// Sends a batch, split into several messages if it is large. Returns false if the stream is broken. Unsent items
+    /// are then rejected; the outcome of sent ones is unknown.
+    async fn send(&self, session: &mut Session, batch: &mut Vec<RelayItem>) -> bool {
         let mut rest = std::mem::take(batch).into_iter().peekable();
         while rest.peek().is_some() {
             let mut request = pb::RelayRequest::default();
@@ -171,12 +172,12 @@ impl Relay {
                         request.proposals.push(command.bytes().clone());
                     }
                     Some(RelayItem::Read(answer)) => {
-                        // All reads of a message share one number, and so one answer.
+                        // All reads in a message share one number, and therefore one response.
                         let number = *request.read.get_or_insert_with(|| {
-                            line.next_read += 1;
-                            line.next_read
+                            session.next_read += 1;
+                            session.next_read
                         });
-                        line.reads.lock().entry(number).or_default().push(answer);
+                        session.reads.lock().entry(number).or_default().push(answer);
                     }
                     Some(RelayItem::Change(change)) => {
                         request.conf_change = Some(*change);
@@ -188,14 +189,14 @@ impl Relay {
             if request.read.is_some() {
                 request.ballot = self.log.vote().as_ref().map(wire::ballot_to);
             }
-            let Some(place) = self.place(line).await else {
+            let Some(place) = self.place(session).await else {
                 for id in request.request_ids {
-                    self.answers.setback(id, Setback::Rejected);
+                    self.answers.setback(id, SubmitFailure::Rejected);
                 }
                 if let Some(change) = request.conf_change {
-                    self.answers.setback(change.id(), Setback::Rejected);
+                    self.answers.setback(change.id(), SubmitFailure::Rejected);
                 }
-                self.give_back(&mut rest.collect());
+                self.reject_batch(&mut rest.collect());
                 return false;
             };
             place.send(request);
@@ -203,21 +204,21 @@ impl Relay {
         true
     }
 
-    /// A place in the line, unless it is broken or leads to somebody who does not lead any more: a line into nowhere
-    /// must not hold up what is meant for the next leader.
-    async fn place<'a>(&self, line: &'a Line) -> Option<mpsc::Permit<'a, pb::RelayRequest>> {
+    /// Reserves a slot in the stream. Returns `None` if the stream is broken or the leader has changed, so that a dead
+    /// stream does not block requests for the next leader.
+    async fn place<'a>(&self, session: &'a Session) -> Option<mpsc::Permit<'a, pb::RelayRequest>> {
         let mut leader = self.leader.clone();
         tokio::select! {
             biased;
-            place = line.requests.reserve() => place.ok(),
-            _ = leader.wait_for(|info| info.leader != Some(line.leader)) => None,
+            place = session.requests.reserve() => place.ok(),
+            _ = leader.wait_for(|info| info.leader != Some(session.leader)) => None,
         }
     }
 }
 
 async fn read_answers(
     mut stream: Answers<pb::RelayResponse>,
-    answers: Arc<dyn RelayAnswers>,
+    answers: Arc<dyn RelayListener>,
     reads: Reads,
 ) {
     while let Some(answer) = stream.next().await {
@@ -229,10 +230,10 @@ async fn read_answers(
             }
         };
         for id in answer.rejected {
-            answers.setback(id, Setback::Rejected);
+            answers.setback(id, SubmitFailure::Rejected);
         }
         for id in answer.discarded {
-            answers.setback(id, Setback::Discarded);
+            answers.setback(id, SubmitFailure::Discarded);
         }
         if let Some(number) = answer.read {
             for reader in reads.lock().remove(&number).unwrap_or_default() {
@@ -244,6 +245,6 @@ async fn read_answers(
             answers.refused(answer.conf_change_id, answer.conf_change_refusal);
         }
     }
-    // Readers whose question was under way see their sender gone and ask again.
+    // Pending reads see their sender dropped and retry.
     reads.lock().clear();
 }

@@ -1,5 +1,4 @@
-//! A stream of appends to one peer that has one question and its answer under way at a time: heartbeats, and whether the
-//! peer still follows.
+//! An append stream to one peer with one request in flight at a time. Used for heartbeats and quorum checks.
 
 use futures::StreamExt;
 use parking_lot::Mutex;
@@ -10,29 +9,29 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::peer::transport::{Answers, Lane, PeerError, SharedTransport};
 use quorate_state::types::MemberId;
 
-/// An open stream. Asking consumes it and gives it back with the answer: where no answer is waited for any more, it is
-/// gone, and a late one is never taken for that of a later question.
-pub(crate) struct Exchange {
+/// An open stream. [`Self::ask`] consumes it and returns it with the response. Cancelling a request therefore drops the
+/// stream, so a late response is never matched to a later request.
+pub(crate) struct RequestStream {
     requests: mpsc::Sender<pb::AppendRequest>,
-    /// Only ever used through `get_mut`: the lock makes it shareable, as openraft demands.
+    /// Accessed only through `get_mut`. The mutex makes the type `Sync`, which openraft requires.
     answers: Mutex<Answers<pb::AppendResponse>>,
 }
 
-impl Exchange {
+impl RequestStream {
     pub(crate) async fn open(
         transport: &SharedTransport,
         to: MemberId,
-    ) -> Result<Exchange, PeerError> {
+    ) -> Result<RequestStream, PeerError> {
         let (requests, receiver) = mpsc::channel(1);
         let stream = ReceiverStream::new(receiver).boxed();
         let answers = transport.append(to, Lane::Control, stream).await?;
-        Ok(Exchange { requests, answers: Mutex::new(answers) })
+        Ok(RequestStream { requests, answers: Mutex::new(answers) })
     }
 
     pub(crate) async fn ask(
         mut self,
         request: pb::AppendRequest,
-    ) -> Result<(Exchange, pb::AppendResponse), PeerError> {
+    ) -> Result<(RequestStream, pb::AppendResponse), PeerError> {
         let ended = || PeerError::Unreachable("the stream has ended".to_owned());
         self.requests.send(request).await.map_err(|_| ended())?;
         let answer = self.answers.get_mut().next().await.ok_or_else(ended)??;

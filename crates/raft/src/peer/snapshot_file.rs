@@ -1,5 +1,5 @@
-//! The file of a snapshot that a leader sends, from its first chunk until it is installed or of no use. What is in it is not
-//! looked at here.
+//! The temporary file for a snapshot from the leader, from its first chunk until it is installed or discarded. The
+//! contents are not parsed here.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -10,8 +10,8 @@ use quorate_proto::quoratepb as pb;
 
 use crate::peer::transport::PeerError;
 
-/// Removed by whoever has it last: the call that brought it may end before the install does.
-pub(crate) struct Incoming {
+/// The file is deleted on drop, by its last owner: the RPC that delivered it may end before the installation does.
+pub(crate) struct SnapshotFile {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     file: Arc<dyn File>,
@@ -22,16 +22,26 @@ pub(crate) struct Incoming {
     is_whole: bool,
 }
 
-impl Incoming {
-    pub(crate) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<Incoming, PeerError> {
+impl SnapshotFile {
+    pub(crate) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<SnapshotFile, PeerError> {
         let file = disk.create(&path).map_err(|error| failed(&path, &error))?;
-        Ok(Incoming { disk, path, file, length: 0, crc: 0, sync: Duration::ZERO, is_whole: false })
+        Ok(SnapshotFile {
+            disk,
+            path,
+            file,
+            length: 0,
+            crc: 0,
+            sync: Duration::ZERO,
+            is_whole: false,
+        })
     }
 
-    pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<Incoming, PeerError> {
+    pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<SnapshotFile, PeerError> {
         if let Some(crc) = chunk.crc {
             if crc != self.crc {
-                return Err(PeerError::Refused("the snapshot was damaged on its way".to_owned()));
+                return Err(PeerError::Refused(
+                    "the snapshot was corrupted in transit (checksum mismatch)".to_owned(),
+                ));
             }
             let start = Instant::now();
             self.file.sync_data().map_err(|error| failed(&self.path, &error))?;
@@ -47,9 +57,9 @@ impl Incoming {
         Ok(self)
     }
 
-    pub(crate) fn finish(self) -> Result<Incoming, PeerError> {
+    pub(crate) fn finish(self) -> Result<SnapshotFile, PeerError> {
         if !self.is_whole {
-            return Err(PeerError::Unreachable("the snapshot broke off".to_owned()));
+            return Err(PeerError::Unreachable("the snapshot transfer was interrupted".to_owned()));
         }
         Ok(self)
     }
@@ -59,10 +69,10 @@ impl Incoming {
     }
 }
 
-impl Drop for Incoming {
+impl Drop for SnapshotFile {
     fn drop(&mut self) {
         let (disk, path, file) = (self.disk.clone(), self.path.clone(), self.file.clone());
-        // Left-overs are removed at the next start at the latest.
+        // If this fails, the next startup removes the file.
         let remove = move || drop((disk.remove_file(&path), file));
         match tokio::runtime::Handle::try_current() {
             Ok(_) => drop(quorate_threads::spawn_blocking(remove)),
@@ -75,8 +85,8 @@ fn failed(path: &Path, error: &std::io::Error) -> PeerError {
     PeerError::Refused(format!("{}: {error}", path.display()))
 }
 
-/// Removes what an interrupted receive left behind.
-pub(crate) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
+/// Removes the temporary files of interrupted transfers.
+pub(crate) fn remove_temp_files(disk: &dyn Disk, dir: &Path) -> std::io::Result<()> {
     for path in disk.list(dir)? {
         let name = path.file_name().and_then(|name| name.to_str()).unwrap_or_default();
         if name.starts_with("tmp") {

@@ -1,6 +1,6 @@
-//! How members reach each other, as an interface: gRPC in production, channels in tests and simulation.
+//! The peer transport interface. Production uses gRPC; tests and the simulator use channels.
 //!
-//! The messages are `quoratepb`'s. Which member is asked what, and what an answer means, is not decided here.
+//! The messages are defined in `quoratepb`. A transport only delivers them and does not interpret them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,69 +14,68 @@ use tokio::time::Instant;
 use crate::membership::Membership;
 use quorate_state::types::MemberId;
 
-/// Why a peer gave no answer.
+/// Why a request to a peer failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PeerError {
-    /// No connection, or it broke.
+    /// The connection could not be made, or it broke.
     #[error("unreachable: {0}")]
     Unreachable(String),
-    /// No answer in time.
-    #[error("no answer in time")]
+    #[error("no response within the timeout")]
     Timeout,
     /// The peer belongs to another cluster.
     #[error("cluster ID mismatch: this is cluster {ours:x}, the peer's is {theirs}")]
     ClusterMismatch {
-        /// Our cluster id.
         ours: u64,
-        /// What the peer said.
+        /// The cluster ID that the peer reported.
         theirs: String,
     },
-    /// The peer knows that this member was removed from the cluster: it has to stop.
+    /// The peer reports that this member was removed from the cluster. This member must stop.
     #[error("this member has been removed from the cluster")]
     Removed,
-    /// The peer failed.
-    #[error("refused by the peer: {0}")]
+    /// The peer returned an error.
+    #[error("rejected by the peer: {0}")]
     Refused(String),
 }
 
 /// Which connection a stream of appends uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Lane {
-    /// Heartbeats: never behind bulk.
+    /// Heartbeats, which must never queue behind bulk data.
     Control,
     /// Log entries.
     Bulk,
 }
 
-/// The stream of answers to a stream of requests.
+/// The response stream of a streaming RPC.
 pub type Answers<T> = BoxStream<'static, Result<T, PeerError>>;
-/// A call under way.
+/// A pending RPC.
 pub type Call<T> = BoxFuture<'static, Result<T, PeerError>>;
 
-/// What is known about the connection to a peer.
 #[derive(Clone, Debug, Default)]
 pub struct PeerStats {
-    /// The peer answers since then; `None` while it does not.
+    /// Since when the peer has been responding; `None` while it is not.
     pub active_since: Option<Instant>,
-    /// When it called this member last, for whatever; `None` when it never has, or the transport does not tell.
+    /// Time of its last request of any kind to this member. `None` if there was none, or the transport does not track
+    /// it.
     pub called_at: Option<Instant>,
-    /// Bytes sent to it, as far as counted: messages, without framing.
+    /// Bytes sent to it: counted messages only, without framing.
     pub sent_bytes: u64,
     /// Bytes received from it.
     pub received_bytes: u64,
-    /// Failed calls and broken streams.
+    /// Failed RPCs and broken streams.
     pub failures: u64,
-    /// Streams of the peer's that broke.
+    /// Broken streams that the peer had opened.
     pub received_failures: u64,
-    /// Times that it ceased to answer.
+    /// Number of times that it stopped responding.
     pub disconnects: u64,
     /// Round trip of the last heartbeat.
     pub round_trip: Option<Duration>,
 }
 
-/// The way to the other members. Calls must not block; nothing is retried.
+/// Sends messages to other members. Methods must not block, and nothing is retried.
 pub trait PeerTransport: Send + Sync + 'static {
-    /// Tells the present addresses. Called at start and at every change, also for members that are being added.
+    /// Sets the peer addresses. Called at startup and on every change, including for members that are still being
+    /// added.
     fn update_peers(&self, membership: &Membership);
     /// Opens a stream of appends.
     fn append(
@@ -99,7 +98,6 @@ pub trait PeerTransport: Send + Sync + 'static {
         request: pb::TransferLeaderRequest,
         timeout: Duration,
     ) -> Call<pb::TransferLeaderResponse>;
-    /// Sends a snapshot.
     fn install_snapshot(
         &self,
         to: MemberId,
@@ -111,56 +109,51 @@ pub trait PeerTransport: Send + Sync + 'static {
         to: MemberId,
         requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Call<Answers<pb::RelayResponse>>;
-    /// Forwards a request.
     fn forward(
         &self,
         to: MemberId,
         request: pb::ForwardRequest,
         timeout: Duration,
     ) -> Call<pb::ForwardResponse>;
-    /// What is known about a peer.
     fn stats(&self, peer: MemberId) -> PeerStats;
-    /// Becomes true when a peer has said, outside of any call of raft's, that this member has been removed. A learner
-    /// never calls anybody by itself, and nobody calls it any more.
+    /// Becomes true when a peer reports, outside raft's own RPCs, that this member has been removed. A removed learner
+    /// needs this: it never initiates a raft RPC, and no longer receives any.
     fn told_removed(&self) -> watch::Receiver<bool>;
 }
 
-/// The receiving end, implemented by raft itself; a transport calls it for what arrives.
+/// The receiving side, implemented by raft. A transport passes incoming messages to it.
 pub trait PeerHandler: Send + Sync + 'static {
-    /// Is the caller welcome? Checked once for each call and stream.
+    /// Checks whether the caller is allowed. Called once per RPC or stream.
     ///
     /// # Errors
     /// [`PeerError::Removed`] for a removed member.
     fn admit(&self, from: MemberId) -> Result<(), PeerError>;
-    /// A stream of appends.
     fn append(
         &self,
         from: MemberId,
         requests: BoxStream<'static, pb::AppendRequest>,
     ) -> Answers<pb::AppendResponse>;
-    /// A request for a vote.
     fn vote(&self, request: pb::VoteRequest) -> Call<pb::VoteResponse>;
-    /// The leader wants this member to lead.
+    /// Handles the leader's request that this member take over.
     fn transfer_leader(
         &self,
         request: pb::TransferLeaderRequest,
     ) -> Call<pb::TransferLeaderResponse>;
-    /// A snapshot arrives. An error in the stream aborts it.
+    /// Receives a snapshot. An error in the stream aborts the transfer.
     fn install_snapshot(
         &self,
         chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
     ) -> Call<pb::SnapshotResponse>;
-    /// A follower's proposals and reads.
+    /// Handles a follower's relayed proposals and reads.
     fn relay(
         &self,
         from: MemberId,
         requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Answers<pb::RelayResponse>;
-    /// A forwarded request.
     fn forward(&self, from: MemberId, request: pb::ForwardRequest) -> Call<pb::ForwardResponse>;
 }
 
-/// What the node answers to forwarded requests.
+/// Handles requests that other members forward to this one.
 pub trait ForwardHandler: Send + Sync + 'static {
     /// Handles one request. `Err` carries the handler's own encoding of an error.
     fn handle(
@@ -171,5 +164,4 @@ pub trait ForwardHandler: Send + Sync + 'static {
     ) -> BoxFuture<'static, Result<bytes::Bytes, bytes::Bytes>>;
 }
 
-/// A shared transport.
 pub type SharedTransport = Arc<dyn PeerTransport>;

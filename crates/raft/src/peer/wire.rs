@@ -1,4 +1,4 @@
-//! openraft's messages as `quoratepb`'s, and back.
+//! Converts between openraft's messages and `quoratepb` messages.
 
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,
@@ -28,7 +28,7 @@ pub(crate) fn ballot_to(vote: &Vote) -> pb::Ballot {
     pb::Ballot { term, member_id: node_id, committed: vote.committed }
 }
 
-/// A message without a ballot counts as one of term 0, which loses against all.
+/// A missing ballot is treated as term 0, which loses to every other vote.
 pub(crate) fn ballot_from(ballot: Option<pb::Ballot>) -> Vote {
     let pb::Ballot { term, member_id, committed } = ballot.unwrap_or_default();
     Vote { leader_id: LeaderId { term, node_id: member_id }, committed }
@@ -48,7 +48,7 @@ pub(crate) fn append_to(
     }
 }
 
-/// Decodes a request, the commands in it included, so that the apply thread finds them decoded.
+/// Decodes a request, including its commands, so that the apply thread does not have to.
 pub(crate) fn append_from(
     request: pb::AppendRequest,
 ) -> Result<AppendEntriesRequest<TypeConfig>, String> {
@@ -57,7 +57,7 @@ pub(crate) fn append_from(
         let entry = from_wire(entry, None)?;
         if let EntryData::Command(command) = &entry.payload {
             match command.prepare() {
-                // It belongs to the log all the same. This member stops when it has to apply it, and not before.
+                // An unknown request still belongs in the log. This member stops only when it has to apply it.
                 Ok(()) | Err(RequestError::Unknown) => {}
                 Err(error) => return Err(format!("entry {}: {error}", entry.log_id.index)),
             }

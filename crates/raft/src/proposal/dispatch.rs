@@ -8,9 +8,8 @@ use crate::batching::Receiver;
 use crate::handle::Shared;
 use crate::peer::relay::RelayItem;
 use crate::state_machine::interface::Command;
-use crate::type_config::{LeaderId, Setback, SetbackSink, SubmissionResponder};
+use crate::type_config::{FailureSink, LeaderId, SubmissionResponder, SubmitFailure};
 
-/// A proposal.
 pub(crate) struct Submission {
     pub(crate) request_id: u64,
     pub(crate) command: Arc<Command>,
@@ -23,8 +22,8 @@ pub(crate) enum Origin {
     Local,
     /// This member as the leader of a term. Only that leader may append it.
     LeaderOf(u64),
-    /// A follower, which is told of setbacks. It is not relayed a second time.
-    Follower(Arc<dyn SetbackSink>),
+    /// A follower, which is notified of failures. Its proposal is not relayed a second time.
+    Follower(Arc<dyn FailureSink>),
 }
 
 /// Runs until the member stops.
@@ -35,17 +34,17 @@ pub(crate) async fn run<O: Send + 'static>(
     loop {
         queue.filled().await;
         for submission in queue.take() {
-            shared.pass_on(submission).await;
+            shared.dispatch(submission).await;
         }
     }
 }
 
 impl<O: Send + 'static> Shared<O> {
-    async fn pass_on(&self, Submission { request_id, command, origin }: Submission) {
+    async fn dispatch(&self, Submission { request_id, command, origin }: Submission) {
         let is_relayed = matches!(origin, Origin::Follower(_));
-        let (sink, term): (Arc<dyn SetbackSink>, _) = match origin {
+        let (sink, term): (Arc<dyn FailureSink>, _) = match origin {
             Origin::Local if !self.is_leader() => {
-                // The relay ends only with the member, which the caller notices.
+                // The relay stops only at shutdown, which the caller notices by itself.
                 let _ = self.relay.send(RelayItem::Proposal(request_id, command)).await;
                 return;
             }
@@ -55,7 +54,7 @@ impl<O: Send + 'static> Shared<O> {
         };
         // Rejected instead of queued: a queue would keep the requests of callers that gave up long ago.
         if !self.log.has_room() {
-            return sink.setback(request_id, Setback::Rejected);
+            return sink.setback(request_id, SubmitFailure::Rejected);
         }
         let responder = SubmissionResponder::new(request_id, sink.clone());
         let submitted = match term {
@@ -65,9 +64,9 @@ impl<O: Send + 'static> Shared<O> {
                 self.core.write(command).responder(responder).with_leader(leader).await
             }
         };
-        // openraft has stopped. A follower can try the next leader; this member's own callers hear that it stops.
+        // openraft has stopped. A follower can try the next leader; local callers get `Stopped`.
         match submitted {
-            Err(_) if is_relayed => sink.setback(request_id, Setback::Rejected),
+            Err(_) if is_relayed => sink.setback(request_id, SubmitFailure::Rejected),
             Err(_) => self.waiters.forget(request_id),
             Ok(()) => {}
         }

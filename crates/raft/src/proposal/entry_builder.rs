@@ -1,5 +1,5 @@
-//! A request before it is an entry. Where a client has sent it, the entry is made around the client's own bytes, in the
-//! buffer that they came in. What a request may ask for is not judged here.
+//! Builds a log entry from a request. For a client request, the entry is built around the client's bytes in the receive
+//! buffer, which avoids a copy. Requests are not validated here.
 
 use std::ops::Range;
 
@@ -19,49 +19,48 @@ const TXN_FIELD: u32 = 6;
 /// `InternalRaftRequest.header`.
 const HEADER_FIELD: u32 = 100;
 
-/// A client's message. It cannot be changed, so it says what its bytes say.
+/// A decoded client message and its original bytes. It is immutable, so the two always agree.
 pub struct Received<T> {
     message: T,
     origin: Option<Origin>,
 }
 
-/// A buffer that ends with a message; what stands before `start` may be overwritten.
+/// A buffer that ends with a message. The bytes before `start` may be overwritten.
 struct Origin {
     buffer: Bytes,
     start: usize,
 }
 
 impl<T: Message + Default> Received<T> {
-    /// Decodes what `buffer`, of which nobody else has a part, holds from `start` on. The entry stays in it if five bytes
-    /// stand before the message and its capacity has room for the header.
+    /// Decodes `buffer[start..]`. The caller must be the buffer's only owner. The entry is built in place if five bytes
+    /// precede the message and the spare capacity fits the header.
     ///
     /// # Errors
-    /// The bytes are no such message.
+    /// The bytes are not a valid `T`.
     pub fn decode(buffer: Bytes, start: usize) -> Result<Received<T>, prost::DecodeError> {
         let message = T::decode(buffer.slice(start..))?;
-        // Fields that this release passes over must not reach the log, where a later one would heed them. They make a
-        // message longer than what is known of it.
+        // Fields that this release ignores must not reach the log, where a later release would act on them. They are
+        // detected by length: they make the input longer than the encoding of its known fields.
         let is_all_known = message.encoded_len() == buffer.len() - start;
         Ok(Received { message, origin: is_all_known.then_some(Origin { buffer, start }) })
     }
 
-    /// A message whose bytes are not at hand.
+    /// Wraps a message whose original bytes are not available.
     pub fn decoded(message: T) -> Received<T> {
         Received { message, origin: None }
     }
 
-    /// The message.
     pub fn message(&self) -> &T {
         &self.message
     }
 
-    /// The message, for what does not go through the log.
+    /// Unwraps the message, for requests that do not go through the log.
     pub fn into_message(self) -> T {
         self.message
     }
 }
 
-/// What is to be proposed.
+/// A request to be proposed.
 pub struct Draft {
     request: Box<InternalRaftRequest>,
     origin: Option<Origin>,
@@ -89,12 +88,11 @@ impl From<Received<TxnRequest>> for Draft {
 }
 
 impl Draft {
-    /// The request.
     pub fn request(&self) -> &InternalRaftRequest {
         &self.request
     }
 
-    /// Where the proposer writes who asks.
+    /// The header, in which the proposer records the caller's identity.
     pub fn header(&mut self) -> &mut RequestHeader {
         self.request.header.get_or_insert_default()
     }
@@ -107,7 +105,8 @@ impl Draft {
 }
 
 impl Origin {
-    /// Writes tag and length before the message and the header behind it; `None` where there is no room before it.
+    /// Writes the tag and length before the message, and the header after it. Returns `None` if there is no room before
+    /// it.
     fn into_entry(self, request: &mut InternalRaftRequest) -> Option<Bytes> {
         let Origin { buffer, start } = self;
         let field = if request.put.is_some() { PUT_FIELD } else { TXN_FIELD };
@@ -115,19 +114,19 @@ impl Origin {
         let entry_start =
             start.checked_sub(key_len(field) + prost::length_delimiter_len(length))?;
 
-        // Only its one owner can write into a buffer: keys and values let go of it meanwhile.
+        // Writing requires sole ownership of the buffer, so keys and values release their slices temporarily.
         let mut slices = Vec::new();
         let mut let_go = |slice| slices.extend(release(slice, &buffer));
         request.put.iter_mut().flat_map(slices_of_put).for_each(&mut let_go);
         request.txn.iter_mut().for_each(|txn| visit_slices(txn, &mut let_go));
 
-        debug_assert!(buffer.is_unique(), "a buffer that others have a part of is copied");
+        debug_assert!(buffer.is_unique(), "a shared buffer would be copied");
         let mut buffer = Vec::from(buffer);
         let mut before = &mut buffer[entry_start..start];
         encode_key(field, WireType::LengthDelimited, &mut before);
         encode_varint(length as u64, &mut before);
         if let Some(header) = &request.header {
-            // No more than that: the log counts an entry by its length.
+            // Reserve exactly, because the log accounts for an entry's memory by its length.
             buffer.reserve_exact(message::encoded_len(HEADER_FIELD, header));
             message::encode(HEADER_FIELD, header, &mut buffer);
         }
@@ -141,9 +140,9 @@ impl Origin {
     }
 }
 
-/// Empties a slice of `buffer` and tells where it lay. Other bytes stay as they are.
+/// If `slice` points into `buffer`, empties it and returns the range that it covered. Other slices are left unchanged.
 fn release<'a>(slice: &'a mut Bytes, buffer: &[u8]) -> Option<(&'a mut Bytes, Range<usize>)> {
-    // An empty one may hold on to the buffer too.
+    // An empty slice can also hold a reference to the buffer.
     let start = slice.first().map_or(Some(0), |first| buffer.element_offset(first))?;
     let length = std::mem::take(slice).len();
     Some((slice, start..start + length))
@@ -175,7 +174,8 @@ fn visit_slices<'a>(txn: &'a mut TxnRequest, visit: &mut impl FnMut(&'a mut Byte
     }
 }
 
-/// Such a number alone can be sent in fewer bytes than it is encoded in, which would leave room for an unknown field.
+/// A negative enum is the only value that a client can send in fewer bytes than its canonical encoding. The saved bytes
+/// could hide an unknown field from the length check.
 fn has_negative_enum(txn: &TxnRequest) -> bool {
     txn.compare.iter().any(|compare| compare.result < 0 || compare.target < 0)
         || txn.success.iter().chain(&txn.failure).any(|op| match &op.request {
@@ -191,7 +191,7 @@ mod tests {
     use proptest::prelude::*;
     use quorate_proto::etcdserverpb::{Compare, DeleteRangeRequest, RangeRequest, RequestOp};
 
-    /// The entry of a message that `user` has sent, and whether it lies where the message came in.
+    /// Returns the entry for a message sent by `user`, and whether it was built in the receive buffer.
     fn entry_of<T: Message + Default>(message: &[u8], user: &str) -> (Bytes, bool)
     where
         Draft: From<Received<T>>,
@@ -246,15 +246,16 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_txn_becomes_its_entry_where_it_lies(txn in txn()) {
+        fn txn_entry_is_built_in_place(txn in txn()) {
             let entry = entry_of::<TxnRequest>(&txn.encode_to_vec(), "root");
             prop_assert_eq!(entry, (encoded(None, Some(txn), "root"), true));
         }
     }
 
-    /// With a length of one to four bytes. A name that has no room gets what it needs.
+    /// Covers length prefixes of one to four bytes. For a user name that does not fit, the buffer grows by exactly
+    /// enough.
     #[test]
-    fn a_put_becomes_its_entry_where_it_lies() {
+    fn put_entry_is_built_in_place() {
         for length in [0, 200, 20_000, 3 << 20] {
             let value = vec![7; length].into();
             let put = PutRequest { key: "k".into(), value, ..Default::default() };
@@ -267,7 +268,7 @@ mod tests {
         }
     }
 
-    /// A new field of another kind may be one that `has_negative_enum` must know.
+    /// Fails when a field of another type is added, because `has_negative_enum` may need to check it.
     #[test]
     fn all_other_fields_are_encoded_at_their_shortest() {
         use prost_types::field_descriptor_proto::Type;
@@ -292,12 +293,12 @@ mod tests {
 
     #[test]
     fn what_is_not_known_stays_out_of_the_log() {
-        // Field 15 is "new".
+        // Unknown field 15 has the value "new".
         let put = PutRequest { key: "k".into(), ..Default::default() };
         let entry = entry_of::<PutRequest>(b"\x0a\x01k\x7a\x03new", "");
         assert_eq!(entry, (encoded(Some(put), None, ""), false));
 
-        // The same in the five bytes that a result of -1 can be written without.
+        // The same field, hidden in the five bytes saved by a short encoding of `result: -1`.
         let message = b"\x0a\x0e\x08\xff\xff\xff\xff\x0f\x1a\x01k\x7a\x03new";
         let compare = vec![Compare { result: -1, key: "k".into(), ..Default::default() }];
         let txn = TxnRequest { compare, ..Default::default() };

@@ -1,4 +1,5 @@
-//! From a request to its outcome: an id, a waiter, the way to the leader, and etcd's errors where there is no outcome.
+//! Proposes a request and waits for its result: assigns an ID, submits it, retries when that is safe, and classifies
+//! timeouts as etcd does.
 
 use std::sync::Arc;
 
@@ -15,17 +16,16 @@ use crate::proposal::dispatch::{Origin, Submission};
 use crate::proposal::entry_builder::Draft;
 use crate::proposal::waiters::{Notice, Waiters};
 use crate::state_machine::interface::Command;
-use crate::type_config::Setback;
+use crate::type_config::SubmitFailure;
 use quorate_state::types::MemberId;
 
-/// What is proposed.
 enum Proposal {
-    /// With the term in which this member must still lead, if there is such a condition.
+    /// A command and, optionally, the term in which this member must still be the leader.
     Command(Arc<Command>, Option<u64>),
     Change(ConfChange),
 }
 
-/// A registration that ends with its caller.
+/// A waiter registration, removed on drop.
 struct Waiting<'a, O> {
     waiters: &'a Waiters<O>,
     request_id: u64,
@@ -47,8 +47,8 @@ impl<O> Drop for Waiting<'_, O> {
 impl<O: Send + 'static> Raft<O> {
     /// Proposes a request and waits until this member has applied it. The header's id is set here.
     ///
-    /// A proposal that was certainly not taken into the log is offered to the next leader until the time is up
-    /// (`5 s + 2 × election timeout`); one whose outcome is unknown never is.
+    /// A proposal that is known not to be in the log is retried, on the next leader if necessary, until the timeout
+    /// (`5 s + 2 × election timeout`). A proposal with an unknown outcome is never retried.
     ///
     /// # Errors
     /// See [`ProposeError`].
@@ -73,7 +73,7 @@ impl<O: Send + 'static> Raft<O> {
         term: Option<u64>,
         mut draft: Draft,
     ) -> impl Future<Output = Result<O, ProposeError>> + Send + use<'_, O> {
-        // Encoded before the future begins: it has no more use for the request.
+        // Encode before creating the future, so that the future does not have to hold the draft.
         let request_id = self.shared.ids.next();
         draft.header().id = request_id;
         self.offer(request_id, Arc::new(draft.into_command()), term)
@@ -96,12 +96,12 @@ impl<O: Send + 'static> Raft<O> {
         shared.observed(request_id, Proposal::Command(command, term)).await
     }
 
-    /// Proposes a configuration change of etcd's kind (type, member id, JSON context) and waits until this member has
-    /// applied it. Changes are made one after another; the request id is set here. Whether the change is wise
-    /// (started members, connections, promotion in sync) has to be checked before.
+    /// Proposes an etcd configuration change (type, member ID, JSON context) and waits until this member has applied
+    /// it. Changes are serialized, and the request ID is set here. The caller must first check that the change is safe
+    /// (members started and connected, learner caught up).
     ///
     /// # Errors
-    /// See [`ProposeError`]; [`ProposeError::ChangeRefused`] when another change is in the way.
+    /// See [`ProposeError`]; [`ProposeError::ChangeRefused`] if another change conflicts with it.
     pub async fn propose_conf_change(&self, mut change: ConfChange) -> Result<O, ProposeError> {
         let request_id = self.shared.ids.next();
         change.id = Some(request_id);
@@ -112,12 +112,16 @@ impl<O: Send + 'static> Raft<O> {
 impl<O: Send + 'static> Shared<O> {
     async fn observed(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
         self.observer.proposal_started();
-        let result = self.pursue(request_id, proposal).await;
+        let result = self.submit_and_wait(request_id, proposal).await;
         self.observer.proposal_ended(result.is_err());
         result
     }
 
-    async fn pursue(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
+    async fn submit_and_wait(
+        &self,
+        request_id: u64,
+        proposal: Proposal,
+    ) -> Result<O, ProposeError> {
         let start = Instant::now();
         let deadline = start + self.config.request_timeout();
         loop {
@@ -136,16 +140,16 @@ impl<O: Send + 'static> Shared<O> {
             match notice {
                 Ok(Ok(Notice::Outcome(outcome))) => return Ok(outcome),
                 Ok(Ok(Notice::Refused(reason))) => return Err(ProposeError::ChangeRefused(reason)),
-                Ok(Ok(Notice::Setback(Setback::Discarded))) => {
+                Ok(Ok(Notice::SubmitFailure(SubmitFailure::Discarded))) => {
                     return Err(ProposeError::LeaderChanged);
                 }
-                Ok(Ok(Notice::Setback(Setback::Rejected)))
+                Ok(Ok(Notice::SubmitFailure(SubmitFailure::Rejected)))
                     if matches!(proposal, Proposal::Command(_, Some(_))) =>
                 {
                     return Err(ProposeError::Rejected);
                 }
-                // Certainly not in the log: whoever leads next may have it.
-                Ok(Ok(Notice::Setback(Setback::Rejected))) => {
+                // Known not to be in the log, so it is safe to retry.
+                Ok(Ok(Notice::SubmitFailure(SubmitFailure::Rejected))) => {
                     drop(waiting);
                     self.pause(deadline).await;
                 }
@@ -155,7 +159,7 @@ impl<O: Send + 'static> Shared<O> {
         }
     }
 
-    /// The leader, once there is one; `None` when the time is up before.
+    /// Waits for a leader. Returns `None` if the deadline passes first.
     async fn known_leader(&self, deadline: Instant) -> Result<Option<MemberId>, ProposeError> {
         if let Some(leader) = self.leader.borrow().leader {
             return Ok(Some(leader));
@@ -182,19 +186,19 @@ impl<O: Send + 'static> Shared<O> {
             Proposal::Command(command, term) => {
                 let origin = term.map_or(Origin::Local, Origin::LeaderOf);
                 let submission = Submission { request_id, command: command.clone(), origin };
-                self.intake.send(submission).await.map_err(|_| ProposeError::Stopped)
+                self.proposals.send(submission).await.map_err(|_| ProposeError::Stopped)
             }
             Proposal::Change(change) if leader == self.config.member_id => {
                 let (leading, waiters) = (self.leading.clone(), self.waiters.clone());
                 let change = change.clone();
-                // On its own: a caller that gives up must not leave a change half-way.
+                // A separate task, so that a cancelled caller does not leave a change half done.
                 tokio::spawn(async move {
                     let notice = match leading.change(change).await {
                         Ok(()) => return,
                         Err(Refusal::Invalid(reason)) => Notice::Refused(reason),
-                        Err(Refusal::Unknown) => Notice::Setback(Setback::Discarded),
+                        Err(Refusal::Unknown) => Notice::SubmitFailure(SubmitFailure::Discarded),
                         Err(Refusal::NotNow | Refusal::Stopped) => {
-                            Notice::Setback(Setback::Rejected)
+                            Notice::SubmitFailure(SubmitFailure::Rejected)
                         }
                     };
                     waiters.tell(request_id, notice);
@@ -208,7 +212,7 @@ impl<O: Send + 'static> Shared<O> {
         }
     }
 
-    /// Waits for a change of the leader, but not long: the refusal may have been a matter of a moment.
+    /// Waits for a leader change, but only briefly, because the rejection may have been transient.
     async fn pause(&self, deadline: Instant) {
         let mut leader = self.leader.clone();
         leader.mark_unchanged();
@@ -218,7 +222,7 @@ impl<O: Send + 'static> Shared<O> {
         }
     }
 
-    /// etcd's three kinds of timeouts (`etcd:server/etcdserver/server.go`, parseProposeCtxErr).
+    /// Classifies a timeout as etcd does (`etcd:server/etcdserver/server.go`, parseProposeCtxErr).
     fn cause(&self, start: Instant) -> TimeoutCause {
         let info = *self.leader.borrow();
         if let Some(elected) = info.elected_at {

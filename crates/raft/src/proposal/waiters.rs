@@ -1,4 +1,4 @@
-//! Callers that wait for the outcome of their proposal, by request id; and the ids themselves.
+//! Tracks callers that are waiting for a proposal's result, by request ID, and generates those IDs.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -9,24 +9,24 @@ use tokio::sync::oneshot;
 
 use crate::batching::Caller;
 use crate::state_machine::interface::Applied;
-use crate::type_config::{Setback, SetbackSink};
+use crate::type_config::{FailureSink, SubmitFailure};
 use quorate_state::types::MemberId;
 
-/// Locks, so that callers on many threads rarely meet.
+/// Number of lock shards, to reduce contention.
 const SHARDS: usize = 16;
 
-/// What a waiting caller hears.
+/// The notification that a waiting caller receives.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Notice<O> {
     /// Applied, with this outcome.
     Outcome(O),
-    /// Not applied so far, and why.
-    Setback(Setback),
-    /// A configuration change was refused; it is not in the log.
+    /// Not applied so far, with the reason.
+    SubmitFailure(SubmitFailure),
+    /// A configuration change was rejected and is not in the log.
     Refused(String),
 }
 
-/// All callers of this member that wait.
+/// All waiting callers on this member.
 pub(crate) struct Waiters<O> {
     shards: [Mutex<HashMap<u64, Caller<Notice<O>>>>; SHARDS],
     count: AtomicUsize,
@@ -37,17 +37,15 @@ impl<O> Waiters<O> {
         Waiters { shards: std::array::from_fn(|_| Mutex::default()), count: AtomicUsize::new(0) }
     }
 
-    /// Nobody waits for this any more.
+    /// Removes a waiter without notifying it.
     pub(crate) fn forget(&self, request_id: u64) {
         self.take(request_id);
     }
 
-    /// Does a caller wait for this id?
     pub(crate) fn is_awaited(&self, request_id: u64) -> bool {
         self.shard(request_id).lock().contains_key(&request_id)
     }
 
-    /// How many wait.
     pub(crate) fn count(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
@@ -64,7 +62,7 @@ impl<O> Waiters<O> {
 }
 
 impl<O: Send + 'static> Waiters<O> {
-    /// Registers a caller; it hears exactly one notice, or none if it is forgotten first.
+    /// Registers a caller. It receives exactly one notice, or none if it is removed first.
     pub(crate) fn register(&self, request_id: u64) -> oneshot::Receiver<Notice<O>> {
         let (caller, notice) = Caller::new();
         if self.shard(request_id).lock().insert(request_id, caller).is_none() {
@@ -73,15 +71,15 @@ impl<O: Send + 'static> Waiters<O> {
         notice
     }
 
-    /// Tells the caller, if there is one.
+    /// Notifies the caller, if it is still waiting.
     pub(crate) fn tell(&self, request_id: u64, notice: Notice<O>) {
         if let Some(caller) = self.take(request_id) {
             caller.answer(notice);
         }
     }
 
-    /// Tells those that wait for one of these outcomes.
-    pub(crate) fn tell_all(&self, outcomes: Vec<Applied<O>>) {
+    /// Delivers each outcome to its caller, if it is still waiting.
+    pub(crate) fn notify_all(&self, outcomes: Vec<Applied<O>>) {
         let mut answers = Vec::with_capacity(outcomes.len());
         for Applied { request_id, outcome } in outcomes {
             answers.extend(self.take(request_id).map(|caller| (caller, Notice::Outcome(outcome))));
@@ -90,14 +88,14 @@ impl<O: Send + 'static> Waiters<O> {
     }
 }
 
-impl<O: Send + 'static> SetbackSink for Waiters<O> {
-    fn setback(&self, request_id: u64, setback: Setback) {
-        self.tell(request_id, Notice::Setback(setback));
+impl<O: Send + 'static> FailureSink for Waiters<O> {
+    fn setback(&self, request_id: u64, setback: SubmitFailure) {
+        self.tell(request_id, Notice::SubmitFailure(setback));
     }
 }
 
-/// Request ids as etcd makes them (`etcd:pkg/idutil/id.go`): two bytes of the member id, five bytes of start time in
-/// milliseconds, then a counter that may overflow into the time.
+/// Generates request IDs as etcd does (`etcd:pkg/idutil/id.go`): two bytes of the member ID, five bytes of start time
+/// in milliseconds, then a counter that may overflow into the time.
 pub(crate) struct RequestIds(AtomicU64);
 
 impl RequestIds {
@@ -115,7 +113,6 @@ impl RequestIds {
 mod tests {
     use super::*;
 
-    /// A caller hears its own notice and nobody else's.
     #[tokio::test]
     async fn notices_find_their_caller() {
         let waiters = Waiters::<u32>::new();
@@ -123,13 +120,13 @@ mod tests {
         let mut two = waiters.register(2);
         assert!(waiters.is_awaited(1) && waiters.count() == 2);
         waiters.tell(1, Notice::Outcome(10));
-        waiters.setback(2, Setback::Rejected);
+        waiters.setback(2, SubmitFailure::Rejected);
         assert_eq!(one.try_recv(), Ok(Notice::Outcome(10)));
-        assert_eq!(two.try_recv(), Ok(Notice::Setback(Setback::Rejected)));
+        assert_eq!(two.try_recv(), Ok(Notice::SubmitFailure(SubmitFailure::Rejected)));
         assert_eq!(waiters.count(), 0);
     }
 
-    /// Ids of different members differ, and one member never makes the same twice.
+    /// IDs are unique both across members and on one member.
     #[test]
     fn ids_are_unique() {
         let (a, b) = (RequestIds::new(1, Duration::ZERO), RequestIds::new(2, Duration::ZERO));

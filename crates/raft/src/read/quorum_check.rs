@@ -1,8 +1,9 @@
-//! Whether a majority follows a leader still, asked anew for reads: it must have been so after they began.
+//! Confirms that a majority still follows the leader. A linearizable read needs a confirmation from after the read
+//! began.
 //!
-//! openraft knows when it sent what a follower has answered last, but takes the answer to an append for that to an empty
-//! one behind it too, since both end at the same entry. A leader whose process stood still finds such answers from before
-//! when it wakes up, and would read what has been overwritten meanwhile.
+//! openraft's own tracking is not enough. It records when it sent the last request that a follower answered, but it
+//! also counts the response to an append as the response to a later empty append, because both end at the same entry. A
+//! leader that resumes after a process pause finds such old responses and would serve stale reads.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -16,26 +17,26 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::log::LogStore;
-use crate::peer::request_stream::Exchange;
+use crate::peer::request_stream::RequestStream;
 use crate::peer::transport::{Answers, PeerError, SharedTransport};
 use crate::peer::wire;
 use crate::type_config::{Core, LeaderId, Vote};
 use quorate_state::types::MemberId;
 
-/// Questions that wait for the next round.
-pub(crate) const QUESTIONS: usize = 1024;
-/// After this time without enough answers the other followers are asked too.
-const PROMPT: Duration = Duration::from_millis(5);
-/// Pause before a follower is asked again that cannot be reached, or has not heard of this leader yet.
+/// Maximum number of requests queued for the next round.
+pub(crate) const QUEUE_CAPACITY: usize = 1024;
+/// If too few followers have responded after this time, the remaining ones are asked too.
+const WIDEN_AFTER: Duration = Duration::from_millis(5);
+/// Delay before retrying a follower that is unreachable or does not know this leader yet.
 const PAUSE: Duration = Duration::from_millis(20);
 
-/// Does a majority follow this leader?
-pub(crate) struct Question {
+/// A request to confirm that a majority follows `leader`.
+pub(crate) struct ConfirmRequest {
     pub(crate) leader: LeaderId,
     pub(crate) answer: oneshot::Sender<bool>,
 }
 
-/// Whether those that follow `leader` are a majority of the voters, by the newest membership in its log. False once this
+/// Whether the followers of `leader` are a majority of the voters in the newest membership in its log. False once this
 /// member has voted for another leader, because the membership may then be a later leader's.
 pub(crate) fn is_majority(
     core: &Core,
@@ -52,80 +53,81 @@ pub(crate) fn is_majority(
     metrics.vote.leader_id == leader && following > voters / 2
 }
 
-/// What a follower has said, or that it could not be asked.
-struct Answered {
+/// A follower's response, or the failure to get one.
+struct FollowerResponse {
     from: MemberId,
     round: u64,
-    exchange: Option<Exchange>,
-    /// The vote that counts there, where it is not the asking leader's.
+    exchange: Option<RequestStream>,
+    /// The follower's current vote, if it is not for the requesting leader.
     other_vote: Option<Vote>,
 }
 
-impl Answered {
+impl FollowerResponse {
     fn follows(&self) -> bool {
         self.exchange.is_some() && self.other_vote.is_none()
     }
 }
 
-/// The leader's side: asks in rounds, each for all questions that have come meanwhile.
-pub(crate) struct Confirmer {
+/// The leader's side. Each round serves all requests that were queued before it started.
+pub(crate) struct QuorumChecker {
     core: Core,
     member_id: MemberId,
     transport: SharedTransport,
-    /// How long a round may take, and an answer.
-    patience: Duration,
+    /// Timeout for a round, and for a single response.
+    time_limit: Duration,
     round: u64,
-    /// Streams to followers that have answered, the latest last.
-    idle: Vec<(MemberId, Exchange)>,
-    /// Followers that have not, each once.
+    /// Streams to followers that have responded, most recent last.
+    idle: Vec<(MemberId, RequestStream)>,
+    /// Followers with a request in flight. Each has at most one.
     asked: HashSet<MemberId>,
-    answers: FuturesUnordered<BoxFuture<'static, Answered>>,
+    answers: FuturesUnordered<BoxFuture<'static, FollowerResponse>>,
 }
 
-impl Confirmer {
+impl QuorumChecker {
     pub(crate) fn new(
         core: Core,
         member_id: MemberId,
         transport: SharedTransport,
-        patience: Duration,
-    ) -> Confirmer {
+        time_limit: Duration,
+    ) -> QuorumChecker {
         let (idle, asked, answers) = Default::default();
-        Confirmer { core, member_id, transport, patience, round: 0, idle, asked, answers }
+        QuorumChecker { core, member_id, transport, time_limit, round: 0, idle, asked, answers }
     }
 
-    /// Runs until nobody can ask any more.
-    pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<Question>) {
+    /// Runs until all senders are dropped.
+    pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<ConfirmRequest>) {
         let mut batch = Vec::new();
-        while questions.recv_many(&mut batch, QUESTIONS).await > 0 {
+        while questions.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
             let Some(leader) = batch.iter().map(|question| question.leader).max() else { continue };
             let is_followed =
-                timeout(self.patience, self.is_followed(leader)).await.unwrap_or(false);
+                timeout(self.time_limit, self.is_followed(leader)).await.unwrap_or(false);
             for question in batch.drain(..) {
-                // Who asked may have given up.
+                // The caller may have given up.
                 let _ = question.answer.send(is_followed && question.leader == leader);
             }
         }
     }
 
-    /// Asks until a majority has answered that it follows, or somebody that it follows a later leader. As many are asked as
-    /// are needed: a follower that is slow or gone has not answered the last question, and so is not among them.
+    /// Polls followers until a majority confirms `leader` or one reports a later leader. At first only as many as
+    /// needed are asked, the most recent responders. A slow or dead follower has not answered its previous request, so
+    /// it is not among them.
     async fn is_followed(&mut self, leader: LeaderId) -> bool {
         self.round += 1;
         let voters: Vec<MemberId> =
             self.core.server_metrics().borrow_watched().membership_config.voter_ids().collect();
         while let Some(Some(late)) = self.answers.next().now_or_never() {
-            self.take_back(late.from, late.exchange);
+            self.mark_idle(late.from, late.exchange);
         }
         self.idle.retain(|(id, _)| voters.contains(id));
         let mut following = HashSet::from([self.member_id]);
-        // A leader that has been removed leads on for a moment, and does not count.
+        // A removed leader remains leader briefly, but does not count towards the majority.
         let needed = voters.len() / 2 + usize::from(!voters.contains(&self.member_id));
         if self.idle.len() >= needed {
             let prompt: Vec<_> = self.idle.iter().rev().take(needed).map(|(id, _)| *id).collect();
             for id in prompt {
                 self.ask(id, leader);
             }
-            if let Ok(is_followed) = timeout(PROMPT, self.hear(leader, &mut following)).await {
+            if let Ok(is_followed) = timeout(WIDEN_AFTER, self.hear(leader, &mut following)).await {
                 return is_followed;
             }
         }
@@ -141,7 +143,7 @@ impl Confirmer {
         while !is_majority(&self.core, leader, |id| following.contains(&id)) {
             let Some(answered) = self.answers.next().await else { return false };
             let (from, follows) = (answered.from, answered.follows());
-            self.take_back(from, answered.exchange);
+            self.mark_idle(from, answered.exchange);
             if answered.other_vote.is_some_and(|vote| vote.leader_id > leader) {
                 return false;
             }
@@ -154,8 +156,8 @@ impl Confirmer {
         true
     }
 
-    /// Whoever has answered can be asked again, over the same stream unless it broke.
-    fn take_back(&mut self, from: MemberId, exchange: Option<Exchange>) {
+    /// Makes a follower available for the next request, on the same stream unless that broke.
+    fn mark_idle(&mut self, from: MemberId, exchange: Option<RequestStream>) {
         self.asked.remove(&from);
         self.idle.extend(exchange.map(|exchange| (from, exchange)));
     }
@@ -165,23 +167,23 @@ impl Confirmer {
         let place = self.idle.iter().position(|(id, _)| *id == from);
         let idle = place.map(|place| self.idle.remove(place).1);
         let transport = self.transport.clone();
-        let (round, patience) = (self.round, self.patience);
+        let (round, time_limit) = (self.round, self.time_limit);
         let vote = Vote { leader_id: leader, committed: true };
         let ballot = Some(wire::ballot_to(&vote));
         let request = pb::AppendRequest { ballot, only_asks: true, ..Default::default() };
         let asking = async move {
             let exchange = match idle {
                 Some(exchange) => exchange,
-                None => Exchange::open(&transport, from).await?,
+                None => RequestStream::open(&transport, from).await?,
             };
             exchange.ask(request).await
         };
         let answered = async move {
-            let answer = timeout(patience, asking).await.unwrap_or(Err(PeerError::Timeout)).ok();
+            let answer = timeout(time_limit, asking).await.unwrap_or(Err(PeerError::Timeout)).ok();
             let (exchange, answer) = answer.unzip();
             let other_vote = answer.and_then(|answer| answer.higher);
             let other_vote = other_vote.map(|vote| wire::ballot_from(Some(vote)));
-            let answered = Answered { from, round, exchange, other_vote };
+            let answered = FollowerResponse { from, round, exchange, other_vote };
             if !answered.follows() {
                 sleep(PAUSE).await;
             }
@@ -191,8 +193,8 @@ impl Confirmer {
     }
 }
 
-/// The follower's side: says which vote counts here where it is not the asking leader's. A vote is in the log before
-/// anybody is given it, so whoever is told of none has not been left for another leader yet.
+/// The follower's side: reports its current vote if that is not for the requesting leader. A vote is stored in the log
+/// before it is granted, so a response without one proves that this follower has not yet voted for another leader.
 pub(crate) fn answers(
     log: LogStore,
     requests: BoxStream<'static, pb::AppendRequest>,

@@ -1,4 +1,4 @@
-//! Linearizable reads and proof of leadership: one read index request serves all callers that wait.
+//! Linearizable reads and leadership confirmation. One read index request serves all waiting callers.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use crate::handle::{Raft, Shared};
 use crate::peer::relay::RelayItem;
 use crate::type_config::LogId;
 
-/// Pause after a leader could not give a read index.
+/// Delay before retrying after the leader could not provide a read index.
 const REFUSED_PAUSE: Duration = Duration::from_millis(10);
 
 /// A read index, and who confirmed it.
@@ -114,11 +114,12 @@ fn answer_all(waiters: Vec<ReadWaiter>, answer: Result<ReadPoint, ReadIndexError
 impl<O: Send + 'static> Shared<O> {
     /// The last entry, if this member is the whole cluster and has applied its whole log.
     ///
-    /// Such a member is its own quorum: no other member can lead before an entry in this log adds it. With an entry in
-    /// flight the normal path is taken, because that entry may be the one.
+    /// Such a member is its own quorum: no other member can become leader until an entry in this log adds it. With an
+    /// entry in flight the normal path is taken, because that entry may be the one that adds a member.
     fn last_as_only_member(&self) -> Option<LogId> {
         let own = self.config.member_id;
-        // Read in this order, the membership is that of the log's last entry.
+        // Read the applied index, then the membership, then the log. If the index equals the log's last entry, the
+        // membership is then the one at that entry.
         let applied = self.progress.applied.borrow().index;
         let is_alone = self.progress.membership.borrow().membership.members.keys().eq([&own]);
         if !is_alone {
@@ -131,7 +132,8 @@ impl<O: Send + 'static> Shared<O> {
         (last.index == applied && is_own_term && is_sound).then_some(last)
     }
 
-    /// Asks until there is an answer: again after [`READ_RETRY`] without one, and when the leader changes.
+    /// Requests a read index until the deadline. Retries after [`READ_RETRY`] without a response, and when the leader
+    /// changes.
     async fn ask(&self, deadline: Instant) -> Result<ReadPoint, ReadIndexError> {
         let elected_before = self.leader.borrow().elected_at;
         loop {

@@ -1,4 +1,4 @@
-//! The apply thread, and openraft's state machine in front of it. What entries do is the [`Machine`]'s part.
+//! The apply thread, and the adapter that connects it to openraft. The [`Machine`] interprets the entries.
 
 use std::io;
 use std::path::Path;
@@ -15,7 +15,7 @@ use crate::error::Fatal;
 use crate::log::LogStore;
 use crate::log::codec::size;
 use crate::membership::StoredMembership;
-use crate::peer::snapshot_file::Incoming;
+use crate::peer::snapshot_file::SnapshotFile;
 use crate::proposal::waiters::Waiters;
 use crate::state_machine::interface::{
     AppliedState, CommittedEntry, CommittedPayload, Machine, MembershipChange, SnapshotSource,
@@ -27,10 +27,10 @@ use crate::type_config::{
 use quorate_state::types::MemberId;
 use quorate_storage::AppliedMark;
 
-/// Groups of entries that wait for the apply thread.
+/// Maximum number of tasks queued for the apply thread.
 const TASKS: usize = 4;
 
-/// How far this member has applied, for everyone who wants to know.
+/// Publishes this member's apply progress and fatal errors.
 pub(crate) struct Progress {
     pub(crate) applied: watch::Sender<AppliedMark>,
     pub(crate) membership: watch::Sender<Arc<StoredMembership>>,
@@ -49,13 +49,12 @@ impl Progress {
         }
     }
 
-    /// The applied state.
     pub(crate) fn state(&self) -> AppliedState {
         let membership = self.membership.borrow().as_ref().clone();
         AppliedState { mark: self.applied.borrow().clone(), membership }
     }
 
-    /// Notes the first fatal error.
+    /// Records a fatal error, unless one is already recorded.
     pub(crate) fn fail(&self, error: &Fatal) {
         self.fatal.send_if_modified(|fatal| {
             let is_first = fatal.is_none();
@@ -68,7 +67,7 @@ impl Progress {
 enum Task {
     Apply(Vec<Entry>, oneshot::Sender<()>),
     Snapshot(oneshot::Sender<SnapshotSource>),
-    Install { state: AppliedState, file: Incoming, done: oneshot::Sender<()> },
+    Install { state: AppliedState, file: SnapshotFile, done: oneshot::Sender<()> },
 }
 
 /// What the apply thread owns.
@@ -79,7 +78,7 @@ struct Worker<M: Machine> {
 }
 
 impl<M: Machine> Worker<M> {
-    /// Performs tasks in order and ends with the first failure.
+    /// Runs tasks in order and stops at the first failure.
     fn run(mut self, mut tasks: mpsc::Receiver<Task>) {
         while let Some(task) = quorate_threads::block_on(tasks.recv()) {
             let is_done = match task {
@@ -95,7 +94,7 @@ impl<M: Machine> Worker<M> {
         }
     }
 
-    /// On failure `done` is dropped, after the reason has been stored in the progress.
+    /// On failure, the reason is stored in `progress` before `done` is dropped.
     fn perform<T>(
         &mut self,
         done: oneshot::Sender<T>,
@@ -108,7 +107,7 @@ impl<M: Machine> Worker<M> {
                 true
             }
             Err(error) => {
-                match error.is_asked_for {
+                match error.is_shutdown {
                     true => tracing::info!(reason = %error, "snapshot was not applied"),
                     false => tracing::error!(%error, "cannot apply the log"),
                 }
@@ -143,7 +142,7 @@ impl<M: Machine> Worker<M> {
             self.progress.membership.send_replace(Arc::new(membership));
         }
         self.progress.applied.send_replace(last.mark.clone());
-        self.waiters.tell_all(outcomes);
+        self.waiters.notify_all(outcomes);
         Ok(())
     }
 
@@ -170,17 +169,17 @@ impl<M: Machine> Worker<M> {
     }
 }
 
-/// The image of a snapshot on its way through openraft.
+/// The snapshot data that passes through openraft.
 pub(crate) enum Image {
-    /// Nothing but a mark: this member's own state is on disk up to there.
+    /// No data: only marks that this member's own state is durable up to the snapshot's index.
     Marker,
     /// Ready to be written out for a peer.
     Source(SnapshotSource),
     /// Received from a peer.
     File {
         /// The image, complete and synced.
-        file: Incoming,
-        /// Who takes part at its mark, with peer URLs.
+        file: SnapshotFile,
+        /// The membership at the snapshot's index, with peer URLs.
         membership: StoredMembership,
     },
 }
@@ -192,7 +191,7 @@ pub(crate) struct StateMachineAdapter {
     progress: Arc<Progress>,
     durable: watch::Receiver<Option<AppliedMark>>,
     log: LogStore,
-    /// What was on disk at start; offered as the current snapshot until openraft has started.
+    /// The durable state at startup. Reported as the current snapshot until openraft has started.
     at_start: Option<AppliedState>,
     started: Arc<std::sync::atomic::AtomicBool>,
 }
@@ -200,7 +199,7 @@ pub(crate) struct StateMachineAdapter {
 /// Starts the apply thread for a machine. The thread ends when the adapter is dropped.
 ///
 /// # Errors
-/// The system has no thread to give.
+/// The operating system cannot create another thread.
 pub(crate) fn start<M: Machine>(
     member_id: MemberId,
     machine: M,
@@ -214,7 +213,7 @@ pub(crate) fn start<M: Machine>(
     let at_start = Some(progress.state());
     let worker = Worker { machine, waiters, progress: progress.clone() };
     let thread = quorate_threads::spawn("apply", move || worker.run(receiver))
-        .map_err(|error| Fatal::new(format_args!("start the apply thread: {error}")))?;
+        .map_err(|error| Fatal::new(format_args!("failed to start the apply thread: {error}")))?;
     Ok((
         StateMachineAdapter { tasks, member_id, progress, durable, log, at_start, started },
         thread,
@@ -239,11 +238,11 @@ impl StateMachineAdapter {
         }
     }
 
-    /// Why the apply thread is gone.
+    /// The error that stopped the apply thread.
     fn reason(&self) -> io::Error {
         match self.progress.fatal.borrow().clone() {
             Some(fatal) => io::Error::other(fatal),
-            None => io::Error::other("the apply thread has ended"),
+            None => io::Error::other("the apply thread has stopped"),
         }
     }
 
@@ -290,7 +289,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
         if !group.is_empty() {
             last = Some(self.perform(|done| Task::Apply(group, done)).await?);
         }
-        // The thread works in order and ends at the first error: the last group stands for all.
+        // The thread works in order and stops at the first error, so success of the last group implies success of all.
         if let Some(done) = last {
             done.await.map_err(|_| self.reason())?;
         }
@@ -310,8 +309,10 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
         let Image::File { file, membership } = image else {
             return Err(io::Error::other("only a received image can be installed"));
         };
-        let last =
-            meta.last_log_id.as_ref().ok_or_else(|| io::Error::other("an empty snapshot"))?;
+        let last = meta
+            .last_log_id
+            .as_ref()
+            .ok_or_else(|| io::Error::other("the snapshot has no last log ID"))?;
         let state = AppliedState { mark: mark(last), membership };
         let done = self.perform(|done| Task::Install { state, file, done }).await?;
         done.await.map_err(|_| self.reason())
@@ -328,7 +329,8 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
     }
 }
 
-/// "Builds" the snapshot that lets openraft purge its log: waits until the state is on disk up to a mark.
+/// The snapshot builder that lets openraft purge its log. It copies nothing: it waits until the state is durable up to
+/// the snapshot's index.
 pub(crate) struct MarkerBuilder {
     state: AppliedState,
     durable: watch::Receiver<Option<AppliedMark>>,
@@ -343,7 +345,7 @@ impl RaftSnapshotBuilder<TypeConfig> for MarkerBuilder {
         self.durable
             .wait_for(|durable| durable.as_ref().is_some_and(|mark| mark.index >= index))
             .await
-            .map_err(|_| io::Error::other("the state's flusher has ended"))?;
+            .map_err(|_| io::Error::other("the state flusher has stopped"))?;
         self.log.mark_snapshot(&self.state);
         let meta = StateMachineAdapter::meta(&self.state);
         Ok(CoreSnapshot { meta, snapshot: Image::Marker })

@@ -1,4 +1,4 @@
-//! What raft needs of a state machine, and what it hands to it. The machine's rows and rules are not known here.
+//! The [`Machine`] trait that a state machine implements, and the types that raft exchanges with it.
 
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -14,9 +14,9 @@ use crate::error::Fatal;
 use crate::membership::StoredMembership;
 use quorate_storage::AppliedMark;
 
-/// A replicated command: its bytes as they are in the log, and the request in them until it is applied.
+/// A replicated command: its bytes as stored in the log and, until it is applied, the decoded request.
 ///
-/// A decoded request takes some 600 bytes beside what it holds, so it is kept apart from the bytes, which stay in memory
+/// A decoded request has about 600 bytes of overhead. It is therefore held separately from the bytes, which stay cached
 /// for followers long after this member has applied them.
 pub struct Command {
     bytes: Bytes,
@@ -26,17 +26,17 @@ pub struct Command {
 const _: () = assert!(size_of::<InternalRaftRequest>() <= 600, "rare commands are boxed");
 
 impl Command {
-    /// A command of this member, which has both forms at hand.
+    /// A command proposed by this member, which already has both forms.
     pub(crate) fn new(bytes: Bytes, request: Box<InternalRaftRequest>) -> Command {
         Command { bytes, request: Mutex::new(Some(request)) }
     }
 
-    /// A command as it came from the log or from a peer; it is decoded when it is applied.
+    /// A command from the log or from a peer. It is decoded when it is applied.
     pub fn encoded(bytes: Bytes) -> Command {
         Command { bytes, request: Mutex::default() }
     }
 
-    /// Decodes the request ahead of its time, so that the apply thread finds it decoded.
+    /// Decodes the request early, so that the apply thread does not have to.
     ///
     /// # Errors
     /// As [`Command::take_request`].
@@ -51,10 +51,10 @@ impl Command {
         &self.bytes
     }
 
-    /// The request, for the one who applies it. Whoever asks again gets it decoded again.
+    /// Takes the decoded request. Later calls decode it again.
     ///
     /// # Errors
-    /// The bytes are no request that this release knows.
+    /// The bytes are not a request that this release knows.
     pub fn take_request(&self) -> Result<Box<InternalRaftRequest>, RequestError> {
         match self.request.lock().take() {
             Some(request) => Ok(request),
@@ -76,7 +76,7 @@ impl std::fmt::Display for Command {
 }
 
 impl std::fmt::Debug for Command {
-    // Contents may be secret (passwords, values); the size is enough.
+    // Prints only the size, because the contents may be secret (passwords, values).
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "command of {} bytes", self.bytes.len())
     }
@@ -87,22 +87,20 @@ impl std::fmt::Debug for Command {
 pub struct MembershipChange {
     /// etcd's description of the change: type, member id, JSON context. `id` is the request id to answer.
     pub change: raftpb::ConfChange,
-    /// Who takes part after it. The machine keeps its encoding beside the applied mark.
+    /// The resulting membership. The state machine stores its encoding with the applied mark.
     pub after: StoredMembership,
 }
 
-/// What an entry asks for.
+/// The contents of a committed entry.
 pub enum CommittedPayload {
     /// Nothing: the first entry of a new leader.
     Blank,
-    /// A request.
     Command(Box<InternalRaftRequest>),
-    /// A change of the membership.
     Membership(Box<MembershipChange>),
 }
 
 impl CommittedPayload {
-    /// Under which id a caller waits for the outcome; 0 where nobody does.
+    /// The ID under which a caller may be waiting for the outcome; 0 if there is none.
     pub fn request_id(&self) -> u64 {
         match self {
             CommittedPayload::Blank => 0,
@@ -114,11 +112,10 @@ impl CommittedPayload {
 
 /// An entry that a quorum has on disk.
 pub struct CommittedEntry {
-    /// Term, index and leader: what goes into the batch with the entry's rows.
+    /// Term, index and leader, to be written in the same batch as the entry's rows.
     pub mark: AppliedMark,
-    /// What to do.
     pub payload: CommittedPayload,
-    /// A caller on this member waits for the outcome. Others need none.
+    /// Whether a caller on this member is waiting for the outcome. If not, no outcome is needed.
     pub is_awaited: bool,
 }
 
@@ -127,50 +124,49 @@ pub struct CommittedEntry {
 pub struct Applied<O> {
     /// Id from the request's header, or from the configuration change.
     pub request_id: u64,
-    /// What the waiting caller gets.
     pub outcome: O,
 }
 
-/// How far a machine is, and who takes part at that point.
+/// A state machine's last applied entry, and the membership at that entry.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct AppliedState {
     /// The last applied entry.
     pub mark: AppliedMark,
-    /// The membership in force. An empty one means "not known": it is then computed from the log's first entry on.
+    /// Empty means unknown. The membership is then computed by scanning the log from its first entry.
     pub membership: StoredMembership,
 }
 
-/// Writes the image of the state into a file or a network stream. Runs on a thread of its own and may block; a write
-/// fails when the receiver is gone.
+/// Writes a snapshot of the state to a file or a network stream. Runs on a dedicated thread and may block. Writes fail
+/// once the receiver is gone.
 pub type WriteImage = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Send>;
 
 /// A snapshot that is ready to be written out.
 pub struct SnapshotSource {
     /// The state that the image holds.
     pub state: AppliedState,
-    /// Writes the image (a bbolt file without trailer), consistent at `state.mark` while writes go on.
+    /// Writes the image (a bbolt file without trailer). It is consistent at `state.mark` even while writes continue.
     pub write: WriteImage,
 }
 
-/// What raft needs of the state machine. The `&mut self` methods are called only by the apply thread, and may block.
+/// The state machine that raft drives. The `&mut self` methods are called only by the apply thread, and may block.
 pub trait Machine: Send + 'static {
-    /// What an applied entry answers to its proposer.
+    /// The result of an applied entry, returned to its proposer.
     type Outcome: Send + 'static;
 
-    /// How far the state is; `None` for an empty state.
+    /// The last applied entry and membership; `None` for an empty state.
     fn applied(&self) -> Option<AppliedState>;
 
     /// Applies entries in order (at most [`crate::config::APPLY_MAX`] at once) and returns the outcomes of those that are
     /// awaited; others may be left out.
     ///
     /// # Errors
-    /// Only for what must stop the member.
+    /// Any error stops the member.
     fn apply(&mut self, entries: &[CommittedEntry]) -> Result<Vec<Applied<Self::Outcome>>, Fatal>;
 
     /// The operations that make the state durable, for stall detection.
     fn commits(&self) -> Activity;
 
-    /// The newest mark that is on disk together with its rows. The log is purged only below it.
+    /// The newest applied mark that is durable together with its rows. The log is never purged beyond it.
     fn durable(&self) -> watch::Receiver<Option<AppliedMark>>;
 
     /// Takes a snapshot of the state as it is now, without waiting for it to be written out.
@@ -179,11 +175,11 @@ pub trait Machine: Send + 'static {
     /// The state cannot be read.
     fn snapshot(&mut self) -> Result<SnapshotSource, Fatal>;
 
-    /// Replaces the whole state by the image in `file` (complete and synced), durably, and takes over `state` as the
-    /// applied mark and membership. A crash in the middle must leave either the old or the new state. The file may be
-    /// moved; if it is still there afterwards it is removed.
+    /// Durably replaces the whole state with the image in `file` (complete and synced), and adopts `state` as the
+    /// applied mark and membership. A crash must leave either the old or the new state. The implementation may move the
+    /// file; otherwise raft removes it afterwards.
     ///
     /// # Errors
-    /// Only for what must stop the member.
+    /// Any error stops the member.
     fn install(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal>;
 }

@@ -1,4 +1,4 @@
-//! A cluster in one process: bootstrapped logs in temporary directories, members that can be killed and started again.
+//! An in-process cluster with logs in temporary directories, whose members can be killed and restarted.
 
 use std::collections::{BTreeMap, HashSet};
 use std::path::PathBuf;
@@ -31,43 +31,36 @@ impl Observer for Syncs {
     }
 }
 
-/// One member and what outlives its process.
+/// One member, including the data that survives its restarts.
 pub struct Node {
-    /// Its id.
     pub id: MemberId,
     dir: tempfile::TempDir,
     disk: TestDisk,
-    /// What the running machine holds.
+    /// The state of the running state machine.
     pub live: Arc<Mutex<State>>,
-    /// Running, if it runs.
+    /// `None` while the member is down.
     pub raft: Option<Raft<u64>>,
-    /// Its syncs.
     pub syncs: Arc<Syncs>,
     synced_log: Arc<SyncedLog>,
 }
 
-/// The cluster.
 pub struct Cluster {
-    /// The members.
     pub nodes: BTreeMap<MemberId, Node>,
-    /// What connects them.
     pub net: Arc<MemoryNet>,
-    /// Removed members.
     pub removed: Arc<Mutex<HashSet<MemberId>>>,
     /// Changes settings before a member starts.
     pub settings: fn(&mut RaftConfig),
-    /// Entries between flushes of the machine.
+    /// Entries between flushes of the state machine.
     pub flush_every: u64,
     /// The disk of the logs.
     pub log_disk: Arc<dyn Disk>,
 }
 
-/// The URL of a member.
 pub fn url(id: MemberId) -> String {
     format!("http://127.0.0.1:{}", 12380 + id)
 }
 
-/// A change as `api` makes it.
+/// A configuration change as `api` builds it.
 pub fn conf_change(kind: ConfChangeType, id: MemberId) -> ConfChange {
     let member = Member { id, peer_urls: vec![url(id)], ..Member::default() };
     let context = ConfChangeContext { member, is_promote: false };
@@ -79,7 +72,7 @@ pub fn conf_change(kind: ConfChangeType, id: MemberId) -> ConfChange {
     }
 }
 
-/// The promotion of a learner, as `api` makes it.
+/// A learner promotion as `api` builds it.
 pub fn promotion(id: MemberId) -> ConfChange {
     let context =
         ConfChangeContext { member: Member { id, ..Member::default() }, is_promote: true };
@@ -87,13 +80,13 @@ pub fn promotion(id: MemberId) -> ConfChange {
     ConfChange { context, ..conf_change(ConfChangeType::ConfChangeAddNode, id) }
 }
 
-/// Writes the log of a fresh member, as etcd's bootstrap does. No members: a member that joins.
+/// Writes a new member's log, as etcd's bootstrap does. Empty `members` means that it joins an existing cluster.
 pub fn bootstrap(disk: &Arc<dyn Disk>, wal: PathBuf, id: MemberId, members: &[MemberId]) {
     let add = |id: &MemberId| conf_change(ConfChangeType::ConfChangeAddNode, *id);
     bootstrap_with(disk, wal, id, &members.iter().map(add).collect::<Vec<_>>());
 }
 
-/// The same from the changes that add the members.
+/// Like [`bootstrap`], from the changes that add the members.
 pub fn bootstrap_with(disk: &Arc<dyn Disk>, wal: PathBuf, id: MemberId, members: &[ConfChange]) {
     let metadata = walpb::Metadata { node_id: Some(id), cluster_id: Some(77) };
     let mut writer = Writer::create(disk.clone(), &wal, metadata, Options::default()).unwrap();
@@ -125,12 +118,12 @@ impl Cluster {
         Cluster::start_with(size, |_| {}, 1).await
     }
 
-    /// The same with settings changed.
+    /// Like [`Cluster::start`], with custom settings.
     pub async fn start_with(size: u64, settings: fn(&mut RaftConfig), flush_every: u64) -> Cluster {
         Cluster::start_on(Arc::new(OsDisk), size, settings, flush_every).await
     }
 
-    /// The same with the logs on another disk.
+    /// Like [`Cluster::start_with`], with the logs on another disk.
     pub async fn start_on(
         log_disk: Arc<dyn Disk>,
         size: u64,
@@ -155,7 +148,7 @@ impl Cluster {
         cluster
     }
 
-    /// Makes the data directory of a member.
+    /// Creates a member's data directory.
     pub fn prepare(&mut self, id: MemberId, members: &[MemberId]) {
         let dir = tempfile::tempdir().unwrap();
         self.log_disk.create_dir_all(&dir.path().join("snap")).unwrap();
@@ -192,7 +185,7 @@ impl Cluster {
             unsafe_no_fsync: false,
         };
         (self.settings)(&mut config);
-        // What one start saw on disk, the next must find.
+        // Carry the synced position over, so that the next start checks it.
         node.synced_log = Arc::new(SyncedLog::since(node.synced_log.last()));
         let machine = TestMachine::new(node.disk.clone(), node.live.clone(), self.flush_every);
         let removed = self.removed.clone();
@@ -209,7 +202,7 @@ impl Cluster {
         node.raft = Some(raft);
     }
 
-    /// Stops a member without any courtesy to the others.
+    /// Stops a member without transferring leadership.
     pub async fn kill(&mut self, id: MemberId) {
         self.net.plug(id, None);
         if let Some(raft) = self.node_mut(id).raft.take() {
@@ -260,7 +253,7 @@ impl Cluster {
         .await
     }
 
-    /// Puts keys `from..to` through a member, one after another.
+    /// Puts the numbered keys through a member, one at a time.
     pub async fn fill(&self, through: MemberId, keys: std::ops::Range<u32>) {
         let raft = self.raft(through);
         for key in keys {
@@ -277,14 +270,14 @@ impl Cluster {
     }
 }
 
-/// Waits for a condition; fails with its name when it does not come.
+/// Waits for a condition, and fails with `what` on timeout.
 pub async fn eventually<T>(what: &str, mut condition: impl FnMut() -> Option<T>) -> T {
     let deadline = tokio::time::Instant::now() + Duration::from_secs(20);
     loop {
         if let Some(value) = condition() {
             return value;
         }
-        assert!(tokio::time::Instant::now() < deadline, "waited in vain for {what}");
+        assert!(tokio::time::Instant::now() < deadline, "timed out waiting for {what}");
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

@@ -1,4 +1,4 @@
-//! Partitions, leader loss, slow lines.
+//! Tests of partitions, leader loss and slow links.
 
 use std::time::Duration;
 
@@ -12,9 +12,9 @@ pub(super) fn others(leader: u64) -> Vec<u64> {
     (1..=3).filter(|id| *id != leader).collect()
 }
 
-/// A leader that is cut off commits nothing, stops calling itself leader, and takes back what it could not commit.
+/// A partitioned leader commits nothing, stops reporting itself as leader, and discards its uncommitted entries.
 #[tokio::test(flavor = "multi_thread")]
-async fn minority_refuses() {
+async fn minority_leader_commits_nothing() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
     cluster.fill(old, 0..3).await;
@@ -27,7 +27,7 @@ async fn minority_refuses() {
     assert!(read.is_err(), "a minority cannot read");
     let new = cluster.leader_among(&rest).await;
     cluster.fill(new, 3..6).await;
-    eventually("the old leader to know that it leads nobody", || {
+    eventually("the old leader to notice that it has no quorum", || {
         raft.leader().is_none().then_some(())
     })
     .await;
@@ -38,7 +38,7 @@ async fn minority_refuses() {
     cluster.stop().await;
 }
 
-/// After the leader dies the others have a new one within two election timeouts, and nothing acknowledged is lost.
+/// After the leader dies, the others elect a new one within two election timeouts, and no acknowledged write is lost.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_loss_is_short() {
     let mut cluster = Cluster::start(3).await;
@@ -59,7 +59,7 @@ async fn leader_loss_is_short() {
     cluster.stop().await;
 }
 
-/// A member that was alone comes back without disturbing the leader: pre-vote.
+/// With pre-vote, a partitioned member rejoins without disrupting the leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn returning_member_does_not_disturb() {
     let cluster = Cluster::start(3).await;
@@ -67,7 +67,7 @@ async fn returning_member_does_not_disturb() {
     let lonely = others(leader)[0];
     let term = cluster.raft(leader).term();
     cluster.net.cut(lonely, &others(lonely));
-    eventually("the lonely member to miss its leader", || {
+    eventually("the isolated member to lose its leader", || {
         cluster.raft(lonely).leader().is_none().then_some(())
     })
     .await;
@@ -78,9 +78,9 @@ async fn returning_member_does_not_disturb() {
     cluster.stop().await;
 }
 
-/// Answers that take longer than a heartbeat interval do not unseat the leader.
+/// Responses that take longer than a heartbeat interval do not unseat the leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn slow_lines_keep_their_leader() {
+async fn slow_links_keep_their_leader() {
     let cluster = Cluster::start(3).await;
     cluster.net.slow_down(Duration::from_millis(40));
     let leader = cluster.leader().await;
@@ -93,8 +93,8 @@ async fn slow_lines_keep_their_leader() {
     cluster.stop().await;
 }
 
-/// A log that is purged after every entry and keeps one, under ten writers through all members, with a member that is
-/// away for a while: nothing is lost and no member fails.
+/// The log is purged down to one entry after every write, with ten writers across all members and one member down for a
+/// while. Nothing is lost and no member fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn smallest_log_under_load() {
     let settings = |config: &mut crate::RaftConfig| {
@@ -112,10 +112,9 @@ async fn smallest_log_under_load() {
                 tokio::spawn(async move {
                     for i in 0..20 {
                         match raft.propose(put(&format!("{round}-{writer}-{i}"), "v")).await {
-                            // A member that fell behind the one entry that is kept got it inside a snapshot, and
-                            // a snapshot holds no outcomes: its caller hears of a timeout, as etcd's does (3.7.4
-                            // with these settings and a follower that pauses: 4 of 400). The write must still be
-                            // there, which is checked below.
+                            // A member that lags past the one retained entry receives it in a snapshot, which has no
+                            // outcomes. Its caller gets a timeout, as with etcd (3.7.4 with these settings and a
+                            // pausing follower: 4 of 400). The write must still exist, which is checked below.
                             Ok(_) | Err(ProposeError::Timeout(_)) => {}
                             Err(error) => panic!("{error}"),
                         }
@@ -141,20 +140,19 @@ async fn smallest_log_under_load() {
     cluster.stop().await;
 }
 
-/// A leader whose packets vanish holds nobody up: what is meant for its successor does not wait behind what was meant
-/// for it.
+/// When the leader's packets are silently dropped, requests for its successor do not queue behind requests for it.
 #[tokio::test(flavor = "multi_thread")]
-async fn swallowed_leader_holds_nobody_up() {
+async fn blackholed_leader_does_not_block_its_successor() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
     let rest = others(old);
     cluster.fill(rest[0], 0..3).await;
-    cluster.net.swallow(old, true);
+    cluster.net.blackhole(old, true);
     let lost: Vec<_> = (0..60)
         .map(|i| {
             let raft = cluster.raft(rest[0]);
             tokio::spawn(async move {
-                // One batch each, more than the line holds.
+                // One batch each, which is more than the relay stream can buffer.
                 tokio::time::sleep(Duration::from_millis(2 * i)).await;
                 raft.propose(put(&format!("maybe{i}"), "v")).await.is_ok()
             })
@@ -169,7 +167,7 @@ async fn swallowed_leader_holds_nobody_up() {
     cluster.fill(rest[0], 3..6).await;
     cluster.raft(rest[1]).read_index().await.unwrap();
     assert!(start.elapsed() < Duration::from_secs(2), "took {:?}", start.elapsed());
-    cluster.net.swallow(old, false);
+    cluster.net.blackhole(old, false);
     cluster.settled().await;
     for caller in lost {
         caller.await.unwrap();
@@ -177,10 +175,10 @@ async fn swallowed_leader_holds_nobody_up() {
     cluster.stop().await;
 }
 
-/// Who proposed through a leader that was replaced hears of it from the old leader, when that learns of it, although
-/// its member follows another by then: nobody waits for his time to run out.
+/// A caller whose proposal went to a deposed leader gets the failure as soon as that leader learns of its replacement,
+/// even though the caller's member follows another leader by then. It does not wait for its timeout.
 #[tokio::test(flavor = "multi_thread")]
-async fn setbacks_come_from_a_former_leader() {
+async fn deposed_leader_reports_failed_proposals() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
     let rest = others(old);
@@ -198,14 +196,14 @@ async fn setbacks_come_from_a_former_leader() {
         (cluster.raft(old).status().last_index >= taken).then_some(())
     })
     .await;
-    // Lines to it stay open, but nothing passes: it does not hear of the election either.
-    cluster.net.swallow(old, true);
+    // Its streams stay open but carry nothing, so it does not learn of the election either.
+    cluster.net.blackhole(old, true);
     cluster.leader_among(&rest).await;
     for id in &rest {
         cluster.fill(*id, 1..2).await;
     }
     cluster.net.heal();
-    cluster.net.swallow(old, false);
+    cluster.net.blackhole(old, false);
     for caller in lost {
         let heard = caller.await.unwrap();
         assert!(matches!(heard, Err(ProposeError::LeaderChanged)), "heard {heard:?}");
@@ -214,8 +212,8 @@ async fn setbacks_come_from_a_former_leader() {
     cluster.stop().await;
 }
 
-/// A leader without a quorum still reaches a member whose vote the others need to elect another one. It falls silent, so that
-/// they get it.
+/// A leader without a quorum can still reach a member whose vote the others need. It stops sending, so that they can
+/// get that vote.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_quorum_lets_others_elect() {
     let mut cluster = Cluster::start(5).await;
@@ -230,7 +228,7 @@ async fn leader_without_quorum_lets_others_elect() {
     cluster.stop().await;
 }
 
-/// Leadership is not offered to a member that is silent or far behind: the leader leads on, in the same term, and takes writes.
+/// A transfer to an unresponsive or lagging member is rejected. The leader stays in the same term and accepts writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_to_members_that_lag_are_refused() {
     let mut cluster = Cluster::start(3).await;
@@ -241,12 +239,12 @@ async fn transfers_to_members_that_lag_are_refused() {
         let outcome = raft.transfer_leader(rest[0]).await;
         assert_eq!(outcome, Err(TransferError::TargetLags), "{why}");
         let write = timeout(Duration::from_millis(250), raft.propose(put(why, "v"))).await;
-        assert!(write.is_ok_and(|outcome| outcome.is_ok()), "{why}: the leader does not lead on");
+        assert!(write.is_ok_and(|outcome| outcome.is_ok()), "{why}: the leader lost leadership");
         assert_eq!(raft.term(), term, "{why}");
     };
-    cluster.net.swallow(rest[0], true);
+    cluster.net.blackhole(rest[0], true);
     refused("silent").await;
-    cluster.net.swallow(rest[0], false);
+    cluster.net.blackhole(rest[0], false);
     cluster.settled().await;
     cluster.kill(rest[0]).await;
     refused("stopped").await;

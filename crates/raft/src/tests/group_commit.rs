@@ -11,7 +11,7 @@ use super::machine::put;
 use crate::peer::wire;
 use crate::type_config::{Entry, EntryData, LogId};
 
-/// 64 callers at once need far fewer syncs than they make proposals.
+/// 64 concurrent callers need far fewer syncs than proposals.
 #[tokio::test(flavor = "multi_thread")]
 async fn proposals_share_syncs() {
     let cluster = Cluster::start(1).await;
@@ -29,14 +29,14 @@ async fn proposals_share_syncs() {
         caller.await.unwrap();
     }
     let syncs = cluster.nodes[&1].syncs.0.load(Ordering::Relaxed) - before;
-    // Without sharing there would be one each; how many share depends on how busy the machine is.
+    // Without group commit there would be one sync each. The actual ratio depends on the host's load.
     assert!(syncs < 64 * 20 / 2, "{syncs} syncs for {} proposals", 64 * 20);
     assert_eq!(cluster.settled().await.keys.len(), 64 * 20);
     cluster.stop().await;
 }
 
-/// A follower that finds many small appends waiting does not sync each: with a slower disk than the others it would never
-/// catch up.
+/// A follower with a backlog of small appends does not sync each one. Otherwise a follower with a slower disk would
+/// never catch up.
 #[tokio::test]
 async fn a_backlog_of_appends_shares_syncs() {
     let patient = |config: &mut crate::RaftConfig| config.election = Duration::from_secs(3);

@@ -1,5 +1,5 @@
-//! A state machine for tests: remembers keys and the order of entries, keeps its durable state in a value that
-//! outlives it like a disk outlives a process.
+//! A state machine for tests. It records keys and the order of entries, and keeps its durable state in a shared value
+//! that simulates a disk.
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
@@ -15,10 +15,8 @@ use crate::state_machine::interface::*;
 use crate::{Draft, Fatal, StoredMembership};
 use quorate_storage::AppliedMark;
 
-/// The state.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct State {
-    /// How far.
     pub applied: Option<AppliedState>,
     /// Key → (value, index of the entry that wrote it).
     pub keys: BTreeMap<String, (String, u64)>,
@@ -29,7 +27,6 @@ pub struct State {
 /// The machine's "disk".
 pub type TestDisk = Arc<Mutex<State>>;
 
-/// The machine.
 pub struct TestMachine {
     state: State,
     disk: TestDisk,
@@ -40,7 +37,7 @@ pub struct TestMachine {
 }
 
 impl TestMachine {
-    /// A machine that starts from what its disk holds; `live` shows its state to the test.
+    /// Starts from the state on `disk`. `live` exposes the current state to the test.
     pub fn new(disk: TestDisk, live: Arc<Mutex<State>>, flush_every: u64) -> TestMachine {
         let state = disk.lock().clone();
         *live.lock() = state.clone();
@@ -153,7 +150,7 @@ impl Machine for TestMachine {
     }
 }
 
-/// A membership that survives its encoding.
+/// A membership round-trips through its encoding.
 #[test]
 fn stored_membership_survives_encoding() {
     let mark = AppliedMark { term: 3, index: 9, leader_member_id: 7 };

@@ -1,4 +1,4 @@
-//! Several members: replication, relaying, membership, transfer, catching up.
+//! Multi-member tests: replication, relaying, membership changes, leadership transfer and catching up.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -14,7 +14,7 @@ fn follower_of(leader: u64) -> u64 {
     leader % 3 + 1
 }
 
-/// Three members elect a leader soon, and proposals through any of them reach all.
+/// Three members quickly elect a leader, and a proposal through any member reaches all of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_replicate() {
     let cluster = Cluster::start(3).await;
@@ -22,7 +22,7 @@ async fn three_members_replicate() {
     for id in 1..=3 {
         let raft = cluster.raft(id);
         let index = raft.propose(put(&format!("through{id}"), "v")).await.unwrap();
-        // Wait by id: the member that answered has applied it.
+        // The member that responded has applied the entry.
         assert!(raft.applied_index() >= index);
         assert!(raft.read_index().await.unwrap() >= index);
     }
@@ -32,9 +32,9 @@ async fn three_members_replicate() {
     cluster.stop().await;
 }
 
-/// A follower's proposal is answered long before the next heartbeat: the commit mark does not wait for it.
+/// A follower's proposal completes long before the next heartbeat, because the commit index is sent immediately.
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_hear_of_commits_at_once() {
+async fn commit_index_reaches_followers_immediately() {
     let slow = |config: &mut crate::RaftConfig| {
         config.heartbeat = Duration::from_millis(500);
         config.election = Duration::from_secs(3);
@@ -51,7 +51,7 @@ async fn followers_hear_of_commits_at_once() {
     cluster.stop().await;
 }
 
-/// A restarted follower catches up by the log; a restarted cluster has everything.
+/// A restarted follower catches up from the log, and a restarted cluster loses nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn restarted_members_have_everything() {
     let mut cluster = Cluster::start(3).await;
@@ -74,7 +74,7 @@ async fn restarted_members_have_everything() {
     cluster.stop().await;
 }
 
-/// A member that is behind the purged log gets a snapshot, then entries.
+/// A member that needs purged entries gets a snapshot, then entries.
 #[tokio::test(flavor = "multi_thread")]
 async fn lagging_member_gets_a_snapshot() {
     let settings = |config: &mut crate::RaftConfig| {
@@ -88,9 +88,9 @@ async fn lagging_member_gets_a_snapshot() {
     cluster.kill(follower).await;
     let missed = cluster.nodes[&follower].live.lock().keys.len() as u64;
     cluster.fill(leader, 5..105).await;
-    // The log is purged in the background, once the state is on a disk that may be busy.
+    // The log is purged in the background once the state is durable, which can be slow on a busy disk.
     let others: Vec<_> = (1..=3).filter(|id| *id != follower).collect();
-    eventually("logs that begin behind what the follower has", || {
+    eventually("the logs to be purged past the follower", || {
         others.iter().all(|id| cluster.purged(*id) > missed + 50).then_some(())
     })
     .await;
@@ -98,7 +98,7 @@ async fn lagging_member_gets_a_snapshot() {
     cluster.fill(leader, 105..110).await;
     assert_eq!(cluster.settled().await.keys.len(), 110);
     assert!(cluster.net.snapshots.load(Ordering::Relaxed) >= 1);
-    // And its log, which now begins behind the snapshot, is good for a restart.
+    // Its log, which now starts after the snapshot, also survives a restart.
     cluster.kill(follower).await;
     cluster.fill(leader, 110..115).await;
     cluster.run(follower).await;
@@ -106,7 +106,7 @@ async fn lagging_member_gets_a_snapshot() {
     cluster.stop().await;
 }
 
-/// Leadership moves to the wanted member, one term higher, at once.
+/// Leadership moves promptly to the requested member, one term later.
 #[tokio::test(flavor = "multi_thread")]
 async fn leadership_moves() {
     let cluster = Cluster::start(3).await;
@@ -128,7 +128,7 @@ async fn leadership_moves() {
     cluster.stop().await;
 }
 
-/// Proposals that meet a transfer are not lost and not doubled: the definite refusals are offered to the new leader.
+/// Proposals made during a transfer are neither lost nor duplicated. Rejected ones are retried on the new leader.
 #[tokio::test(flavor = "multi_thread")]
 async fn proposals_survive_a_transfer() {
     let cluster = Cluster::start(3).await;
@@ -148,7 +148,7 @@ async fn proposals_survive_a_transfer() {
     cluster.stop().await;
 }
 
-/// The second member of a cluster of one is added without costing the first its quorum, joins, and then counts.
+/// Adding a second member does not cost a single-member cluster its quorum. The new member counts once it has joined.
 #[tokio::test(flavor = "multi_thread")]
 async fn cluster_grows_from_one() {
     let mut cluster = Cluster::start(1).await;
@@ -179,7 +179,7 @@ async fn cluster_grows_from_one() {
     })
     .await;
 
-    // Now it counts: without it nothing is committed.
+    // It now counts towards the quorum, so nothing commits without it.
     cluster.kill(3).await;
     let blocked =
         tokio::time::timeout(Duration::from_millis(700), one.propose(put("c", "3"))).await;
@@ -190,7 +190,7 @@ async fn cluster_grows_from_one() {
     cluster.stop().await;
 }
 
-/// A learner follows but does not vote; promoted, it counts; removed, it is gone and is told so.
+/// A learner replicates but does not vote. It counts once promoted, and is notified when removed.
 #[tokio::test(flavor = "multi_thread")]
 async fn learner_is_promoted_and_removed() {
     let mut cluster = Cluster::start(3).await;
@@ -215,13 +215,13 @@ async fn learner_is_promoted_and_removed() {
     let mut told = cluster.raft(4).removed();
     tokio::time::timeout(Duration::from_secs(10), told.wait_for(|removed| *removed))
         .await
-        .expect("a removed member is told")
+        .expect("a removed member is notified")
         .unwrap();
     cluster.fill(follower, 5..6).await;
     cluster.stop().await;
 }
 
-/// A leader can be removed; the others go on.
+/// The leader can be removed, and the others continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_is_removed() {
     let mut cluster = Cluster::start(3).await;
@@ -255,7 +255,7 @@ async fn a_removed_leader_changes_nothing_more() {
     cluster.stop().await;
 }
 
-/// A member that responded a moment ago may be dead now. A change that would need it is rejected, and writes continue.
+/// A member that responded recently may be dead now. A change that would need it is rejected, and writes continue.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_change_needs_its_new_quorum_to_respond_now() {
     let is_unhealthy = |error: ProposeError| error.to_string().ends_with("unhealthy cluster");
@@ -281,7 +281,7 @@ async fn a_change_needs_its_new_quorum_to_respond_now() {
     cluster.stop().await;
 }
 
-/// Changes from several members at once are made one after another.
+/// Concurrent changes from several members are serialized.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_do_not_overtake_each_other() {
     let cluster = Cluster::start(3).await;
@@ -300,7 +300,7 @@ async fn changes_do_not_overtake_each_other() {
     cluster.stop().await;
 }
 
-/// With a peer's URLs updated everyone knows the new ones.
+/// Updated peer URLs reach every member.
 #[tokio::test(flavor = "multi_thread")]
 async fn urls_are_updated() {
     let cluster = Cluster::start(3).await;
@@ -315,7 +315,7 @@ async fn urls_are_updated() {
     cluster.stop().await;
 }
 
-/// A change that makes no sense is refused and leaves nothing behind.
+/// An invalid change is rejected and has no effect.
 #[tokio::test(flavor = "multi_thread")]
 async fn removing_the_last_voter_is_refused() {
     let cluster = Cluster::start(1).await;
@@ -344,7 +344,7 @@ async fn changes_are_checked_against_the_current_membership() {
     cluster.stop().await;
 }
 
-/// A decision of one term is neither passed to the next leader nor appended when its author leads again.
+/// A proposal tied to one term is not passed to the next leader, nor appended when its author becomes leader again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leaders_decision_ends_with_its_term() {
     let cluster = Cluster::start(3).await;
@@ -362,9 +362,9 @@ async fn a_leaders_decision_ends_with_its_term() {
     cluster.stop().await;
 }
 
-/// A follower whose directory was emptied ends, since it cannot know what it has promised; the leader goes on.
+/// A follower whose directory was emptied stops, because it cannot know what it has acknowledged. The leader continues.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_follower_without_its_log_ends() {
+async fn follower_that_lost_its_log_stops() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = follower_of(leader);
@@ -374,7 +374,7 @@ async fn a_follower_without_its_log_ends() {
     cluster.prepare(follower, &[]);
     cluster.run(follower).await;
     let fatal = cluster.raft(follower).fatal();
-    let reason = eventually("the follower ends", || fatal.borrow().clone()).await;
+    let reason = eventually("the follower stops", || fatal.borrow().clone()).await;
     assert!(reason.to_string().contains("lost entries that it had acknowledged"), "{reason}");
     cluster.kill(follower).await;
     cluster.fill(leader, 10..20).await;

@@ -1,4 +1,4 @@
-//! Peers in one process, connected by channels that can be cut and slowed down.
+//! An in-process peer transport, with links that can be cut or slowed down.
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -21,29 +21,29 @@ pub struct MemoryNet {
     handlers: Mutex<HashMap<MemberId, Arc<dyn PeerHandler>>>,
     cut: watch::Sender<HashSet<(MemberId, MemberId)>>,
     delay: Mutex<Duration>,
-    /// Members whose packets vanish without anybody being told.
-    swallowed: watch::Sender<HashSet<MemberId>>,
-    /// From whom to whom messages are under way and do not arrive yet.
+    /// Members whose packets are silently dropped.
+    blackholed: watch::Sender<HashSet<MemberId>>,
+    /// The (sender, receiver) pairs whose messages are held in flight.
     held: watch::Sender<HashSet<(MemberId, MemberId)>>,
-    /// How often a leader has asked a follower whether it follows.
+    /// Number of quorum check requests from a leader to a follower.
     pub asked: AtomicUsize,
     /// Snapshots that were sent.
     pub snapshots: AtomicUsize,
 }
 
 impl MemoryNet {
-    /// Puts a member on the net, or takes it off.
+    /// Connects a member to the network, or disconnects it.
     pub fn plug(&self, id: MemberId, handler: Option<Arc<dyn PeerHandler>>) {
         let mut handlers = self.handlers.lock();
         match handler {
             Some(handler) => drop(handlers.insert(id, handler)),
             None => drop(handlers.remove(&id)),
         }
-        // Streams to and from a member that stops end with it.
+        // Close the streams to and from a member that stops.
         self.cut.send_modify(|_| {});
     }
 
-    /// Cuts the lines between `one` and all of `others`, in both directions.
+    /// Cuts the links between `one` and each of `others`, in both directions.
     pub fn cut(&self, one: MemberId, others: &[MemberId]) {
         self.cut.send_modify(|cut| {
             for other in others {
@@ -53,12 +53,12 @@ impl MemoryNet {
         });
     }
 
-    /// Cuts the calls of `from` to all of `others`; theirs still reach it.
+    /// Blocks requests from `from` to each of `others`. Their requests still reach it.
     pub fn cut_calls(&self, from: MemberId, others: &[MemberId]) {
         self.cut.send_modify(|cut| cut.extend(others.iter().map(|other| (from, *other))));
     }
 
-    /// Makes all lines whole.
+    /// Restores all links.
     pub fn heal(&self) {
         self.cut.send_modify(HashSet::clear);
     }
@@ -68,18 +68,18 @@ impl MemoryNet {
         *self.delay.lock() = delay;
     }
 
-    /// Lets everything to and from a member vanish, or no more.
-    pub fn swallow(&self, id: MemberId, swallow: bool) {
-        self.swallowed.send_modify(|swallowed| {
-            if swallow {
-                swallowed.insert(id)
+    /// Starts or stops silently dropping all traffic to and from a member.
+    pub fn blackhole(&self, id: MemberId, blackhole: bool) {
+        self.blackholed.send_modify(|blackholed| {
+            if blackhole {
+                blackholed.insert(id)
             } else {
-                swallowed.remove(&id)
+                blackholed.remove(&id)
             };
         });
     }
 
-    /// Keeps what `from` says to `to`, requests and answers, or hands it over.
+    /// Holds or releases the requests and responses that `from` sends to `to`.
     pub fn hold(&self, from: MemberId, to: MemberId, hold: bool) {
         self.held.send_modify(|held| {
             if hold {
@@ -90,10 +90,10 @@ impl MemoryNet {
         });
     }
 
-    /// Returns once what `from` says arrives at `to`.
+    /// Waits until messages from `from` reach `to`.
     async fn passes(self: Arc<Self>, from: MemberId, to: MemberId) {
-        let mut swallowed = self.swallowed.subscribe();
-        let open = swallowed.wait_for(|gone| !gone.contains(&from) && !gone.contains(&to)).await;
+        let mut blackholed = self.blackholed.subscribe();
+        let open = blackholed.wait_for(|gone| !gone.contains(&from) && !gone.contains(&to)).await;
         drop(open);
         let mut held = self.held.subscribe();
         drop(held.wait_for(|held| !held.contains(&(from, to))).await);
@@ -116,7 +116,7 @@ impl MemoryNet {
         is_gone || self.cut.borrow().contains(&(from, to))
     }
 
-    /// Ends when the line breaks.
+    /// Completes when the link breaks.
     async fn broken(self: Arc<Self>, from: MemberId, to: MemberId) {
         let mut cut = self.cut.subscribe();
         loop {
@@ -135,11 +135,9 @@ fn unreachable() -> PeerError {
     PeerError::Unreachable("cut".to_owned())
 }
 
-/// One member's end.
+/// One member's transport.
 pub struct MemoryTransport {
-    /// The member.
     pub from: MemberId,
-    /// The net.
     pub net: Arc<MemoryNet>,
 }
 
@@ -168,7 +166,7 @@ impl MemoryTransport {
     fn answers<T: Send + 'static>(&self, to: MemberId, answers: Answers<T>) -> Answers<T> {
         let broken = self.net.clone().broken(self.from, to);
         let (line, one, other) = (self.net.clone(), self.from, to);
-        // A stream that comes to its own end is no broken line.
+        // A stream that ends normally is not a broken link.
         let end = futures::stream::once(async move { line.is_broken(one, other) })
             .filter(|is_broken| std::future::ready(*is_broken))
             .map(|_| Err(unreachable()));

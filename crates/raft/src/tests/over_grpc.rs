@@ -76,7 +76,7 @@ async fn run(id: MemberId, listener: TcpListener, dir: tempfile::TempDir, disk: 
     Node { raft, live, stop_serving, service, disk, dir, address }
 }
 
-/// Serves peers until the answer is cancelled.
+/// Serves peers until the returned token is cancelled.
 fn open(listener: TcpListener, service: PeerServer<PeerService>) -> CancellationToken {
     let stop_serving = CancellationToken::new();
     let stopped = stop_serving.clone();
@@ -96,7 +96,7 @@ async fn serve(listener: TcpListener, service: PeerServer<PeerService>) {
         let service = TowerToHyperService::new(service.clone());
         connections.spawn(async move {
             let builder = auto::Builder::new(TokioExecutor::new());
-            // A peer that goes away is no failure of the test.
+            // A peer that disconnects does not fail the test.
             let _ = builder.http2_only().serve_connection(TokioIo::new(stream), service).await;
         });
     }
@@ -150,8 +150,8 @@ async fn leader(nodes: &[Node]) -> usize {
     .await
 }
 
-/// Proposals through all, a follower that is killed, lags behind the purged log and comes back by a snapshot over the
-/// wire, leadership that moves, and statistics of the peers.
+/// Covers proposals through every member, a killed follower that recovers from a snapshot over gRPC, leadership
+/// transfer, and peer statistics.
 #[tokio::test(flavor = "multi_thread")]
 async fn three_members_over_grpc() {
     let mut nodes = three().await;
@@ -194,13 +194,13 @@ async fn three_members_over_grpc() {
     }
 }
 
-/// A leader that nobody gets through to, while it gets through to all, gives leadership away, so that the others serve
-/// their clients; and it catches up when it is reached again.
+/// A leader that can reach all members, but that none can reach, transfers leadership so that the others can serve
+/// clients. It catches up once it is reachable again.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_leader_behind_a_one_way_wall_gives_way() {
     let mut nodes = three().await;
     let first = leader(&nodes).await;
-    eventually("everybody to have called the leader", || {
+    eventually("all members to contact the leader", || {
         let called = |id: u64| nodes[first].raft.peer_stats(id).called_at.is_some();
         (1..=3).all(|id| id == first as u64 + 1 || called(id)).then_some(())
     })
@@ -216,7 +216,7 @@ async fn a_leader_behind_a_one_way_wall_gives_way() {
         nodes[i].raft.propose(put(&format!("through {i}"), "v")).await.unwrap();
         assert!(nodes[i].raft.read_index().await.unwrap() > 0);
     }
-    eventually("the old leader to know", || (!nodes[first].raft.is_leader()).then_some(())).await;
+    eventually("the old leader to notice", || (!nodes[first].raft.is_leader()).then_some(())).await;
     let listener = bind_again(nodes[first].address).await;
     nodes[first].stop_serving = open(listener, nodes[first].service.clone());
     eventually("equal states", || {
@@ -230,9 +230,9 @@ async fn a_leader_behind_a_one_way_wall_gives_way() {
     }
 }
 
-/// A member of another cluster, one that calls for somebody else, and a removed one are refused.
+/// Requests from another cluster, for another member, or from a removed member are rejected.
 #[tokio::test(flavor = "multi_thread")]
-async fn strangers_are_refused() {
+async fn unknown_and_removed_peers_are_rejected() {
     let nodes = three().await;
     leader(&nodes).await;
     let ping = |transport: GrpcTransport, to: MemberId| {
@@ -255,9 +255,10 @@ async fn strangers_are_refused() {
     }
 }
 
-/// A peer that ends a stream is asked long before its next ping is due, so that a removed member learns why.
+/// A peer that closes a stream is pinged long before its next ping is due, so that a removed member learns of its
+/// removal.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_peer_that_hangs_up_is_asked() {
+async fn peer_that_closes_a_stream_is_pinged() {
     let nodes = three().await;
     let only = |id: MemberId, address: SocketAddr| {
         let peer = Peer { peer_urls: vec![format!("http://{address}")], ..Peer::default() };

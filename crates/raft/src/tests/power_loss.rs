@@ -1,4 +1,4 @@
-//! What was acknowledged survives power losses; a disk that fails stops the member.
+//! Acknowledged writes survive power losses, and a failing disk stops the member.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
@@ -10,8 +10,9 @@ use super::cluster::Cluster;
 use super::machine::put;
 use crate::ProposeError;
 
-/// Rounds of: many callers write, the power goes in the middle, the member starts again. The machine flushes rarely, so
-/// nearly everything has to come back from the log. Returns how many acknowledged writes were missing in the end.
+/// In each round, many callers write, the power fails midway, and the member restarts. The state machine rarely
+/// flushes, so nearly everything must be recovered from the log. Returns the number of acknowledged writes that were
+/// lost.
 async fn lose_power(disk: LossyDisk, losses: &[PowerLoss]) -> usize {
     let mut cluster = Cluster::start_on(Arc::new(disk.clone()), 1, |_| {}, 500).await;
     let mut acknowledged = Vec::new();
@@ -40,7 +41,7 @@ async fn lose_power(disk: LossyDisk, losses: &[PowerLoss]) -> usize {
         })
         .await;
         disk.power_loss(*loss);
-        // The member notices by itself that its log cannot be written any more.
+        // The member detects by itself that its log can no longer be written.
         let mut fatal = cluster.raft(1).fatal();
         tokio::time::timeout(Duration::from_secs(10), fatal.wait_for(Option::is_some))
             .await
@@ -61,7 +62,7 @@ async fn lose_power(disk: LossyDisk, losses: &[PowerLoss]) -> usize {
     missing
 }
 
-/// Nothing acknowledged is lost, whether the disk loses all that was not synced or random blocks of it.
+/// No acknowledged write is lost, whether the disk loses all unsynced data or random blocks of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn acknowledged_writes_survive() {
     let losses =
@@ -69,8 +70,8 @@ async fn acknowledged_writes_survive() {
     assert_eq!(lose_power(LossyDisk::default(), &losses).await, 0);
 }
 
-/// The mark that an entry is committed is not synced, so a lone member starts without the last write that it has acknowledged.
-/// No read is answered before it has applied that again.
+/// The commit index is not synced, so a single member restarts without having applied its last acknowledged write. It
+/// serves no read until it has.
 #[tokio::test]
 async fn the_first_read_has_what_was_acknowledged() {
     let disk = LossyDisk::default();
@@ -88,7 +89,7 @@ async fn the_first_read_has_what_was_acknowledged() {
     cluster.stop().await;
 }
 
-/// A disk that fails a sync stops the member, and callers are not told that all is well.
+/// A failed sync stops the member, and callers do not get a success.
 #[tokio::test(flavor = "multi_thread")]
 async fn failing_disk_is_fatal() {
     let disk = LossyDisk::default();

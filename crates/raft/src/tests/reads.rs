@@ -1,4 +1,4 @@
-//! Reads show everything that was acknowledged before they began, whatever happens to leaders.
+//! Reads see every write that was acknowledged before they began, across any leader changes.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::faults::others;
 use super::machine::put;
 use crate::peer::wire;
 
-/// A read after a write that any member acknowledged never shows an older state, whatever happens to leaders.
+/// A read that follows a write acknowledged by any member never returns an older state.
 #[tokio::test(flavor = "multi_thread")]
 async fn reads_are_never_stale() {
     let cluster = Cluster::start(3).await;
@@ -22,7 +22,7 @@ async fn reads_are_never_stale() {
         let leader = cluster.leader().await;
         let rest = others(leader);
         cluster.net.cut(leader, &rest);
-        // On the majority's side a new leader takes writes, on the other side a read must not be answered.
+        // The majority side elects a new leader and accepts writes. The minority side must not serve reads.
         let stale = {
             let raft = cluster.raft(leader);
             tokio::spawn(async move { timeout(Duration::from_secs(2), raft.read_index()).await })
@@ -30,8 +30,8 @@ async fn reads_are_never_stale() {
         let next = cluster.leader_among(&rest).await;
         written = cluster.raft(next).propose(put("k", "v")).await.unwrap();
         if let Ok(Ok(index)) = stale.await.unwrap() {
-            // Only possible if it was answered before the cut was felt; then it is older than the write, which had
-            // not been asked for yet. What counts is below.
+            // Possible only if the read completed before the partition took effect, and so before the write was
+            // requested. The real check is below.
             assert!(index < written);
         }
         cluster.net.heal();
@@ -45,8 +45,8 @@ async fn reads_are_never_stale() {
     cluster.stop().await;
 }
 
-/// A leader that is replaced while what its followers had said before is still under way to it: when that arrives, after
-/// a read has begun, it is no sign that they follow it still. So it is when a leader's process stands still and wakes up.
+/// A leader is replaced while its followers' earlier responses are still in flight. When they arrive after a read has
+/// begun, they must not confirm its leadership. This happens when a leader's process pauses and resumes.
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_from_before_a_read_do_not_confirm_it() {
     let cluster = Cluster::start(3).await;
@@ -56,7 +56,7 @@ async fn answers_from_before_a_read_do_not_confirm_it() {
     let raft = cluster.raft(old);
     for follower in &followers {
         cluster.net.hold(*follower, old, true);
-        // What a new leader has to say comes later still.
+        // Messages from a new leader arrive even later.
         cluster.net.cut_calls(*follower, &[old]);
     }
     let written = raft.shared.log.last().index + 1;
@@ -74,7 +74,7 @@ async fn answers_from_before_a_read_do_not_confirm_it() {
     let read = tokio::spawn(async move { reader.read_index(None).await });
     sleep(Duration::from_millis(20)).await;
     cluster.net.hold(followers[0], old, false);
-    // The old leader has its majority for the entry, and tells the other follower so.
+    // The old leader has a majority for the entry, and sends the commit index to the other follower.
     eventually("the write", || (raft.commit_index() == written).then_some(())).await;
     sleep(Duration::from_millis(20)).await;
     cluster.net.hold(followers[1], old, false);
@@ -84,10 +84,10 @@ async fn answers_from_before_a_read_do_not_confirm_it() {
     cluster.stop().await;
 }
 
-/// Members of five need more than the leader and the one that asks; a follower of an earlier release, which takes the
-/// question for a heartbeat, says the same as one that knows it.
+/// With five members, the leader and the requesting follower are not a majority. A follower on an earlier release
+/// treats the quorum check as a heartbeat, and gives the same answer as a current one.
 #[tokio::test(flavor = "multi_thread")]
-async fn followers_say_whom_they_follow() {
+async fn quorum_check_works_with_old_and_new_followers() {
     let cluster = Cluster::start(5).await;
     let leader = cluster.leader().await;
     for id in 1..=5 {
@@ -111,7 +111,7 @@ async fn followers_say_whom_they_follow() {
     cluster.stop().await;
 }
 
-/// A leader asks as many followers as it needs, not all; it needs one more once it has been removed and leads on for a moment.
+/// A leader asks only as many followers as it needs. After its own removal it needs one more.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_needed_followers_are_asked() {
     let cluster = Cluster::start(3).await;
@@ -126,7 +126,7 @@ async fn only_needed_followers_are_asked() {
         read().await.unwrap();
     }
     let asked = cluster.net.asked.load(Ordering::Relaxed) - before;
-    assert!((reads..reads * 3 / 2).contains(&asked), "{asked} questions for {reads} reads");
+    assert!((reads..reads * 3 / 2).contains(&asked), "{asked} quorum checks for {reads} reads");
 
     let removal = conf_change(ConfChangeType::ConfChangeRemoveNode, leader);
     raft.propose_conf_change(removal).await.unwrap();
@@ -138,7 +138,7 @@ async fn only_needed_followers_are_asked() {
     cluster.stop().await;
 }
 
-/// The only member reads without a word to raft's thread; one of two has to ask the other.
+/// A single member reads without involving raft's thread. With two members, it must ask the other.
 #[tokio::test]
 async fn only_a_lone_member_asks_nobody() {
     let mut cluster = Cluster::start(1).await;
@@ -156,9 +156,9 @@ async fn only_a_lone_member_asks_nobody() {
     cluster.stop().await;
 }
 
-/// Probes of a member's health are reads, so a lone member whose writes are stuck must not answer them.
+/// Health probes are reads, so a single member whose writes are stuck must not answer them.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_lone_member_that_is_stuck_does_not_read() {
+async fn stuck_single_member_serves_no_reads() {
     let cluster = Cluster::start(1).await;
     let one = cluster.raft(cluster.leader().await);
     let written = one.propose(put("k", "1")).await.unwrap();

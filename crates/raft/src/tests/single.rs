@@ -1,4 +1,4 @@
-//! A cluster of one member: proposals, restarts and purging where there is nobody to replicate to.
+//! Single-member tests: proposals, restarts and log purging.
 
 use std::time::{Duration, Instant};
 
@@ -6,7 +6,7 @@ use super::cluster::Cluster;
 use super::machine::put;
 use crate::{ProposeError, Role};
 
-/// A fresh member elects itself, applies its bootstrap entries and what is proposed, and answers with the outcome.
+/// A new member elects itself, applies its bootstrap entries and proposals, and returns their outcomes.
 #[tokio::test(flavor = "multi_thread")]
 async fn proposes_and_applies() {
     let cluster = Cluster::start(1).await;
@@ -22,8 +22,8 @@ async fn proposes_and_applies() {
     cluster.stop().await;
 }
 
-/// A lone voter leads at once, whatever the election timeout and whether its first ticks may be skipped: there is nobody
-/// to wait for, at its first start and at any other.
+/// A single voter becomes leader immediately on every start, regardless of the election timeout and tick advance
+/// settings.
 #[tokio::test(flavor = "multi_thread")]
 async fn leads_at_once() {
     let settings = |config: &mut crate::RaftConfig| {
@@ -41,7 +41,7 @@ async fn leads_at_once() {
     cluster.stop().await;
 }
 
-/// After a restart everything acknowledged is there, whether the machine had flushed it or not.
+/// Every acknowledged write survives a restart, whether or not the state machine had flushed it.
 #[tokio::test(flavor = "multi_thread")]
 async fn survives_restarts() {
     let mut cluster = Cluster::start_with(1, |_| {}, 7).await;
@@ -52,7 +52,7 @@ async fn survives_restarts() {
         cluster.kill(1).await;
         cluster.run(1).await;
         let after = cluster.nodes[&1].live.lock().clone();
-        assert_eq!(after.keys, before.keys, "applied again before the start has ended");
+        assert_eq!(after.keys, before.keys, "replayed before startup finishes");
     }
     assert_eq!(cluster.settled().await.keys.len(), 80);
     cluster.stop().await;
@@ -90,9 +90,9 @@ async fn refuses_large_requests() {
     cluster.stop().await;
 }
 
-/// A stopped member answers at once.
+/// A stopped member fails requests immediately.
 #[tokio::test(flavor = "multi_thread")]
-async fn stops_in_order() {
+async fn stopped_member_fails_requests() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
     let raft = cluster.raft(1);

@@ -1,5 +1,5 @@
-//! Alarms: sticky faults of a member that the whole cluster heeds until an operator disarms them. Who raises one and
-//! what it forbids is not decided here.
+//! Alarms: faults of a member that affect the whole cluster until an operator disarms them. This module only stores
+//! them.
 
 mod store;
 

@@ -1,4 +1,4 @@
-//! The alarms that are raised, in memory and as rows. Raising them is an entry like any other: see `apply`.
+//! The active alarms, in memory and as rows. They are raised and disarmed by log entries; see `apply`.
 
 use bytes::Bytes;
 use parking_lot::RwLock;
@@ -6,19 +6,19 @@ use prost::Message;
 use quorate_proto::etcdserverpb::{AlarmMember, AlarmType};
 use std::collections::BTreeSet;
 
-/// The alarms that are raised.
+/// The active alarms.
 #[derive(Debug, Default)]
 pub struct AlarmStore {
     raised: RwLock<BTreeSet<(i32, u64)>>,
 }
 
 impl AlarmStore {
-    /// Forgets everything; used when a received snapshot replaces the state.
+    /// Removes all alarms. Used when a snapshot replaces the state.
     pub fn clear(&self) {
         self.raised.write().clear();
     }
 
-    /// Puts back a stored alarm at start.
+    /// Loads a stored alarm at startup.
     ///
     /// # Errors
     /// The row key is not an alarm message.
@@ -28,12 +28,12 @@ impl AlarmStore {
         Ok(())
     }
 
-    /// Raises an alarm; true when it was not raised before.
+    /// Raises an alarm. Returns true if it was not already active.
     pub fn activate(&self, alarm: AlarmMember) -> bool {
         self.raised.write().insert((alarm.alarm, alarm.member_id))
     }
 
-    /// Disarms an alarm; true when it was raised.
+    /// Disarms an alarm. Returns true if it was active.
     pub fn deactivate(&self, alarm: AlarmMember) -> bool {
         self.raised.write().remove(&(alarm.alarm, alarm.member_id))
     }
@@ -48,7 +48,7 @@ impl AlarmStore {
             .collect()
     }
 
-    /// True when any member has raised this alarm.
+    /// True if any member has raised this alarm.
     pub fn is_raised(&self, kind: AlarmType) -> bool {
         self.raised.read().iter().any(|(alarm, _)| *alarm == kind as i32)
     }
@@ -63,7 +63,7 @@ pub fn row_key(alarm: AlarmMember) -> Bytes {
 mod tests {
     use super::*;
 
-    /// An alarm is one per member and type, survives its row, and can be disarmed once.
+    /// There is one alarm per member and type. It round-trips through its row and can be disarmed once.
     #[test]
     fn alarms_are_sets() {
         let store = AlarmStore::default();

@@ -1,5 +1,5 @@
-//! How an entry changes users and roles: etcd's rules, its order of checks and its rows. Each change raises the auth
-//! revision by one, but for switching authentication on (`etcd:server/auth/store.go`).
+//! Changes to users and roles, with etcd's rules, order of checks and rows (`etcd:server/auth/store.go`). Every change
+//! except enabling authentication increments the auth revision.
 
 use super::view::{AuthView, ROOT};
 use bytes::Bytes;
@@ -15,12 +15,12 @@ use std::sync::Arc;
 
 use super::rows::{DISABLED, ENABLED, ENABLED_ROW, REVISION_ROW};
 
-/// Why a change was not made.
+/// Why a change was rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Refusal {
-    /// An error of etcd's table.
+    /// An error from etcd's error table.
     Answer(EtcdError),
-    /// The hash in the request is no base64. etcd has no name for it in its table.
+    /// The password hash in the request is not valid base64. etcd's error table has no entry for this.
     BadHash,
 }
 
@@ -32,7 +32,7 @@ impl From<EtcdError> for Refusal {
 
 type Result<T = ()> = std::result::Result<T, Refusal>;
 
-/// One change under way: the next view, the rows of an entry, and whose tokens end with it.
+/// A change in progress: the next view, the entry's batch, and the user whose tokens it invalidates.
 pub struct Change<'a> {
     pub(super) view: AuthView,
     pub(super) batch: &'a mut Batch,
@@ -40,10 +40,10 @@ pub struct Change<'a> {
 }
 
 impl Change<'_> {
-    /// Switches authentication on.
+    /// Enables authentication.
     ///
     /// # Errors
-    /// There is no root user, or it lacks the role root.
+    /// There is no root user, or it lacks the root role.
     pub fn enable(&mut self) -> Result {
         if self.view.is_enabled {
             return Ok(());
@@ -59,10 +59,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Switches authentication off.
+    /// Disables authentication.
     ///
     /// # Errors
-    /// None.
+    /// Never fails.
     pub fn disable(&mut self) -> Result {
         if self.view.is_enabled {
             self.view.is_enabled = false;
@@ -72,10 +72,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Adds a user. The proposer has hashed the password.
+    /// Adds a user. The proposer has already hashed the password.
     ///
     /// # Errors
-    /// No name, a name in use, or a hash that is no base64.
+    /// The name is empty or in use, or the hash is not valid base64.
     pub fn add_user(&mut self, request: &AuthUserAddRequest) -> Result {
         if request.name.is_empty() {
             return Err(EtcdError::UserNameIsEmpty.into());
@@ -96,10 +96,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Deletes a user; its tokens end.
+    /// Deletes a user and invalidates its tokens.
     ///
     /// # Errors
-    /// No such user, or root while authentication is on.
+    /// The user does not exist, or is root while authentication is enabled.
     pub fn delete_user(&mut self, name: &str) -> Result {
         if self.view.is_enabled && name == ROOT {
             return Err(EtcdError::InvalidAuthManagement.into());
@@ -113,10 +113,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Changes a password; the user's tokens end.
+    /// Changes a user's password and invalidates its tokens.
     ///
     /// # Errors
-    /// No such user, or a hash that is no base64.
+    /// The user does not exist, or the hash is not valid base64.
     pub fn change_password(&mut self, request: &AuthUserChangePasswordRequest) -> Result {
         let mut user = self.user(&request.name)?;
         let no_password = user.options.as_ref().is_some_and(|options| options.no_password);
@@ -128,7 +128,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Grants a role to a user. The role root need not exist; a role that is granted already changes nothing.
+    /// Grants a role to a user. The root role need not exist. Granting a role twice has no effect.
     ///
     /// # Errors
     /// No such user or role.
@@ -147,10 +147,11 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     ///
     /// # Errors
-    /// No such user, a role it does not have, or root's own role while authentication is on.
+    /// The user does not exist or lacks the role, or the request revokes root's root role while authentication is
+    /// enabled.
     pub fn revoke_role(&mut self, request: &AuthUserRevokeRoleRequest) -> Result {
         if self.view.is_enabled && request.name == ROOT && request.role == ROOT {
             return Err(EtcdError::InvalidAuthManagement.into());
@@ -169,7 +170,7 @@ impl Change<'_> {
     /// Adds a role.
     ///
     /// # Errors
-    /// No name, or a name in use.
+    /// The name is empty or in use.
     pub fn add_role(&mut self, name: &str) -> Result {
         if name.is_empty() {
             return Err(EtcdError::RoleNameIsEmpty.into());
@@ -183,10 +184,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Deletes a role and takes it from all users.
+    /// Deletes a role and revokes it from all users.
     ///
     /// # Errors
-    /// No such role, or root while authentication is on.
+    /// The role does not exist, or is root while authentication is enabled.
     pub fn delete_role(&mut self, name: &str) -> Result {
         if self.view.is_enabled && name == ROOT {
             return Err(EtcdError::InvalidAuthManagement.into());
@@ -210,10 +211,10 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Opens an interval of keys to a role, or changes how it is open.
+    /// Grants a role a permission on a key range, or changes the type of an existing one.
     ///
     /// # Errors
-    /// No permission, an interval that is none, or no such role.
+    /// The permission is missing, its range is invalid, or the role does not exist.
     pub fn grant_permission(&mut self, request: &AuthRoleGrantPermissionRequest) -> Result {
         let Some(granted) = &request.perm else {
             return Err(EtcdError::PermissionNotGiven.into());
@@ -225,8 +226,8 @@ impl Change<'_> {
         let is_same = |known: &&mut authpb::Permission| {
             known.key == granted.key && known.range_end == granted.range_end
         };
-        // etcd looks only at the first permission with this key, and else adds a second one for the same interval, so
-        // that a grant of less takes nothing away. Here the interval is found wherever it stands.
+        // etcd checks only the first permission with this key, and otherwise adds a duplicate for the same range, so a
+        // narrower grant revokes nothing. Here the existing range is found at any position.
         match role.key_permission.iter_mut().find(is_same) {
             Some(known) => known.perm_type = granted.perm_type,
             None => {
@@ -240,7 +241,7 @@ impl Change<'_> {
         Ok(())
     }
 
-    /// Closes an interval to a role. It must be named exactly as it was granted.
+    /// Revokes a role's permission. The range must match the grant exactly.
     ///
     /// # Errors
     /// No such role, or no such permission.

@@ -1,11 +1,11 @@
-//! A set of keys as merged intervals: what a user may read, or write. Not the interval of a request.
+//! The keys that a user may read or write, as a set of merged intervals.
 //!
-//! etcd keeps the granted intervals in a tree and walks over neighbours at every check
-//! (`etcd:server/auth/range_perm_cache.go`); merged once, a check is one binary search and answers the same.
+//! etcd keeps the granted intervals in a tree and walks adjacent ones on every check
+//! (`etcd:server/auth/range_perm_cache.go`). Merging them once gives the same answer with one binary search.
 
 use bytes::Bytes;
 
-/// Keys from `start` to before `end`; to the last key where there is no end.
+/// Keys from `start` (inclusive) to `end` (exclusive; `None` means unbounded).
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct Interval {
     start: Bytes,
@@ -18,15 +18,15 @@ impl Interval {
     }
 }
 
-/// Merged intervals in key order; no two of them touch.
+/// Merged intervals in key order. No two overlap or touch.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeySet {
     intervals: Vec<Interval>,
 }
 
 impl KeySet {
-    /// Merges granted intervals, each as the two fields of a permission: an empty `range_end` means the single key,
-    /// one zero byte means no end. A grant without a key, which no server accepts, grants nothing.
+    /// Merges granted `(key, range_end)` intervals. An empty `range_end` means the single key; one zero byte means no
+    /// end. A grant with an empty key, which no server accepts, grants nothing.
     pub fn new<'a>(grants: impl IntoIterator<Item = (&'a Bytes, &'a Bytes)>) -> KeySet {
         let mut granted: Vec<Interval> =
             grants.into_iter().filter_map(|(key, range_end)| interval(key, range_end)).collect();
@@ -45,8 +45,8 @@ impl KeySet {
         KeySet { intervals }
     }
 
-    /// True when every key of a request's interval is in the set. An interval that ends before it starts holds no key;
-    /// it is judged by its first one, as mostly in etcd, where the form of a tree decides.
+    /// True if every key of a request's range is in the set. A reversed range contains no key, so only its start key is
+    /// checked. etcd usually does the same, but its result depends on the shape of its tree.
     pub fn contains(&self, key: &[u8], range_end: &[u8]) -> bool {
         let after = self.intervals.partition_point(|interval| interval.start.as_ref() <= key);
         let Some(interval) = after.checked_sub(1).map(|at| &self.intervals[at]) else {

@@ -1,9 +1,9 @@
-//! Who may do what: users, roles, their permissions, the switch that turns it all on, and the tokens of whoever logged
-//! in. It judges and remembers; where a judgement is due is known to `apply` and `api`.
+//! Authentication and authorization state: users, roles, permissions, the enabled flag and tokens. `apply` and `api`
+//! decide when to run the checks.
 //!
-//! Reading order: `KeySet`, [`AuthView`] (what is true at one moment, and all judgements), [`Change`] (how an entry
-//! changes it), [`AuthStore`] (the present view for everyone), [`SimpleTokens`]. How passwords are hashed and claims are
-//! signed is the handlers' affair: it takes randomness, keys and time, and nothing of it is replayed.
+//! Reading order: `KeySet`, [`AuthView`] (an immutable snapshot with all permission checks), [`Change`] (how an entry
+//! modifies it), [`AuthStore`] (the current view), [`SimpleTokens`]. Password hashing and JWT signing are in the
+//! request handlers, because they need randomness, keys and time, and are never replayed.
 //!
 //! Source of the rules: `etcd:server/auth/store.go`; rows are those of etcd's `auth`, `authUsers` and `authRoles`.
 

@@ -1,4 +1,4 @@
-//! From etcd's rows to a view: at start, and after a snapshot has replaced the state. Changes write their own rows.
+//! Loads an auth view from etcd's rows, at startup and after a snapshot replaces the state.
 
 use super::view::AuthView;
 use bytes::Bytes;
@@ -10,12 +10,12 @@ use std::sync::Arc;
 pub(super) const ENABLED_ROW: &[u8] = b"authEnabled";
 /// Row of `auth`: eight bytes, big-endian.
 pub(super) const REVISION_ROW: &[u8] = b"authRevision";
-/// Value of the row `authEnabled` while authentication is on.
+/// Value of the `authEnabled` row while authentication is enabled.
 pub(super) const ENABLED: &[u8] = &[1];
-/// The same while it is off.
+/// Its value while authentication is disabled.
 pub(super) const DISABLED: &[u8] = &[0];
 
-/// Gathers rows in any order.
+/// Collects rows in any order.
 #[derive(Debug, Default)]
 pub struct Loader {
     is_enabled: bool,
@@ -25,44 +25,44 @@ pub struct Loader {
 }
 
 impl Loader {
-    /// Takes a row of `auth`.
+    /// Loads a row of `auth`.
     ///
     /// # Errors
-    /// The revision has not eight bytes.
+    /// The revision is not eight bytes long.
     pub fn setting(&mut self, key: &[u8], value: &[u8]) -> Result<(), String> {
         if key == ENABLED_ROW {
             self.is_enabled = value == ENABLED;
         } else if key == REVISION_ROW {
-            let bytes = value.try_into().map_err(|_| "a revision has eight bytes".to_owned())?;
+            let bytes =
+                value.try_into().map_err(|_| "the auth revision is not 8 bytes long".to_owned())?;
             self.revision = Some(u64::from_be_bytes(bytes));
         }
         Ok(())
     }
 
-    /// Takes a row of `authUsers`.
+    /// Loads a row of `authUsers`.
     ///
     /// # Errors
-    /// The row is no user.
+    /// The row is not a valid user.
     pub fn user(&mut self, value: &[u8]) -> Result<(), prost::DecodeError> {
         self.users.push(authpb::User::decode(Bytes::copy_from_slice(value))?);
         Ok(())
     }
 
-    /// Takes a row of `authRoles`.
+    /// Loads a row of `authRoles`.
     ///
     /// # Errors
-    /// The row is no role.
+    /// The row is not a valid role.
     pub fn role(&mut self, value: &[u8]) -> Result<(), prost::DecodeError> {
         self.roles.push(authpb::Role::decode(Bytes::copy_from_slice(value))?);
         Ok(())
     }
 
-    /// True when a revision was among the rows; a state that never had one is at 1.
+    /// True if the rows included a revision. A state without one is at revision 1.
     pub fn has_revision(&self) -> bool {
         self.revision.is_some_and(|revision| revision > 0)
     }
 
-    /// The view of these rows.
     pub(super) fn into_view(self) -> AuthView {
         let mut view = AuthView { is_enabled: self.is_enabled, ..AuthView::default() };
         if let Some(revision) = self.revision.filter(|revision| *revision > 0) {

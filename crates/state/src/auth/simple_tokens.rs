@@ -1,8 +1,7 @@
-//! Simple tokens: who holds which, and until when.
+//! Simple tokens, with their users and expiry times.
 //!
-//! Every member has the same table, because each login is an entry of the log. How long a token lives is the member's own
-//! affair and counted by its own clock, as in etcd (`etcd:server/auth/simple_token.go`): a use renews it where it
-//! was used.
+//! Every member has the same tokens, because each login is a log entry. Expiry is local and uses the member's own
+//! clock, as in etcd (`etcd:server/auth/simple_token.go`). Using a token renews it only on that member.
 
 use crate::clock::SharedClock;
 use parking_lot::Mutex;
@@ -11,7 +10,7 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Time between two searches for tokens that nobody used any more.
+/// Minimum interval between sweeps for expired tokens.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 
 struct Token {
@@ -25,7 +24,7 @@ struct Table {
     next_sweep: Duration,
 }
 
-/// All tokens in force.
+/// The table of valid tokens.
 pub struct SimpleTokens {
     clock: SharedClock,
     ttl: Duration,
@@ -38,7 +37,7 @@ impl SimpleTokens {
         SimpleTokens { clock, ttl, table: Mutex::default() }
     }
 
-    /// Gives a token to a user.
+    /// Assigns a token to a user.
     pub fn assign(&self, token: String, user: &str) {
         let now = self.clock.now();
         let mut table = self.table.lock();
@@ -49,7 +48,7 @@ impl SimpleTokens {
         table.tokens.insert(token, Token { user: user.into(), deadline: now + self.ttl });
     }
 
-    /// The holder of a token, which lives on from now; `None` for one that is unknown or has expired.
+    /// Renews a token and returns its user; `None` if it is unknown or expired.
     pub fn renew(&self, token: &str) -> Option<Arc<str>> {
         let now = self.clock.now();
         let mut table = self.table.lock();
@@ -58,25 +57,26 @@ impl SimpleTokens {
         Some(known.user.clone())
     }
 
-    /// Ends all tokens of a user.
-    pub fn end_user(&self, user: &str) {
+    /// Invalidates all tokens of a user.
+    pub fn invalidate_user(&self, user: &str) {
         self.table.lock().tokens.retain(|_, token| token.user.as_ref() != user);
     }
 
-    /// Ends all tokens.
+    /// Invalidates all tokens.
     pub fn clear(&self) {
         self.table.lock().tokens.clear();
     }
 }
 
-// Tokens are as good as passwords.
+// Prints only the count, because tokens are as sensitive as passwords.
 impl fmt::Debug for SimpleTokens {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} tokens", self.table.lock().tokens.len())
     }
 }
 
-/// The log index in a simple token, `<letters>.<index>`: a member that has not applied it yet cannot know the token.
+/// The log index in a simple token (`<letters>.<index>`). A member knows the token only after it has applied that
+/// index.
 pub fn token_index(token: &str) -> Option<u64> {
     let (_, index) = token.split_once('.')?;
     index.bytes().all(|byte| byte.is_ascii_digit()).then(|| index.parse().ok())?

@@ -1,4 +1,4 @@
-//! The present view for everyone: read without a lock, replaced by the apply thread.
+//! Holds the current auth view. Readers take no lock, and the apply thread replaces the view atomically.
 
 use super::change::{Change, Refusal};
 use super::rows::{Loader, REVISION_ROW};
@@ -17,9 +17,9 @@ use tokio::sync::watch;
 #[derive(Debug)]
 pub struct AuthStore {
     view: ArcSwap<AuthView>,
-    /// A copy of the view's switch: while it is off, a request pays for this one load and nothing else.
+    /// A copy of the view's flag, so that a request costs only this one load while authentication is disabled.
     is_enabled: AtomicBool,
-    /// Counts views; streams that judge again and again compare it first.
+    /// Incremented with each new view. Streams compare it to avoid repeating their permission checks.
     generation: AtomicU64,
     changed: watch::Sender<u64>,
     tokens: SimpleTokens,
@@ -37,39 +37,37 @@ impl AuthStore {
         }
     }
 
-    /// True when callers are judged.
+    /// True if authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled.load(Ordering::Acquire)
     }
 
-    /// What is true now.
     pub fn view(&self) -> Arc<AuthView> {
         self.view.load_full()
     }
 
-    /// Changes with every view.
+    /// Changes whenever the view is replaced.
     pub fn generation(&self) -> u64 {
         self.generation.load(Ordering::Acquire)
     }
 
-    /// Follows [`AuthStore::generation`].
+    /// Subscribes to [`AuthStore::generation`].
     pub fn changed(&self) -> watch::Receiver<u64> {
         self.changed.subscribe()
     }
 
-    /// The tokens in force.
     pub fn tokens(&self) -> &SimpleTokens {
         &self.tokens
     }
 
-    /// Who holds a simple token; its revision is that of now.
+    /// The user of a simple token, at the current auth revision. Renews the token.
     pub fn holder(&self, token: &str) -> Option<Caller> {
         let name = self.tokens.renew(token)?;
         Some(Caller { name, revision: self.view.load().revision() })
     }
 
-    /// Replaces everything by what was loaded; tokens of another state are worth nothing. Returns the rows that a state
-    /// from before the first change lacks.
+    /// Replaces the view with the loaded one, and invalidates the old state's tokens. If the state has no auth revision
+    /// yet, returns a batch that writes it.
     pub fn restore(&self, loaded: Loader) -> Option<Batch> {
         let is_complete = loaded.has_revision();
         let view = loaded.into_view();
@@ -84,10 +82,10 @@ impl AuthStore {
         Some(batch)
     }
 
-    /// Makes one change: its rows go into the batch, and who asks from now on is judged by what it brought about.
+    /// Applies one change. Its rows go into the batch, and all later checks use the new view.
     ///
     /// # Errors
-    /// Those of `change`; then nothing has changed.
+    /// Any error from `change`. Nothing is changed in that case.
     pub fn change(
         &self,
         batch: &mut Batch,
@@ -102,17 +100,17 @@ impl AuthStore {
             self.tokens.clear();
         }
         self.publish(view);
-        // After the view: a token that is looked up in between finds no user.
+        // Invalidate after publishing the view, so that a token looked up in between finds no user.
         if let Some(user) = ended {
-            self.tokens.end_user(&user);
+            self.tokens.invalidate_user(&user);
         }
         Ok(())
     }
 
-    /// A login whose password was checked: assigns the token, if there is one.
+    /// Completes a login whose password was already checked, and assigns the token if there is one.
     ///
     /// # Errors
-    /// Authentication is off, or the user cannot log in (any more).
+    /// Authentication is disabled, or the user does not exist or has no password.
     pub fn log_in(&self, user: &str, token: Option<String>) -> Result<(), EtcdError> {
         let view = self.view.load();
         if !view.is_enabled() {

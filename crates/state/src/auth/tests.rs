@@ -1,4 +1,4 @@
-//! Users, roles and tokens against naive models: merged intervals, random histories, tokens.
+//! Compares key sets, users, roles and tokens with naive models.
 
 use super::view::{Access, AuthView, Caller, ROOT};
 use super::{AuthStore, KeySet, Loader, Refusal, SimpleTokens, token_index};
@@ -15,7 +15,7 @@ use std::time::Duration;
 
 type Rows = BTreeMap<(Keyspace, Bytes), Bytes>;
 
-/// Short keys that often touch, contain and follow each other; now and then none, or a zero byte.
+/// Short keys that are often adjacent or prefixes of each other, and sometimes empty or a zero byte.
 fn key() -> impl Strategy<Value = Bytes> {
     prop_oneof![
         8 => "[ab]{1,3}".prop_map(Bytes::from),
@@ -25,12 +25,12 @@ fn key() -> impl Strategy<Value = Bytes> {
     ]
 }
 
-/// A `range_end`: often none, often open.
+/// A `range_end` that is often empty or open.
 fn end() -> impl Strategy<Value = Bytes> {
     prop_oneof![2 => Just(Bytes::new()), 1 => Just(Bytes::from_static(&[0])), 4 => key()]
 }
 
-/// Is this one key in the interval? Written down from the words of etcd's documentation.
+/// Whether `key` is in the range, following etcd's documentation literally.
 fn holds(start: &[u8], range_end: &[u8], key: &[u8]) -> bool {
     if start.is_empty() {
         return false;
@@ -42,8 +42,8 @@ fn holds(start: &[u8], range_end: &[u8], key: &[u8]) -> bool {
     }
 }
 
-/// Every key of the wanted interval is in some granted one. Between two neighbouring edges all keys are alike, so that
-/// only the edges need to be asked.
+/// Whether every key of the requested range is in some grant. All keys between two adjacent boundaries behave alike, so
+/// only the boundaries are checked.
 fn naive(grants: &[(Bytes, Bytes)], start: &Bytes, range_end: &Bytes) -> bool {
     let is_granted = |key: &[u8]| grants.iter().any(|(s, e)| holds(s, e, key));
     let is_backward = range_end.len() > 1 && range_end <= start
@@ -58,14 +58,14 @@ fn naive(grants: &[(Bytes, Bytes)], start: &Bytes, range_end: &Bytes) -> bool {
     }
     edges.retain(|edge| holds(start, range_end, edge));
     edges.iter().all(|edge| is_granted(edge))
-        // Above all edges there is still room, which only an open grant covers.
+        // There are keys above all boundaries, which only an open grant covers.
         && (range_end.as_ref() != [0] || is_granted(&[0xff; 8]))
 }
 
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(2000))]
 
-    /// Merged intervals answer as the list of grants does.
+    /// Merged intervals give the same answers as the list of grants.
     #[test]
     fn merging_changes_no_answer(
         grants in prop::collection::vec((key(), end()), 0..8),
@@ -98,7 +98,7 @@ enum Op {
     Revoke(u8, Bytes, Bytes),
 }
 
-/// 0 is root, 3 is no name at all.
+/// 0 is root and 3 is the empty name.
 fn name(n: u8) -> String {
     ["root", "x", "y", ""][usize::from(n % 4)].to_owned()
 }
@@ -184,7 +184,7 @@ fn reloaded(rows: &Rows) -> AuthView {
     AuthView::clone(&store.view())
 }
 
-/// What the rows alone say about a user's rights.
+/// A user's permissions, computed from the rows alone.
 fn naive_check(rows: &Rows, caller: &str, access: Access, key: &Bytes, end: &Bytes) -> bool {
     use prost::Message;
     let row = |keyspace, name: &str| rows.get(&(keyspace, Bytes::copy_from_slice(name.as_bytes())));
@@ -211,8 +211,8 @@ fn naive_check(rows: &Rows, caller: &str, access: Access, key: &Bytes, end: &Byt
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(400))]
 
-    /// After any history the rows hold all there is: a store made from them is the same, its rights are those that the
-    /// rows spell out, and a refused change has left no trace.
+    /// After any history, the rows contain the whole state: a store loaded from them is identical and grants what they
+    /// specify. A rejected change has no effect.
     #[test]
     fn rows_are_the_whole_truth(
         ops in prop::collection::vec(op(), 0..60),
@@ -248,9 +248,9 @@ proptest! {
         }
     }
 
-    /// No text of a token makes trouble, and none that was not handed out is anybody's.
+    /// Arbitrary token text causes no panic, and a token that was never issued has no user.
     #[test]
-    fn strange_tokens_belong_to_nobody(token in any::<String>(), tail in "[a-zA-Z.]{0,20}[0-9.]{0,25}") {
+    fn arbitrary_tokens_have_no_user(token in any::<String>(), tail in "[a-zA-Z.]{0,20}[0-9.]{0,25}") {
         let store = with_root();
         let batch = &mut Batch::housekeeping();
         store.change(batch, |change| change.enable()).unwrap();
@@ -270,7 +270,7 @@ fn with_root() -> AuthStore {
     store
 }
 
-/// Authentication can only be switched on where somebody could switch it off again.
+/// Authentication can be enabled only if a root user exists who could disable it again.
 #[test]
 fn enabling_needs_root() {
     let store = store();
@@ -288,9 +288,9 @@ fn enabling_needs_root() {
     }
 }
 
-/// Nobody, an old proof, an unknown user: each is told apart as etcd tells it.
+/// An unauthenticated caller, an old auth revision and an unknown user each get etcd's error.
 #[test]
-fn callers_are_told_why() {
+fn each_auth_failure_has_its_own_error() {
     let store = with_root();
     perform(&store, &mut Batch::housekeeping(), &Op::Enable).unwrap();
     let view = store.view();
@@ -306,9 +306,9 @@ fn callers_are_told_why() {
     assert_eq!(view.check_root(&caller("root", 1)), Ok(()));
 }
 
-/// A token lives from use to use, and ends with its user, with its password and with authentication.
+/// Each use renews a token. Deleting its user, changing the password or disabling authentication invalidates it.
 #[test]
-fn tokens_end() {
+fn tokens_expire_and_are_invalidated() {
     let clock = Arc::new(ManualClock::default());
     let tokens = SimpleTokens::new(clock.clone(), Duration::from_secs(10));
     tokens.assign("a.1".to_owned(), "u");
@@ -319,10 +319,10 @@ fn tokens_end() {
     clock.advance(Duration::from_secs(9));
     assert_eq!(tokens.renew("a.1").as_deref(), Some("u"));
     assert_eq!(tokens.renew("b.2"), None);
-    // The next login sweeps what has expired out of memory.
+    // The next login removes expired tokens from memory.
     tokens.assign("d.4".to_owned(), "v");
     assert_eq!(format!("{tokens:?}"), "2 tokens");
-    tokens.end_user("u");
+    tokens.invalidate_user("u");
     assert_eq!((tokens.renew("a.1"), tokens.renew("d.4").as_deref()), (None, Some("v")));
     tokens.clear();
     assert_eq!(tokens.renew("d.4"), None);
@@ -349,7 +349,7 @@ fn tokens_end() {
     assert_eq!(store.log_in("ghost", Some("t.1".into())), Err(EtcdError::AuthFailed));
 }
 
-/// The index is what stands behind the one dot.
+/// The index is the number after the only dot.
 #[test]
 fn token_indexes() {
     assert_eq!(token_index("abc.42"), Some(42));
@@ -359,7 +359,7 @@ fn token_indexes() {
     }
 }
 
-/// Every permission type opens what it says, and an unknown one opens nothing.
+/// Each permission type grants the access that it names, and an unknown type grants none.
 #[test]
 fn permission_types() {
     for (kind, read, write) in [

@@ -1,4 +1,4 @@
-//! Users and roles as they are at one moment, and every judgement about a caller. Immutable; changes make a new one.
+//! An immutable snapshot of users and roles, with all permission checks. Each change creates a new one.
 
 use super::KeySet;
 use bytes::Bytes;
@@ -8,35 +8,32 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::sync::Arc;
 
-/// The user, and the role, that may do everything.
+/// The name of the superuser, and of its role.
 pub const ROOT: &str = "root";
 
-/// Who asks, as the proposer stamps it into an entry. The default is nobody: no credentials were brought.
+/// The caller's identity, as the proposer records it in an entry. The default is an unauthenticated caller.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Caller {
-    /// User name.
     pub name: Arc<str>,
-    /// The auth revision under which the name was proven; 0 for nobody.
+    /// The auth revision at which the caller authenticated; 0 if unauthenticated.
     pub revision: u64,
 }
 
 impl Caller {
-    /// True when no credentials were brought.
+    /// True if the caller presented no credentials.
     pub fn is_nobody(&self) -> bool {
         self.revision == 0
     }
 }
 
-/// What a caller wants to do with keys.
+/// The kind of access that a request needs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// See them.
     Read,
-    /// Change them.
     Write,
 }
 
-/// A user with the keys that its roles open.
+/// A user, with the keys that its roles grant access to.
 #[derive(Clone, PartialEq)]
 pub struct User {
     pub(super) row: authpb::User,
@@ -45,7 +42,7 @@ pub struct User {
 }
 
 impl User {
-    /// bcrypt text; empty for a user without password.
+    /// The bcrypt hash; empty for a user without a password.
     pub fn password_hash(&self) -> &Bytes {
         &self.row.password
     }
@@ -65,14 +62,14 @@ impl User {
     }
 }
 
-// The row holds the password's hash.
+// Omits the row, because it holds the password hash.
 impl fmt::Debug for User {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "user {} with roles {:?}", self.row.name.escape_ascii(), self.row.roles)
     }
 }
 
-/// What is true at one moment.
+/// Users, roles and the enabled flag at one auth revision.
 #[derive(Clone, Debug, PartialEq)]
 pub struct AuthView {
     pub(super) is_enabled: bool,
@@ -82,24 +79,23 @@ pub struct AuthView {
 }
 
 impl Default for AuthView {
-    /// A new store, whose revision is 1.
+    /// The view of a new store, at revision 1.
     fn default() -> AuthView {
         AuthView { is_enabled: false, revision: 1, users: BTreeMap::new(), roles: BTreeMap::new() }
     }
 }
 
 impl AuthView {
-    /// True when callers are judged.
+    /// True if authentication is enabled.
     pub fn is_enabled(&self) -> bool {
         self.is_enabled
     }
 
-    /// The auth revision: 1 at first, one more with every change.
+    /// The auth revision, which starts at 1 and increases with every change.
     pub fn revision(&self) -> u64 {
         self.revision
     }
 
-    /// A user.
     pub fn user(&self, name: &str) -> Option<&Arc<User>> {
         self.users.get(name.as_bytes())
     }
@@ -114,7 +110,7 @@ impl AuthView {
         self.roles.keys().map(|name| String::from_utf8_lossy(name).into_owned()).collect()
     }
 
-    /// What a role opens; `None` for an unknown role. The role root opens everything, whatever its row says.
+    /// A role's permissions; `None` for an unknown role. The root role grants everything, regardless of its row.
     pub fn role_permissions(&self, role: &str) -> Option<Vec<authpb::Permission>> {
         let known = self.roles.get(role.as_bytes())?;
         if role == ROOT {
@@ -127,10 +123,10 @@ impl AuthView {
         Some(known.key_permission.clone())
     }
 
-    /// May the caller do this to every key of the interval, given as the two fields of a request?
+    /// Checks that the caller has `access` to every key in the range given by a request's `key` and `range_end`.
     ///
     /// # Errors
-    /// Nobody called, the caller's proof is older than the last change, or a right is missing.
+    /// The caller is unauthenticated, authenticated before the last auth change, or lacks the permission.
     pub fn check(
         &self,
         caller: &Caller,
@@ -159,10 +155,10 @@ impl AuthView {
         }
     }
 
-    /// May the caller do what only root may?
+    /// Checks that the caller has the root role.
     ///
     /// # Errors
-    /// Nobody called, the user is gone, or it lacks the role root.
+    /// The caller is unauthenticated, no longer exists, or lacks the root role.
     pub fn check_root(&self, caller: &Caller) -> Result<(), EtcdError> {
         if !self.is_enabled {
             return Ok(());
@@ -177,10 +173,10 @@ impl AuthView {
         }
     }
 
-    /// Did anybody call at all? What every user may do needs no more.
+    /// Checks only that the caller is authenticated, for requests that any user may make.
     ///
     /// # Errors
-    /// Nobody called.
+    /// The caller is unauthenticated.
     pub fn check_known(&self, caller: &Caller) -> Result<(), EtcdError> {
         if self.is_enabled && caller.is_nobody() {
             return Err(EtcdError::UserNameIsEmpty);
@@ -188,19 +184,18 @@ impl AuthView {
         Ok(())
     }
 
-    /// True when the user has this role.
     pub fn has_role(&self, user: &str, role: &str) -> bool {
         self.user(user).is_some_and(|user| user.has_role(role))
     }
 
-    /// Puts a user in, with the keys that its roles open now.
+    /// Inserts a user, and computes its key sets from its current roles.
     pub(super) fn put_user(&mut self, row: authpb::User) {
         let roles = row.roles.iter().filter_map(|role| self.roles.get(role.as_bytes()));
         let granted: Vec<&authpb::Permission> =
             roles.flat_map(|role| &role.key_permission).collect();
         let keys_of = |kind: Type| {
             let fitting = granted.iter().filter(move |permission| {
-                // An unknown type is no right.
+                // An unknown permission type grants nothing.
                 Type::try_from(permission.perm_type)
                     .is_ok_and(|given| given == kind || given == Type::Readwrite)
             });
@@ -210,7 +205,7 @@ impl AuthView {
         self.users.insert(user.row.name.clone(), Arc::new(user));
     }
 
-    /// Works out again what the holders of a role may do.
+    /// Recomputes the key sets of all users that have `role`.
     pub(super) fn refresh_holders(&mut self, role: &str) {
         let holders: Vec<Arc<User>> =
             self.users.values().filter(|user| user.has_role(role)).cloned().collect();

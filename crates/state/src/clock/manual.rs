@@ -1,17 +1,15 @@
-//! A clock for tests, which moves only when told to. The server's unit tests read this file too.
+//! A manually advanced clock for tests. The server's unit tests also include this file.
 
 use crate::clock::Clock;
 use parking_lot::Mutex;
 use std::time::Duration;
 
-/// A clock that moves only when told to.
 #[derive(Debug, Default)]
 pub struct ManualClock {
     now: Mutex<Duration>,
 }
 
 impl ManualClock {
-    /// Moves the hands forward.
     pub fn advance(&self, by: Duration) {
         *self.now.lock() += by;
     }

@@ -1,56 +1,43 @@
-//! Whether a change of the membership is allowed, by etcd's rules (`etcd:server/etcdserver/server.go`).
+//! Validates membership changes by etcd's rules (`etcd:server/etcdserver/server.go`).
 //!
-//! Pure: the caller brings the facts (how many voters are started and connected), the answer is etcd's error.
+//! These functions are pure: the caller supplies which voters are started and connected, and gets etcd's error.
 
 use super::{ClusterState, Member, is_started, peer_urls_are_valid};
 use quorate_proto::errors::EtcdError;
 
-/// A change that a client asks for.
+/// A requested membership change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ChangeCheck<'a> {
     /// Add a member, as a voter or as a learner.
     Add {
-        /// Its peer URLs.
         peer_urls: &'a [String],
-        /// As a learner.
         is_learner: bool,
         /// `--max-learners`.
         learners_max: usize,
     },
     /// Remove a member.
-    Remove {
-        /// Its id.
-        id: u64,
-    },
+    Remove { id: u64 },
     /// Replace peer URLs.
-    Update {
-        /// Its id.
-        id: u64,
-        /// The new URLs.
-        peer_urls: &'a [String],
-    },
-    /// Turn a learner into a voter; its log position is the caller's business.
-    Promote {
-        /// Its id.
-        id: u64,
-    },
+    Update { id: u64, peer_urls: &'a [String] },
+    /// Promote a learner to a voter. The caller checks that it has caught up.
+    Promote { id: u64 },
 }
 
-/// How the member that is asked hears another one. Itself it always hears.
+/// The state of the local member's connection to another member. A member is always connected to itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Link {
-    /// Not at all.
+    /// Not connected.
     Down,
-    /// For less than the time that a change demands.
+    /// Connected for less than the time that a change requires.
     New,
-    /// For that time or longer.
+    /// Connected for at least that time.
     Lasting,
 }
 
 /// Checks a change. `link` says how a member is connected; `strict` is `--strict-reconfig-check`.
 ///
 /// # Errors
-/// The first of etcd's objections.
+/// The first check that fails, in etcd's order.
 pub fn check_change(
     cluster: &ClusterState,
     change: &ChangeCheck<'_>,
@@ -87,7 +74,7 @@ pub fn check_change(
             if !members.iter().any(|m| m.id == *id) {
                 return Err(EtcdError::MemberNotFound);
             }
-            // etcd would take any text here.
+            // Stricter than etcd, which accepts any text here.
             if !peer_urls_are_valid(peer_urls) {
                 return Err(EtcdError::MemberBadUrls);
             }
@@ -116,7 +103,7 @@ fn quorum(voters: usize) -> usize {
 /// Started voters must be a quorum of the set enlarged by `added`.
 fn check_started(voters: &[&Member], added: usize) -> Result<(), EtcdError> {
     let started = voters.iter().filter(|m| is_started(m)).count();
-    // A lone started member may always be joined by a second one.
+    // A single started member may always add a second one.
     if started == 1 && voters.len() == 1 {
         return Ok(());
     }
@@ -151,7 +138,7 @@ fn check_remove(
     if started < quorum(rest.len()) {
         return Err(EtcdError::MemberNotEnoughStarted);
     }
-    // A member that is down takes nothing away from the quorum that is there.
+    // Removing a member that is down does not reduce the active quorum.
     if link(leaving.id) == Link::Down {
         return Ok(());
     }
@@ -192,7 +179,7 @@ mod tests {
         assert_eq!(check_change(&two, &add(&urls), false, &all), Ok(()));
     }
 
-    /// A change while a quorum is not connected is refused, the removal of a dead member is not.
+    /// Without a connected quorum a change is rejected, but a dead member can still be removed.
     #[test]
     fn connections_count() {
         let urls = vec!["http://127.0.0.1:9".to_owned()];
@@ -215,7 +202,7 @@ mod tests {
         );
     }
 
-    /// Members that have only just been connected are no dead ones: nobody may leave yet.
+    /// Recently connected members count as neither dead nor established, so no member can be removed yet.
     #[test]
     fn new_connections_block_a_removal() {
         let three = cluster(&[true, true, true]);
@@ -226,7 +213,7 @@ mod tests {
         }
     }
 
-    /// The last member cannot be removed: nothing would be left to vote.
+    /// The last member cannot be removed, because no voter would remain.
     #[test]
     fn the_last_member_stays() {
         let one = cluster(&[true]);
@@ -237,7 +224,7 @@ mod tests {
         );
     }
 
-    /// Peer URLs are unique, learners are counted, voters cannot be promoted.
+    /// Peer URLs must be unique, the number of learners is limited, and voters cannot be promoted.
     #[test]
     fn urls_learners_and_promotions() {
         let three = cluster(&[true, true, true]);

@@ -1,4 +1,4 @@
-//! One member as the rows, the log and clients know it. The JSON is `etcd-files`' business.
+//! A member's representations in rows, log entries and client responses. `etcd-files` defines its JSON form.
 
 use bytes::Bytes;
 use quorate_etcd_files::rows;
@@ -16,7 +16,7 @@ pub fn is_started(member: &Member) -> bool {
     !member.name.is_empty()
 }
 
-/// The member as clients are told of it.
+/// Converts a member for a client response.
 pub fn to_wire(member: &Member) -> etcdserverpb::Member {
     etcdserverpb::Member {
         id: member.id,
@@ -68,7 +68,7 @@ fn host_and_port_are_valid(authority: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// A promotion carries its mark beside the member's fields.
+    /// A promotion's `isPromote` flag is at the same level as the member's fields.
     #[test]
     fn promotion_context_is_flat() {
         let text = r#"{"id":7,"peerURLs":null,"isPromote":true}"#;
@@ -77,7 +77,7 @@ mod tests {
         assert_eq!(context.member.id, 7);
     }
 
-    /// URLs with a path, without a port or of another scheme are refused.
+    /// URLs with a path, without a port or with another scheme are rejected.
     #[test]
     fn bad_peer_urls_are_refused() {
         for bad in ["", "127.0.0.1:2380", "http://h", "http://h:1/x", "ftp://h:1", "http://h:p"] {

@@ -1,6 +1,6 @@
-//! Who belongs to the cluster, who never may again, and which version the cluster speaks.
+//! The cluster's current and removed members, and its version.
 //!
-//! It holds what `apply` wrote and judges whether a change is allowed; it neither proposes nor orders anything.
+//! This module holds what `apply` wrote and validates changes. It does not propose them.
 
 mod change;
 mod member;

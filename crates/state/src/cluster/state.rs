@@ -5,10 +5,9 @@ use parking_lot::RwLock;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-/// Whether a downgrade is under way, and to what.
+/// Whether a downgrade is in progress, and its target version.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct DowngradeInfo {
-    /// A downgrade is under way.
     pub enabled: bool,
     /// Target as `X.Y.0`; empty when none.
     pub target_version: String,
@@ -22,7 +21,7 @@ struct Inner {
     downgrade: DowngradeInfo,
 }
 
-/// Shared view of the cluster. Written by `apply` only; locks are held for moments.
+/// Shared view of the cluster. Only `apply` writes it, and locks are held only briefly.
 #[derive(Debug)]
 pub struct ClusterState {
     cluster_id: u64,
@@ -31,22 +30,21 @@ pub struct ClusterState {
 }
 
 impl ClusterState {
-    /// An empty view of the cluster with this id, seen by this member.
+    /// Creates an empty view for the local member `local_id`.
     pub fn new(cluster_id: u64, local_id: u64) -> ClusterState {
         ClusterState { cluster_id, local_id, inner: RwLock::default() }
     }
 
-    /// Cluster id.
     pub fn cluster_id(&self) -> u64 {
         self.cluster_id
     }
 
-    /// Id of the member that runs here.
+    /// ID of the local member.
     pub fn local_id(&self) -> u64 {
         self.local_id
     }
 
-    /// Forgets everything but the ids; used when a received snapshot replaces the state.
+    /// Clears everything except the cluster and local IDs. Used when a snapshot replaces the state.
     pub fn clear(&self) {
         *self.inner.write() = Inner::default();
     }
@@ -56,17 +54,16 @@ impl ClusterState {
         self.inner.read().members.values().cloned().collect()
     }
 
-    /// One member.
     pub fn member(&self, id: u64) -> Option<Arc<Member>> {
         self.inner.read().members.get(&id).cloned()
     }
 
-    /// True when the member that runs here does not vote.
+    /// True if the local member is a learner.
     pub fn is_local_learner(&self) -> bool {
         self.member(self.local_id).is_some_and(|member| member.is_learner)
     }
 
-    /// True when this id was a member once and can never come back.
+    /// True if this ID belonged to a removed member. Such IDs are never reused.
     pub fn is_removed(&self, id: u64) -> bool {
         self.inner.read().removed.contains(&id)
     }
@@ -76,12 +73,12 @@ impl ClusterState {
         self.inner.read().members.values().filter(|member| !member.is_learner).count()
     }
 
-    /// Adds a member or replaces what is known of it.
+    /// Adds or replaces a member.
     pub fn put_member(&self, member: Member) {
         self.inner.write().members.insert(member.id, Arc::new(member));
     }
 
-    /// Removes a member for good.
+    /// Removes a member permanently.
     pub fn remove_member(&self, id: u64) {
         let mut inner = self.inner.write();
         inner.members.remove(&id);
@@ -93,17 +90,14 @@ impl ClusterState {
         self.inner.read().version.clone()
     }
 
-    /// Sets the cluster version.
     pub fn set_version(&self, version: String) {
         self.inner.write().version = Some(version);
     }
 
-    /// Downgrade state.
     pub fn downgrade(&self) -> DowngradeInfo {
         self.inner.read().downgrade.clone()
     }
 
-    /// Sets the downgrade state.
     pub fn set_downgrade(&self, info: DowngradeInfo) {
         self.inner.write().downgrade = info;
     }

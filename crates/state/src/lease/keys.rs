@@ -1,15 +1,15 @@
-//! The keys of one lease. Most leases have a single key, for which a tree would take ten times its size.
+//! The set of keys attached to one lease. Most leases have a single key, for which a tree would need ten times the
+//! memory.
 
 use bytes::Bytes;
 use std::collections::BTreeSet;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(super) enum Keys {
     #[default]
     None,
     One(Bytes),
-    /// Two or more once; it stays a tree when keys go.
+    /// Used once there are two keys. It stays a tree when keys are removed.
     Many(BTreeSet<Bytes>),
 }
 
@@ -44,7 +44,7 @@ impl Keys {
         }
     }
 
-    /// The keys in their order.
+    /// The keys in ascending order.
     pub(super) fn to_vec(&self) -> Vec<Bytes> {
         match self {
             Keys::None => Vec::new(),
@@ -60,9 +60,9 @@ mod tests {
     use proptest::prelude::*;
 
     proptest! {
-        /// The same keys in the same order as a set has, whatever comes and goes.
+        /// Behaves like a `BTreeSet` under any sequence of insertions and removals.
         #[test]
-        fn they_are_a_set(steps in prop::collection::vec((any::<bool>(), 0_u8..4), 0..60)) {
+        fn behaves_like_a_set(steps in prop::collection::vec((any::<bool>(), 0_u8..4), 0..60)) {
             let (mut keys, mut set) = (Keys::default(), BTreeSet::new());
             for (is_added, key) in steps {
                 let key = Bytes::from(vec![key]);

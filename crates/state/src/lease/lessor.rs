@@ -1,8 +1,7 @@
 //! The lessor: every lease with its keys, and, on the leader only, the deadlines.
 //!
-//! Grants, revocations, attachments and checkpoints are replicated and happen in `apply`. Deadlines are the one
-//! volatile part of the state: they live with the leader and are counted anew when leadership moves
-//! (`etcd:server/lease/lessor.go`).
+//! Grants, revocations, attachments and checkpoints are replicated through `apply`. Deadlines are the only volatile
+//! state: the leader holds them, and a new leader recomputes them (`etcd:server/lease/lessor.go`).
 
 use crate::clock::SharedClock;
 use bytes::Bytes;
@@ -19,9 +18,9 @@ use super::keys::Keys;
 pub struct LeaseInfo {
     /// Granted time to live in seconds.
     pub granted_ttl: i64,
-    /// Whole seconds left; the granted TTL where this member does not lead.
+    /// Whole seconds left; the granted TTL if this member is not the leader.
     pub remaining_ttl: i64,
-    /// Attached keys in key order; empty unless asked for.
+    /// Attached keys in key order; empty unless requested.
     pub keys: Vec<Bytes>,
 }
 
@@ -36,12 +35,12 @@ pub enum Renewal {
     Checkpointed,
     /// No such lease.
     NotFound,
-    /// This member does not keep the deadlines in that term.
+    /// This member does not track the deadlines in that term.
     NotLeading,
 }
 
-/// An entry about a lease that the leader of a term has proposed. It can be applied until that term ends, even if the
-/// leader loses its quorum in between.
+/// A lease entry proposed by the leader of the given term. It can still be applied until that term ends, even if the
+/// leader loses its quorum in the meantime.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum InFlight {
     Revocation(u64),
@@ -54,7 +53,7 @@ struct Lease {
     /// Seconds left at the last checkpoint, 0 for none.
     checkpoint_ttl: i64,
     keys: Keys,
-    /// Monotonic time of expiry; `None` while this member does not lead.
+    /// Monotonic time of expiry; `None` while this member is not the leader.
     deadline: Option<Duration>,
     in_flight: Option<InFlight>,
 }
@@ -75,7 +74,7 @@ struct Table {
     leases: HashMap<i64, Lease>,
     /// (deadline, id) of every lease while this member leads.
     by_deadline: BTreeSet<(Duration, i64)>,
-    /// The term in which this member keeps the deadlines.
+    /// The term in which this member tracks the deadlines.
     term: Option<u64>,
 }
 
@@ -100,19 +99,18 @@ pub struct Lessor {
 }
 
 impl Lessor {
-    /// A lessor without leases.
     pub fn new(clock: SharedClock) -> Lessor {
         Lessor { clock, table: Mutex::default() }
     }
 
-    /// Forgets everything; used when a received snapshot replaces the state.
+    /// Removes all leases. Used when a snapshot replaces the state.
     pub fn clear(&self) {
         let mut table = self.table.lock();
         table.leases.clear();
         table.by_deadline.clear();
     }
 
-    /// Puts back a stored lease at start. Times in seconds.
+    /// Loads a stored lease at startup. Times are in seconds.
     pub fn restore(&self, id: i64, granted_ttl: i64, checkpoint_ttl: i64) {
         let mut table = self.table.lock();
         table.leases.insert(id, Lease::new(granted_ttl, checkpoint_ttl));
@@ -147,7 +145,8 @@ impl Lessor {
         Some(lease.keys.to_vec())
     }
 
-    /// Records the seconds left of a lease, or with 0 clears the record, and returns its granted TTL; `None` for an unknown lease.
+    /// Records a lease's remaining seconds (0 clears the checkpoint). Returns its granted TTL, or `None` for an unknown
+    /// lease.
     pub fn checkpoint(&self, id: i64, remaining_ttl: i64) -> Option<i64> {
         let mut table = self.table.lock();
         let lease = table.leases.get_mut(&id)?;
@@ -159,12 +158,11 @@ impl Lessor {
         Some(lease.granted_ttl)
     }
 
-    /// True when the lease exists.
     pub fn exists(&self, id: i64) -> bool {
         self.table.lock().leases.contains_key(&id)
     }
 
-    /// Moves a key from one lease to another; 0 stands for none.
+    /// Moves a key from one lease to another; 0 means no lease.
     pub fn move_key(&self, key: &[u8], from: i64, to: i64) {
         if from == to {
             return;
@@ -174,7 +172,7 @@ impl Lessor {
             lease.keys.remove(key);
         }
         if let Some(lease) = table.leases.get_mut(&to) {
-            // A copy: the key of a put is a part of its row, and would keep the value in memory as long as the lease lives.
+            // Copy the key. It is a slice of its row, and would keep the value in memory for the life of the lease.
             lease.keys.insert(Bytes::copy_from_slice(key));
         }
     }
@@ -189,17 +187,15 @@ impl Lessor {
         self.table.lock().leases.get(&id).map_or(0, |lease| lease.keys.len())
     }
 
-    /// Number of leases.
     pub fn len(&self) -> usize {
         self.table.lock().leases.len()
     }
 
-    /// True when there is no lease.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// All ids, those that expire first in front.
+    /// All lease IDs, earliest deadline first.
     pub fn ids(&self) -> Vec<i64> {
         let table = self.table.lock();
         let mut ids: Vec<_> =
@@ -210,7 +206,7 @@ impl Lessor {
         ids.into_iter().map(|(_, id)| id).collect()
     }
 
-    /// Facts about one lease; `None` for an unknown one.
+    /// A lease's TTLs and, optionally, its keys; `None` for an unknown lease.
     pub fn info(&self, id: i64, with_keys: bool) -> Option<LeaseInfo> {
         let now = self.clock.now();
         let table = self.table.lock();
@@ -222,8 +218,8 @@ impl Lessor {
         Some(LeaseInfo { granted_ttl: lease.granted_ttl, remaining_ttl, keys })
     }
 
-    /// Takes over the deadlines: every lease gets its full or checkpointed time plus `extension`, so that no
-    /// holder loses time to the election.
+    /// Starts tracking deadlines as the leader. Every lease gets its full or checkpointed TTL plus `extension`, so that
+    /// no client loses time to the election.
     pub fn lead(&self, term: u64, extension: Duration) {
         let mut table = self.table.lock();
         table.term = Some(term);
@@ -233,7 +229,7 @@ impl Lessor {
         }
     }
 
-    /// Gives the deadlines up.
+    /// Stops tracking deadlines.
     pub fn follow(&self) {
         let mut table = self.table.lock();
         table.term = None;
@@ -243,13 +239,13 @@ impl Lessor {
         }
     }
 
-    /// The term in which this member keeps the deadlines. That it still leads is not implied.
+    /// The term in which this member tracks the deadlines. This does not imply that it is still the leader.
     pub fn term(&self) -> Option<u64> {
         self.table.lock().term
     }
 
-    /// Moves a lease's deadline to its granted TTL from now. The client may be told so only if a quorum has confirmed this
-    /// member as the leader of `term` since the request arrived.
+    /// Resets a lease's deadline to its granted TTL from now. Report success to the client only if a quorum has
+    /// confirmed this member as the leader of `term` since the request arrived.
     pub fn renew(&self, term: u64, id: i64) -> Renewal {
         let now = self.clock.now();
         let mut table = self.table.lock();
@@ -294,8 +290,8 @@ impl Lessor {
         self.table.lock().by_deadline.range(from..).map(|(_, id)| *id).collect()
     }
 
-    /// Returns (id, whole seconds left) of those leases that have time left. Their renewals are [`Renewal::Pending`] until
-    /// the checkpoint is applied, because it would otherwise overwrite them.
+    /// Returns (ID, whole seconds left) for those of `ids` that have not expired. Their renewals are
+    /// [`Renewal::Pending`] until the checkpoint is applied, because the checkpoint would otherwise overwrite them.
     pub fn begin_checkpoints(&self, ids: &[i64]) -> Vec<(i64, i64)> {
         let now = self.clock.now();
         let Table { leases, term, .. } = &mut *self.table.lock();
@@ -414,7 +410,7 @@ mod tests {
         assert_eq!(lessor.revoke(1), None);
     }
 
-    /// Kubernetes gives each of its events a lease: their values must not stay in memory for it.
+    /// Kubernetes attaches a lease to each event. The lease must not keep the events' values in memory.
     #[test]
     fn a_lease_does_not_hold_the_row_of_its_key() {
         let (_, lessor) = lessor();
@@ -425,7 +421,7 @@ mod tests {
         assert_eq!(lessor.keys(1).unwrap(), ["key"]);
     }
 
-    /// Grants are refused as etcd refuses them.
+    /// Invalid grants get the same errors as in etcd.
     #[test]
     fn bad_grants_are_refused() {
         let (_, lessor) = lessor();

@@ -1,4 +1,5 @@
-//! Leases: who holds which keys for how long. Knows no revisions and no log; `apply` brings keys and leases together.
+//! Leases, their TTLs and their attached keys. This module knows nothing about revisions or the log; `apply` connects
+//! keys and leases.
 
 mod checkpoint;
 mod keys;

@@ -1,4 +1,4 @@
-//! The stored form of a lease, etcd's to the byte (`etcd:server/lease/leasepb`).
+//! The stored form of a lease, byte-identical to etcd's (`etcd:server/lease/leasepb`).
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,12 +12,12 @@ pub fn row_key(id: i64) -> Bytes {
     Bytes::copy_from_slice(&id.to_be_bytes())
 }
 
-/// Row value of a lease; `remaining_ttl` is 0 where none was checkpointed. Times in seconds.
+/// Row value of a lease. Times are in seconds; `remaining_ttl` is 0 if there is no checkpoint.
 pub fn encode_row(id: i64, granted_ttl: i64, remaining_ttl: i64) -> Bytes {
     leasepb::Lease { id, ttl: granted_ttl, remaining_ttl }.encode_to_vec().into()
 }
 
-/// Reads a row value back.
+/// Decodes a row value.
 ///
 /// # Errors
 /// The row is not a lease message.

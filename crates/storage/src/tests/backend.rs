@@ -1,4 +1,4 @@
-//! What the crates above rely on, engine by engine: visibility, order, marks, views, flushes, poison.
+//! The backend's guarantees on each engine: visibility, ordering, marks, views, flushes and poisoning.
 
 use crate::{
     AppliedMark, Backend, BackendOptions, Batch, EngineKind, Keyspace, StorageError,
@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 fn options(engine: EngineKind) -> BackendOptions {
-    // So long that nothing is flushed unless a test asks for it.
+    // Long enough that nothing is flushed unless a test requests it.
     let flush_interval = Duration::from_secs(3600);
     BackendOptions { engine, flush_interval, ..BackendOptions::default() }
 }
@@ -26,11 +26,11 @@ on_every_engine! {
     rows_are_visible_before_and_after_the_flush
     scan_merges_layers_and_engine
     get_many_finds_rows_everywhere
-    view_stands_still
+    view_is_stable
     defragment_keeps_every_row
     replace_all_leaves_only_the_new_state
     sizes_survive_a_rewrite
-    rewrites_that_are_broken_off_change_nothing
+    cancelled_rewrites_change_nothing
 }
 
 fn mark(index: u64) -> AppliedMark {
@@ -61,7 +61,7 @@ fn keys(backend: &Backend, keyspace: Keyspace) -> Vec<Vec<u8>> {
     keys
 }
 
-/// A row is seen as soon as it is written, and still after it was flushed and reopened.
+/// A row is visible as soon as it is written, and remains so after a flush and a reopen.
 fn rows_are_visible_before_and_after_the_flush(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
@@ -80,7 +80,7 @@ fn rows_are_visible_before_and_after_the_flush(engine: EngineKind) {
     assert_eq!(keys(&backend, Keyspace::Lease).len(), 2);
 }
 
-/// A scan merges what is written with what is flushed, and hides what was removed.
+/// A scan merges buffered and flushed rows, and hides removed ones.
 fn scan_merges_layers_and_engine(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
@@ -96,7 +96,7 @@ fn scan_merges_layers_and_engine(engine: EngineKind) {
     assert_eq!(backend.get(Keyspace::Key, &revision_key(6)).unwrap(), None);
 }
 
-/// Many rows are found in one call, whether they wait or are flushed.
+/// One call finds both buffered and flushed rows.
 fn get_many_finds_rows_everywhere(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
@@ -111,8 +111,8 @@ fn get_many_finds_rows_everywhere(engine: EngineKind) {
     }
 }
 
-/// A view does not move while the state does.
-fn view_stands_still(engine: EngineKind) {
+/// Later writes do not affect a view.
+fn view_is_stable(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
     put(&backend, 1);
@@ -124,7 +124,7 @@ fn view_stands_still(engine: EngineKind) {
     assert_eq!(*backend.view().unwrap().applied(), mark(2));
 }
 
-/// A defragmentation loses nothing that was written before or while it ran, and views of the old database go on.
+/// Defragmentation loses nothing written before or during it, and views of the old database stay usable.
 fn defragment_keeps_every_row(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
@@ -152,7 +152,7 @@ fn defragment_keeps_every_row(engine: EngineKind) {
     assert_eq!(keys(&backend, Keyspace::Key).len(), 900);
 }
 
-/// What is flushed while a defragmentation copies is in the new database too.
+/// Rows flushed during the copy are also in the new database.
 #[test]
 fn defragment_catches_up_with_flushes() {
     let disk = quorate_etcd_files::lossy_disk::LossyDisk::default();
@@ -183,7 +183,7 @@ fn defragment_catches_up_with_flushes() {
     assert_eq!(keys(&backend, Keyspace::Key), expected);
 }
 
-/// A received state replaces everything, the unflushed rows included, and is what a restart finds.
+/// A received state replaces everything, including unflushed rows, and survives a restart.
 fn replace_all_leaves_only_the_new_state(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
@@ -202,7 +202,7 @@ fn replace_all_leaves_only_the_new_state(engine: EngineKind) {
     assert_eq!(keys(&backend, Keyspace::Key).len(), 2);
 }
 
-/// After a failed commit nothing is served and the member is told to stop.
+/// After a failed commit, the backend serves nothing and reports a fatal error.
 #[test]
 fn failed_commit_poisons() {
     let faults = Arc::new(Faults::default());
@@ -217,7 +217,7 @@ fn failed_commit_poisons() {
     assert!(backend.fatal().borrow().as_ref().is_some_and(StorageError::is_fatal));
 }
 
-/// The flusher flushes by itself: after the interval, and at once when enough rows wait.
+/// The flusher runs unprompted: after the interval, or immediately when enough rows are pending.
 #[test]
 fn flusher_needs_no_request() {
     for (flush_interval, flush_rows) in
@@ -234,7 +234,7 @@ fn flusher_needs_no_request() {
     }
 }
 
-/// A writer that outruns the disk waits, and what waits stays below the limit by one batch.
+/// A writer that outruns the disk blocks, and unflushed data exceeds the limit by at most one batch.
 #[test]
 fn writer_waits_for_the_disk() {
     let disk = quorate_etcd_files::lossy_disk::LossyDisk::default();
@@ -255,7 +255,7 @@ fn writer_waits_for_the_disk() {
     assert_eq!(backend.flush().unwrap(), mark(100));
 }
 
-/// The observer hears of every commit, and sizes follow the rows.
+/// The observer sees every commit, and the sizes track the rows.
 #[test]
 fn commits_are_observed() {
     let n_heard = Arc::new(std::sync::atomic::AtomicU64::new(0));
@@ -281,7 +281,7 @@ fn commits_are_observed() {
     assert!(backend.sizes().total_bytes >= backend.sizes().in_use_bytes);
 }
 
-/// Readers beside a writer and a busy flusher find every revision up to the one that was published.
+/// With a concurrent writer and a busy flusher, readers find every published revision.
 #[test]
 fn readers_never_miss_a_published_row() {
     for engine in [EngineKind::Redb, EngineKind::Sled] {
@@ -314,7 +314,7 @@ fn readers_never_miss_a_published_row() {
     }
 }
 
-/// A replacement that ends in an error, or is dropped, changes nothing and leaves no file.
+/// A failed or dropped replacement changes nothing and leaves no file.
 #[test]
 fn failed_replacement_leaves_the_old_state() {
     let directory = tempfile::tempdir().unwrap();
@@ -337,9 +337,9 @@ fn failed_replacement_leaves_the_old_state() {
     assert_eq!(n_databases, 1);
 }
 
-/// A closed backend answers nothing and says why.
+/// A closed backend fails every call with a clear error.
 #[test]
-fn closed_backend_says_so() {
+fn closed_backend_returns_an_error() {
     let directory = tempfile::tempdir().unwrap();
     let backend = Backend::open(directory.path(), options(EngineKind::Redb)).unwrap();
     put(&backend, 1);
@@ -349,7 +349,7 @@ fn closed_backend_says_so() {
     assert!(matches!(backend.flush(), Err(StorageError::Closed)));
 }
 
-/// What a rewritten state takes is known after a restart, too: never less than what is in it.
+/// After a rewrite and a restart, the reported size is never less than the data.
 fn sizes_survive_a_rewrite(engine: EngineKind) {
     let folder = tempfile::tempdir().unwrap();
     let backend = Backend::open(folder.path(), options(engine)).unwrap();
@@ -370,8 +370,8 @@ fn sizes_survive_a_rewrite(engine: EngineKind) {
     reopened(backend);
 }
 
-/// Neither leaves a file behind, and what is written afterwards still reaches the disk.
-fn rewrites_that_are_broken_off_change_nothing(engine: EngineKind) {
+/// A cancelled defragmentation or replacement leaves no file, and later writes still reach the disk.
+fn cancelled_rewrites_change_nothing(engine: EngineKind) {
     let directory = tempfile::tempdir().unwrap();
     let n_files = || std::fs::read_dir(directory.path()).unwrap().count();
     let backend = Backend::open(directory.path(), options(engine)).unwrap();
@@ -379,9 +379,9 @@ fn rewrites_that_are_broken_off_change_nothing(engine: EngineKind) {
     let n_before = n_files();
     let mut replacement = backend.begin_replacement().unwrap();
     replacement.put(Keyspace::Key, revision_key(9), "received").unwrap();
-    backend.break_rewrites_off();
-    assert!(matches!(replacement.install(mark(9)), Err(StorageError::BrokenOff)));
-    assert!(matches!(backend.defragment(), Err(StorageError::BrokenOff)));
+    backend.cancel_rewrites();
+    assert!(matches!(replacement.install(mark(9)), Err(StorageError::Cancelled)));
+    assert!(matches!(backend.defragment(), Err(StorageError::Cancelled)));
     assert_eq!(n_files(), n_before);
     put(&backend, 2);
     backend.close().unwrap();
@@ -391,9 +391,9 @@ fn rewrites_that_are_broken_off_change_nothing(engine: EngineKind) {
     assert_eq!(keys(&backend, Keyspace::Key), [revision_key(1), revision_key(2)]);
 }
 
-/// A large state is written in several commits, beside its reading. Whichever of them fails, the old state stays.
+/// A large state is written in several commits while it is read. If any of them fails, the old state remains.
 #[test]
-fn a_fill_that_fails_changes_nothing() {
+fn failed_bulk_load_changes_nothing() {
     const ROWS: u64 = 25_000;
     const COMMITS: u64 = 4;
     for failing in 1..=COMMITS + 1 {

@@ -1,6 +1,6 @@
-//! What every engine must do, one rule a test, run on each of them.
+//! The conformance suite that every engine must pass. Each test covers one rule.
 //!
-//! An engine is given to the rules as a [`Bench`]: a way to make it and, where it has a disk, to open it again.
+//! Each test gets a [`Bench`], which creates the engine and, if it is persistent, reopens it.
 
 use crate::engine::{Change, Durability, Engine, EngineView};
 use crate::fault_engine::{FaultEngine, Faults};
@@ -18,11 +18,11 @@ const CACHE_BYTES: usize = 8 << 20;
 
 type Opener = fn(&Path) -> Result<Arc<dyn Engine>, EngineError>;
 
-/// One engine on its own directory.
+/// One engine in its own directory.
 struct Bench {
     directory: tempfile::TempDir,
     make: Opener,
-    /// `None` for an engine that keeps nothing.
+    /// `None` for an engine that is not persistent.
     reopen: Option<Opener>,
 }
 
@@ -35,7 +35,7 @@ impl Bench {
         (self.make)(&self.path()).unwrap()
     }
 
-    /// Closes the engine and opens it again; the same engine where it has no disk.
+    /// Closes and reopens the engine. Returns the same engine if it is not persistent.
     fn reopen(&self, engine: Arc<dyn Engine>) -> Arc<dyn Engine> {
         match self.reopen {
             Some(reopen) => {
@@ -103,16 +103,16 @@ conformance! {
     get_finds_what_was_put
     later_commit_overrides
     delete_removes_and_missing_is_no_error
-    keyspaces_are_apart
+    keyspaces_are_isolated
     scan_is_ordered_and_half_open
-    scan_stops_when_told
+    scan_stops_on_break
     scan_of_nothing_visits_nothing
     keys_of_any_bytes_are_kept
     empty_and_long_values_are_kept
     long_values_shrink_and_grow
     neighbours_are_written_between_rows
     get_many_answers_each_position
-    pinned_view_stands_still
+    pinned_view_is_stable
     pinned_view_keeps_long_values
     latest_view_never_mixes_commits
     sizes_follow_the_rows
@@ -160,7 +160,7 @@ fn keys(engine: &Arc<dyn Engine>, keyspace: Keyspace) -> Vec<Bytes> {
     rows(&*view, keyspace, &[], None).into_iter().map(|(key, _)| key).collect()
 }
 
-/// A committed row is found, another is not.
+/// A committed row is found, and a missing one is not.
 fn get_finds_what_was_put(bench: &Bench) {
     let engine = bench.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1")]);
@@ -168,7 +168,7 @@ fn get_finds_what_was_put(bench: &Bench) {
     assert_eq!(get(&engine, Keyspace::Key, b"b"), None);
 }
 
-/// The last value written is the value.
+/// The last write wins.
 fn later_commit_overrides(bench: &Bench) {
     let engine = bench.make();
     commit(&engine, &[put(Keyspace::Meta, b"a", b"1")]);
@@ -176,7 +176,7 @@ fn later_commit_overrides(bench: &Bench) {
     assert_eq!(get(&engine, Keyspace::Meta, b"a").as_deref(), Some(&b"2"[..]));
 }
 
-/// A removed row is gone, and removing what is not there changes nothing.
+/// A removed row is gone, and removing a missing row has no effect.
 fn delete_removes_and_missing_is_no_error(bench: &Bench) {
     let engine = bench.make();
     commit(&engine, &[put(Keyspace::Lease, b"a", b"1"), put(Keyspace::Lease, b"b", b"2")]);
@@ -184,8 +184,8 @@ fn delete_removes_and_missing_is_no_error(bench: &Bench) {
     assert_eq!(keys(&engine, Keyspace::Lease), ["b"]);
 }
 
-/// The same key in two keyspaces is two rows, and a scan does not stray into the neighbours.
-fn keyspaces_are_apart(bench: &Bench) {
+/// The same key in two keyspaces is two rows, and a scan stays within its keyspace.
+fn keyspaces_are_isolated(bench: &Bench) {
     let engine = bench.make();
     let changes: Vec<_> =
         Keyspace::ALL.into_iter().map(|space| put(space, b"k", space.name().as_bytes())).collect();
@@ -197,7 +197,7 @@ fn keyspaces_are_apart(bench: &Bench) {
     }
 }
 
-/// A scan visits its start and what follows in the order of bytes, but not its end.
+/// A scan is in byte order, includes its start and excludes its end.
 fn scan_is_ordered_and_half_open(bench: &Bench) {
     let engine = bench.make();
     let changes: Vec<_> =
@@ -217,7 +217,7 @@ fn scan_is_ordered_and_half_open(bench: &Bench) {
 }
 
 /// A visitor that breaks sees no more rows.
-fn scan_stops_when_told(bench: &Bench) {
+fn scan_stops_on_break(bench: &Bench) {
     let engine = bench.make();
     let changes: Vec<_> = (0..10_u8).map(|number| put(Keyspace::Key, &[number], b"")).collect();
     commit(&engine, &changes);
@@ -239,7 +239,7 @@ fn scan_of_nothing_visits_nothing(bench: &Bench) {
     }
 }
 
-/// Keys with zero bytes, with all ones, and prefixes of each other stay apart and in order.
+/// Keys with `0x00` or `0xff` bytes, and keys that are prefixes of each other, stay distinct and ordered.
 fn keys_of_any_bytes_are_kept(bench: &Bench) {
     let engine = bench.make();
     let mut expected: Vec<Vec<u8>> =
@@ -258,7 +258,7 @@ fn long_value(length: usize, salt: u8) -> Vec<u8> {
 
 const LENGTHS: [usize; 9] = [0, 1, 4095, 4096, 4097, 8192, 100_000, 1 << 20, (3 << 19) + 1];
 
-/// Values from nothing to more than etcd's request limit come back byte for byte.
+/// Values from empty to larger than etcd's request limit round-trip exactly.
 fn empty_and_long_values_are_kept(bench: &Bench) {
     let engine = bench.make();
     let key = |length: usize| (length as u64).to_be_bytes();
@@ -276,7 +276,7 @@ fn empty_and_long_values_are_kept(bench: &Bench) {
     assert_eq!(n_blobs, 0, "sled put a page into a file that it never syncs");
 }
 
-/// Nothing of an older, longer value shines through a newer one.
+/// No part of an older, longer value remains in a newer one.
 fn long_values_shrink_and_grow(bench: &Bench) {
     let engine = bench.make();
     for (salt, length) in [50_000, 10, 9_000, 0, 50_001].into_iter().enumerate() {
@@ -289,7 +289,7 @@ fn long_values_shrink_and_grow(bench: &Bench) {
     assert_eq!(engine.sizes().in_use, 0);
 }
 
-/// Runs of new rows before, between and behind others, long values and removals among them, touch no other row.
+/// Runs of new rows before, between and after existing ones, including long values and removals, affect no other row.
 fn neighbours_are_written_between_rows(bench: &Bench) {
     let engine = bench.make();
     let row = |n: u8, length: usize| put(Keyspace::Key, &[n], &vec![n; length]);
@@ -312,7 +312,7 @@ fn neighbours_are_written_between_rows(bench: &Bench) {
     assert_eq!(engine.sizes().in_use, 0);
 }
 
-/// Many keys, sorted or not, repeated or absent, are answered at their positions.
+/// Each result has its key's position, whether the keys are sorted, unsorted, repeated or absent.
 fn get_many_answers_each_position(bench: &Bench) {
     let engine = bench.make();
     let key = |number: u32| number.to_be_bytes();
@@ -331,7 +331,7 @@ fn get_many_answers_each_position(bench: &Bench) {
 }
 
 /// A pinned view shows neither later puts, nor later removals, nor later values.
-fn pinned_view_stands_still(bench: &Bench) {
+fn pinned_view_is_stable(bench: &Bench) {
     let engine = bench.make();
     let key = |number: u32| number.to_be_bytes();
     let changes: Vec<_> =
@@ -373,7 +373,7 @@ fn pinned_view_keeps_long_values(bench: &Bench) {
     assert!(found.len() == 2 && found.iter().all(|(_, found)| *found == value));
 }
 
-/// A latest view that a commit has overtaken gives its own rows or says that it cannot.
+/// After a later commit, a latest view either returns its own rows or fails.
 fn latest_view_never_mixes_commits(bench: &Bench) {
     let engine = bench.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1"), put(Keyspace::Key, b"b", b"1")]);
@@ -391,7 +391,7 @@ fn latest_view_never_mixes_commits(bench: &Bench) {
     }
 }
 
-/// The bytes in use are those of keys and values, whatever was overwritten or removed on the way.
+/// The bytes in use equal the size of the live keys and values, after any overwrites and removals.
 fn sizes_follow_the_rows(bench: &Bench) {
     let engine = bench.make();
     assert_eq!(engine.sizes().in_use, 0);
@@ -406,7 +406,7 @@ fn sizes_follow_the_rows(bench: &Bench) {
     assert!(engine.sizes().total >= 3);
 }
 
-/// What was committed is there after the engine was closed and opened.
+/// Committed rows survive closing and reopening the engine.
 fn rows_survive_a_reopen(bench: &Bench) {
     let engine = bench.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1"), put(Keyspace::Meta, b"m", b"2")]);
@@ -441,7 +441,7 @@ fn deferred_commits_are_there_after_a_synced_one(bench: &Bench) {
     assert_eq!(keys(&engine, Keyspace::Key), ["a", "b"]);
 }
 
-/// A commit of nothing is no error and changes nothing.
+/// An empty commit succeeds and changes nothing.
 fn empty_commit_is_allowed(bench: &Bench) {
     let engine = bench.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1")]);
@@ -449,7 +449,7 @@ fn empty_commit_is_allowed(bench: &Bench) {
     assert_eq!(keys(&engine, Keyspace::Key), ["a"]);
 }
 
-/// While commits run, a reader of a pinned view counts the same rows each time, and a getter never sees a row vanish.
+/// During commits, a pinned view always has the same rows, and a point read never misses a row.
 fn readers_run_beside_a_writer(bench: &Bench) {
     let engine = bench.make();
     let key = |number: u32| number.to_be_bytes();

@@ -1,4 +1,4 @@
-//! Databases that were damaged while nobody had closed them: opening one repairs it, and must not lose rows in silence.
+//! Databases that are both corrupted and not cleanly closed. The repair on open must not lose rows silently.
 
 use crate::{AppliedMark, Backend, BackendOptions, Batch, Keyspace};
 use std::fs;
@@ -7,7 +7,7 @@ use std::path::Path;
 
 const ROWS: u32 = 300;
 
-/// How far the state in a directory is, and its rows; the reason where it is refused.
+/// The applied index and the rows of the state in a directory, or the reason why it is rejected.
 fn content(directory: &Path, options: BackendOptions) -> Result<(u64, u32), String> {
     let backend = Backend::open(directory, options);
     let backend = backend.map_err(|error| error.to_string())?;
@@ -29,9 +29,9 @@ fn put(backend: &Backend, rows: std::ops::Range<u32>, index: u64) {
     backend.flush().unwrap();
 }
 
-/// Wherever a crashed database is damaged, and whichever of the two places that name its last commits is damaged with it: it is
-/// refused as damaged, or it is that of its last commit or the one before, whole and with its mark, from which the log goes
-/// on. redb 4.4 takes some of these for an empty database.
+/// Corrupts a crashed database at each position, optionally with one of its two commit slots. It must be rejected as
+/// damaged, or open at its last or previous commit with the matching applied mark, so that log replay can continue.
+/// redb 4.4 treats some of these cases as an empty database.
 #[test]
 fn a_damaged_database_is_never_an_empty_one() {
     for quick_repair_from in [u64::MAX, 0] {
@@ -44,7 +44,7 @@ fn damage_everywhere(options: &BackendOptions) {
     let backend = Backend::open(source.path(), options.clone()).unwrap();
     put(&backend, 0..ROWS, 1);
     put(&backend, ROWS..ROWS + 1, 2);
-    // As a crash leaves it.
+    // Copy the file while it is open, as a crash would leave it.
     let crashed = fs::read(source.path().join("000001.redb")).unwrap();
     let current = fs::read(source.path().join("CURRENT")).unwrap();
     drop(backend);
@@ -72,12 +72,12 @@ fn damage_everywhere(options: &BackendOptions) {
                 }
                 Err(reason) => {
                     assert!(reason.contains("000001.redb"), "{reason}");
-                    let is_foreign = reason.contains("not a state of this version");
+                    let is_foreign = reason.contains("not written by a compatible version");
                     assert!(!is_foreign, "page {page}, slot {slot:?}: {reason}");
                     refused += 1;
                 }
             }
         }
     }
-    assert!(refused > 10, "only {refused} damages were noticed");
+    assert!(refused > 10, "only {refused} corruptions were detected");
 }

@@ -1,4 +1,4 @@
-//! What is not a state of this program is refused, with the place and what to do, and left as it is.
+//! A directory that is not a valid state is rejected with its path and a remedy, and is left unchanged.
 
 use crate::{Backend, BackendOptions, EngineKind, StorageError};
 use std::fs;
@@ -22,7 +22,7 @@ fn fresh(engine: EngineKind) -> tempfile::TempDir {
     directory
 }
 
-/// A state of the other engine is refused by name, and still opens with its own.
+/// A state from the other engine is rejected with that engine's name, and still opens with it.
 #[test]
 fn state_of_the_other_engine_is_refused() {
     let directory = fresh(EngineKind::Redb);
@@ -33,7 +33,7 @@ fn state_of_the_other_engine_is_refused() {
     open(directory.path(), EngineKind::Redb).unwrap();
 }
 
-/// A second open of the same state is refused while the first lives.
+/// A second open of the same state is rejected while the first is open.
 #[test]
 fn state_in_use_is_refused() {
     let directory = tempfile::tempdir().unwrap();
@@ -44,7 +44,7 @@ fn state_in_use_is_refused() {
     open(directory.path(), EngineKind::Redb).unwrap();
 }
 
-/// A layout that a newer version wrote is refused as such.
+/// A layout from a newer version is reported as such.
 #[test]
 fn newer_layout_is_refused() {
     let directory = fresh(EngineKind::Redb);
@@ -55,7 +55,7 @@ fn newer_layout_is_refused() {
     assert!(text.contains("newer version"), "{text}");
 }
 
-/// A `CURRENT` with a flipped bit is refused, not guessed at.
+/// A `CURRENT` with a flipped bit is rejected, not repaired by guessing.
 #[test]
 fn damaged_current_is_refused() {
     let directory = fresh(EngineKind::Redb);
@@ -66,7 +66,7 @@ fn damaged_current_is_refused() {
     assert!(text.contains("checksum"), "{text}");
 }
 
-/// A directory that lost its `CURRENT` is refused, and its database is not taken for a stray.
+/// A directory that lost its `CURRENT` is rejected, and its database is not removed as a stray.
 #[test]
 fn lost_current_does_not_lose_the_state() {
     let directory = fresh(EngineKind::Redb);
@@ -76,7 +76,7 @@ fn lost_current_does_not_lose_the_state() {
     assert!(directory.path().join("000001.redb").exists());
 }
 
-/// Somebody else's directory is refused and left as it is.
+/// Another program's directory is rejected and left unchanged.
 #[test]
 fn foreign_directory_is_refused() {
     let directory = tempfile::tempdir().unwrap();
@@ -85,7 +85,7 @@ fn foreign_directory_is_refused() {
     assert!(text.contains("--data-dir"), "{text}");
 }
 
-/// A database that is no database of the engine is an error that names the file, whatever its bytes.
+/// An invalid database file gives an error that names the file, whatever its contents.
 #[test]
 fn damaged_database_is_an_error() {
     for bytes in [Vec::new(), b"no database".to_vec(), vec![0; 100_000], vec![255; 100_000]] {
@@ -113,7 +113,7 @@ fn damaged_sled_database_does_not_crash() {
     }
 }
 
-/// What a crash left of an unfinished generation is removed at the next open; what is not ours stays.
+/// The next open removes an unfinished generation left by a crash, but keeps unrelated files.
 #[test]
 fn strays_are_removed() {
     let directory = fresh(EngineKind::Redb);
@@ -125,7 +125,7 @@ fn strays_are_removed() {
     assert!(!stray.exists() && foreign.exists());
 }
 
-/// Nobody but the owner can read the state.
+/// Only the owner can read the state.
 #[test]
 fn files_are_private() {
     use std::os::unix::fs::PermissionsExt;

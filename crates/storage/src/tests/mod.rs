@@ -1,4 +1,4 @@
-//! Suites over the whole crate. Tests of one file lie in that file.
+//! Test suites for the whole crate. Unit tests are next to their modules.
 
 mod backend;
 mod conformance;

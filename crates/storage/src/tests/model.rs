@@ -1,5 +1,5 @@
-//! The backend against a plain ordered map: whatever is written, flushed, reopened, defragmented or replaced, both
-//! tell the same rows.
+//! Compares the backend with a plain ordered map. Both must have the same rows after any sequence of writes, flushes,
+//! reopens, defragmentations and replacements.
 
 use crate::{AppliedMark, Backend, BackendOptions, Batch, EngineKind, Keyspace, View};
 use bytes::Bytes;
@@ -9,7 +9,7 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-/// A row to write or, without a value, to remove. Keys are few, so that steps meet the same rows.
+/// A row to write, or to remove if it has no value. There are few keys, so that steps often hit the same rows.
 #[derive(Clone, Debug)]
 pub(super) struct ModelRow {
     keyspace: Keyspace,
@@ -17,7 +17,7 @@ pub(super) struct ModelRow {
     value: Option<Bytes>,
 }
 
-/// Something that is done to a backend.
+/// An operation on a backend.
 #[derive(Clone, Debug)]
 pub(super) enum Step {
     Write(Vec<ModelRow>),
@@ -57,7 +57,7 @@ fn any_row() -> impl Strategy<Value = ModelRow> {
         .prop_map(|(keyspace, key, value)| ModelRow { keyspace, key, value })
 }
 
-/// Many rows side by side, as one transaction makes them: engines write those in a way of their own.
+/// Many adjacent rows, as one transaction produces. Engines have a special write path for these.
 fn neighbours() -> impl Strategy<Value = Vec<ModelRow>> {
     (any_row(), proptest::collection::vec(any_row(), 10..50)).prop_map(|(first, rows)| {
         let beside = |(row, sub): (ModelRow, u64)| {
@@ -99,7 +99,7 @@ impl Model {
         self.rows.iter().map(row)
     }
 
-    /// Says where the backend tells other rows, by scans, by gets and by many gets at once.
+    /// Reports any difference from the backend, using scans, gets and batched gets.
     pub(super) fn compare(&self, backend: &Backend) -> Result<(), String> {
         let mut found = Model::default();
         for keyspace in Keyspace::ALL {
@@ -133,7 +133,7 @@ impl Model {
     }
 
     fn visit(&mut self, keyspace: Keyspace, key: &[u8], value: &[u8]) -> ControlFlow<()> {
-        // The mark's rows are the backend's own.
+        // The backend writes the mark's rows itself.
         if keyspace != Keyspace::Meta {
             let place = (keyspace, Bytes::copy_from_slice(key));
             self.rows.insert(place, Bytes::copy_from_slice(value));
@@ -202,13 +202,11 @@ fn run(engine: EngineKind, steps: &[Step]) -> Result<(), TestCaseError> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 40, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// redb tells what the map tells.
     #[test]
     fn redb_agrees_with_a_map(steps in proptest::collection::vec(Step::any(), 1..40)) {
         run(EngineKind::Redb, &steps)?;
     }
 
-    /// sled tells what the map tells.
     #[test]
     fn sled_agrees_with_a_map(steps in proptest::collection::vec(Step::any(), 1..40)) {
         run(EngineKind::Sled, &steps)?;

@@ -1,7 +1,7 @@
-//! What a power loss may take, and what it may not: random batches on a disk that loses what was not synced.
+//! Power-loss tests: random batches on a disk that loses unsynced data.
 //!
-//! The rule: every batch whose flush returned is there, whole; no batch is there in part; the mark tells exactly which
-//! batches are there. A control with syncs switched off must break the rule, or the test would prove nothing.
+//! The invariant: every batch whose flush returned is present, no batch is partial, and the applied mark says exactly
+//! which batches are present. A control run without syncs must violate it, or the test would prove nothing.
 
 use super::model::{Model, Step};
 use crate::{AppliedMark, Backend, BackendOptions, Batch, EngineKind, StorageError, SyncPolicy};
@@ -22,7 +22,7 @@ struct Round {
     sync: SyncPolicy,
 }
 
-/// The state after each mark, and how far it is surely on disk.
+/// The state after each mark, and the newest mark known to be durable.
 #[derive(Default)]
 pub(super) struct History {
     after: Vec<(AppliedMark, Model)>,
@@ -38,16 +38,16 @@ impl Round {
         }
     }
 
-    /// Three lives on one disk, each ended by a power loss; says what is wrong with what it left.
+    /// Three runs on one disk, each ended by a power loss. Returns the first violation.
     fn run(&self) -> Result<(), String> {
         let disk = LossyDisk::default();
         let mut history = History::default();
         for life in 0..LIVES {
-            let (steps, n_operations) = fate(self.seed, life);
+            let (steps, n_operations) = plan_run(self.seed, life);
             let backend = Backend::open(Path::new(STATE), self.options(&disk))
                 .map_err(|error| format!("life {life}: {error}"))?;
             history.check(&backend).map_err(|error| format!("life {life}: {error}"))?;
-            // The disk gives up somewhere in the middle of a commit, which is when the power goes.
+            // The disk fails in the middle of a commit, and the power is lost at that point.
             disk.fail_after(n_operations);
             history.live(&backend, &steps, |_| {});
             let loss = match self.loss {
@@ -62,20 +62,20 @@ impl Round {
     }
 }
 
-/// How many seeds to try: more than usual where `POWER_LOSS_ROUNDS` says so.
+/// Number of seeds to try. `POWER_LOSS_ROUNDS` raises it.
 pub(super) fn rounds(usual: u64) -> u64 {
     let wanted = std::env::var("POWER_LOSS_ROUNDS").ok();
     wanted.map_or(usual, |rounds| rounds.parse().expect("POWER_LOSS_ROUNDS is a number"))
 }
 
-/// Options with which nothing is flushed unless a step asks for it, so that a seed repeats a run.
+/// Options that flush only when a step requests it, so that a seed reproduces its run.
 pub(super) fn options(engine: EngineKind, sync: SyncPolicy) -> BackendOptions {
     let flush_interval = Duration::from_secs(3600);
     BackendOptions { engine, sync, flush_interval, cache_bytes: 1 << 20, ..Default::default() }
 }
 
-/// What is done in one life, and the number of disk operations after which it ends.
-pub(super) fn fate(seed: u64, life: u64) -> (Vec<Step>, u64) {
+/// The steps of one run, and the number of disk operations after which it ends.
+pub(super) fn plan_run(seed: u64, life: u64) -> (Vec<Step>, u64) {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
     bytes[8..16].copy_from_slice(&life.to_le_bytes());
@@ -87,7 +87,7 @@ pub(super) fn fate(seed: u64, life: u64) -> (Vec<Step>, u64) {
     (steps, n_operations)
 }
 
-/// A step as it is done to a backend.
+/// A step in executable form.
 enum Action {
     Write(Batch),
     Flush,
@@ -107,7 +107,7 @@ impl Action {
 }
 
 impl History {
-    /// A history that begins at `mark`, of whose rows nothing is known.
+    /// A history that starts at `mark`, with unknown rows.
     pub(super) fn from(mark: Option<AppliedMark>) -> History {
         let after = mark.into_iter().map(|mark| (mark, Model::default())).collect();
         History { after, durable: None }
@@ -117,8 +117,8 @@ impl History {
         self.after.last().cloned().unwrap_or_default()
     }
 
-    /// Writes down what a step will have done, and says how to do it.
-    fn foresee(&mut self, step: &Step) -> Action {
+    /// Records a step's expected effect, and returns the action that performs it.
+    fn predict(&mut self, step: &Step) -> Action {
         let (mark, model) = self.now();
         let next = AppliedMark { term: 1, index: mark.index + 1, leader_member_id: 9 };
         match step {
@@ -137,15 +137,15 @@ impl History {
         }
     }
 
-    /// Writes down what steps will have done, as far as they get.
-    pub(super) fn foresee_all(&mut self, steps: &[Step]) {
-        steps.iter().for_each(|step| drop(self.foresee(step)));
+    /// Records the expected effects of all steps, however many of them get to run.
+    pub(super) fn predict_all(&mut self, steps: &[Step]) {
+        steps.iter().for_each(|step| drop(self.predict(step)));
     }
 
-    /// Takes steps until the disk fails; tells the index of every mark that is durable.
+    /// Runs steps until the disk fails, and reports the index of each durable mark.
     pub(super) fn live(&mut self, backend: &Backend, steps: &[Step], tell: impl Fn(u64)) {
         for step in steps {
-            if self.foresee(step).perform(backend).is_err() {
+            if self.predict(step).perform(backend).is_err() {
                 return;
             }
             let is_durable = !matches!(step, Step::Write(_));
@@ -156,13 +156,13 @@ impl History {
         }
     }
 
-    /// Notes that a mark was told to be durable.
+    /// Records that a mark was reported as durable.
     pub(super) fn note_durable(&mut self, index: u64) {
         let mark = self.after.iter().map(|(mark, _)| mark).find(|mark| mark.index == index);
         self.durable = mark.cloned();
     }
 
-    /// Compares what the disk kept with what it must and may keep, and goes on from there.
+    /// Checks the recovered state against the invariant, and continues the history from it.
     pub(super) fn check(&mut self, backend: &Backend) -> Result<(), String> {
         let found = backend.applied_at_open();
         if found.as_ref().map(|mark| mark.index) < self.durable.as_ref().map(|mark| mark.index) {
@@ -190,26 +190,26 @@ fn failures(loss: impl Fn(u64) -> PowerLoss, sync: SyncPolicy) -> Vec<String> {
     rounds.filter_map(run).collect()
 }
 
-/// Nothing flushed is lost where the disk forgets everything that no sync covered.
+/// Nothing flushed is lost if the disk drops all unsynced data.
 #[test]
 fn flushed_batches_survive_a_disk_that_forgets_all() {
     assert_eq!(failures(|_| PowerLoss::All, SyncPolicy::Always), [""; 0]);
 }
 
-/// Nothing flushed is lost where the disk keeps some of the unsynced blocks and names.
+/// Nothing flushed is lost if the disk keeps a random part of the unsynced blocks and directory entries.
 #[test]
 fn flushed_batches_survive_a_disk_that_forgets_at_random() {
     assert_eq!(failures(PowerLoss::RandomBlocks, SyncPolicy::Always), [""; 0]);
 }
 
-/// The control: without syncs the same check finds losses, so it can see them.
+/// Control: without syncs the same check finds losses, which shows that it can detect them.
 #[test]
 fn without_syncs_the_check_finds_losses() {
     assert!(failures(|_| PowerLoss::All, SyncPolicy::Never).len() > ROUNDS as usize / 2);
     assert!(failures(PowerLoss::RandomBlocks, SyncPolicy::Never).len() > ROUNDS as usize / 2);
 }
 
-/// A disk that fills up stops the member; what was flushed before is there once there is room.
+/// A full disk stops the member. Earlier flushes are intact once space is freed.
 #[test]
 fn full_disk_loses_nothing_that_was_flushed() {
     let disk = LossyDisk::default();

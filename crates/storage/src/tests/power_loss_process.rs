@@ -1,11 +1,12 @@
-//! The rule of `power_loss.rs` for engines that do their own file I/O, such as sled: a child process under a C shim.
+//! Checks the invariant of `power_loss.rs` for engines that do their own file I/O, such as sled, using a child process
+//! with a C shim.
 //!
-//! The shim (`power_loss_shim.c`, built with `cc` when the tests run) is loaded into the child before the C library. It
-//! counts writes and syncs, and at the appointed one, or at the end, puts every file back to what returned syncs had covered. So it
-//! sees whether sled's own sync really became `fdatasync`. What it does not show: lost names (they are durable at
-//! once), and disks that lie about a sync.
+//! The shim (`power_loss_shim.c`, built with `cc` at test time) is preloaded into the child. It counts writes and
+//! syncs. At the chosen one, or at exit, it reverts every file to the contents covered by completed syncs. This shows
+//! whether sled's sync was really replaced with `fdatasync`. It does not simulate lost directory entries (they are
+//! durable immediately) or disks that ignore syncs.
 
-use super::power_loss::{History, LIVES, fate, options, rounds};
+use super::power_loss::{History, LIVES, options, plan_run, rounds};
 use crate::{Backend, EngineKind, SyncPolicy};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -13,7 +14,7 @@ use std::process::{Command, Stdio};
 
 const ROUNDS: u64 = 3;
 const CHILD: &str = "tests::power_loss_process::child";
-/// How the child ends when the power goes; see the shim.
+/// The child's exit code on a simulated power loss; see the shim.
 const POWER_LOST: i32 = 99;
 
 #[derive(Clone, Copy)]
@@ -24,7 +25,7 @@ struct Round {
     seed: u64,
 }
 
-/// Builds the shim; `None` where the machine has no C compiler.
+/// Builds the shim; `None` if the host has no C compiler.
 fn shim(directory: &Path) -> Option<PathBuf> {
     let source = "src/tests/power_loss_shim.c";
     let library = directory.join("power_loss_shim.so");
@@ -42,14 +43,14 @@ fn shim(directory: &Path) -> Option<PathBuf> {
 }
 
 impl Round {
-    /// Lives as a child each, and the parent's look at what the power loss left.
+    /// Performs each run in a child process, and checks in the parent what the power loss left.
     fn run(self, shim: &Path) -> Result<(), String> {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
         let mut history = History::default();
         for life in 0..LIVES {
-            let (steps, n_operations) = fate(self.seed, life);
-            history.foresee_all(&steps);
+            let (steps, n_operations) = plan_run(self.seed, life);
+            history.predict_all(&steps);
             for index in self.live_as_child(shim, directory.path(), life, n_operations) {
                 history.note_durable(index);
             }
@@ -60,7 +61,7 @@ impl Round {
         Ok(())
     }
 
-    /// Returns the marks that the child told to be durable.
+    /// Returns the marks that the child reported as durable.
     fn live_as_child(
         self,
         shim: &Path,
@@ -92,7 +93,7 @@ impl Round {
     }
 }
 
-/// Not a test by itself: the life that a power loss ends, in the process that the others start.
+/// Not a test itself: the body of the child process that the other tests start.
 #[test]
 fn child() {
     let Ok(directory) = std::env::var("POWER_DIR") else { return };
@@ -103,14 +104,14 @@ fn child() {
     let sync = if syncs { SyncPolicy::Always } else { SyncPolicy::Never };
     let path = Path::new(&directory).join("state");
     let backend = Backend::open(&path, options(engine, sync)).unwrap();
-    let (steps, _) = fate(number("POWER_CHILD_SEED"), number("POWER_CHILD_LIFE"));
+    let (steps, _) = plan_run(number("POWER_CHILD_SEED"), number("POWER_CHILD_LIFE"));
     let tell = |index: u64| {
         let mut out = std::io::stdout().lock();
         writeln!(out, "durable {index}").unwrap();
         out.flush().unwrap();
     };
     History::from(backend.applied_at_open()).live(&backend, &steps, tell);
-    // A life that the counted operations did not end ends here, by a power loss all the same.
+    // If the operation limit was not reached, exiting triggers the power loss.
     std::process::exit(0);
 }
 
@@ -129,19 +130,19 @@ fn failures(engine: EngineKind, sync: SyncPolicy) -> Option<Vec<String>> {
     Some(failures)
 }
 
-/// sled keeps what was flushed: its sync is ours.
+/// sled keeps flushed data, because its sync is replaced.
 #[test]
 fn sled_keeps_what_was_flushed() {
     assert_eq!(failures(EngineKind::Sled, SyncPolicy::Always).unwrap_or_default(), [""; 0]);
 }
 
-/// redb keeps what was flushed on a real file system too.
+/// redb also keeps flushed data on a real file system.
 #[test]
 fn redb_keeps_what_was_flushed() {
     assert_eq!(failures(EngineKind::Redb, SyncPolicy::Always).unwrap_or_default(), [""; 0]);
 }
 
-/// The control: without syncs both lose, and the check sees it.
+/// Control: without syncs both engines lose data, and the check detects it.
 #[test]
 fn without_syncs_both_lose() {
     for engine in [EngineKind::Sled, EngineKind::Redb] {

@@ -1,8 +1,9 @@
 /* Simulates a power loss for a process that does its own file I/O; loaded into a test's child by LD_PRELOAD.
  *
- * It keeps, for every file below POWER_DIR, the image that the last returned fsync or fdatasync covered. After
- * POWER_OPERATIONS writes and syncs it puts the images back, wholly (POWER_SEED unset) or 4 KiB block by block as a
- * coin falls, and ends the process; at the latest when it ends by itself. Names are durable at once, as in a file system whose journal is quick.
+ * For every file under POWER_DIR, it keeps the contents covered by the last completed fsync or fdatasync. After
+ * POWER_OPERATIONS writes and syncs, or at exit, it restores those contents and ends the process. It restores whole
+ * files if POWER_SEED is unset, and otherwise a random choice of 4 KiB blocks. Directory entries are durable
+ * immediately, as on a file system with a fast journal.
  */
 #define _GNU_SOURCE
 #include <dlfcn.h>
@@ -119,7 +120,7 @@ static void cut_power(void)
     _exit(99);
 }
 
-/* A process that gets to its end loses the power there. */
+/* A process that exits normally loses power at that point. */
 __attribute__((destructor)) static void end(void)
 {
     if (!directory)
@@ -242,7 +243,7 @@ static int sync_file(int descriptor, int (*real_sync)(int))
     struct file *file = find(descriptor);
     int outcome = 0;
     if (file) {
-        /* Before the sync: the power may go while it is under way. */
+        /* Count first: the power may fail during the sync. */
         count_operation();
         free(file->durable);
         file->durable = read_all(file->descriptor, &file->length);

@@ -1,4 +1,4 @@
-//! The state machine against a model that is as plain as can be, and what waiting clients are told.
+//! Tests of the state machine against a simple model, and of watch notifications.
 
 mod model;
 mod watch;
@@ -9,10 +9,10 @@ use std::collections::BTreeMap;
 
 /// A second, in nanoseconds.
 const SECOND: i64 = 1_000_000_000;
-/// Some moment.
+/// An arbitrary time.
 const NOW: i64 = 1_700_000_000 * SECOND;
 
-/// A machine with the rows that it has left so far.
+/// A state machine with the rows that it has written so far.
 #[derive(Default)]
 struct Bench {
     machine: Machine,
@@ -33,7 +33,7 @@ impl Bench {
         outcome
     }
 
-    /// What a restart finds.
+    /// A state machine restored from those rows.
     fn restarted(&self) -> Machine {
         let mut machine = Machine::default();
         self.rows.iter().for_each(|(key, value)| machine.restore(key, value).unwrap());

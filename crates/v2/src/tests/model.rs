@@ -1,5 +1,5 @@
-//! Random requests to the machine and to a model: a map of texts, searched from end to end. The answers are the same, and
-//! what a restart reads from the rows is what was there.
+//! Sends random requests to the state machine and to a model, a linearly searched map of strings. The responses must
+//! match, and a restart must restore the same state from the rows.
 
 use super::{Bench, NOW, SECOND, request};
 use crate::{Action, Code, Node, Path, Request, action_of};
@@ -7,7 +7,7 @@ use bytes::Bytes;
 use proptest::prelude::*;
 use std::collections::BTreeMap;
 
-/// A key of the model: its value, or none for a directory; both indexes; its end.
+/// A key in the model: its value (`None` for a directory), both indexes, and its expiry time.
 #[derive(Clone, Debug, PartialEq)]
 struct Entry {
     value: Option<String>,
@@ -22,7 +22,7 @@ struct Model {
     index: u64,
 }
 
-/// Action and former entry, or the error's number and cause.
+/// The action and the previous entry, or the error code and cause.
 type Answer = Result<(Action, Option<Entry>), (u16, String)>;
 
 fn text(bytes: &[u8]) -> String {
@@ -169,7 +169,7 @@ fn requests() -> impl Strategy<Value = Request> {
                 prev_index: index,
                 is_directory: is_directory && recursive,
                 recursive,
-                // As the handler has it: PUT alone knows these.
+                // As in the HTTP handler, only PUT has these options.
                 prev_exist: prev_exist.filter(|_| method == "PUT"),
                 refresh: refresh.filter(|_| method == "PUT" && new.is_empty()),
                 expires_at,
@@ -181,7 +181,6 @@ fn requests() -> impl Strategy<Value = Request> {
 }
 
 proptest! {
-    /// See the module.
     #[test]
     fn the_machine_does_what_the_model_does(requests in prop::collection::vec(requests(), 1..60)) {
         let mut bench = Bench::default();
@@ -212,7 +211,7 @@ proptest! {
         }
     }
 
-    /// What is listed is what is there and not hidden, each directory before what is in it.
+    /// A listing has all keys that are not hidden, with each directory before its contents.
     #[test]
     fn lists_show_what_is_there(requests in prop::collection::vec(requests(), 1..40)) {
         let mut bench = Bench::default();
@@ -233,7 +232,7 @@ proptest! {
     }
 }
 
-/// The root can be read and nothing else.
+/// The root is read-only.
 #[test]
 fn the_root_is_read_only() {
     let mut bench = Bench::default();

@@ -1,4 +1,4 @@
-//! What is true of every message to a watcher, and of everything in the end.
+//! The invariants checked for each watch message, and for the final state.
 
 use super::*;
 
@@ -49,7 +49,7 @@ impl Run {
         assert_eq!(delivery.watch_id, -1);
         let revision = delivery.revision;
         for watcher in self.watchers[stream].values_mut() {
-            // A watcher that was asked for after the progress has not been told of itself yet.
+            // A watcher created after the progress message has not been confirmed yet.
             let Some(next) = watcher.next else { continue };
             let missing = expected_events(&self.model, &watcher.request, next, revision);
             assert!(missing.is_empty(), "progress {revision} before {missing:?}");
@@ -57,7 +57,7 @@ impl Run {
         }
     }
 
-    /// Lets everything come to rest and checks all that can be asked.
+    /// Finishes all background work, and checks the final state.
     pub(super) fn check_the_end(mut self) {
         loop {
             self.harness.settle_watches();
@@ -73,10 +73,10 @@ impl Run {
             }
         }
         for watcher in self.watchers.iter().flat_map(BTreeMap::values) {
-            let next = watcher.next.expect("every watcher is told that it exists");
+            let next = watcher.next.expect("every watcher gets a created message");
             let missing =
                 expected_events(&self.model, &watcher.request, next, self.model.revision());
-            assert!(missing.is_empty(), "never shown: {missing:?}");
+            assert!(missing.is_empty(), "never delivered: {missing:?}");
         }
         let counters = Arc::clone(self.harness.store.counters());
         assert_eq!(counters.slow_watchers.get(), 0);
@@ -124,7 +124,7 @@ impl Run {
         assert_eq!(leased, expected);
     }
 
-    /// With all compactions done, storage holds exactly the rows that the rules leave.
+    /// After all compactions, storage holds exactly the rows that the model keeps.
     fn check_rows(&self) {
         let mut rows = Vec::new();
         let mut visit = |key: &[u8], value: &[u8]| {
@@ -141,7 +141,7 @@ impl Run {
     }
 }
 
-/// What a watcher should be shown of the revisions `from` to `to`.
+/// The events that a watcher should get for revisions `from` to `to`.
 fn expected_events<'a>(
     model: &'a Model,
     request: &WatchCreateRequest,
