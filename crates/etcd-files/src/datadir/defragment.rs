@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::claim::{Access, Claim};
+use super::lock::{Access, Claim};
 use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::error::{Error, Result};
 

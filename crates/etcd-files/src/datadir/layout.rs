@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use super::claim::{Access, Claim};
+use super::lock::{Access, Claim};
 use crate::error::Result;
 
 /// A data directory and, where it is kept elsewhere, its log.

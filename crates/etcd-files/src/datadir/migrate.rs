@@ -7,7 +7,7 @@ use std::time::Duration;
 use prost::Message;
 use quorate_proto::{etcdserverpb::InternalRaftRequest, raftpb};
 
-use super::claim::{Access, Claim};
+use super::lock::{Access, Claim};
 use super::defragment::replace;
 use super::layout::DataDir;
 use crate::bbolt::{BucketPlan, Changes, Database, RewritePlan};

@@ -5,7 +5,7 @@
 //! directory is never written to from here, and nothing here decides when a member starts.
 
 mod bootstrap;
-mod claim;
+mod lock;
 mod defragment;
 mod initial_cluster;
 mod layout;
@@ -19,7 +19,7 @@ mod tests;
 mod v2_keys;
 
 pub use bootstrap::create_log;
-pub use claim::{Access, Claim};
+pub use lock::{Access, Claim};
 pub use defragment::{Defragmented, defragment};
 pub use initial_cluster::{InitialCluster, InitialUrls, check_local_member, parse_urls};
 pub use layout::{DataDir, resolve};

@@ -4,7 +4,7 @@
 //! say. Nothing here reads or writes a file.
 
 pub mod bucket;
-mod judge;
+mod validate;
 mod lease;
 mod member;
 pub mod meta;
@@ -13,7 +13,7 @@ mod revision;
 #[cfg(test)]
 mod tests;
 
-pub use judge::check;
+pub use validate::check;
 pub use lease::{decode_lease_key, lease_key};
 pub use member::{Member, member_key, parse_member_key};
 pub use pair::PairFacts;

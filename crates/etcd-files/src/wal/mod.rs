@@ -3,7 +3,7 @@
 //! Format: `%016x-%016x.wal` segments of length-prefixed `walpb.Record` frames with a rolling CRC-32C
 //! (`etcd:server/storage/wal`). Which entries are committed, and what they mean, is not decided here.
 
-mod behind;
+mod hole;
 mod entry;
 mod entry_reader;
 mod filler;
@@ -20,7 +20,7 @@ mod segment;
 mod tests;
 mod writer;
 
-pub use behind::Hole;
+pub use hole::Hole;
 pub use entry::EntryParts;
 pub use entry_reader::EntryReader;
 pub use frame::{Position, Record};

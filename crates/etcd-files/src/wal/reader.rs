@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_proto::walpb;
 
-use super::behind::Hole;
+use super::hole::Hole;
 use super::frame::{HEADER, Kind, Position, RECORD_MAX, Record, decode, looks_torn, split_length};
 use super::segment::{Segment, list_segments};
 use crate::disk::{Disk, File};

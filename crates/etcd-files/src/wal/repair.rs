@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
-use super::behind::is_zero;
+use super::hole::is_zero;
 use super::reader::Tail;
 use super::replay::Repair;
 use crate::disk::{Disk, File};

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use quorate_proto::{raftpb, walpb};
 
-use super::behind::Hole;
+use super::hole::Hole;
 use super::frame::{Position, Record};
 use super::reader::Reader;
 use crate::error::{Error, Result};
