@@ -1,9 +1,9 @@
-//! How fast bbolt files are written and read here, beside what the disk does with plain bytes, and how much memory that takes.
-//! CPU seconds for each GiB too, since the machine is shared. As root, every reading begins with empty caches.
-//! With `ETCDUTL=PROGRAM` a real etcdutl (3.6 or newer) must say the same of the file.
-//! `cargo run --release -p quorate-etcd-files --example file_figures -- [MiB] [FOLDER] [FOLDER OF THE COPY]`
+//! Benchmarks reading and writing bbolt files against raw disk throughput. Also reports peak
+//! memory, and CPU seconds per GiB for noisy hosts. As root, each read starts with a cold page
+//! cache. With `ETCDUTL=PROGRAM`, checks the results against etcdutl 3.6 or later. ¶
+//! `cargo run --release -p quorate-etcd-files --example file_figures -- [MiB] [DIR] [COPY_DIR]`
 
-#![allow(clippy::unwrap_used, reason = "a measurement that fails has failed")]
+#![allow(clippy::unwrap_used, reason = "a benchmark fails by panicking")]
 
 use std::ffi::OsStr;
 use std::fs::{self, File};
@@ -16,16 +16,16 @@ use quorate_etcd_files::bbolt::{Database, rewrite, write_file};
 use quorate_etcd_files::rows::{Revision, bucket};
 use quorate_etcd_files::snapfile;
 
-/// Bytes of a value: what Kubernetes' objects are like.
+/// Value size, typical of Kubernetes objects.
 const VALUE_BYTES: usize = 1000;
-/// Keys that are overwritten again and again.
+/// Number of distinct keys, which are overwritten repeatedly.
 const KEYS: u64 = 200_000;
-/// Bytes of a file that 1,000 bytes of rows take: three to a page.
+/// File size per 1,000 bytes of rows, at three rows per page.
 const FILE_BYTES: u64 = 1_241;
-/// Of plain bytes, and of our writer.
+/// Chunk size of the raw I/O baseline, the same as the bbolt writer's buffer.
 const CHUNK_BYTES: usize = 1 << 20;
 
-/// CPU time of this process in clock ticks of 10 ms, and the largest memory so far in MiB.
+/// This process's CPU time in 10 ms ticks, and its peak memory in MiB.
 fn used() -> (u64, u64) {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
     let behind_name = stat.rsplit_once(')').unwrap().1;
@@ -50,7 +50,7 @@ fn measured<T>(name: &str, bytes: u64, work: impl FnOnce() -> T) -> T {
     result
 }
 
-/// Takes a row: its key and its value.
+/// Receives the key and value of each row.
 type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
 fn rows(image: &mut Sink<'_>, n: u64) -> io::Result<()> {
@@ -99,7 +99,7 @@ fn main() {
     fs::remove_dir_all(&copy).unwrap();
 }
 
-/// What the disk does without us.
+/// Measures the raw disk as a baseline.
 fn plain(path: &Path, bytes: u64) {
     let mut chunk = vec![b'v'; CHUNK_BYTES];
     measured("plain bytes: write", bytes, || {
@@ -114,14 +114,14 @@ fn plain(path: &Path, bytes: u64) {
     fs::remove_file(path).unwrap();
 }
 
-/// Measures with nothing of the file in memory, where that is allowed.
+/// Measures with a cold page cache, if permitted.
 fn measured_cold<T>(name: &str, bytes: u64, work: impl FnOnce() -> T) -> T {
-    // Fails where this is not root: the caches are warm then, and the figure says how fast the program alone is.
+    // Fails unless root. The cache then stays warm, and the result excludes disk time.
     let _ = fs::write("/proc/sys/vm/drop_caches", "1");
     measured(name, bytes, work)
 }
 
-/// What a real etcdutl prints of the file.
+/// etcdutl's `snapshot status` output for the file.
 fn status_of(etcdutl: &OsStr, path: &Path) -> String {
     let mut etcdutl = Command::new(etcdutl);
     let output = etcdutl.args(["snapshot", "status", "-w", "json"]).arg(path).output().unwrap();

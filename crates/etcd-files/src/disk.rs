@@ -1,8 +1,8 @@
-//! The disk as an interface: what durable code may ask of files and directories, and nothing more.
+//! The file system interface used by all code that needs durability.
 //!
-//! Production code uses [`OsDisk`]. Tests put a disk in its place that fails, fills up, or loses what was not
-//! synced. The contract is that of a POSIX file system: bytes are durable after [`File::sync_data`] returned, a
-//! name is durable after [`Disk::sync_dir`] of its directory returned.
+//! Production uses [`OsDisk`]. Tests substitute a disk that fails, fills up or loses unsynced data.
+//! The contract is POSIX's: data is durable once [`File::sync_data`] returns, and a name is durable
+//! once [`Disk::sync_dir`] of its directory returns.
 
 use quorate_files::OwnerOnly;
 use std::fs;
@@ -13,54 +13,52 @@ use std::sync::Arc;
 
 /// An open file. Positions are byte offsets from the start; there is no cursor.
 pub trait File: Send + Sync + std::fmt::Debug {
-    /// Fills `buffer` from `offset`; fails with `UnexpectedEof` where the file is shorter.
+    /// Fills `buffer` from `offset`. Fails with `UnexpectedEof` if the file is too short.
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()>;
-    /// Fills `buffer` from `offset` if that needs no wait for the disk; otherwise returns false.
+    /// Fills `buffer` from `offset` if the data is in the page cache; otherwise returns false.
     fn read_cached_at(&self, _buffer: &mut [u8], _offset: u64) -> bool {
         false
     }
-    /// Writes all of `data` at `offset`, growing the file where needed.
+    /// Writes all of `data` at `offset`, growing the file if needed.
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()>;
     /// Makes all bytes written so far, and the length, durable.
     fn sync_data(&self) -> io::Result<()>;
-    /// Cuts or extends (with zeros) to `length` bytes.
+    /// Truncates the file to `length` bytes, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
-    /// Present length in bytes.
     fn len(&self) -> io::Result<u64>;
-    /// The bytes that hold data, in order. All others read as zeros and take no room on the disk. Where the file system
-    /// does not tell, that is the whole file.
+    /// The allocated ranges of a sparse file, in order. Everything else reads as zeros. Returns the
+    /// whole file if the file system does not report holes.
     fn data_ranges(&self) -> io::Result<Vec<Range<u64>>> {
         Ok(std::iter::once(0..self.len()?).collect())
     }
-    /// True when the file holds no bytes.
     fn is_empty(&self) -> io::Result<bool> {
         Ok(self.len()? == 0)
     }
 }
 
-/// Directories and names.
+/// Operations on directories and file names.
 pub trait Disk: Send + Sync + std::fmt::Debug + 'static {
     /// Opens an existing file for reading and writing.
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// Opens an existing file for reading only, so that files of other users and read-only mounts can be read.
+    /// Opens an existing file for reading only, so that files of other users and read-only mounts
+    /// can be read.
     fn open_read(&self, path: &Path) -> io::Result<Arc<dyn File>> {
         self.open(path)
     }
-    /// Creates a file with mode 0600; fails with `AlreadyExists` where the name is taken.
+    /// Creates a file with mode 0600. Fails with `AlreadyExists` if it exists.
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>>;
-    /// Moves a file or directory over a name, atomically.
+    /// Atomically renames a file or directory, replacing `to`.
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()>;
-    /// Removes a file.
     fn remove_file(&self, path: &Path) -> io::Result<()>;
-    /// Creates a directory and its parents with mode 0700; succeeds where it is there already.
+    /// Creates a directory and its parents with mode 0700. Succeeds if it exists.
     fn create_dir_all(&self, path: &Path) -> io::Result<()>;
-    /// Removes a directory with all that is in it; for what was never finished. Only where names are real.
+    /// Removes a directory recursively, to clean up unfinished work. Only the real disk supports
+    /// it.
     fn remove_dir_all(&self, _path: &Path) -> io::Result<()> {
         Err(io::ErrorKind::Unsupported.into())
     }
     /// Names in a directory, sorted.
     fn list(&self, path: &Path) -> io::Result<Vec<PathBuf>>;
-    /// True when the name exists.
     fn exists(&self, path: &Path) -> bool;
     /// Makes the names in a directory durable.
     fn sync_dir(&self, path: &Path) -> io::Result<()>;
@@ -154,9 +152,9 @@ impl Disk for OsDisk {
 mod tests {
     use super::*;
 
-    /// What was never written is told from what was, also where it is at the end.
+    /// Holes are excluded from the data ranges, including one at the end.
     #[test]
-    fn holes_are_no_data() {
+    fn data_ranges_exclude_holes() {
         let folder = tempfile::tempdir().unwrap();
         let file = OsDisk.create(&folder.path().join("f")).unwrap();
         assert_eq!(file.data_ranges().unwrap(), []);

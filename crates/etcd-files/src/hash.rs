@@ -1,7 +1,7 @@
-//! etcd's two hashes over a database, and its two ways to count keys; all by streaming over rows.
+//! Streaming implementations of etcd's two database hashes (HashKV and `snapshot status`) and of
+//! its live key count. The caller supplies the rows, from a snapshot file or a storage engine.
 //!
-//! Source: `etcd:server/storage/mvcc/hash.go`, `etcd:etcdutl/snapshot/v3_snapshot.go`. Where the rows come from (a snapshot
-//! file, a server's engine) is the caller's business.
+//! Source: `etcd:server/storage/mvcc/hash.go`, `etcd:etcdutl/snapshot/v3_snapshot.go`.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher, RandomState};
@@ -10,18 +10,18 @@ use bytes::Bytes;
 
 use crate::rows::{Revision, RevisionKey, bucket, user_key};
 
-/// Answer of HashKV. Two are comparable only where both revisions are equal.
+/// A HashKV result. Two are comparable only if both revisions are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KvHash {
     /// CRC-32C.
     pub hash: u32,
     /// Compact revision at the time, -1 for a store never compacted.
     pub compact_revision: i64,
-    /// Revision up to which rows were taken.
+    /// The highest revision included in the hash.
     pub hash_revision: i64,
 }
 
-/// The revisions at or below the compact revision that a compaction would keep for a reader at some revision.
+/// The revisions at or below the compact revision that are still live at the hash revision.
 #[derive(Clone, Debug, Default)]
 pub struct KeepSet {
     compacted: HashSet<Revision>,
@@ -29,8 +29,8 @@ pub struct KeepSet {
 }
 
 impl KeepSet {
-    /// The set from the newest live revision of each key, as an index knows them: of every key the newest revision not
-    /// above the hash revision, unless it is a tombstone.
+    /// `newest` holds each key's newest revision at or below the hash revision, excluding
+    /// tombstones.
     pub fn new(newest: impl IntoIterator<Item = Revision>, compact_revision: i64) -> KeepSet {
         let mut keep = KeepSet { compacted: HashSet::new(), is_empty: true };
         for revision in newest {
@@ -42,7 +42,7 @@ impl KeepSet {
         keep
     }
 
-    /// True when the row at `revision`, at or below the compact revision, counts.
+    /// Whether to hash the row at `revision`, which is at or below the compact revision.
     fn contains(&self, revision: Revision) -> bool {
         self.is_empty || self.compacted.contains(&revision)
     }
@@ -57,12 +57,12 @@ pub struct NewestRevisions {
 }
 
 impl NewestRevisions {
-    /// Looks at rows with a main revision of at most `at`.
+    /// Considers only rows with a main revision of at most `at`.
     pub fn new(at: i64) -> NewestRevisions {
         NewestRevisions { at, keys: KeyHasher::default(), newest: HashMap::new() }
     }
 
-    /// Takes the next row of bucket `key`; false where it is not one.
+    /// Adds the next row of bucket `key`. Returns false if it is malformed.
     #[must_use]
     pub fn push(&mut self, key: &[u8], value: &Bytes) -> bool {
         let (Some(row), Some(user_key)) = (RevisionKey::decode(key), user_key(value)) else {
@@ -79,7 +79,7 @@ impl NewestRevisions {
         true
     }
 
-    /// Number of keys that live at the revision: the total of `snapshot status` from 3.6 on.
+    /// Number of live keys at the revision, which `snapshot status` reports since etcd 3.6.
     pub fn live_keys(&self) -> u64 {
         self.newest.len() as u64
     }
@@ -100,21 +100,22 @@ pub struct KvHasher {
 }
 
 impl KvHasher {
-    /// Hashes up to `revision`, which lies between the compact revision and the current one; `keep` was computed at
-    /// `revision`.
+    /// Hashes up to `revision`, which lies between the compact revision and the current one; `keep`
+    /// was computed at `revision`.
     pub fn new(revision: i64, compact_revision: i64, keep: KeepSet) -> KvHasher {
         let crc = crc32c::crc32c(bucket::KEY.as_bytes());
         KvHasher { crc, revision, compact_revision, keep }
     }
 
-    /// Takes the next row; false where its key is no revision.
+    /// Adds the next row. Returns false if its key is not a revision.
     #[must_use]
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> bool {
         let Some(row) = RevisionKey::decode(key) else { return false };
         let main = row.revision.main;
         let is_left_out = main > self.revision
             || (main <= self.compact_revision && !self.keep.contains(row.revision))
-            // Releases up to 3.5.15 deleted this tombstone, later ones keep it: it must not make a difference.
+            // Releases up to 3.5.15 deleted this tombstone and later ones keep it, so it must not
+            // affect the hash.
             || (main == self.compact_revision && row.is_tombstone);
         if !is_left_out {
             self.crc = crc32c::crc32c_append(self.crc, key);
@@ -123,7 +124,6 @@ impl KvHasher {
         true
     }
 
-    /// The hash of all rows taken.
     pub fn finish(self) -> KvHash {
         KvHash {
             hash: self.crc,
@@ -133,29 +133,26 @@ impl KvHasher {
     }
 }
 
-/// Hash of `snapshot status`: everything in the file, bucket after bucket.
+/// The hash of `snapshot status`, which covers every bucket and row in the file.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct StatusHasher(u32);
 
 impl StatusHasher {
-    /// Takes the name of the next bucket.
     pub fn begin_bucket(&mut self, name: &[u8]) {
         self.0 = crc32c::crc32c_append(self.0, name);
     }
 
-    /// Takes the next row of the bucket.
     pub fn push(&mut self, key: &[u8], value: &[u8]) {
         self.0 = crc32c::crc32c_append(self.0, key);
         self.0 = crc32c::crc32c_append(self.0, value);
     }
 
-    /// The hash of all taken.
     pub fn finish(self) -> u32 {
         self.0
     }
 }
 
-/// 128 bits of a key under two secret seeds: two keys of one store never meet.
+/// Hashes a key to 128 bits with two random seeds, which makes collisions negligible.
 #[derive(Debug, Default)]
 struct KeyHasher(RandomState, RandomState);
 

@@ -1,11 +1,12 @@
-//! Ids of members and clusters, by etcd's SHA-1 rules (`etcd:server/etcdserver/api/membership/{member,cluster}.go`).
+//! Member and cluster IDs, derived as in
+//! `etcd:server/etcdserver/api/membership/{member,cluster}.go`.
 
 use sha1::{Digest, Sha1};
 
-/// Id of a member: of its peer URLs and the cluster token.
+/// Derives a member's ID from its peer URLs and the cluster token.
 ///
-/// For a member of the initial cluster `token` is the initial cluster token; for one added at run time it is
-/// [`runtime_token`].
+/// For a member of the initial cluster `token` is the initial cluster token; for one added at run
+/// time it is [`runtime_token`].
 pub fn member_id<S: AsRef<str>>(peer_urls: &[S], token: &str) -> u64 {
     let mut urls: Vec<&str> = peer_urls.iter().map(AsRef::as_ref).collect();
     urls.sort_unstable();
@@ -17,12 +18,12 @@ pub fn member_id<S: AsRef<str>>(peer_urls: &[S], token: &str) -> u64 {
     first_eight(digest)
 }
 
-/// Token of a member that is added to a running cluster: the time, in whole seconds since 1970, in decimal.
+/// The token for a member added to a running cluster: the Unix time in seconds, in decimal.
 pub fn runtime_token(unix_seconds: u64) -> String {
     unix_seconds.to_string()
 }
 
-/// Id of a cluster: of the ids of its initial members, in any order. It never changes later.
+/// Derives a cluster's permanent ID from its initial members' IDs, in any order.
 pub fn cluster_id(members: &[u64]) -> u64 {
     let mut members = members.to_vec();
     members.sort_unstable();
@@ -35,7 +36,7 @@ pub fn cluster_id(members: &[u64]) -> u64 {
 
 fn first_eight(digest: Sha1) -> u64 {
     let digest = digest.finalize();
-    u64::from_be_bytes(digest[..8].try_into().expect("SHA-1 gives twenty bytes"))
+    u64::from_be_bytes(digest[..8].try_into().expect("SHA-1 has twenty bytes"))
 }
 
 #[cfg(test)]

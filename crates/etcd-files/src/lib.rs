@@ -1,7 +1,7 @@
-//! etcd's on-disk formats, as pure functions over bytes and files: no network, no async.
+//! etcd's on-disk formats: bbolt files, MVCC rows, snapshot hashes, the write-ahead log, `.snap`
+//! files and whole data directories.
 //!
-//! What lives here: the bbolt file, MVCC row encodings, snapshot hashes, the write-ahead log, `.snap` files and
-//! whole data directories. What does not: the server's state, and any decision about when to write.
+//! The crate is synchronous and does no networking. Callers decide when to write.
 
 pub mod bbolt;
 pub mod datadir;

@@ -1,11 +1,12 @@
-//! A disk in memory that loses what was not synced, fails, fills up and is slow, when a test says so. Not for production.
+//! An in-memory disk for tests that can lose unsynced data, fail, fill up and be slow. It is
+//! compiled only for tests and with the `lossy-disk` feature.
 //!
-//! It keeps two images of everything: the live one that readers see, and the durable one that a power loss leaves. File
-//! bytes and lengths become durable by [`File::sync_data`], names by [`Disk::sync_dir`]; nothing else does. What no
-//! sync covered may survive a power loss too, in pieces and out of order, as on a real disk:
-//! [`PowerLoss::RandomBlocks`] tosses a coin for each block and keeps a random beginning of the directory changes.
+//! It keeps two images: the live one that readers see, and the durable one that survives a power
+//! loss. Only [`File::sync_data`] makes data and lengths durable, and only [`Disk::sync_dir`] makes
+//! names durable. As on a real disk, unsynced data may survive partially and out of order:
+//! [`PowerLoss::RandomBlocks`] keeps random blocks and a random prefix of the directory changes.
 //!
-//! Long because the two images, the faults that act on them and the tests of both make sense only together.
+//! Long because the two images, their faults and their tests only make sense together.
 
 use crate::disk::{Disk, File};
 use std::collections::{BTreeMap, BTreeSet};
@@ -17,16 +18,16 @@ use std::time::Duration;
 /// The unit in which unsynced bytes survive or are lost.
 const BLOCK: usize = 4096;
 
-/// What a power loss does to what no returned sync covered.
+/// What a power loss does to unsynced data.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PowerLoss {
     /// All of it is lost.
     All,
-    /// Each block survives or is lost by the toss of a coin; the seed repeats the tosses.
+    /// Each block survives or is lost at random, reproducibly for a given seed.
     RandomBlocks(u64),
 }
 
-/// See the module. Clones share one disk.
+/// A fault-injecting [`Disk`]. Clones share one disk.
 #[derive(Clone, Debug, Default)]
 pub struct LossyDisk {
     state: Arc<Mutex<State>>,
@@ -38,9 +39,9 @@ struct State {
     next_inode: u64,
     live: Names,
     durable: Names,
-    /// Changes of names that no sync of their directory covered, oldest first.
+    /// Unsynced directory changes, oldest first.
     unsynced: Vec<NameChange>,
-    /// Grows with every power loss; handles from before it are dead.
+    /// Incremented by every power loss, which invalidates open handles.
     epoch: u64,
     faults: Faults,
     n_syncs: u64,
@@ -87,8 +88,8 @@ struct LossyFile {
 }
 
 impl LossyDisk {
-    /// Cuts the power and brings the disk back: every open file is dead, and what no sync covered is lost as `loss`
-    /// says. Injected faults end.
+    /// Simulates a power loss: invalidates open files, and drops unsynced data according to `loss`.
+    /// Clears all injected faults except [`LossyDisk::ignore_syncs`].
     pub fn power_loss(&self, loss: PowerLoss) {
         let mut state = self.lock();
         let mut coin = Coin::new(loss);
@@ -114,7 +115,7 @@ impl LossyDisk {
         self.lock().faults.operations_left = Some(n);
     }
 
-    /// Limits the sum of all file lengths, in bytes; past it writes answer that the disk is full.
+    /// Limits the total size of all files. Writes beyond it fail with `StorageFull`.
     pub fn set_capacity(&self, bytes: u64) {
         self.lock().faults.capacity = Some(bytes);
     }
@@ -124,17 +125,17 @@ impl LossyDisk {
         self.lock().faults.sync_delay = delay;
     }
 
-    /// Makes syncs return at once and do nothing: the control of every power-loss test, which must then fail.
+    /// Turns syncs into no-ops. Power-loss tests use this as a control that must make them fail.
     pub fn ignore_syncs(&self) {
         self.lock().faults.ignores_syncs = true;
     }
 
-    /// Ends all injected faults.
+    /// Clears all injected faults.
     pub fn heal(&self) {
         self.lock().faults = Faults::default();
     }
 
-    /// Number of syncs of files that have returned well.
+    /// Number of successful file syncs.
     pub fn n_syncs(&self) -> u64 {
         self.lock().n_syncs
     }
@@ -142,7 +143,7 @@ impl LossyDisk {
     /// Flips one bit of a file, in the live and in the durable image.
     ///
     /// # Errors
-    /// `NotFound` where there is no such byte.
+    /// `NotFound` if there is no such byte.
     pub fn flip_bit(&self, path: &Path, offset: u64) -> io::Result<()> {
         let mut state = self.lock();
         let inode = state.inode(path)?;
@@ -165,7 +166,7 @@ impl LossyDisk {
 }
 
 fn lock(state: &Mutex<State>) -> MutexGuard<'_, State> {
-    // A test that panicked elsewhere is the failure to report, not this lock.
+    // Ignore poisoning, so that the original panic is what the test reports.
     state.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
@@ -176,7 +177,7 @@ impl State {
         })
     }
 
-    /// Counts a write or sync, and fails it where a test said so.
+    /// Counts a write or sync, and fails it if a fault is due.
     fn operate(&mut self) -> io::Result<()> {
         match &mut self.faults.operations_left {
             Some(0) => self.faults.is_failing = true,
@@ -255,7 +256,7 @@ fn join(to: &Path, rest: &Path) -> PathBuf {
 }
 
 impl NameChange {
-    /// True where a sync of `directory` makes the change durable.
+    /// Whether syncing `directory` makes the change durable.
     fn is_in(&self, directory: &Path) -> bool {
         let lies_in = |path: &Path| path.parent() == Some(directory);
         match self {
@@ -280,7 +281,7 @@ impl Inode {
         }
     }
 
-    /// Leaves what a power loss leaves: the durable image, and of the rest what the coin spares.
+    /// Reverts to the durable image plus a random subset of the unsynced blocks.
     fn lose(&mut self, coin: &mut Coin) {
         let mut left = self.durable.clone();
         if coin.toss() {
@@ -315,7 +316,7 @@ impl Coin {
         }
     }
 
-    /// SplitMix64: a few lines, and the same tosses for the same seed on every machine.
+    /// SplitMix64: tiny, and reproducible across platforms.
     fn next(&mut self) -> Option<u64> {
         let seed = self.seed.as_mut()?;
         *seed = seed.wrapping_add(0x9E37_79B9_7F4A_7C15);
@@ -478,7 +479,8 @@ impl Disk for LossyDisk {
         if state.faults.ignores_syncs {
             return Ok(());
         }
-        // A journaling file system commits name changes in order: syncing one commits all before it.
+        // A journaling file system commits name changes in order: syncing one commits all before
+        // it.
         let Some(last) = state.unsynced.iter().rposition(|change| change.is_in(path)) else {
             return Ok(());
         };
@@ -508,7 +510,7 @@ mod tests {
         bytes
     }
 
-    /// Bytes that a sync covered survive, later ones do not, and open files are dead.
+    /// Synced bytes survive, later ones do not, and open handles become invalid.
     #[test]
     fn loses_what_was_not_synced() {
         let path = Path::new("/a");
@@ -568,7 +570,7 @@ mod tests {
         assert_ne!(bytes, outcome(2));
     }
 
-    /// A full disk refuses to grow a file, and says so.
+    /// Growing a file past the capacity fails with `StorageFull`.
     #[test]
     fn fills_up() {
         let (disk, file) = disk_with_file(Path::new("/a"));

@@ -1,8 +1,8 @@
-//! The data of a normal log entry: etcd's replicated request, in the form of every release from 3.4 on.
+//! Decodes the request in a normal log entry, as written by any etcd release from 3.4 on.
 //!
-//! Up to 3.5 a member publishes its name and the cluster its version by requests of etcd's old API (v2), whose bytes are
-//! no `InternalRaftRequest`. They are turned into the requests that newer releases write for the same purpose. So are the
-//! passwords that 3.4 hashes only when it applies them. What a request does to the state is not decided here.
+//! Up to 3.5, member attributes and the cluster version are published through v2 requests, which
+//! are not `InternalRaftRequest`s. They are converted to their modern equivalents. So are the
+//! plaintext passwords that 3.4 hashes only at apply time.
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
@@ -15,12 +15,12 @@ use quorate_proto::membershippb::{
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
-/// The cost that etcd hashes passwords with by default.
+/// etcd's default bcrypt cost.
 const BCRYPT_COST: u32 = 10;
 
-/// The fields of `etcdserverpb.Request` (the old API's) that mean something to a store without that API.
+/// The fields of the v2 `etcdserverpb.Request` that matter to a v3 store.
 #[derive(Clone, PartialEq, Message)]
-struct OldRequest {
+struct V2Request {
     #[prost(uint64, tag = "1")]
     id: u64,
     #[prost(string, tag = "2")]
@@ -31,25 +31,25 @@ struct OldRequest {
     value: String,
 }
 
-/// What a member publishes of itself; JSON in the value of an [`OldRequest`].
+/// A member's published attributes, stored as JSON in the value of an [`V2Request`].
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct OldAttributes {
+struct V2Attributes {
     name: Option<String>,
     #[serde(rename = "clientURLs")]
     client_urls: Option<Vec<String>>,
 }
 
-/// Why an entry's data are no request.
+/// Why an entry could not be decoded.
 #[derive(Debug, thiserror::Error)]
 pub enum RequestError {
-    /// Damage that no checksum noticed.
+    /// Corruption that no checksum caught.
     #[error(transparent)]
     Damaged(#[from] prost::DecodeError),
-    /// It asks for something that this release cannot do. Whoever passes over it has another state from there on than
-    /// members that know it.
+    /// The request type is unknown to this release. Skipping it would diverge from the members that
+    /// can apply it.
     #[error(
-        "it asks for something that this release does not know: a newer release wrote it. Start that release, or the one that \
+        "unknown request type, written by a newer release. Start that release, or the one that \
          the other members run"
     )]
     Unknown,
@@ -57,30 +57,30 @@ pub enum RequestError {
 
 /// Decodes the data of a normal entry.
 ///
-/// Requests of the old API other than the two that concern the members come out as a request without content: they
-/// touched only the old API's own keys, which no release from 3.6 on has.
+/// v2 requests other than member attributes and the cluster version decode to an empty request.
+/// They only touched v2 keys, which etcd dropped in 3.6.
 ///
 /// # Errors
-/// The data are neither.
+/// The data is neither a known v3 request nor a v2 request.
 pub fn decode_request(data: Bytes) -> Result<InternalRaftRequest, RequestError> {
     let mut request = match InternalRaftRequest::decode(data.clone()) {
-        Ok(request) if asks_nothing(&request) => return Err(RequestError::Unknown),
+        Ok(request) if is_empty_request(&request) => return Err(RequestError::Unknown),
         Ok(request) => request,
-        Err(error) => from_old(data).ok_or(error)?,
+        Err(error) => from_v2(data).ok_or(error)?,
     };
     hash_password(&mut request);
     Ok(request)
 }
 
-/// The id under which the proposer of a request waits for the outcome: the header's, unless the request has one itself
+/// The ID that the proposer waits on: the request's own ID if set, otherwise the header's
 /// (`etcd:server/etcdserver/server.go`).
 pub fn request_id(request: &InternalRaftRequest) -> u64 {
     if request.id == 0 { request.header.as_ref().map_or(0, |header| header.id) } else { request.id }
 }
 
-/// What this release does not know is passed over by the decoder, and a request that was nothing else comes out empty.
-fn asks_nothing(request: &InternalRaftRequest) -> bool {
-    // The usual ones first: the comparison looks at every field.
+/// The decoder skips unknown fields, so a request of an unknown type decodes as empty.
+fn is_empty_request(request: &InternalRaftRequest) -> bool {
+    // Fast path for common requests, because the comparison below checks every field.
     if request.put.is_some() || request.txn.is_some() || request.delete_range.is_some() {
         return false;
     }
@@ -88,8 +88,8 @@ fn asks_nothing(request: &InternalRaftRequest) -> bool {
     *request == InternalRaftRequest { header, id, ..InternalRaftRequest::default() }
 }
 
-/// 3.4 puts passwords into its log as they were typed, and every member hashes them with a salt of its own when it applies
-/// them. Here all members shall come to the same hash: the salt is made of the request's id, which is unique.
+/// etcd 3.4 logs plaintext passwords, and each member hashes them with its own salt. Here all
+/// members must compute the same hash, so the salt is derived from the unique request ID.
 fn hash_password(request: &mut InternalRaftRequest) {
     let id = request_id(request);
     let (name, password, hashed) = if let Some(add) = &mut request.auth_user_add {
@@ -104,15 +104,15 @@ fn hash_password(request: &mut InternalRaftRequest) {
     }
     let salt = Sha256::digest([&id.to_be_bytes()[..], name.as_bytes()].concat());
     let salt = *salt.first_chunk::<16>().expect("SHA-256 has 32 bytes");
-    // Fails only for a cost that bcrypt does not know.
+    // Fails only for an invalid cost.
     if let Ok(hash) = bcrypt::hash_with_salt(password.as_bytes(), BCRYPT_COST, salt) {
         *hashed = BASE64.encode(hash.format_for_version(bcrypt::Version::TwoA));
     }
     password.clear();
 }
 
-fn from_old(data: Bytes) -> Option<InternalRaftRequest> {
-    let old = OldRequest::decode(data).ok()?;
+fn from_v2(data: Bytes) -> Option<InternalRaftRequest> {
+    let old = V2Request::decode(data).ok()?;
     if !["PUT", "POST", "GET", "QGET", "DELETE", "SYNC", "HEAD"].contains(&old.method.as_str()) {
         return None;
     }
@@ -120,8 +120,8 @@ fn from_old(data: Bytes) -> Option<InternalRaftRequest> {
     let mut request = InternalRaftRequest { header, ..InternalRaftRequest::default() };
     if old.method == "PUT" {
         if let Some(member_id) = attributes_path(&old.path) {
-            // etcd panics over an unreadable value, so no log has one.
-            let attributes: OldAttributes = serde_json::from_str(&old.value).ok()?;
+            // etcd panics on an invalid value, so no log contains one.
+            let attributes: V2Attributes = serde_json::from_str(&old.value).ok()?;
             let member_attributes = Some(Attributes {
                 name: attributes.name.unwrap_or_default(),
                 client_urls: attributes.client_urls.unwrap_or_default(),
@@ -135,13 +135,13 @@ fn from_old(data: Bytes) -> Option<InternalRaftRequest> {
     Some(request)
 }
 
-/// Whether the data of an entry are a request of the old API that gives a key to a user.
+/// Whether an entry is a v2 request that writes a user key.
 pub(crate) fn writes_v2_key(data: Bytes) -> bool {
-    let old = OldRequest::decode(data).unwrap_or_default();
+    let old = V2Request::decode(data).unwrap_or_default();
     ["PUT", "POST"].contains(&old.method.as_str()) && old.path.starts_with("/1/")
 }
 
-/// The member whose attributes are at this path: `/0/members/<hex>/attributes`.
+/// Extracts the member ID from `/0/members/<hex>/attributes`.
 fn attributes_path(path: &str) -> Option<u64> {
     let id = path.strip_prefix("/0/members/")?.strip_suffix("/attributes")?;
     u64::from_str_radix(id, 16).ok()
@@ -152,16 +152,17 @@ mod tests {
     use super::*;
     use quorate_proto::etcdserverpb::PutRequest;
 
-    /// The bytes as 3.4 writes them: every field, even where it is empty (tags 5 to 17 after the value).
+    /// Encodes like etcd 3.4, which writes every field even if empty (tags 5 to 17 follow the
+    /// value).
     fn old(method: &str, path: &str, value: &str) -> Bytes {
         let mut bytes = Vec::new();
-        let request = OldRequest {
+        let request = V2Request {
             id: 0x2a,
             method: method.to_owned(),
             path: path.to_owned(),
             value: value.to_owned(),
         };
-        // An empty text is written too, which prost would leave out.
+        // Write empty strings too, which prost would omit.
         bytes.extend([0x08, 0x2a]);
         for (tag, text) in [(0x12, &request.method), (0x1a, &request.path), (0x22, &request.value)]
         {
@@ -173,7 +174,7 @@ mod tests {
         bytes.into()
     }
 
-    /// A member's name and addresses, and the cluster's version, are what newer releases write in their own way.
+    /// Member attributes and the cluster version are converted to their v3 requests.
     #[test]
     fn old_requests_about_members_are_understood() {
         let value = r#"{"name":"m1","clientURLs":["http://a:1"]}"#;
@@ -187,7 +188,7 @@ mod tests {
         assert_eq!(request.cluster_version_set.unwrap().ver, "3.4.0");
     }
 
-    /// Other requests of the old API change nothing, and do not look like a request of the new one.
+    /// Other v2 requests decode as empty, and are not mistaken for v3 requests.
     #[test]
     fn other_old_requests_are_empty() {
         for (method, path) in [("SYNC", ""), ("PUT", "/1/key"), ("DELETE", "/1/key")] {
@@ -197,7 +198,7 @@ mod tests {
         }
     }
 
-    /// A password that 3.4 left as it was typed comes out hashed, the same on every member; a hash stays as it is.
+    /// A plaintext password from 3.4 is hashed deterministically. An existing hash is unchanged.
     #[test]
     fn clear_passwords_are_hashed_alike() {
         use quorate_proto::etcdserverpb::AuthUserAddRequest;
@@ -222,7 +223,7 @@ mod tests {
         assert_eq!(with("aGFzaA==").hashed_password, "aGFzaA==");
     }
 
-    /// Requests of the new API come through, other bytes do not.
+    /// v3 requests decode, and garbage does not.
     #[test]
     fn new_requests_and_noise() {
         let put = PutRequest { key: "k".into(), ..PutRequest::default() };
@@ -232,14 +233,14 @@ mod tests {
         assert!(decode_request(old("STEAL", "/0/version", "")).is_err());
     }
 
-    /// A request of a kind that a later release may have is not taken for one that asks nothing; a field that a known
-    /// kind may get is passed over, as by etcd.
+    /// An unknown request type is an error, not a no-op. As in etcd, an unknown field next to a
+    /// known request is ignored.
     #[test]
     fn requests_of_later_releases() {
         let put = PutRequest { key: "k".into(), ..PutRequest::default() };
         let header = Some(RequestHeader { id: 7, ..RequestHeader::default() });
         let bare = InternalRaftRequest { header, ..InternalRaftRequest::default() };
-        // Field 1500, a message of one text.
+        // Field 1500: a message with one string.
         let later = b"\xe2\x5d\x05\x0a\x03new";
         let with_later = |request: &InternalRaftRequest| {
             decode_request([&request.encode_to_vec()[..], later].concat().into())

@@ -1,7 +1,6 @@
-//! `.snap` files: the raft snapshot that etcd up to 3.6 reads at start beside its database, and the v2 store in it.
+//! `.snap` files: the Raft snapshot, including the v2 store, that etcd up to 3.6 reads at startup.
 //!
-//! etcd 3.7 still writes them but builds its membership from the database. What a member keeps of its snapshots, and
-//! when, is not decided here.
+//! etcd 3.7 still writes them, but reads its membership from the database.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -14,9 +13,9 @@ use serde_json::{Map, Value, json};
 use crate::error::{Error, Result};
 use crate::rows::{Member, member_key, parse_member_key};
 
-/// Longest `.snap` file that is read; real ones have some kilobytes.
+/// Maximum `.snap` file size. Real ones are a few kilobytes.
 const FILE_MAX: u64 = 256 << 20;
-/// Events that the v2 store of an etcd remembers.
+/// Capacity of the v2 store's event history.
 const EVENT_CAPACITY: usize = 1000;
 
 /// Name of the file for a snapshot: `%016x-%016x.snap` of term and index.
@@ -24,7 +23,7 @@ pub fn file_name(term: u64, index: u64) -> String {
     format!("{term:016x}-{index:016x}.snap")
 }
 
-/// Term and index of a `.snap` file by its name.
+/// Parses the term and index from a `.snap` file name.
 pub fn parse_file_name(name: &str) -> Option<(u64, u64)> {
     let (term, index) = name.strip_suffix(".snap")?.split_once('-')?;
     let number =
@@ -32,29 +31,34 @@ pub fn parse_file_name(name: &str) -> Option<(u64, u64)> {
     Some((number(term)?, number(index)?))
 }
 
-/// Bytes of a `.snap` file.
+/// Encodes a `.snap` file.
 pub fn encode(snapshot: &raftpb::Snapshot) -> Vec<u8> {
     let data = Bytes::from(snapshot.encode_to_vec());
     let crc = crc32c::crc32c(&data);
     snappb::Snapshot { crc, data: Some(data) }.encode_to_vec()
 }
 
-/// Reads and checks a `.snap` file. Fails as damaged where etcd would put it aside as `.broken`.
+/// Reads and verifies a `.snap` file. Reports corruption wherever etcd would rename it to
+/// `.broken`.
 pub fn read(path: &Path) -> Result<raftpb::Snapshot> {
-    let length = std::fs::metadata(path).map_err(Error::io("measure", path))?.len();
+    let length = std::fs::metadata(path).map_err(Error::io("stat", path))?.len();
     if length > FILE_MAX {
-        return Err(Error::damaged(path, 0, format!("a .snap file of {length} bytes")));
+        return Err(Error::damaged(
+            path,
+            0,
+            format!("the .snap file is too large ({length} bytes)"),
+        ));
     }
     decode(std::fs::read(path).map_err(Error::io("read", path))?.into(), path)
 }
 
-/// [`read`] of bytes that are in memory; `path` is for messages.
+/// Like [`read`], for bytes in memory. `path` is for error messages.
 pub fn decode(bytes: Bytes, path: &Path) -> Result<raftpb::Snapshot> {
     let Envelope { crc, data, offset } =
         Envelope::decode(bytes).map_err(|(offset, what)| Error::damaged(path, offset, what))?;
     let damaged = |what: String| Error::damaged(path, offset, what);
     if crc == 0 || data.is_empty() {
-        return Err(damaged("an empty snapshot".to_owned()));
+        return Err(damaged("empty snapshot".to_owned()));
     }
     let found = crc32c::crc32c(&data);
     if found != crc {
@@ -65,8 +69,8 @@ pub fn decode(bytes: Bytes, path: &Path) -> Result<raftpb::Snapshot> {
     raftpb::Snapshot::decode(data).map_err(|error| damaged(format!("not a raft snapshot: {error}")))
 }
 
-/// `snappb.Snapshot`, and where in the file the bytes are that its checksum covers. Read field by field, so that what is
-/// wrong has a place.
+/// `snappb.Snapshot` and the file offset of its data. Decoded field by field, so that errors have
+/// an offset.
 struct Envelope {
     crc: u32,
     data: Bytes,
@@ -85,7 +89,7 @@ impl Envelope {
             let at = (whole - rest.len()) as u64;
             envelope
                 .field(&mut rest, whole)
-                .map_err(|error| (at, format!("not the envelope of a snapshot: {error}")))?;
+                .map_err(|error| (at, format!("invalid snapshot envelope: {error}")))?;
         }
         if envelope.offset == 0 {
             envelope.offset = whole as u64;
@@ -109,7 +113,7 @@ impl Envelope {
     }
 }
 
-/// The `.snap` files in a directory with the indexes they stand for, newest first. None of them has been read yet.
+/// Lists the `.snap` files in a directory with their indexes, newest first, without reading them.
 pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>> {
     let mut found = Vec::new();
     for entry in std::fs::read_dir(dir).map_err(Error::io("list", dir))? {
@@ -123,8 +127,8 @@ pub fn list(dir: &Path) -> Result<Vec<(u64, PathBuf)>> {
     Ok(found)
 }
 
-/// Who is, and who can never again be, a member by the v2 store in a `.snap` file: that is where etcd up to 3.6 looks
-/// when it starts. `None` where the JSON is not such a store.
+/// The members and removed member IDs in a v2 store, which etcd up to 3.6 reads at startup. Returns
+/// `None` if the JSON is invalid.
 pub fn v2_members(json: &[u8]) -> Option<(Vec<Member>, BTreeSet<u64>)> {
     let store: Value = serde_json::from_slice(json).ok()?;
     let private = &store["Root"]["Children"]["0"]["Children"];
@@ -150,14 +154,14 @@ pub fn v2_members(json: &[u8]) -> Option<(Vec<Member>, BTreeSet<u64>)> {
     Some((members, removed.collect::<Option<_>>()?))
 }
 
-/// The JSON of attributes, which lacks the id, as that of a member.
+/// Adds a placeholder ID to a member's attributes, so that they parse as a [`Member`].
 fn without_id(attributes: &str) -> Option<String> {
     let mut attributes: Map<String, Value> = serde_json::from_str(attributes).ok()?;
     attributes.insert("id".to_owned(), json!(0));
     Some(Value::Object(attributes).to_string())
 }
 
-/// The v2 store of a cluster that has these members and nothing else, as JSON: the least that etcd accepts.
+/// The minimal v2 store that etcd accepts for these members, as JSON.
 pub fn v2_store(members: &[Member], index: u64) -> Vec<u8> {
     let folder = |path: &str, children: Map<String, Value>| node(path, "", Some(children));
     let mut by_id = Map::new();
@@ -210,7 +214,7 @@ fn node(path: &str, value: &str, children: Option<Map<String, Value>>) -> Value 
 mod tests {
     use super::*;
 
-    /// A snapshot comes back as written, and a flipped bit is found, told with where the checked bytes begin.
+    /// A snapshot round-trips, and a flipped bit is reported at the start of the checksummed data.
     #[test]
     fn snapshots_are_checked() {
         let member = Member { id: 5, peer_urls: vec!["http://a:1".into()], ..Default::default() };
@@ -225,7 +229,7 @@ mod tests {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         std::fs::write(&path, &bytes).unwrap();
-        // Behind the checksum, as a number with its tag, and the length of the data, likewise.
+        // The data follows two tagged varints: the checksum and the data length.
         let begin = bytes.len() - snapshot.encoded_len();
         let error = read(&path).unwrap_err();
         assert!(error.to_string().contains(&format!("offset {begin}: the checksum")), "{error}");
@@ -234,7 +238,7 @@ mod tests {
         assert!(error.to_string().contains(&format!("offset {field}: ")), "{error}");
     }
 
-    /// Members come back from the store that was made of them; other JSON is refused.
+    /// Members round-trip through the v2 store, and invalid JSON is rejected.
     #[test]
     fn members_are_in_the_v2_store() {
         let peer_urls = vec!["http://a:1".to_owned()];
@@ -247,7 +251,6 @@ mod tests {
         assert!(none.is_empty());
     }
 
-    /// Names carry term and index.
     #[test]
     fn names_are_read_back() {
         assert_eq!(parse_file_name(&file_name(1, 0x2a)), Some((1, 42)));

@@ -1,7 +1,7 @@
-//! Snapshot files as operators save them: a bbolt image with a SHA-256 behind it. Opening, verifying, status, HashKV.
+//! Snapshot files: a bbolt image followed by its SHA-256. Provides verification, status and HashKV.
 //!
-//! Source: `etcd:etcdutl/snapshot/v3_snapshot.go`, `etcd:server/storage/mvcc/hash.go`. Writing one is `bbolt::ImageWriter`
-//! and the digest; making a data directory of one is [`crate::datadir`].
+//! `bbolt::ImageWriter` writes the image, and [`crate::datadir`] restores it. Source:
+//! `etcd:etcdutl/snapshot/v3_snapshot.go`, `etcd:server/storage/mvcc/hash.go`.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -15,9 +15,9 @@ use crate::error::{Error, Result};
 use crate::hash::{KeepSet, KvHash, KvHasher, NewestRevisions, StatusHasher};
 use crate::rows::{self, Revision, RevisionKey, bucket, meta};
 
-/// Bytes of the digest behind the image.
+/// Size of the trailing digest.
 pub const DIGEST_BYTES: u64 = 32;
-/// An image is a whole number of these; what is over is the digest.
+/// An image's size is a multiple of this, so the remainder reveals a digest.
 const SECTOR: u64 = 512;
 /// Bytes hashed at a time.
 const CHUNK: u64 = 1 << 20;
@@ -36,15 +36,15 @@ pub struct SnapshotFile {
 pub struct Status {
     /// CRC-32C over everything in the file; differs between members.
     pub hash: u32,
-    /// Newest main revision, 0 where there is no key.
+    /// Newest main revision, or 0 if there are no keys.
     pub revision: i64,
-    /// Keys that live at that revision; what etcd 3.6 and newer show.
+    /// Live keys at that revision: the total that etcd 3.6 and later report.
     pub live_keys: u64,
-    /// Rows in all buckets; what etcd up to 3.5 shows.
+    /// Rows in all buckets: the total that etcd up to 3.5 reports.
     pub rows: u64,
-    /// Bytes of the database.
+    /// Database size in bytes.
     pub size: u64,
-    /// Storage version, empty for a file of a server before 3.6.
+    /// Storage version; empty before etcd 3.6.
     pub version: String,
 }
 
@@ -55,9 +55,9 @@ impl SnapshotFile {
         SnapshotFile::from_file(file, path)
     }
 
-    /// The same for an open file; `path` is for messages.
+    /// Like [`SnapshotFile::open`], for an open file. `path` is for error messages.
     pub fn from_file(file: Arc<dyn File>, path: &Path) -> Result<SnapshotFile> {
-        let length = file.len().map_err(Error::io("measure", path))?;
+        let length = file.len().map_err(Error::io("stat", path))?;
         let mut digest = None;
         if length % SECTOR == DIGEST_BYTES {
             let mut bytes = [0; 32];
@@ -69,28 +69,25 @@ impl SnapshotFile {
         Ok(SnapshotFile { path: path.to_owned(), file, image_bytes, digest })
     }
 
-    /// The file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// Bytes of the image without the digest.
+    /// Size of the image without the digest.
     pub fn image_bytes(&self) -> u64 {
         self.image_bytes
     }
 
-    /// The digest that the file ends with.
+    /// The trailing digest, if present.
     pub fn digest(&self) -> Option<[u8; 32]> {
         self.digest
     }
 
-    /// The database in it.
     pub fn database(&self) -> Result<Database> {
         Database::from_file(self.file.clone(), &self.path, self.image_bytes)
     }
 
-    /// Hashes the image and compares with the digest. Fails, with etcd's words and the place, where it differs or is
-    /// missing.
+    /// Verifies the image against the digest. Fails with etcd's message if it is wrong or missing.
     pub fn verify_digest(&self) -> Result<()> {
         let (path, offset) = (self.path.clone(), self.image_bytes);
         let Some(expected) = self.digest else {
@@ -116,7 +113,7 @@ impl SnapshotFile {
         Ok(digest.finalize().into())
     }
 
-    /// Checks the structure of the database; fails in etcd's words with the findings behind them.
+    /// Checks the database's structure. Fails with etcd's message followed by the findings.
     pub fn check(&self) -> Result<()> {
         let Check { findings, count } = self.database()?.check()?;
         if count == 0 {
@@ -154,7 +151,7 @@ pub fn status(database: &Database) -> Result<Status> {
             hash.push(&key, &value);
             rows += 1;
             if is_key {
-                revision = judge(database, &key, &value)?.main;
+                revision = validate(database, &key, &value)?.main;
                 if !newest.push(&key, &value) {
                     return Err(damaged(database, &key, NO_PAIR));
                 }
@@ -168,13 +165,13 @@ pub fn status(database: &Database) -> Result<Status> {
     Ok(Status { hash: hash.finish(), revision, live_keys, rows, size, version })
 }
 
-/// HashKV of a database at `revision`, 0 for its newest. Fails in etcd's words for a revision that is compacted or
-/// not yet there.
+/// HashKV of a database at `revision`; 0 means the latest. Fails with etcd's message for a
+/// compacted or future revision.
 pub fn hash_kv(database: &Database, revision: i64) -> Result<KvHash> {
     let Some(keys) = database.bucket(bucket::KEY)? else {
-        return Err(Error::unsupported(database.path(), "a database without the bucket key"));
+        return Err(Error::unsupported(database.path(), "the database has no key bucket"));
     };
-    // A compaction that was begun is in force: a server would go on with it, and hash accordingly.
+    // A scheduled compaction is in effect: a server would complete it and hash accordingly.
     let begun = mark(database, meta::SCHEDULED_COMPACT)?.map_or(-1, |revision| revision.main);
     let compact = compact_revision(database)?.max(begun);
     let current = current_revision(database)?;
@@ -194,7 +191,7 @@ pub fn hash_kv(database: &Database, revision: i64) -> Result<KvHash> {
     let mut hasher = KvHasher::new(revision, compact, keep);
     for row in keys.rows()? {
         let (key, value) = row?;
-        judge(database, &key, &value)?;
+        validate(database, &key, &value)?;
         if !hasher.push(&key, &value) {
             return Err(damaged(database, &key, NO_PAIR));
         }
@@ -221,15 +218,15 @@ pub fn compact_revision(database: &Database) -> Result<i64> {
     Ok(mark(database, meta::FINISHED_COMPACT)?.map_or(-1, |revision| revision.main))
 }
 
-/// Newest revision as a server would see it at start: of the last row, and not below the compaction marks.
+/// The revision that a server would start at: the last row's, but at least the compact revision.
 pub fn current_revision(database: &Database) -> Result<i64> {
     let last = match database.bucket(bucket::KEY)? {
         Some(keys) => keys.last()?,
         None => None,
     };
     let last = match last {
-        Some((key, value)) => judge(database, &key, &value)?.main,
-        // etcd's first revision, of an empty store.
+        Some((key, value)) => validate(database, &key, &value)?.main,
+        // An empty store is at revision 1.
         None => 1,
     };
     let scheduled = mark(database, meta::SCHEDULED_COMPACT)?.map_or(0, |revision| revision.main);
@@ -250,8 +247,8 @@ fn mark(database: &Database, key: &[u8]) -> Result<Option<Revision>> {
 
 const NO_PAIR: &str = "it is not a revision with a key-value pair";
 
-/// The revision of a row of bucket `key`, which a server must be able to read.
-fn judge(database: &Database, key: &Bytes, value: &Bytes) -> Result<Revision> {
+/// Validates a row of bucket `key` and returns its revision.
+fn validate(database: &Database, key: &Bytes, value: &Bytes) -> Result<Revision> {
     rows::check(database.path(), bucket::KEY, key, value)?;
     let row = RevisionKey::decode(key);
     row.map(|row| row.revision).ok_or_else(|| damaged(database, key, NO_PAIR))

@@ -1,6 +1,6 @@
-//! A restore with a raised revision against what etcdutl makes of the same file.
+//! Compares a restore with a revision bump against etcdutl's.
 
-// A test that meets an error has failed; helpers around the tests are no different.
+// Test helpers fail by panicking too.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -18,9 +18,9 @@ fn rows(dir: &DataDir, bucket: &str) -> Vec<(Bytes, Bytes)> {
     rows.map(Result::unwrap).collect()
 }
 
-/// `--bump-revision` and `--mark-compacted` leave the rows that etcdutl leaves, in every bucket.
+/// `--bump-revision` with `--mark-compacted` produces the same rows as etcdutl in every bucket.
 #[test]
-fn a_bump_is_etcdutls() {
+fn a_revision_bump_matches_etcdutl() {
     let temp = tempfile::tempdir().unwrap();
     let etcd = Etcd::start(VERSION, &temp.path().join("source"), &[]);
     for n in 0..30 {
@@ -55,7 +55,7 @@ fn a_bump_is_etcdutls() {
     let [ours, theirs] = [ours, theirs].map(|root| DataDir::new(&root, None));
     for bucket in quorate_etcd_files::rows::bucket::ALL {
         let [mut a, mut b] = [&ours, &theirs].map(|dir| rows(dir, bucket));
-        // 3.7 leaves a flag of the configuration state out where it is unset.
+        // etcd 3.7 omits an unset flag from the configuration state.
         for rows in [&mut a, &mut b] {
             rows.retain(|(key, _)| key != "confState");
         }

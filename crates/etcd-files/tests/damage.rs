@@ -1,6 +1,7 @@
-//! Files of real etcd, cut off and with flipped bits: refused with the place, never taken for something else, never a panic.
+//! Truncated and bit-flipped etcd files must be rejected with an offset, without misreads or
+//! panics.
 
-// A test that meets an error has failed; helpers around the tests are no different.
+// Test helpers fail by panicking too.
 #![allow(clippy::unwrap_used)]
 
 use std::path::{Path, PathBuf};
@@ -16,9 +17,9 @@ use quorate_proto::snappb;
 
 const VERSIONS: [&str; 3] = ["3.4.23", "3.5.1", "3.7.1"];
 
-/// A file of the fuzzers' corpus. Those of `wal` and `snap` begin with a byte for the fuzzer.
+/// A file from the fuzz corpus. `wal` and `snap` files start with a control byte for the fuzzer.
 fn corpus(kind: &str, version: &str) -> Vec<u8> {
-    let path = format!("../fuzz/corpus/{kind}/etcd-{version}");
+    let path = format!("../../testing/fuzz/corpus/{kind}/etcd-{version}");
     let bytes = std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     if ["wal", "snap"].contains(&kind) { bytes[1..].to_vec() } else { bytes }
 }
@@ -29,7 +30,7 @@ fn with_bit_flipped(bytes: &[u8], at: usize, bit: usize) -> Vec<u8> {
     flipped
 }
 
-/// Wants damage to be told with a place in the file.
+/// Asserts that the error reports an offset inside the file, and returns it.
 fn offset(error: &Error, length: usize) -> u64 {
     match error {
         Error::Damaged { offset, .. }
@@ -39,11 +40,11 @@ fn offset(error: &Error, length: usize) -> u64 {
             assert!(error.to_string().contains(&format!("offset {offset}")), "{error}");
             *offset
         }
-        other => panic!("no place is told: {other}"),
+        other => panic!("the error has no offset: {other}"),
     }
 }
 
-/// A log's only segment in a folder of its own.
+/// A single-segment log in a temporary directory.
 struct Log {
     _folder: tempfile::TempDir,
     dir: PathBuf,
@@ -68,7 +69,7 @@ impl Log {
     }
 }
 
-/// What a log says, wherever its records are.
+/// A log's contents, independent of record positions.
 fn content(replay: &Replay) -> impl PartialEq + std::fmt::Debug {
     let terms: Vec<u64> = replay.entries.iter().map(|entry| entry.term).collect();
     (replay.metadata, replay.hard_state, replay.snapshots.clone(), replay.first_index, terms)
@@ -86,7 +87,7 @@ fn frame_starts(bytes: &[u8]) -> Vec<usize> {
     starts
 }
 
-/// Every bit of a log counts: one that is flipped is found, and the record in which it is is named.
+/// Any flipped bit that matters is detected and attributed to its record.
 #[test]
 fn flipped_bits_in_a_log_are_found() {
     let log = Log::new();
@@ -99,12 +100,12 @@ fn flipped_bits_in_a_log_are_found() {
             let flipped = with_bit_flipped(&bytes, at, at % 8);
             match log.read(&flipped) {
                 Err(error) => {
-                    let told = offset(&error, bytes.len());
-                    // A changed length may only be noticed where the record behind it should begin.
+                    let reported = offset(&error, bytes.len());
+                    // A corrupt length may only be noticed where the next record should start.
                     let next = starts.iter().find(|start| **start > at).unwrap_or(&used);
-                    assert!(told <= *next as u64 + 8, "{version} at {at}: {error}");
+                    assert!(reported <= *next as u64 + 8, "{version} at {at}: {error}");
                 }
-                // Padding, its flag on the last record and the reserved bits of a length mean nothing.
+                // Padding, the last record's padding flag and a length's reserved bits are ignored.
                 Ok((replay, is_torn)) => {
                     assert!(!is_torn, "{version} at {at}");
                     assert_eq!(content(&replay), content(&whole), "{version} at {at}");
@@ -114,9 +115,9 @@ fn flipped_bits_in_a_log_are_found() {
     }
 }
 
-/// A log that ends early is an earlier log, or one whose last write was cut short, or damaged at a place that is told.
+/// A truncated log reads as a prefix of the original, or fails with an offset.
 #[test]
-fn logs_that_end_early_are_earlier_logs() {
+fn a_truncated_log_is_a_prefix() {
     let log = Log::new();
     for version in VERSIONS {
         let bytes = corpus("wal", version);
@@ -133,7 +134,7 @@ fn logs_that_end_early_are_earlier_logs() {
     }
 }
 
-/// The image, the digest behind it, and a `.snap` file: no bit can change unseen.
+/// Any flipped bit in an image, its digest or a `.snap` file is detected.
 #[test]
 fn digests_cover_every_bit() {
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
@@ -148,9 +149,10 @@ fn digests_cover_every_bit() {
     for length in (0..bytes.len()).step_by(61) {
         std::fs::write(&path, &bytes[..length]).unwrap();
         let error = SnapshotFile::open(&path).unwrap().verify_digest().unwrap_err();
-        // What ends as a file with a digest does is taken for one; otherwise it is where the file ends.
-        let told = offset(&error, length);
-        assert!(told == length as u64 || told + 32 == length as u64, "{error}");
+        // If the length suggests a digest, the offset is the digest's. Otherwise it is the end of
+        // the file.
+        let reported = offset(&error, length);
+        assert!(reported == length as u64 || reported + 32 == length as u64, "{error}");
     }
     for version in VERSIONS {
         let bytes = corpus("snap", version);
@@ -162,15 +164,15 @@ fn digests_cover_every_bit() {
             let flipped = with_bit_flipped(&bytes, at, at % 8);
             match snap::decode(flipped.into(), Path::new("x.snap")) {
                 Err(error) => {
-                    let told = offset(&error, bytes.len()) as usize;
-                    // In the data only the checksum can tell, and it tells where the data begins; before it, the field is
-                    // named that makes no sense.
+                    let reported = offset(&error, bytes.len()) as usize;
+                    // Corrupt data is reported at the start of the data. Before that, the invalid
+                    // field is reported.
                     assert!(
-                        told == begin || at < begin && told <= bytes.len(),
+                        reported == begin || at < begin && reported <= bytes.len(),
                         "{version}: {error}"
                     );
                 }
-                // The last byte of the checksum's number has bits that mean nothing.
+                // The last byte of the checksum varint has unused bits.
                 Ok(snapshot) => assert!(snapshot == whole, "{version} at {at}"),
             }
             let cut = bytes[..at].to_vec();
@@ -179,10 +181,10 @@ fn digests_cover_every_bit() {
     }
 }
 
-/// A database has no checksums but those of its meta pages. A flipped bit in anything that holds its tree together is found
-/// with the page's place; in a key or a value it is for the digest to find. Cut off, it is refused.
+/// Only meta pages have checksums. A flipped structural bit is reported with its page's offset,
+/// while only the digest protects keys and values. A truncated database is rejected.
 #[test]
-fn databases_are_held_together() {
+fn structural_corruption_of_a_database_is_found() {
     let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let path = folder.path().join("db");
     for version in VERSIONS {

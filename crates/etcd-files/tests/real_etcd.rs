@@ -1,6 +1,6 @@
-//! This crate against files of real etcd, and real etcd against files of this crate.
+//! Interoperability tests: this crate reads etcd's files, and etcd reads this crate's.
 
-// A test that meets an error has failed; helpers around the tests are no different.
+// Test helpers fail by panicking too.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -32,7 +32,7 @@ fn json(text: &str) -> Value {
     serde_json::from_str(text).unwrap()
 }
 
-/// History of every kind: overwritten, deleted, made again, compacted in the middle, leased.
+/// Writes a varied history: overwrites, deletes, re-creations, a compaction and a lease.
 fn fill(etcd: &Etcd) {
     for round in 0..3 {
         for key in 0..12 {
@@ -41,7 +41,7 @@ fn fill(etcd: &Etcd) {
         etcd.ctl(&["del", "k3"]);
         etcd.ctl(&["del", "k7", "k9"]);
         if round == 1 {
-            // On the tombstone of a range: the revision at which releases differ in what they keep.
+            // Compact at a range's tombstone, where releases differ in what they keep.
             let status = json(&etcd.ctl(&["get", "k0", "-w", "json"]));
             let revision = status["header"]["revision"].to_string();
             etcd.ctl(&["compact", "--physical", &revision]);
@@ -52,7 +52,7 @@ fn fill(etcd: &Etcd) {
     etcd.ctl(&["put", "leased", "x", &format!("--lease={lease}")]);
 }
 
-/// Snapshot status, total keys by both rules, and HashKV are the numbers that etcd's own tools give.
+/// Snapshot status, both key counts and HashKV match etcd's tools.
 #[test]
 fn hashes_agree_with_every_release() {
     for version in VERSIONS {
@@ -75,8 +75,9 @@ fn hashes_agree_with_every_release() {
         let old = json(&run("3.5.1", "etcdutl", &["snapshot", "status", text, "-w", "json"]));
         assert_eq!(old["totalKey"], status.rows, "{version}");
 
-        // At every revision above the compacted one, and below it the refusal. At the compacted one itself a server
-        // refuses (up to 3.5) or answers from memory with the compact revision before (3.7).
+        // Compare every revision above the compacted one, and expect an error below it. Skip the
+        // compacted revision: etcd up to 3.5 rejects it, and 3.7 returns a cached hash with the
+        // previous compact revision.
         let compacted = snapshot.hash_kv(0).unwrap().compact_revision;
         for revision in 0..=status.revision {
             let revision_text = revision.to_string();
@@ -101,7 +102,7 @@ fn hashes_agree_with_every_release() {
     }
 }
 
-/// A rewrite of a snapshot by our writer is, to etcd's tools, the same snapshot in fewer pages.
+/// etcd's tools see a rewritten snapshot as the same data in fewer pages.
 #[test]
 fn a_rewritten_snapshot_is_accepted() {
     let temp = tempfile::tempdir().unwrap();
@@ -149,12 +150,12 @@ fn a_rewritten_snapshot_is_accepted() {
     assert_eq!(hash(&path), hash(&copy));
 }
 
-/// So that what is put is in the log only.
+/// Flags that keep puts in the log only.
 const NEVER_FLUSH: [&str; 4] =
     ["--backend-batch-interval", "1h", "--backend-batch-limit", "1000000"];
 
-/// Every put that a running etcd acknowledged is in the log as we read it, live and after a kill, though not yet in
-/// the database.
+/// Every acknowledged put is read from the log, live and after a kill, before it reaches the
+/// database.
 #[test]
 fn the_log_of_etcd_is_read() {
     for version in VERSIONS {
@@ -180,9 +181,9 @@ fn the_log_of_etcd_is_read() {
     }
 }
 
-/// The log that etcd left is opened by our writer, and etcd goes on with it after us.
+/// Our writer appends to etcd's log, and etcd then restarts on it.
 #[test]
-fn etcd_goes_on_with_a_log_we_wrote_to() {
+fn etcd_restarts_on_a_log_we_wrote_to() {
     for version in VERSIONS {
         let temp = tempfile::tempdir().unwrap();
         let data = temp.path().join("data");
@@ -249,8 +250,8 @@ fn snapshot_of(version: &'static str, temp: &Path) -> PathBuf {
     path
 }
 
-/// What we restore, etcd of the same release boots with all its verifications on, and the data is there; with a bump
-/// the revision jumps and what is before it is compacted.
+/// etcd boots a restored directory with all verifications on, and has the data. A bump raises the
+/// revision and compacts everything before it.
 #[test]
 fn etcd_boots_what_we_restore() {
     for version in VERSIONS {
@@ -269,7 +270,7 @@ fn etcd_boots_what_we_restore() {
         drop(etcd);
 
         let bumped = temp.path().join("bumped");
-        // This one with its log elsewhere.
+        // This one uses a separate WAL directory.
         let wal = temp.path().join("log").join("bumped");
         let with_bump = RestoreOptions {
             data_dir: DataDir::new(&bumped, Some(&wal)),
@@ -284,9 +285,9 @@ fn etcd_boots_what_we_restore() {
     }
 }
 
-/// Log and `.snap` file of a restore hold, record for record, what etcd's own restore writes.
+/// A restore's log and `.snap` file match etcdutl's, record for record.
 #[test]
-fn our_restore_is_etcds() {
+fn restore_matches_etcdutl() {
     for version in ["3.5.1", "3.7.4"] {
         let temp = tempfile::tempdir().unwrap();
         let snapshot = snapshot_of(version, temp.path());
@@ -335,7 +336,7 @@ fn our_restore_is_etcds() {
     }
 }
 
-/// The log we make for a new member is one that etcd boots, without any database beside it.
+/// etcd boots from a bootstrap log alone, without a database.
 #[test]
 fn etcd_boots_a_fresh_log_of_ours() {
     for version in VERSIONS {
@@ -355,9 +356,9 @@ fn etcd_boots_a_fresh_log_of_ours() {
     }
 }
 
-/// Refusals in etcd's words, and nothing left behind.
+/// The errors match etcd's, and nothing is left behind.
 #[test]
-fn bad_snapshots_are_refused() {
+fn bad_snapshots_are_rejected() {
     let temp = tempfile::tempdir().unwrap();
     let snapshot = snapshot_of(NEWEST, temp.path());
     let target = temp.path().join("target");
@@ -421,7 +422,7 @@ fn records(wal: &Path) -> Vec<wal::Record> {
     records.map(|(record, _)| with_explicit_zero(record)).collect()
 }
 
-/// Since 3.7 an etcd leaves a change's id out where it is 0, and a flag where it is unset.
+/// Since 3.7, etcd omits a zero change ID and unset flags.
 fn with_explicit_zero(record: wal::Record) -> wal::Record {
     let entry = match record {
         wal::Record::Entry(entry) => entry,
@@ -444,7 +445,7 @@ fn put_key(entry: &raftpb::Entry) -> Option<String> {
     if entry.r#type() != raftpb::EntryType::EntryNormal {
         return None;
     }
-    // Up to 3.5 an etcd publishes itself by a request of its old API, which is another message.
+    // Up to 3.5, etcd publishes its attributes with a v2 request, which is a different message.
     let request = InternalRaftRequest::decode(entry.data.clone()?).ok()?;
     request.put.map(|put| String::from_utf8(put.key.to_vec()).unwrap())
 }

@@ -1,6 +1,6 @@
-//! A rescue of a dead etcd's data against what the same etcd says after a restart.
+//! Compares a rescue of a killed etcd's data with that etcd's state after a restart.
 
-// A test that meets an error has failed; helpers around the tests are no different.
+// Test helpers fail by panicking too.
 #![allow(clippy::unwrap_used)]
 
 mod support;
@@ -20,7 +20,7 @@ use quorate_proto::raftpb;
 use support::{Etcd, PEER_URL, tool};
 
 const VERSIONS: [&str; 3] = ["3.4.23", "3.5.1", "3.7.4"];
-/// So that nearly all that happens is in the log only.
+/// Flags that keep nearly all changes in the log only.
 const NEVER_FLUSH: [&str; 4] =
     ["--backend-batch-interval", "1h", "--backend-batch-limit", "1000000"];
 
@@ -40,7 +40,7 @@ fn lease(etcd: &Etcd) -> String {
     etcd.ctl(&["lease", "grant", "7200"]).split(' ').nth(1).unwrap().to_owned()
 }
 
-/// One of everything that passes through the log in ordinary life.
+/// Writes one of every common request type.
 fn live(etcd: &Etcd, version: &str) {
     for n in 0..8 {
         etcd.put(&format!("k{n}"), &format!("v{n}"));
@@ -65,7 +65,7 @@ fn live(etcd: &Etcd, version: &str) {
     etcd.put("k3", "again");
     etcd.ctl(&["del", "k5", "k7"]);
     etcd.ctl(&["del", "nothing"]);
-    // Chosen by version, by value and by a missing key, with puts, deletes and reads in one.
+    // Branches chosen by version, value and a missing key, mixing puts, deletes and reads.
     txn(
         etcd,
         version,
@@ -86,10 +86,10 @@ fn rows(database: &Database, bucket: &str) -> Vec<(Bytes, Bytes)> {
     bucket.rows().unwrap().map(Result::unwrap).collect()
 }
 
-/// What is rescued from the files is what the server itself makes of them at its next start: same HashKV at every
-/// revision, same leases; and it can be restored.
+/// A rescue has the same HashKV at every revision and the same leases as the restarted server, and
+/// can be restored.
 #[test]
-fn a_rescue_is_what_a_restart_gives() {
+fn a_rescue_matches_a_restart() {
     for version in VERSIONS {
         let temp = tempfile::tempdir().unwrap();
         let data = temp.path().join("data");
@@ -100,7 +100,7 @@ fn a_rescue_is_what_a_restart_gives() {
         let survivor = Survivor::open(&DataDir::new(&data, None)).unwrap();
         assert!(survivor.lost().is_none(), "{version}: a kill loses nothing");
         let target = temp.path().join("rescued");
-        // What a rescue that broke off may have left, for everybody to read.
+        // A world-readable leftover from an interrupted rescue.
         let part = temp.path().join("rescued.part");
         std::fs::write(&part, "left over").unwrap();
         std::fs::set_permissions(&part, Permissions::from_mode(0o644)).unwrap();
@@ -123,7 +123,7 @@ fn a_rescue_is_what_a_restart_gives() {
             let revision = (status.revision - back).to_string();
             let args = ["endpoint", "hashkv", "--rev", &revision, "-w", "json"];
             let answer: serde_json::Value = serde_json::from_str(&etcd.ctl(&args)).unwrap();
-            // The resumed compaction has removed rows there that are still in the rescued file, marked.
+            // The server has completed the compaction, which is only scheduled in the rescued file.
             let ours = hash_after_compaction(&ours, status.revision - back);
             assert_eq!(answer[0]["HashKV"]["hash"], ours, "{version} at {revision}");
         }
@@ -168,10 +168,10 @@ fn options(data: &Path) -> RestoreOptions {
     }
 }
 
-/// A sector of zeros in the middle of a real log is told from a torn tail, and what stands before it can still be read; so
-/// is a log that ends before what the database holds.
+/// A zeroed sector in a real log is distinguished from a torn tail, and the records before it stay
+/// readable. A log that ends before the database is detected too.
 #[test]
-fn what_a_log_has_lost_is_told() {
+fn lost_log_entries_are_reported() {
     for version in VERSIONS {
         let temp = tempfile::tempdir().unwrap();
         let data = DataDir::new(&temp.path().join("data"), None);
@@ -179,7 +179,7 @@ fn what_a_log_has_lost_is_told() {
         for n in 0..20 {
             etcd.put(&format!("key{n}"), &"v".repeat(200));
         }
-        // All that was applied goes to the disk with it.
+        // Defragmenting flushes everything applied to the database.
         etcd.ctl(&["defrag"]);
         etcd.kill();
         let whole = Survivor::open(&data).unwrap();
@@ -207,13 +207,13 @@ fn what_a_log_has_lost_is_told() {
 
         std::fs::write(&segment, &was[..sector]).unwrap();
         let lost = Survivor::open(&data).unwrap().lost().unwrap().to_string();
-        assert!(lost.contains("the database holds what was applied up to entry"), "{lost}");
+        assert!(lost.contains("the database has applied up to entry"), "{lost}");
     }
 }
 
-/// Entries behind the commit index are kept or left out as asked for, and can be shown beforehand.
+/// Entries after the commit index can be listed, and are included or skipped by policy.
 #[test]
-fn the_tail_is_the_operators_choice() {
+fn the_tail_policy_is_respected() {
     let version = "3.7.4";
     let temp = tempfile::tempdir().unwrap();
     let data = DataDir::new(&temp.path().join("data"), None);
@@ -235,9 +235,9 @@ fn the_tail_is_the_operators_choice() {
     }
 }
 
-/// With authentication on etcd decides when it applies an entry whether its user may; so do we.
+/// Like etcd, the rescue checks permissions when it applies an entry.
 #[test]
-fn rights_are_judged_as_etcd_judges_them() {
+fn permissions_are_checked_like_etcd() {
     for version in VERSIONS {
         let temp = tempfile::tempdir().unwrap();
         let data = temp.path().join("data");
@@ -301,7 +301,7 @@ fn rights_are_judged_as_etcd_judges_them() {
     }
 }
 
-/// Appends a hard state, as a follower's log stands that has not yet heard of the last commit.
+/// Appends a hard state, to mimic a follower that has not yet learned of the last commit.
 fn set_commit_index(data: &DataDir, commit: u64) {
     let options = wal::Options { prepare_ahead: false, ..Default::default() };
     let disk = std::sync::Arc::new(quorate_etcd_files::disk::OsDisk);

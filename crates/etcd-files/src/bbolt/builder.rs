@@ -1,8 +1,7 @@
-//! One leaf or branch page while it is being filled, and its bytes.
+//! Builds and encodes one leaf or branch page.
 
 use super::page::{ELEMENT, FLAG_BRANCH, FLAG_LEAF, PAGE_HEADER, PAGE_SIZE, push_page_header};
 
-/// Elements of a page, growing.
 #[derive(Debug)]
 pub(super) struct PageBuilder {
     is_leaf: bool,
@@ -32,7 +31,7 @@ impl PageBuilder {
         self.elements.len()
     }
 
-    /// Bytes of the page without padding.
+    /// Size of the page in bytes, without padding.
     pub(super) fn size(&self) -> usize {
         PAGE_HEADER + self.elements.len() * ELEMENT + self.data.len()
     }
@@ -50,7 +49,7 @@ impl PageBuilder {
         self.data.extend_from_slice(value);
     }
 
-    /// Takes the last element off: its mark and key. For branches.
+    /// Removes the last element of a branch, and returns its mark and key.
     pub(super) fn pop(&mut self) -> Option<(u64, Vec<u8>)> {
         let item = self.elements.pop()?;
         let key = self.data[item.at..item.at + item.key].to_vec();
@@ -72,7 +71,7 @@ impl PageBuilder {
         self.data.clear();
     }
 
-    /// Physical pages that this one covers.
+    /// Number of physical pages, including overflow.
     pub(super) fn pages(&self) -> usize {
         self.size().div_ceil(PAGE_SIZE)
     }

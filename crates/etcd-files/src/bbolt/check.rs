@@ -1,5 +1,6 @@
-//! The check of a whole file: every page below the high-water mark reached exactly once or free, keys ascending and
-//! within their parent's interval, page types that fit. Same rules as bbolt's `Tx.Check`.
+//! Checks the structure of a whole file, like bbolt's `Tx.Check`. Every page below the high-water
+//! mark must be free or reachable exactly once, keys must ascend within their parent's range, and
+//! page types must be valid.
 
 use bytes::Bytes;
 
@@ -7,15 +8,14 @@ use super::page::{FLAG_FREELIST, NO_FREELIST, PAGE_HEADER, Page, u16_at, u32_at,
 use super::reader::{DEPTH_MAX, Database, Root};
 use crate::error::{Error, Result};
 
-/// Findings that are kept; further ones are only counted.
+/// Findings beyond this number are counted but not kept.
 const FINDINGS_MAX: usize = 100;
 
-/// One thing that is wrong.
+/// One structural problem.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Finding {
     /// Byte offset of the page.
     pub offset: u64,
-    /// What is wrong with it.
     pub what: String,
 }
 
@@ -24,12 +24,12 @@ pub struct Finding {
 pub struct Check {
     /// The first hundred findings.
     pub findings: Vec<Finding>,
-    /// How many there are in all.
+    /// The total number of findings.
     pub count: u64,
 }
 
 impl Database {
-    /// Walks the whole file. Damage ends up among the findings; an error means that the file could not be read.
+    /// Walks the whole file. Corruption is reported as findings; an error means that I/O failed.
     pub fn check(&self) -> Result<Check> {
         let mut walk = Walk {
             database: self,
@@ -50,7 +50,7 @@ impl Database {
     }
 }
 
-/// A page yet to be walked, with the interval its keys must lie in.
+/// A page still to be walked, with the range that its keys must be in.
 struct Todo {
     root: Root,
     depth: usize,
@@ -78,7 +78,7 @@ impl Walk<'_> {
         self.seen[(id / 64) as usize] >> (id % 64) & 1 == 1
     }
 
-    /// Notes the pages as used; false where one of them already was.
+    /// Marks the pages as used. Returns false if any already was.
     fn mark(&mut self, id: u64, count: u64) -> bool {
         let mut is_new = true;
         for page in id..(id + count).min(self.database.meta.high_water) {
@@ -91,7 +91,7 @@ impl Walk<'_> {
         is_new
     }
 
-    /// Turns damage into a finding; passes on that the file could not be read.
+    /// Records corruption as a finding, and propagates I/O errors.
     fn absorb<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
@@ -140,12 +140,12 @@ impl Walk<'_> {
             }
             let is_low = todo.low.as_ref().is_some_and(|low| key < &low[..]);
             if is_low || todo.high.as_ref().is_some_and(|high| key >= &high[..]) {
-                self.find(page.id, format!("element {index} lies outside its parent's interval"));
+                self.find(page.id, format!("element {index} is outside its parent's key range"));
             }
             last = Some(key);
         }
         if page.count == 0 && todo.depth > 0 {
-            self.find(page.id, "an empty page within a tree");
+            self.find(page.id, "empty page inside a tree");
         }
     }
 
@@ -159,8 +159,8 @@ impl Walk<'_> {
                     }
                 }
                 (false, false) => {}
-                (true, false) => self.find(page.id, "a bucket within a bucket"),
-                (false, true) => self.find(page.id, "a row outside of any bucket"),
+                (true, false) => self.find(page.id, "unexpected nested bucket"),
+                (false, true) => self.find(page.id, "row outside any bucket"),
             }
         }
         Ok(())
@@ -186,7 +186,7 @@ impl Walk<'_> {
         for index in 0..count as usize {
             let free = u64_at(&bytes, at + index * 8);
             if free >= self.database.meta.high_water {
-                self.find(id, format!("free page {free} is not one of the database's"));
+                self.find(id, format!("free page {free} is out of range"));
             } else {
                 self.mark(free, 1);
             }

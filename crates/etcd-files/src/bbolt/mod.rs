@@ -1,7 +1,8 @@
 //! The bbolt file, format version 2: reader, structural check, streaming writer.
 //!
-//! bbolt 1.3 to 1.5, which are in etcd 3.4 to 3.7, write the same format. What the buckets mean is the business of
-//! [`crate::rows`]. There is no change in place and no freelist: a file is written once from sorted rows.
+//! bbolt 1.3 to 1.5 (etcd 3.4 to 3.7) all write this format. [`crate::rows`] interprets the
+//! buckets. Files are written once from sorted rows, so there are no in-place updates and no
+//! freelist.
 
 mod builder;
 mod check;

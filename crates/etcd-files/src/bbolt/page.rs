@@ -1,12 +1,12 @@
-//! Pages as bytes: header, meta, elements. Pure functions; nothing here reads a file.
+//! Encodes and decodes pages: header, meta and elements. No I/O.
 
 use bytes::Bytes;
 
-/// Size of the pages that we write; other sizes are read too.
+/// Page size for writing. The reader supports other sizes too.
 pub const PAGE_SIZE: usize = 4096;
-/// Bytes of a page header.
+/// Size of a page header.
 pub(super) const PAGE_HEADER: usize = 16;
-/// Bytes of a leaf or branch element.
+/// Size of a leaf or branch element.
 pub(super) const ELEMENT: usize = 16;
 pub(super) const FLAG_BRANCH: u16 = 0x01;
 pub(super) const FLAG_LEAF: u16 = 0x02;
@@ -16,15 +16,15 @@ pub(super) const FLAG_FREELIST: u16 = 0x10;
 pub(super) const ELEMENT_BUCKET: u32 = 1;
 /// `Meta::freelist` of a file that stores none.
 pub(super) const NO_FREELIST: u64 = u64::MAX;
-/// Bytes of a bucket's header in its parent: root page id, sequence.
+/// Size of a bucket's header in its parent: root page ID and sequence.
 pub(super) const BUCKET_HEADER: usize = 16;
 
-/// What [`Meta::decode`] says of a file of another kind.
+/// The error of [`Meta::decode`] for a file that is not bbolt.
 pub(super) const NO_MAGIC: &str = "not a bbolt meta page";
 
 const MAGIC: u32 = 0xED0C_DAED;
 const VERSION: u32 = 2;
-/// Bytes of a meta without its checksum.
+/// Size of a meta without its checksum.
 const META_BODY: usize = 56;
 
 pub(super) fn u16_at(bytes: &[u8], at: usize) -> u16 {
@@ -53,7 +53,7 @@ pub(super) struct Meta {
 }
 
 impl Meta {
-    /// Bytes of a meta page that are looked at: header, body and checksum.
+    /// The used part of a meta page: header, body and checksum.
     pub(super) const PREFIX: usize = PAGE_HEADER + META_BODY + 8;
 
     /// Decodes and checks a meta from the beginning of its page.
@@ -65,10 +65,10 @@ impl Meta {
             return Err(NO_MAGIC);
         }
         if u32_at(meta, 4) != VERSION {
-            return Err("bbolt format version other than 2");
+            return Err("unsupported bbolt format version (expected 2)");
         }
         if u64_at(meta, META_BODY) != fnv1a(&meta[..META_BODY]) {
-            return Err("meta page with a wrong checksum");
+            return Err("meta page checksum mismatch");
         }
         Ok(Meta {
             page_size: u32_at(meta, 8),
@@ -120,7 +120,8 @@ pub(super) struct Page {
 }
 
 impl Page {
-    /// Checks the header and that all elements lie within `bytes`, so that the accessors cannot fail.
+    /// Checks the header and that all elements lie within `bytes`, so that the accessors cannot
+    /// fail.
     pub(super) fn new(bytes: Bytes) -> Result<Page, String> {
         if bytes.len() < PAGE_HEADER {
             return Err("too short for a page".to_owned());
@@ -129,14 +130,14 @@ impl Page {
         let is_leaf = match flags {
             FLAG_LEAF => true,
             FLAG_BRANCH => false,
-            other => return Err(format!("page flags {other:#x}, not those of a branch or leaf")),
+            other => return Err(format!("page flags {other:#x} are neither branch nor leaf")),
         };
         let count = usize::from(u16_at(&bytes, 10));
         let page = Page { id: u64_at(&bytes, 0), is_leaf, count, bytes };
         for index in 0..count {
             let end = page.element_end(index).filter(|end| *end <= page.bytes.len());
             if end.is_none() {
-                return Err(format!("element {index} of {count} lies outside its page"));
+                return Err(format!("element {index} of {count} is outside its page"));
             }
         }
         Ok(page)
@@ -146,7 +147,7 @@ impl Page {
         PAGE_HEADER + index * ELEMENT
     }
 
-    /// Offset behind element `index` and its data; `None` where the element itself is outside.
+    /// End offset of element `index` and its data, or `None` if the element is out of bounds.
     fn element_end(&self, index: usize) -> Option<usize> {
         let at = self.element(index);
         if at + ELEMENT > self.bytes.len() {
@@ -192,7 +193,7 @@ impl Page {
         u64_at(&self.bytes, self.element(index) + 8)
     }
 
-    /// Number of elements whose key is not above `key`.
+    /// Number of elements whose key is less than or equal to `key`.
     pub(super) fn count_up_to(&self, key: &[u8]) -> usize {
         let (mut low, mut high) = (0, self.count);
         while low < high {

@@ -1,7 +1,8 @@
-//! Reads a bbolt file page by page: constant memory, no map of the file, no trust in what it says.
+//! Reads a bbolt file page by page, in constant memory and without mmap.
 //!
-//! Everything read is checked where it is used: page types, bounds, ascending keys, depth. So a damaged file ends in
-//! an error that names the page's offset, never in a panic or an endless walk. The check of the whole is `check`.
+//! The file is untrusted. Page types, bounds, key order and depth are validated on use, so
+//! corruption causes an error with the page's offset, never a panic or an infinite loop. `check`
+//! validates a whole file.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -15,11 +16,11 @@ use crate::error::{Error, Result};
 /// A key and its value.
 pub type Row = (Bytes, Bytes);
 
-/// Deepest tree that is believed; four levels hold billions of rows.
+/// Maximum tree depth. Four levels already hold billions of rows.
 pub(super) const DEPTH_MAX: usize = 32;
-/// Longest page with its overflow that is read.
+/// Maximum size of a page including its overflow.
 const PAGE_RUN_MAX: u64 = 1 << 30;
-/// Page sizes that are tried for the second meta, as bbolt does: 1 KiB to 16 MiB.
+/// Page sizes to try when locating the second meta page: 1 KiB to 16 MiB, as in bbolt.
 const PAGE_SIZE_SHIFTS: u32 = 15;
 
 /// An open database at one transaction. Cheap to clone.
@@ -31,10 +32,10 @@ pub struct Database {
 }
 
 impl Database {
-    /// Opens a database file, read-only. Takes no lock: only for files that no process writes to.
+    /// Opens a database read-only. Takes no lock, so no process may be writing to the file.
     pub fn open(path: &Path) -> Result<Database> {
         let file = OsDisk.open_read(path).map_err(Error::io("open", path))?;
-        let length = file.len().map_err(Error::io("measure", path))?;
+        let length = file.len().map_err(Error::io("stat", path))?;
         Database::from_file(file, path, length)
     }
 
@@ -44,7 +45,7 @@ impl Database {
         let size = meta.high_water.checked_mul(u64::from(meta.page_size));
         if size.is_none_or(|size| size > length) {
             let what = format!(
-                "the database has {} pages of {} bytes, the file only {length} bytes",
+                "the database has {} pages of {} bytes, but the file has only {length} bytes",
                 meta.high_water, meta.page_size
             );
             return Err(Error::damaged(path, length, what));
@@ -52,27 +53,26 @@ impl Database {
         Ok(Database { file, path: path.into(), meta })
     }
 
-    /// Bytes of a page.
+    /// Page size in bytes.
     pub fn page_size(&self) -> u64 {
         u64::from(self.meta.page_size)
     }
 
-    /// Bytes of the database as bbolt counts them: high-water mark times page size. The file may be longer.
+    /// Database size as bbolt reports it: high-water mark times page size. The file may be longer.
     pub fn size(&self) -> u64 {
         self.meta.high_water * self.page_size()
     }
 
-    /// Number of the transaction that wrote the state being read.
+    /// ID of the transaction being read.
     pub fn transaction_id(&self) -> u64 {
         self.meta.transaction_id
     }
 
-    /// The file's path.
     pub fn path(&self) -> &Path {
         &self.path
     }
 
-    /// The top-level buckets in the order of their names.
+    /// The top-level buckets, sorted by name.
     pub fn buckets(&self) -> Result<Vec<(Bytes, Bucket)>> {
         let mut elements = Elements::new(self.clone(), self.root(), None)?;
         let mut buckets = Vec::new();
@@ -98,7 +98,7 @@ impl Database {
 
     fn bucket_of(&self, element: &Element) -> Result<Bucket> {
         if !element.page.is_bucket(element.index) {
-            return Err(self.damaged(element.page.id, "a row outside of any bucket"));
+            return Err(self.damaged(element.page.id, "row outside any bucket"));
         }
         let root = self.bucket_root(&element.page, element.index)?;
         Ok(Bucket { database: self.clone(), root })
@@ -108,16 +108,16 @@ impl Database {
     pub(super) fn bucket_root(&self, page: &Page, index: usize) -> Result<Root> {
         let value = page.value(index);
         if value.len() < BUCKET_HEADER {
-            return Err(self.damaged(page.id, "a bucket without its header"));
+            return Err(self.damaged(page.id, "truncated bucket header"));
         }
         match u64_at(&value, 0) {
             0 => {
                 let mut inline = Page::new(value.slice(BUCKET_HEADER..))
                     .map_err(|what| self.damaged(page.id, format!("inline bucket: {what}")))?;
                 if !inline.is_leaf {
-                    return Err(self.damaged(page.id, "an inline bucket that is not a leaf"));
+                    return Err(self.damaged(page.id, "inline bucket is not a leaf"));
                 }
-                // Its own id is 0: messages shall name the page that it is in.
+                // An inline page has ID 0, so report the containing page in errors.
                 inline.id = page.id;
                 Ok(Root::Inline(inline))
             }
@@ -135,10 +135,9 @@ impl Database {
     pub(super) fn page_bytes(&self, id: u64) -> Result<Bytes> {
         let page_size = self.page_size();
         if id < 2 || id >= self.meta.high_water {
-            return Err(self.damaged(
-                id.min(self.meta.high_water),
-                format!("page id {id} is not one of the database's"),
-            ));
+            return Err(
+                self.damaged(id.min(self.meta.high_water), format!("page id {id} is out of range"))
+            );
         }
         let read = |length: u64| {
             let mut bytes = vec![0; length as usize];
@@ -148,14 +147,16 @@ impl Database {
         let first = read(page_size)?;
         let found = u64_at(&first, 0);
         if found != id {
-            return Err(self.damaged(id, format!("page {id} says that it is page {found}")));
+            return Err(self.damaged(id, format!("page {id} has the wrong id {found}")));
         }
         let pages = u64::from(u32_at(&first, 12)) + 1;
         if pages == 1 {
             return Ok(Bytes::from(first));
         }
         if pages > self.meta.high_water - id || pages * page_size > PAGE_RUN_MAX {
-            return Err(self.damaged(id, format!("page {id} claims to go on for {pages} pages")));
+            return Err(
+                self.damaged(id, format!("page {id} has an invalid length of {pages} pages"))
+            );
         }
         read(pages * page_size).map(Bytes::from)
     }
@@ -193,7 +194,7 @@ fn find_meta(file: &dyn File, path: &Path, length: u64) -> Result<Meta> {
     let newest = [first, second].into_iter().flatten().max_by_key(|meta| meta.transaction_id);
     match newest {
         Some(meta) if meta.page_size >= 1024 && meta.page_size.is_power_of_two() => Ok(meta),
-        Some(_) => Err(Error::damaged(path, 0, "an impossible page size")),
+        Some(_) => Err(Error::damaged(path, 0, "invalid page size")),
         None => match first.err() {
             Some(NO_MAGIC) => Err(Error::unsupported(path, "not a bbolt database")),
             what => Err(Error::damaged(path, 0, what.unwrap_or("no valid meta page"))),
@@ -216,12 +217,12 @@ pub struct Bucket {
 }
 
 impl Bucket {
-    /// All rows in the order of their keys.
+    /// All rows in key order.
     pub fn rows(&self) -> Result<Rows> {
         Rows::new(self, None)
     }
 
-    /// The rows whose key is not below `key`, in order.
+    /// The rows from `key` onwards, in key order.
     pub fn rows_from(&self, key: &[u8]) -> Result<Rows> {
         Rows::new(self, Some(key))
     }
@@ -254,7 +255,7 @@ impl Bucket {
     }
 }
 
-/// Rows of a bucket in order. After an error it ends.
+/// An iterator over a bucket's rows. Ends after an error.
 #[derive(Debug)]
 pub struct Rows(Elements);
 
@@ -273,7 +274,7 @@ impl Iterator for Rows {
             Err(error) => return Some(Err(error)),
         };
         if element.page.is_bucket(element.index) {
-            let what = "a bucket within a bucket, which etcd never makes";
+            let what = "unexpected nested bucket, which etcd never creates";
             return Some(Err(self.0.fail(element.page.id, what)));
         }
         Some(Ok((element.key(), element.page.value(element.index))))
@@ -297,7 +298,7 @@ impl Element {
 #[derive(Debug)]
 struct Elements {
     database: Database,
-    /// Pages from the root down with the index of the next element of each.
+    /// The path from the root, with the index of each page's next element.
     stack: Vec<(Page, usize)>,
     last_key: Option<Bytes>,
 }
@@ -339,8 +340,8 @@ impl Elements {
             return Err(self.fail(child, "the tree is too deep"));
         }
         match self.database.page(child) {
-            // Without this a tree of empty pages could be walked for ever.
-            Ok(page) if page.count == 0 => Err(self.fail(child, "an empty page within a tree")),
+            // Otherwise a tree of empty pages could be walked forever.
+            Ok(page) if page.count == 0 => Err(self.fail(child, "empty page inside a tree")),
             Ok(page) => {
                 self.stack.push((page, 0));
                 Ok(())
@@ -372,7 +373,7 @@ impl Elements {
             }
             let element = Element { page: page.clone(), index };
             let key = element.key();
-            // Ascending keys also bound the walk: a page that is reached twice cannot pass.
+            // This also bounds the walk: a page that is reached twice fails the check.
             if self.last_key.as_ref().is_some_and(|last| *last >= key) {
                 return Err(self.fail(element.page.id, "keys out of order"));
             }

@@ -1,4 +1,4 @@
-//! Copies a database row by row into a new file, with changes applied on the way.
+//! Copies a database row by row into a new file, applying changes.
 
 use std::collections::BTreeMap;
 use std::io::{Seek, Write};
@@ -11,20 +11,20 @@ use crate::error::{Error, Result};
 /// Rows that replace those of the source; `None` removes one.
 pub type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
 
-/// Changes by bucket name. Buckets that are not named are copied as they are; ones that the source lacks are made.
+/// Changes by bucket name. Unlisted buckets are copied unchanged, and missing ones are created.
 pub type RewritePlan = BTreeMap<String, BucketPlan>;
 
-/// What happens to one bucket.
+/// The changes to one bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct BucketPlan {
-    /// The source's rows are left out.
+    /// Whether to drop all of the source's rows.
     pub drops_rows: bool,
     /// Rows put or removed.
     pub changes: Changes,
 }
 
-/// Writes the rows of `source`, changed by `plan`, as a new database into `file`, which is not synced. `path` is for
-/// messages.
+/// Writes `source`, modified by `plan`, to `file` as a new database. Does not sync. `path` is for
+/// error messages.
 pub fn rewrite<F: Write + Seek>(
     source: &Database,
     plan: RewritePlan,
@@ -34,16 +34,16 @@ pub fn rewrite<F: Write + Seek>(
     rewrite_judged(source, plan, file, path, |_, _, _| Ok(()))
 }
 
-/// [`rewrite`] that `judge` may stop at any row of the source that is copied: it gets the bucket, the key and the value.
+/// Like [`rewrite`], but first validates each copied row with `validate(bucket, key, value)`.
 pub fn rewrite_judged<F: Write + Seek>(
     source: &Database,
     plan: RewritePlan,
     file: F,
     path: &Path,
-    judge: impl Fn(&str, &[u8], &[u8]) -> Result<()>,
+    validate: impl Fn(&str, &[u8], &[u8]) -> Result<()>,
 ) -> Result<Layout> {
     write_file(file, path, |image| {
-        copy(source, plan, &judge, |step| {
+        copy(source, plan, &validate, |step| {
             match step {
                 Step::Bucket(name) => image.begin_bucket(name),
                 Step::Row(key, value) => image.push(key, value),
@@ -53,7 +53,6 @@ pub fn rewrite_judged<F: Write + Seek>(
     })
 }
 
-/// One thing to write.
 enum Step<'a> {
     Bucket(&'a str),
     Row(&'a [u8], &'a [u8]),
@@ -63,13 +62,13 @@ enum Step<'a> {
 fn copy(
     source: &Database,
     mut plan: RewritePlan,
-    judge: &impl Fn(&str, &[u8], &[u8]) -> Result<()>,
+    validate: &impl Fn(&str, &[u8], &[u8]) -> Result<()>,
     mut emit: impl FnMut(Step<'_>) -> Result<()>,
 ) -> Result<()> {
     let mut buckets = BTreeMap::new();
     for (name, bucket) in source.buckets()? {
         let name = String::from_utf8(name.to_vec())
-            .map_err(|_| Error::unsupported(source.path(), "a bucket whose name is no text"))?;
+            .map_err(|_| Error::unsupported(source.path(), "bucket name is not valid UTF-8"))?;
         plan.entry(name.clone()).or_default();
         buckets.insert(name, bucket);
     }
@@ -88,7 +87,7 @@ fn copy(
             match changes.next_if(|(new, _)| new[..] == key[..]) {
                 Some((_, put)) => put.iter().try_for_each(|new| emit(Step::Row(&key, new)))?,
                 None => {
-                    judge(&name, &key, &value)?;
+                    validate(&name, &key, &value)?;
                     emit(Step::Row(&key, &value))?;
                 }
             }

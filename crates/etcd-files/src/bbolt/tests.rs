@@ -1,4 +1,4 @@
-//! Tests of reader, writer and check against each other; against real etcd's files see `tests/real_etcd.rs`.
+//! Round-trip tests of the reader, writer and check. `tests/real_etcd.rs` uses real etcd files.
 
 use std::collections::BTreeMap;
 use std::io::Cursor;
@@ -65,7 +65,7 @@ fn trees_of_all_shapes_are_read_back() {
     }
 }
 
-/// Long keys leave room for few in a branch; none ends up with a single one.
+/// Long keys leave room for few entries per branch, but no branch may have just one.
 #[test]
 fn long_keys_make_deep_trees() {
     let rows: Rowset =
@@ -94,7 +94,7 @@ fn rows_are_found_by_key() {
     assert!(database.bucket("nothing").unwrap().is_none());
 }
 
-/// Measuring first and writing then gives the same layout, so an image can be streamed with its size known.
+/// A dry run yields the same layout, so an image's size can be known before streaming it.
 #[test]
 fn the_layout_depends_on_the_rows_alone() {
     let fill = |image: &mut dyn FnMut(&[u8], &[u8])| {
@@ -114,9 +114,8 @@ fn the_layout_depends_on_the_rows_alone() {
     assert_eq!(open(&bytes).unwrap().1.check().unwrap(), Check::default());
 }
 
-/// Disorder is refused when written, so that it need not be found when read.
 #[test]
-fn rows_out_of_order_are_refused() {
+fn rows_out_of_order_are_rejected() {
     let mut image = ImageWriter::new(Vec::new());
     assert!(image.push(b"a", b"").is_err());
     image.begin_bucket("b").unwrap();
@@ -126,9 +125,8 @@ fn rows_out_of_order_are_refused() {
     assert!(image.begin_bucket("a").is_err());
 }
 
-/// A file that ends early is refused at once, with where it ends.
 #[test]
-fn a_truncated_file_is_refused() {
+fn a_truncated_file_is_rejected() {
     let bytes = image(&BTreeMap::from([("key".to_owned(), numbered(1000, 100))]));
     for length in [0, 10, 79, 4096, 8192, bytes.len() - 1] {
         let error = open(&bytes[..length]).unwrap_err();
@@ -137,7 +135,6 @@ fn a_truncated_file_is_refused() {
     assert!(!open(&[b'x'; 9000]).unwrap_err().is_damaged());
 }
 
-/// One bad meta page is survived through the other one.
 #[test]
 fn either_meta_page_is_enough() {
     let buckets = BTreeMap::from([("key".to_owned(), numbered(100, 100))]);
@@ -151,7 +148,7 @@ fn either_meta_page_is_enough() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Any rows come back as they went in, and the file passes its own check.
+    /// Arbitrary rows round-trip, and the file passes the check.
     #[test]
     fn any_rows_are_read_back(rows in prop::collection::btree_map(
         prop::collection::vec(any::<u8>(), 1..40), (0..3000usize).prop_map(|n| vec![7; n]), 0..200)) {
@@ -161,7 +158,7 @@ proptest! {
         prop_assert_eq!(contents(&database).unwrap(), buckets);
     }
 
-    /// Flipped bits never cause a panic or an endless walk, neither in reading nor in the check.
+    /// Flipped bits never cause a panic or an infinite loop.
     #[test]
     fn flipped_bits_are_survived(flips in prop::collection::vec((0.0..1.0f64, 0..8u32, any::<bool>()), 1..6)) {
         let mut bytes = image(&BTreeMap::from([

@@ -1,18 +1,18 @@
-//! One tree of pages written bottom-up from sorted rows: a leaf and two branches per level in memory, nothing more.
+//! Builds a B+tree bottom-up from sorted rows, holding one leaf and two branches per level.
 
 use std::io::{self, Write};
 
 use super::builder::PageBuilder;
 use super::page::PAGE_SIZE;
 
-/// A page is closed before it would grow beyond this, as etcd's buckets of sequential keys are (90 %).
+/// Pages are filled to 90%, like etcd's buckets of sequential keys.
 const FILL: usize = PAGE_SIZE * 9 / 10;
-/// A bucket up to this size is kept within its parent.
+/// A bucket up to this size is inlined in its parent.
 const INLINE_MAX: usize = PAGE_SIZE / 4;
-/// Elements in a page; bbolt keeps the count in 16 bits and gives 0xFFFF a meaning of its own.
+/// Maximum elements per page. The count has 16 bits, and 0xFFFF is reserved.
 const COUNT_MAX: usize = 0xFFFE;
 
-/// Where pages go, in the order of their ids.
+/// Assigns page IDs and writes the pages in that order.
 #[derive(Debug)]
 pub(super) struct Pager<W> {
     pub(super) sink: W,
@@ -41,12 +41,12 @@ impl<W: Write> Pager<W> {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum TreeRoot {
     Page(u64),
-    /// Small enough to live in the parent: the page's bytes.
+    /// The encoded page, small enough to inline in the parent.
     Inline(Vec<u8>),
 }
 
-/// A level of branches: the one being filled and the full one before it, held back so that the last one of a level
-/// never ends up with a single key, which bbolt would not make.
+/// One level of branches. The previous full branch is held back for rebalancing, because bbolt
+/// never creates a branch with a single key.
 #[derive(Debug)]
 struct Level {
     previous: Option<PageBuilder>,
@@ -80,7 +80,7 @@ impl Tree {
         Ok(())
     }
 
-    /// Writes what is left. With `may_inline` a tree of one small leaf is not written but returned.
+    /// Writes the remaining pages. With `may_inline`, a single small leaf is returned instead.
     pub(super) fn finish<W: Write>(
         mut self,
         pager: &mut Pager<W>,
@@ -152,11 +152,12 @@ impl Tree {
 /// A branch to write at the end of a level.
 struct Closing {
     page: PageBuilder,
-    /// No other branch is on its level in this closing round.
+    /// Whether this is the only branch left to write on its level.
     is_whole_level: bool,
 }
 
-/// The last one or two branches of a level, each with at least two keys unless the level has only one.
+/// The last one or two branches of a level, each with at least two keys unless the level has only
+/// one.
 fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<Closing> {
     let Some(mut previous) = previous else {
         return vec![Closing { page: current, is_whole_level: true }];

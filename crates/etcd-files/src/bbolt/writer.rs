@@ -1,9 +1,9 @@
-//! Writes a bbolt file from sorted buckets and rows, front to back, in little memory.
+//! Writes a bbolt file sequentially from sorted buckets and rows, in little memory.
 //!
-//! Pages 0 and 1 say how large everything behind them is, so they come last here: the sink gets the pages from 2 on in
-//! order, and [`Layout`] has the two first pages once the last row is in. For a file that means one write at offset 0
-//! ([`write_file`]). A caller that must send pages 0 and 1 first over a wire either writes a temporary file, or runs the
-//! same rows twice: first into [`std::io::sink`] for the layout, which the rows alone determine, then for good.
+//! The meta pages 0 and 1 depend on everything after them, so they are produced last. The sink
+//! receives pages 2 onwards, and [`Layout`] then provides the first two. [`write_file`] seeks back
+//! to write them. To stream an image in order, either use a temporary file, or make a first pass
+//! into [`std::io::sink`]: the layout depends only on the rows.
 
 use std::io::{self, BufWriter, Seek, SeekFrom, Write};
 use std::path::Path;
@@ -12,9 +12,9 @@ use super::page::{BUCKET_HEADER, ELEMENT_BUCKET, Meta, NO_FREELIST, PAGE_SIZE};
 use super::tree::{Pager, Tree, TreeRoot};
 use crate::error::{Error, Result};
 
-/// Longest key of bbolt.
+/// bbolt's maximum key size.
 const KEY_MAX: usize = 32_768;
-/// Longest value of bbolt.
+/// bbolt's maximum value size.
 const VALUE_MAX: usize = (1 << 31) - 2;
 /// Transaction id of page 0; page 1 holds the one before, as in etcd's own snapshots.
 const TRANSACTION_ID: u64 = 2;
@@ -26,10 +26,10 @@ pub struct Layout {
 }
 
 impl Layout {
-    /// Bytes of pages 0 and 1 together.
+    /// Combined size of pages 0 and 1.
     pub const HEAD_BYTES: u64 = 2 * PAGE_SIZE as u64;
 
-    /// Bytes of the whole image, pages 0 and 1 included.
+    /// Size of the whole image, including pages 0 and 1.
     pub fn size(&self) -> u64 {
         self.meta.high_water * PAGE_SIZE as u64
     }
@@ -43,7 +43,7 @@ impl Layout {
     }
 }
 
-/// Takes buckets in the order of their names and rows in the order of their keys.
+/// Builds an image from buckets in name order and rows in key order.
 #[derive(Debug)]
 pub struct ImageWriter<W> {
     pager: Pager<W>,
@@ -60,7 +60,8 @@ struct OpenBucket {
 }
 
 impl<W: Write> ImageWriter<W> {
-    /// Starts an image whose pages from 2 on go to `sink`. Every page is one write: give a buffered sink.
+    /// Starts an image that writes pages 2 onwards to `sink`. Buffer the sink: each page is one
+    /// write.
     pub fn new(sink: W) -> ImageWriter<W> {
         ImageWriter { pager: Pager::new(sink), root: Tree::new(), open: None, last_name: None }
     }
@@ -77,14 +78,14 @@ impl<W: Write> ImageWriter<W> {
         Ok(())
     }
 
-    /// Adds a row to the bucket begun last. Keys must ascend and not be empty.
+    /// Adds a row to the current bucket. Keys must ascend and must not be empty.
     pub fn push(&mut self, key: &[u8], value: &[u8]) -> io::Result<()> {
         let Some(bucket) = &mut self.open else { return Err(invalid("a row before any bucket")) };
         if key <= &bucket.last_key[..] {
             return Err(invalid("keys out of order, or an empty key"));
         }
         if key.len() > KEY_MAX || value.len() > VALUE_MAX {
-            return Err(invalid("a key or value longer than bbolt allows"));
+            return Err(invalid("key or value exceeds bbolt's size limit"));
         }
         bucket.tree.push(&mut self.pager, 0, key, value)?;
         bucket.last_key.clear();
@@ -92,7 +93,7 @@ impl<W: Write> ImageWriter<W> {
         Ok(())
     }
 
-    /// Ends the image: gives the sink back, with all pages from 2 on in it, and the layout.
+    /// Writes the remaining pages, and returns the sink and the layout.
     pub fn finish(mut self) -> io::Result<(W, Layout)> {
         self.end_bucket()?;
         let TreeRoot::Page(root) = self.root.finish(&mut self.pager, false)? else {
@@ -128,8 +129,8 @@ fn invalid(what: &'static str) -> io::Error {
     io::Error::new(io::ErrorKind::InvalidInput, what)
 }
 
-/// Writes a whole database into `file` from offset 0: `fill` pushes buckets and rows. The file is left positioned at
-/// its end and is not synced. `path` is for messages.
+/// Writes a whole database into `file` from offset 0: `fill` pushes buckets and rows. The file is
+/// left positioned at its end and is not synced. `path` is for messages.
 pub fn write_file<F: Write + Seek>(
     file: F,
     path: &Path,

@@ -1,4 +1,4 @@
-//! The log that a member of a new cluster begins with: the same for a first start and for a restored one.
+//! Creates the initial log of a member of a new cluster, for both a first start and a restore.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -16,13 +16,14 @@ use crate::wal::{EntryParts, Options, Writer};
 /// Term of the entries that form the initial cluster.
 pub(super) const FIRST_TERM: u64 = 1;
 
-/// Makes the log of member `member_id` of a new cluster in `dir`, which must not exist: metadata, one configuration
-/// change per member in the order of their ids (term 1, index 1 to n), and a hard state that has them committed. It is
-/// there whole or not at all.
+/// Atomically creates the log of member `member_id` in `dir`, which must not exist. It contains the
+/// metadata, one configuration change per member in ID order (term 1, indexes 1 to n), and a hard
+/// state that commits them.
 ///
-/// A cluster without members makes the log of a member that joins: whose it is, and nothing else.
+/// If `cluster` has no members, the log contains only the metadata, for a joining member.
 ///
-/// With `is_restored` a snapshot record at index n follows, as for a database that already holds those entries.
+/// With `is_restored`, a snapshot record at index n follows, because the database already contains
+/// those entries.
 pub fn create_log(
     disk: Arc<dyn Disk>,
     dir: &Path,

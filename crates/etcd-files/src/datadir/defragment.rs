@@ -1,37 +1,35 @@
-//! Writes a database anew in its place: for `etcdutl defrag`, and wherever rows of a stopped member are changed.
+//! Rewrites a stopped member's database, for `etcdutl defrag` and other offline changes.
 
 use quorate_files::OwnerOnly;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use super::lock::{Access, Claim};
+use super::lock::{Access, FileLock};
 use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::error::{Error, Result};
 
 /// Sizes of the database file in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Defragmented {
-    /// Before.
     pub before: u64,
-    /// After.
     pub after: u64,
 }
 
-/// Writes all rows of a database into a fresh file and puts it in the place of the old one. A crash leaves the one or
-/// the other. `patience` is how long to wait for whoever has the database open; `None` means for ever.
+/// Rewrites a database and atomically replaces the old file. `timeout` is how long to wait for the
+/// file lock; `None` waits forever.
 ///
 /// # Errors
-/// The database is not there, in use, or damaged; then it is left as it was.
-pub fn defragment(database: &Path, patience: Option<Duration>) -> Result<Defragmented> {
-    let _claim = Claim::take(database, Access::Exclusive, patience)?;
+/// The database is missing, in use or corrupt. It is left unchanged.
+pub fn defragment(database: &Path, timeout: Option<Duration>) -> Result<Defragmented> {
+    let _lock = FileLock::take(database, Access::Exclusive, timeout)?;
     replace(database, RewritePlan::new())
 }
 
-/// Applies `plan` to the database, of which the caller holds the exclusive lock.
+/// Applies `plan` to the database. The caller must hold the exclusive lock.
 pub(super) fn replace(path: &Path, plan: RewritePlan) -> Result<Defragmented> {
     let source = Database::open(path)?;
-    let before = fs::metadata(path).map_err(Error::io("measure", path))?.len();
+    let before = fs::metadata(path).map_err(Error::io("stat", path))?.len();
     let mut building = path.as_os_str().to_owned();
     building.push(".tmp.quorate");
     let building = PathBuf::from(building);
@@ -45,7 +43,7 @@ pub(super) fn replace(path: &Path, plan: RewritePlan) -> Result<Defragmented> {
         Ok(layout.size())
     };
     let after = fill().inspect_err(|_| {
-        // What failed leaves no trace; the first error is the one to report.
+        // Clean up, but report the original error.
         let _ = fs::remove_file(&building);
     })?;
     let folder = path.parent().unwrap_or(Path::new("."));

@@ -1,4 +1,4 @@
-//! The members that a cluster begins with: from `--initial-cluster` to ids. The texts of errors are etcd's
+//! Parses `--initial-cluster` and derives member and cluster IDs. Error messages match etcd's
 //! (`etcd:client/pkg/types/urls.go`, `etcd:server/config/config.go`).
 
 use std::collections::BTreeMap;
@@ -9,15 +9,14 @@ use crate::error::{Error, Result};
 use crate::ids;
 use crate::rows::Member;
 
-/// Peer URLs by member name, sorted, as `--initial-cluster` gives them.
+/// Sorted peer URLs by member name.
 pub type InitialUrls = BTreeMap<String, Vec<String>>;
 
 /// The members of a new cluster with their ids.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialCluster {
-    /// Ascending by id.
+    /// Sorted by ID.
     pub members: Vec<Member>,
-    /// Id of the cluster.
     pub cluster_id: u64,
 }
 
@@ -25,7 +24,8 @@ fn refused(text: String) -> Error {
     Error::Refused(text)
 }
 
-/// Checks a comma-separated list of peer or client URLs and sorts it, as etcd's `types.NewURLs` does.
+/// Checks a comma-separated list of peer or client URLs and sorts it, as etcd's `types.NewURLs`
+/// does.
 pub fn parse_urls(list: &str) -> Result<Vec<String>> {
     let mut urls = Vec::new();
     for url in list.split(',') {
@@ -39,7 +39,7 @@ fn check_url(url: &str) -> Result<String> {
     let Some((scheme, rest)) = url.split_once("://") else {
         return Err(refused(format!("URL scheme must be http, https, unix, or unixs: {url}")));
     };
-    // Ids are made of the text, and Go's parser writes schemes in lower case.
+    // IDs are hashes of the URL text, and Go's parser lowercases the scheme.
     let scheme = scheme.to_ascii_lowercase();
     let whole = format!("{scheme}://{rest}");
     match scheme.as_str() {
@@ -51,7 +51,7 @@ fn check_url(url: &str) -> Result<String> {
     }
     let (address, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
     let port = address.rsplit_once(':').map(|(_, port)| port);
-    // The colons of an IPv6 address without port are within its brackets.
+    // An IPv6 address without a port has colons only inside its brackets.
     if !port.is_some_and(|port| !port.is_empty() && !port.contains(']')) {
         return Err(refused(format!(r#"URL address does not have the form "host:port": {url}"#)));
     }
@@ -62,7 +62,7 @@ fn check_url(url: &str) -> Result<String> {
 }
 
 impl InitialCluster {
-    /// Reads `name=url,name=url,…`; a name may come more than once, with one URL each.
+    /// Parses `name=url,name=url,…`. Repeat a name to give it several URLs.
     pub fn parse(text: &str) -> Result<InitialUrls> {
         let mut by_name = InitialUrls::new();
         for part in quorate_input::tidy_list(text) {
@@ -70,9 +70,7 @@ impl InitialCluster {
             let (name, url) = (name.trim(), url.trim());
             if url.is_empty() {
                 let hint = match name.contains("://") {
-                    true => {
-                        ": a member is written as name=URL, for example m1=http://10.0.0.1:2380"
-                    }
+                    true => ": write each member as name=URL, for example m1=http://10.0.0.1:2380",
                     false => "",
                 };
                 return Err(refused(format!("empty URL given for \"{name}\"{hint}")));
@@ -85,7 +83,7 @@ impl InitialCluster {
         Ok(by_name)
     }
 
-    /// Gives the members their ids. Fails where two would be the same, or one URL is given twice.
+    /// Derives the IDs. Fails if two members would get the same one.
     pub fn new(urls: &InitialUrls, token: &str) -> Result<InitialCluster> {
         let mut members = Vec::with_capacity(urls.len());
         for (name, urls) in urls {
@@ -107,7 +105,6 @@ impl InitialCluster {
         Ok(InitialCluster { cluster_id: ids::cluster_id(&ids), members })
     }
 
-    /// The member with this name.
     pub fn member_named(&self, name: &str) -> Option<&Member> {
         self.members.iter().find(|member| member.name == name)
     }
@@ -122,10 +119,11 @@ impl InitialCluster {
     }
 }
 
-/// Checks that `name` is in the cluster with the URLs it advertises, and no URL is there twice (`VerifyBootstrap`).
+/// Checks that `name` is in the cluster with its advertised URLs, and that no URL is duplicated
+/// (`VerifyBootstrap`).
 ///
-/// etcd also accepts URLs that differ in text but resolve to the same addresses; there is no network here, so the
-/// texts must agree.
+/// etcd also accepts different URLs that resolve to the same addresses. This crate does no DNS
+/// lookups, so the text must match.
 pub fn check_local_member(cluster: &InitialUrls, name: &str, advertised: &[String]) -> Result<()> {
     let Some(urls) = cluster.get(name) else {
         let text =

@@ -1,12 +1,12 @@
-//! Where things are in a data directory, and whether it is in use.
+//! The paths inside a data directory, and its lock.
 
 use std::fs;
 use std::path::{Component, Path, PathBuf};
 
-use super::lock::{Access, Claim};
+use super::lock::{Access, FileLock};
 use crate::error::Result;
 
-/// A data directory and, where it is kept elsewhere, its log.
+/// A data directory, and optionally a separate WAL directory.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct DataDir {
     root: PathBuf,
@@ -14,33 +14,32 @@ pub struct DataDir {
 }
 
 impl DataDir {
-    /// Names the paths; looks at nothing. `wal` is the log's directory where it is not `member/wal`.
+    /// Does no I/O. `wal` overrides the default WAL directory, `member/wal`.
     pub fn new(root: &Path, wal: Option<&Path>) -> DataDir {
         DataDir { root: root.to_owned(), wal: wal.map(Path::to_owned) }
     }
 
-    /// The directory itself.
     pub fn root(&self) -> &Path {
         &self.root
     }
 
-    /// `member`: everything that belongs to the member.
+    /// The `member` directory, which holds all of the member's data.
     pub fn member(&self) -> PathBuf {
         self.root.join("member")
     }
 
-    /// The log's directory.
+    /// The WAL directory.
     pub fn wal(&self) -> PathBuf {
         self.wal.clone().unwrap_or_else(|| self.member().join("wal"))
     }
 
-    /// Where the log is below `member`; `None` where it is elsewhere. The same directory has many names: relative ones,
-    /// those with `..`, those through links. A log inside `member` has to be known as such under all of them, or it would
-    /// be moved with `member`, or stand in its way.
+    /// The WAL's path relative to `member`, or `None` if it is outside. Relative paths, `..` and
+    /// symlinks are resolved, because an unrecognized WAL inside `member` would be moved along with
+    /// it or block its creation.
     pub fn wal_in_member(&self) -> Option<PathBuf> {
         let Some(wal) = &self.wal else { return Some(PathBuf::from("wal")) };
         let member = resolve(&self.member());
-        // The name may be a link itself: in `member` to somewhere, or from somewhere into `member`.
+        // The WAL path may itself be a symlink, either out of `member` or into it.
         let paths = [resolve_folder(wal), resolve(wal)];
         paths.iter().find_map(|wal| wal.strip_prefix(&member).ok()).map(Path::to_owned)
     }
@@ -55,20 +54,20 @@ impl DataDir {
         self.snap().join("db")
     }
 
-    /// A database that a leader sent, received whole, for the log index it stands for.
+    /// A snapshot database fully received from the leader, for log index `index`.
     pub fn received_database(&self, index: u64) -> PathBuf {
         self.snap().join(format!("{index:016x}.snap.db"))
     }
 
-    /// True when no server has the database open. bbolt holds an exclusive lock while it has.
+    /// Whether no server has the database open. bbolt holds an exclusive lock while one does.
     pub fn is_idle(&self) -> Result<bool> {
-        Ok(Claim::try_take(&self.database(), Access::Shared)?.is_some())
+        Ok(FileLock::try_take(&self.database(), Access::Shared)?.is_some())
     }
 
-    /// Keeps every etcd away from the directory as long as the result lives, without changing a byte: takes the lock that
-    /// bbolt takes. `None` where a server has it.
-    pub fn lock(&self) -> Result<Option<Claim>> {
-        Claim::try_take(&self.database(), Access::Exclusive)
+    /// Takes bbolt's lock, which keeps etcd out without modifying the directory. Returns `None` if
+    /// a server holds it.
+    pub fn lock(&self) -> Result<Option<FileLock>> {
+        FileLock::try_take(&self.database(), Access::Exclusive)
     }
 
     /// True when the root is absent, or an empty directory.
@@ -80,7 +79,7 @@ impl DataDir {
     }
 }
 
-/// The path without links, `.` and `..`, as far as it exists; what does not is taken as it is written.
+/// Resolves symlinks, `.` and `..`. Components that do not exist are resolved lexically.
 pub fn resolve(path: &Path) -> PathBuf {
     let absolute = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
     let exists =
@@ -98,7 +97,7 @@ pub fn resolve(path: &Path) -> PathBuf {
     resolved
 }
 
-/// The same for a directory whose own name may be a link that is not to be followed.
+/// Like [`resolve`], but does not follow a symlink in the last component.
 fn resolve_folder(path: &Path) -> PathBuf {
     match (path.parent(), path.file_name()) {
         (Some(parent), Some(name)) => resolve(parent).join(name),

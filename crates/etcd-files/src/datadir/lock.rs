@@ -1,4 +1,4 @@
-//! The lock that bbolt holds on a database while a program has it open, taken for as long as we work on the file.
+//! The file lock that bbolt holds on an open database. Offline tools take it too.
 
 use std::fs::{File, TryLockError};
 use std::path::Path;
@@ -6,55 +6,52 @@ use std::time::{Duration, Instant};
 
 use crate::error::{Error, Result};
 
-/// How often a lock that somebody holds is looked at.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+/// How often to retry a held lock.
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// Who may have the file open beside us.
+/// The lock mode.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Access {
-    /// Other readers.
+    /// Allows other readers.
     Shared,
-    /// Nobody.
+    /// Excludes all other processes.
     Exclusive,
 }
 
-/// The lock; it ends with this value.
+/// A held lock, released on drop.
 #[derive(Debug)]
-pub struct Claim {
+pub struct FileLock {
     _file: File,
 }
 
-impl Claim {
-    /// Waits for the lock of a database file, for ever where `patience` is `None`.
+impl FileLock {
+    /// Waits for the lock on a database file. A `timeout` of `None` waits forever.
     ///
     /// # Errors
-    /// The file is not there, or still in use when patience ends.
-    pub fn take(path: &Path, access: Access, patience: Option<Duration>) -> Result<Claim> {
-        let deadline = patience.map(|patience| Instant::now() + patience);
+    /// The file does not exist, or the wait timed out.
+    pub fn take(path: &Path, access: Access, timeout: Option<Duration>) -> Result<FileLock> {
+        let deadline = timeout.map(|timeout| Instant::now() + timeout);
         loop {
-            if let Some(claim) = Claim::try_take(path, access)? {
-                return Ok(claim);
+            if let Some(lock) = FileLock::try_take(path, access)? {
+                return Ok(lock);
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
                 let what = "in use: stop the server that has this database open, or wait longer with --timeout";
                 return Err(Error::Refused(format!("{}: {what}", path.display())));
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
-    /// The same without waiting; `None` where somebody has it.
-    ///
-    /// # Errors
-    /// The file is not there.
-    pub fn try_take(path: &Path, access: Access) -> Result<Option<Claim>> {
+    /// Takes the lock without waiting. Returns `None` if another process holds it.
+    pub fn try_take(path: &Path, access: Access) -> Result<Option<FileLock>> {
         let file = File::open(path).map_err(Error::io("open", path))?;
         let taken = match access {
             Access::Shared => file.try_lock_shared(),
             Access::Exclusive => file.try_lock(),
         };
         match taken {
-            Ok(()) => Ok(Some(Claim { _file: file })),
+            Ok(()) => Ok(Some(FileLock { _file: file })),
             Err(TryLockError::WouldBlock) => Ok(None),
             Err(TryLockError::Error(error)) => Err(Error::io("lock", path)(error)),
         }

@@ -1,9 +1,9 @@
-//! Who takes part, as of the last entry that is in a dead member's database.
+//! Determines a stopped member's cluster membership as of its consistent index.
 //!
-//! etcd 3.7 reads its members from the database. Up to 3.6 the truth is the v2 store in the newest `.snap` file and the
-//! configuration changes behind it: a directory that 3.4's `etcdctl` restored has the old cluster's members in its
-//! database. Names and client URLs are in the database, or in the log's requests by which members publish them. Changes in entries that are not in the
-//! database yet are left to whoever applies those.
+//! etcd 3.7 reads membership from the database. Up to 3.6, the source of truth is the v2 store in
+//! the newest `.snap` file plus later configuration changes; after a restore by etcdctl 3.4, the
+//! database even lists the old cluster's members. Names and client URLs come from the database, or
+//! from the log entries that publish them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -17,16 +17,16 @@ use crate::error::{Error, Result};
 use crate::rows::{Member, bucket, parse_member_key};
 use crate::snap;
 
-/// See [`Survivor::membership`].
+/// The members of a cluster at one point in the log.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Membership {
-    /// Index and term of the entry that made it so, or of the snapshot that it was read from.
+    /// Index of the last change, or of the snapshot that this was read from.
     pub index: u64,
-    /// See `index`.
+    /// Term at `index`.
     pub term: u64,
-    /// The members by their ids.
+    /// The members by ID.
     pub members: BTreeMap<u64, Member>,
-    /// Ids of those that can never come back.
+    /// IDs of removed members, which can never rejoin.
     pub removed: BTreeSet<u64>,
 }
 
@@ -39,10 +39,11 @@ struct ChangeContext {
 }
 
 impl Survivor {
-    /// Who takes part as of [`Survivor::consistent_index`].
+    /// The membership as of [`Survivor::consistent_index`].
     ///
     /// # Errors
-    /// The log does not reach back to the first member, and neither a `.snap` file nor the database tells who they are.
+    /// The start of the log was purged, and neither a `.snap` file nor the database lists the
+    /// members.
     pub fn membership(&self) -> Result<Membership> {
         let mut found = match self.newest_snap() {
             Some(found) => found,
@@ -56,11 +57,8 @@ impl Survivor {
         Ok(found)
     }
 
-    /// Who takes part once the entries that are not in the database yet are applied: a member that died soon after its first start has
-    /// all that it knows of members in them.
-    ///
-    /// # Errors
-    /// As [`Survivor::membership`].
+    /// The membership after the pending entries are applied. A member that died soon after its
+    /// first start has its membership only in those. Fails like [`Survivor::membership`].
     pub fn membership_with_pending(&self, policy: TailPolicy) -> Result<Membership> {
         let mut found = self.membership()?;
         for entry in self.pending(policy) {
@@ -69,14 +67,14 @@ impl Survivor {
         Ok(found)
     }
 
-    /// The members of the newest readable `.snap` file that the log continues.
+    /// The membership in the newest readable `.snap` file that the log continues from.
     fn newest_snap(&self) -> Option<Membership> {
         let (first, last) = (self.replay().first_index - 1, self.consistent_index());
         for (index, path) in snap::list(&self.data_dir().snap()).ok()? {
             if index == 0 || index < first || index > last {
                 continue;
             }
-            // etcd puts a damaged file aside and takes the one before.
+            // Like etcd, skip a corrupt file and use the previous one.
             let Ok(snapshot) = snap::read(&path) else { continue };
             let metadata = snapshot.metadata.unwrap_or_default();
             let conf_state = metadata.conf_state.clone().unwrap_or_default();
@@ -96,8 +94,7 @@ impl Survivor {
     fn members_in_database(&self) -> Result<Membership> {
         let (members, removed) = self.member_rows()?;
         if members.is_empty() {
-            let what =
-                "neither the log, nor a .snap file, nor the database tells who the members are";
+            let what = "no membership found in the log, the .snap files or the database";
             return Err(Error::unsupported(self.data_dir().root(), what));
         }
         Ok(Membership { index: self.consistent_index(), term: self.term()?, members, removed })
@@ -106,7 +103,7 @@ impl Survivor {
     fn member_rows(&self) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>)> {
         let (mut members, mut removed) = (BTreeMap::new(), BTreeSet::new());
         let wrong = |name: &str| {
-            let what = format!("an unreadable row in bucket {name}");
+            let what = format!("unreadable row in bucket {name}");
             Error::unsupported(self.database().path(), what)
         };
         for name in [bucket::MEMBERS, bucket::MEMBERS_REMOVED] {
@@ -125,7 +122,7 @@ impl Survivor {
         Ok((members, removed))
     }
 
-    /// Names and client URLs come from the database, where it has them.
+    /// Fills in names and client URLs from the database, if it has them.
     fn add_published(&self, found: &mut Membership) -> Result<()> {
         let (rows, removed) = self.member_rows()?;
         for (id, member) in &mut found.members {
@@ -143,14 +140,14 @@ impl Survivor {
 }
 
 impl Membership {
-    /// Makes the change that an entry asks for, unless etcd would have refused it.
+    /// Applies an entry's membership change, unless etcd would have rejected it.
     fn follow(&mut self, entry: &Entry, survivor: &Survivor) -> Result<()> {
         if entry.r#type() == EntryType::EntryNormal {
             self.note_published(entry);
             return Ok(());
         }
         let wrong = || {
-            let what = format!("entry {} is no configuration change of etcd's", entry.index());
+            let what = format!("entry {} is not a valid configuration change", entry.index());
             Error::unsupported(&survivor.data_dir().wal(), what)
         };
         let data = entry.data.clone().unwrap_or_default();
@@ -168,7 +165,7 @@ impl Membership {
         Ok(())
     }
 
-    /// 3.5 does not always put into its database what a member has published.
+    /// etcd 3.5 does not always store a member's published attributes in its database.
     fn note_published(&mut self, entry: &Entry) {
         let data = entry.data.clone().unwrap_or_default();
         let published = decode_request(data).ok().and_then(|it| it.cluster_member_attr_set);
@@ -179,7 +176,7 @@ impl Membership {
         }
     }
 
-    /// `None` where etcd turns the change into nothing when it applies it (`ValidateConfigurationChange`).
+    /// Returns `None` if etcd would ignore the change (`ValidateConfigurationChange`).
     fn change(&mut self, change: &ConfChange, context: Option<ChangeContext>) -> Option<()> {
         let id = change.node_id();
         if self.removed.contains(&id) {
@@ -197,11 +194,11 @@ impl Membership {
                 self.removed.insert(id);
             }
             ConfChangeType::ConfChangeUpdateNode => {
-                let (mut member, told) = (known?, context?.member);
-                if is_taken(&told.peer_urls) {
+                let (mut member, update) = (known?, context?.member);
+                if is_taken(&update.peer_urls) {
                     return None;
                 }
-                member.peer_urls = told.peer_urls;
+                member.peer_urls = update.peer_urls;
                 self.members.insert(id, member);
             }
             ConfChangeType::ConfChangeAddNode | ConfChangeType::ConfChangeAddLearnerNode => {
@@ -231,28 +228,28 @@ mod tests {
         ConfChange { r#type: Some(kind as i32), node_id: Some(id), ..ConfChange::default() }
     }
 
-    fn told(url: &str, is_promote: bool) -> Option<ChangeContext> {
+    fn change_context(url: &str, is_promote: bool) -> Option<ChangeContext> {
         let member = Member { peer_urls: vec![url.to_owned()], ..Member::default() };
         Some(ChangeContext { member, is_promote })
     }
 
-    /// Changes that etcd refuses when it applies them are in its log all the same, and must not count.
+    /// Changes that etcd rejects at apply time are still in its log, and must be ignored.
     #[test]
-    fn refused_changes_do_not_count() {
+    fn rejected_changes_are_ignored() {
         use ConfChangeType::{
             ConfChangeAddLearnerNode as Learner, ConfChangeAddNode as Add,
             ConfChangeRemoveNode as Remove, ConfChangeUpdateNode as Update,
         };
         let mut all = Membership::default();
-        assert!(all.change(&change(Add, 1), told("http://a:1", false)).is_some());
-        assert!(all.change(&change(Learner, 2), told("http://b:1", false)).is_some());
+        assert!(all.change(&change(Add, 1), change_context("http://a:1", false)).is_some());
+        assert!(all.change(&change(Learner, 2), change_context("http://b:1", false)).is_some());
         for (kind, id, context) in [
-            (Add, 1, told("http://c:1", false)),
-            (Add, 3, told("http://a:1", false)),
-            (Add, 3, told("http://c:1", true)),
-            (Add, 1, told("http://a:1", true)),
-            (Update, 3, told("http://c:1", false)),
-            (Update, 1, told("http://b:1", false)),
+            (Add, 1, change_context("http://c:1", false)),
+            (Add, 3, change_context("http://a:1", false)),
+            (Add, 3, change_context("http://c:1", true)),
+            (Add, 1, change_context("http://a:1", true)),
+            (Update, 3, change_context("http://c:1", false)),
+            (Update, 1, change_context("http://b:1", false)),
             (Remove, 3, None),
         ] {
             let before = all.clone();
@@ -260,11 +257,14 @@ mod tests {
             assert_eq!(all, before);
         }
         assert!(all.members[&2].is_learner);
-        assert!(all.change(&change(Add, 2), told("", true)).is_some());
+        assert!(all.change(&change(Add, 2), change_context("", true)).is_some());
         assert!(!all.members[&2].is_learner);
         assert_eq!(all.members[&2].peer_urls, ["http://b:1"]);
-        assert!(all.change(&change(Update, 2), told("http://d:1", false)).is_some());
+        assert!(all.change(&change(Update, 2), change_context("http://d:1", false)).is_some());
         assert!(all.change(&change(Remove, 2), None).is_some());
-        assert!(all.change(&change(Add, 2), told("http://e:1", false)).is_none(), "gone for good");
+        assert!(
+            all.change(&change(Add, 2), change_context("http://e:1", false)).is_none(),
+            "a removed id cannot rejoin"
+        );
     }
 }

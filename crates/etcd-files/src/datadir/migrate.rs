@@ -1,5 +1,5 @@
-//! Changes the schema version of a stopped member's database, up or down, as `etcdutl migrate` does, so that another
-//! release of etcd opens it. The errors are etcd's (`etcd:server/storage/schema`).
+//! Upgrades or downgrades a stopped member's storage schema, like `etcdutl migrate`. Error messages
+//! match etcd's (`etcd:server/storage/schema`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,9 +7,9 @@ use std::time::Duration;
 use prost::Message;
 use quorate_proto::{etcdserverpb::InternalRaftRequest, raftpb};
 
-use super::lock::{Access, Claim};
 use super::defragment::replace;
 use super::layout::DataDir;
+use super::lock::{Access, FileLock};
 use crate::bbolt::{BucketPlan, Changes, Database, RewritePlan};
 use crate::disk::{Disk, OsDisk};
 use crate::error::{Error, Result};
@@ -19,19 +19,19 @@ use crate::wal::{EntryReader, Reader, Replay};
 /// Entries read from disk at a time.
 const RUN: usize = 256;
 
-/// A version of the schema, `3.7`.
+/// A schema version such as `3.7`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Schema {
-    /// 3 for all that can be migrated.
+    /// Only major version 3 can be migrated.
     pub major: i64,
-    /// 5 for the first that can be recognised.
+    /// 3.5 is the oldest schema that can be detected.
     pub minor: i64,
 }
 
 impl Schema {
     const V3_5: Schema = Schema { major: 3, minor: 5 };
     const V3_6: Schema = Schema { major: 3, minor: 6 };
-    /// The newest whose changes are known.
+    /// The newest supported schema.
     const NEWEST: Schema = Schema { major: 3, minor: 7 };
 }
 
@@ -44,33 +44,34 @@ impl std::fmt::Display for Schema {
 /// What a migration did.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Migrated {
-    /// The schema was the wanted one already.
+    /// The schema already was the target.
     UpToDate,
-    /// It was changed.
+    /// The schema was migrated.
     Changed {
-        /// What it was.
+        /// The previous schema.
         from: Schema,
     },
-    /// It was overwritten although a migration is not possible.
+    /// The migration was not possible, but the version was overwritten.
     Forced {
-        /// Why it is not.
+        /// Why the migration was not possible.
         why: String,
     },
 }
 
-/// Migrates the database of a data directory; `is_forced` overwrites the version where a migration is refused.
+/// Migrates a data directory's database. `is_forced` sets the version even if migration is not
+/// possible.
 ///
 /// # Errors
-/// The directory is in use or unreadable, its release is too old to be recognised, or there is no way to `target`;
-/// then it is left as it was.
+/// The directory is in use or unreadable, its schema is too old to detect, or it cannot be migrated
+/// to `target`. It is left unchanged.
 pub fn migrate(
     data_dir: &DataDir,
     target: Schema,
     is_forced: bool,
-    patience: Option<Duration>,
+    timeout: Option<Duration>,
 ) -> Result<Migrated> {
     let path = data_dir.database();
-    let _claim = Claim::take(&path, Access::Exclusive, patience)?;
+    let _lock = FileLock::take(&path, Access::Exclusive, timeout)?;
     let needs = minimal_schema(data_dir)?;
     let current = detect(&Database::open(&path)?)?;
     if current == target {
@@ -81,7 +82,7 @@ pub fn migrate(
         Some(why) if is_forced => Migrated::Forced { why },
         Some(why) => return Err(Error::Refused(why)),
     };
-    // 3.5 is recognised by the row not being there.
+    // A 3.5 database has no version row.
     let version = (target >= Schema::V3_6).then(|| format!("{target}.0").into_bytes());
     let changes = Changes::from([(meta::STORAGE_VERSION.to_vec(), version)]);
     let change = BucketPlan { drops_rows: false, changes };
@@ -89,7 +90,7 @@ pub fn migrate(
     Ok(outcome)
 }
 
-/// The schema of a database.
+/// Detects the schema of a database.
 fn detect(database: &Database) -> Result<Schema> {
     let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
     let marks = database.bucket(bucket::META)?;
@@ -105,7 +106,7 @@ fn detect(database: &Database) -> Result<Schema> {
         }
         return Err(Error::unsupported(database.path(), format!("storage version {text:?}")));
     }
-    // 3.5 wrote both with its first snapshot at the latest.
+    // etcd 3.5 has written both rows by its first snapshot at the latest.
     let has_term = row(meta::TERM)?.and_then(|term| meta::decode_number(&term)).unwrap_or(0) > 0;
     match (row(meta::CONF_STATE)?, has_term) {
         (None, true) => refuse("missing confstate information"),
@@ -114,13 +115,13 @@ fn detect(database: &Database) -> Result<Schema> {
     }
 }
 
-/// Why there is no way from one schema to the other; `None` where there is.
+/// Why the migration is not possible, or `None` if it is.
 fn refusal(current: Schema, target: Schema, needs: Option<Schema>) -> Option<String> {
     if current.major != target.major {
         let why = "changing major storage version is not supported";
         return Some(format!("cannot create migration plan: {why}"));
     }
-    // Every step needs the changes of the higher of its two versions.
+    // Each step is identified by the higher of its two versions.
     let first = current.min(target).minor + 1;
     let last = current.max(target).minor;
     let steps: Vec<i64> = match current < target {
@@ -141,8 +142,8 @@ fn refusal(current: Schema, target: Schema, needs: Option<Schema>) -> Option<Str
     ))
 }
 
-/// The oldest schema whose release understands the log. Of what releases from 3.5 on write, only the entry by which a
-/// downgrade is tested has come since.
+/// The oldest schema that can read the log. The only entry type added since 3.5 is the downgrade
+/// version test.
 fn minimal_schema(data_dir: &DataDir) -> Result<Option<Schema>> {
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let replay = Replay::read(&mut Reader::open(&disk, &data_dir.wal())?)?;
@@ -176,10 +177,9 @@ mod tests {
         Schema { major: 3, minor }
     }
 
-    /// Steps among the known versions go both ways; what is beyond them, or of another major, is refused in etcd's
-    /// words, each step naming the higher version.
+    /// Known versions migrate in both directions. Other versions fail with etcd's messages.
     #[test]
-    fn plans_are_etcds() {
+    fn plans_match_etcd() {
         assert_eq!(refusal(schema(7), schema(5), None), None);
         assert_eq!(refusal(schema(5), schema(7), None), None);
         let unknown = "cannot create migration plan: version \"3.8.0\" is not supported".to_owned();
@@ -189,9 +189,9 @@ mod tests {
         assert!(major.ends_with("changing major storage version is not supported"), "{major}");
     }
 
-    /// A log that an older release cannot read keeps the schema from going down to it, and from nothing else.
+    /// Newer log entries block a downgrade only to releases that cannot read them.
     #[test]
-    fn newer_entries_bar_the_way_down() {
+    fn newer_entries_block_a_downgrade() {
         let barred = refusal(schema(7), schema(5), Some(schema(6))).unwrap_or_default();
         assert!(barred.starts_with("cannot downgrade storage, WAL contains newer entries"));
         assert_eq!(refusal(schema(7), schema(6), Some(schema(6))), None);

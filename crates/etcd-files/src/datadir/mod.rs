@@ -1,14 +1,14 @@
-//! Whole data directories of etcd: made fresh, made from a snapshot, read and maintained after their server has
-//! stopped.
+//! etcd data directories: bootstrapping, restoring from a snapshot, and offline inspection and
+//! maintenance.
 //!
-//! Layout: `member/wal` (the log), `member/snap/db` (the database), `member/snap/*.snap`. A running server's
-//! directory is never written to from here, and nothing here decides when a member starts.
+//! The layout is `member/wal` (the log), `member/snap/db` (the database) and `member/snap/*.snap`.
+//! This module never writes to a running server's directory.
 
 mod bootstrap;
-mod lock;
 mod defragment;
 mod initial_cluster;
 mod layout;
+mod lock;
 mod membership;
 mod migrate;
 mod release;
@@ -19,10 +19,10 @@ mod tests;
 mod v2_keys;
 
 pub use bootstrap::create_log;
-pub use lock::{Access, Claim};
 pub use defragment::{Defragmented, defragment};
 pub use initial_cluster::{InitialCluster, InitialUrls, check_local_member, parse_urls};
 pub use layout::{DataDir, resolve};
+pub use lock::{Access, FileLock};
 pub use membership::Membership;
 pub use migrate::{Migrated, Schema, migrate};
 pub use release::Release;

@@ -1,4 +1,4 @@
-//! Release lines of etcd, and what a database must be like for one of them to start on it.
+//! etcd minor releases, and how to adapt a database so that each one can start on it.
 
 use std::fmt;
 use std::str::FromStr;
@@ -7,7 +7,7 @@ use crate::bbolt::{Database, RewritePlan};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
 
-/// A release line.
+/// An etcd minor release.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Release {
     /// 3.4: no term and no configuration state in the database.
@@ -16,19 +16,19 @@ pub enum Release {
     V3_5,
     /// 3.6.
     V3_6,
-    /// 3.7, which Quorate equals.
+    /// 3.7, which Quorate is compatible with.
     V3_7,
 }
 
 impl Release {
     const ALL: [Release; 4] = [Release::V3_4, Release::V3_5, Release::V3_6, Release::V3_7];
 
-    /// The cluster version of a cluster of this release: `X.Y.0`.
+    /// This release's cluster version, `X.Y.0`.
     pub fn cluster_version(self) -> String {
         format!("{self}.0")
     }
 
-    /// The newest release line that is not above a version such as `3.6.0`; `None` for one that is older than all.
+    /// The newest release at or below a version such as `3.6.0`, or `None` if it is older than 3.4.
     fn of(version: &str) -> Option<Release> {
         let mut parts = version.split('.').map(|part| part.parse::<u32>().ok());
         let version = (parts.next()??, parts.next()??);
@@ -44,7 +44,7 @@ impl Release {
         }
     }
 
-    /// Completes the plan of a rewrite so that this release starts on its result.
+    /// Adds the changes to `plan` that this release needs to start on the result.
     pub(super) fn fit(self, plan: &mut RewritePlan, source: &Database) -> Result<()> {
         let mut change = |name: &str, key: &[u8], value: Option<Vec<u8>>| {
             plan.entry(name.to_owned()).or_default().changes.insert(key.to_vec(), value);
@@ -81,7 +81,7 @@ impl FromStr for Release {
     fn from_str(text: &str) -> Result<Release> {
         let found = Release::ALL.into_iter().find(|release| release.to_string() == text);
         found.ok_or_else(|| {
-            Error::Refused(format!("unknown etcd release {text:?}: give 3.4, 3.5, 3.6 or 3.7"))
+            Error::Refused(format!("unknown etcd release {text:?}: expected 3.4, 3.5, 3.6 or 3.7"))
         })
     }
 }
@@ -90,7 +90,7 @@ impl FromStr for Release {
 mod tests {
     use super::*;
 
-    /// Texts are read back, and a version belongs to the newest line that is not above it.
+    /// Releases round-trip as text, and a version maps to the newest release at or below it.
     #[test]
     fn releases_and_versions() {
         for release in Release::ALL {

@@ -1,8 +1,8 @@
-//! Makes a member's data directory from a snapshot file: `etcdutl snapshot restore`, step by step
+//! Restores a snapshot file into a data directory, like `etcdutl snapshot restore`
 //! (`etcd:etcdutl/snapshot/v3_snapshot.go`).
 //!
-//! The database is not copied but written anew from its rows, which costs the same, makes it as small as it can be,
-//! and reads every row on the way. The directory appears whole or not at all.
+//! The database is rewritten row by row instead of copied. That costs the same, defragments it, and
+//! validates every row. The directory is created atomically.
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
@@ -28,20 +28,20 @@ use crate::wal::{Options, SEGMENT_BYTES};
 /// What to restore into.
 #[derive(Clone, Debug)]
 pub struct RestoreOptions {
-    /// Where to; the root must be absent or empty, a log directory of its own must be absent.
+    /// The target. Its root must be absent or empty, and a separate WAL directory must be absent.
     pub data_dir: DataDir,
     /// Name of this member.
     pub name: String,
     /// All members of the new cluster.
     pub initial_cluster: InitialUrls,
-    /// Seed of the ids; a fresh one keeps the old cluster's members out.
+    /// Token from which IDs are derived. A new one keeps the old cluster's members out.
     pub initial_cluster_token: String,
     /// Peer URLs of this member, sorted; must be those in `initial_cluster`.
     pub peer_urls: Vec<String>,
     /// Accept a file without digest, such as a copied database.
     pub skip_hash_check: bool,
-    /// Raise the revision by this much and mark everything before as compacted, so that no watch and no cache goes on
-    /// as if nothing had happened.
+    /// Raise the revision by this much and mark all earlier ones compacted, so that watches and
+    /// caches notice the restore.
     pub bump_revision: Option<u64>,
 }
 
@@ -54,20 +54,21 @@ pub struct Restored {
     pub cluster_id: u64,
     /// Revision that the member will start with.
     pub revision: i64,
-    /// Bytes of the new database.
+    /// Size of the new database.
     pub database_bytes: u64,
 }
 
-/// Restores a snapshot file. Every member of the new cluster restores the same file with the same cluster and token.
+/// Restores a snapshot file. Every member of the new cluster restores the same file with the same
+/// cluster and token.
 ///
-/// The directory is one for the release that wrote the snapshot, and for newer ones; [`restore_for`] makes one for an
-/// older release.
+/// The result works with the release that wrote the snapshot and with newer ones. Use
+/// [`restore_for`] for an older release.
 pub fn restore(snapshot: &Path, options: &RestoreOptions) -> Result<Restored> {
     restore_with(snapshot, options, None)
 }
 
-/// [`restore`] for a given release of etcd: what an older one does not know is left out, and the cluster version is not
-/// above it, which that release would refuse to start with.
+/// Like [`restore`], for a specific etcd release. Omits what that release does not support, and
+/// caps the cluster version, because etcd refuses to start with a newer one.
 pub fn restore_for(
     snapshot: &Path,
     options: &RestoreOptions,
@@ -115,13 +116,13 @@ fn check_target(data_dir: &DataDir) -> Result<()> {
     Ok(())
 }
 
-/// Takes away what a restore has left that was killed, where there is nothing else.
+/// Removes the remains of a killed restore, if the directory contains nothing else.
 fn clear_unfinished(data_dir: &DataDir) -> Result<()> {
     if !has_only_unfinished(data_dir.root()) {
         return Ok(());
     }
     let building = data_dir.root().join(UNFINISHED);
-    // One that is at work holds its database.
+    // A running restore holds the lock on its database.
     let database = File::open(building.join("snap").join("db"));
     if database.is_ok_and(|file| file.try_lock().is_err()) {
         let root = data_dir.root().display();
@@ -130,15 +131,15 @@ fn clear_unfinished(data_dir: &DataDir) -> Result<()> {
     fs::remove_dir_all(&building).map_err(Error::io("remove", &building))
 }
 
-/// Whether all that a directory holds is what a restore has left that was broken off, or one is building.
+/// Whether the directory contains only an interrupted or running restore.
 pub fn has_only_unfinished(root: &Path) -> bool {
     let Ok(entries) = fs::read_dir(root) else { return false };
     let names: Vec<_> = entries.take(2).flatten().map(|entry| entry.file_name()).collect();
     names == [UNFINISHED]
 }
 
-/// What a restore builds, below the data directory, before it takes the name `member`. Where it is found and no restore
-/// runs, one was broken off.
+/// The directory that a restore builds before renaming it to `member`. If it exists while no
+/// restore is running, one was interrupted.
 pub const UNFINISHED: &str = "member.tmp";
 
 /// A directory being built under a temporary name.
@@ -188,13 +189,13 @@ impl Target {
         }
         let log = Options { segment_bytes: SEGMENT_BYTES, prepare_ahead: false };
         create_log(Arc::new(OsDisk), &wal, cluster, member_id, true, log)?;
-        // Windows renames no folder with an open file in it.
+        // Windows cannot rename a directory that contains an open file.
         drop(at_work);
         self.publish()?;
         Ok(Restored { member_id, cluster_id: cluster.cluster_id, revision, database_bytes })
     }
 
-    /// Gives the size, and the file, whose lock says that this restore is at work.
+    /// Returns the size, and the file whose lock marks this restore as running.
     fn write_database(&self, source: &Database, plan: RewritePlan) -> Result<(u64, File)> {
         let path = self.building.join("snap").join("db");
         let file = create(&path)?;
@@ -232,7 +233,7 @@ impl Target {
         }
     }
 
-    /// Leaves no trace of what failed. Best effort: the first error is the one to report.
+    /// Cleans up after a failure. Best effort, so that the original error is reported.
     fn discard(&self) {
         let _ = fs::remove_dir_all(&self.building);
         if self.made_root {
@@ -298,7 +299,8 @@ fn plan(
     Ok(plan)
 }
 
-/// An empty row at the new revision, and a compaction scheduled there: at start the server resumes it.
+/// Adds an empty row at the new revision and schedules a compaction there, which the server
+/// completes at startup.
 fn bump(plan: &mut RewritePlan, revision: i64) {
     let revision = Revision { main: revision, sub: 0 }.encode().to_vec();
     let mut put = |name: &str, key: Vec<u8>, value: Vec<u8>| {
@@ -312,7 +314,7 @@ fn bump(plan: &mut RewritePlan, revision: i64) {
 mod tests {
     use super::*;
 
-    /// What a killed restore has left is taken away; what one builds that is at work stays, and so does everything else.
+    /// A killed restore's remains are removed. A running restore and unrelated files are kept.
     #[test]
     fn a_broken_off_restore_is_no_obstacle() {
         let folder = tempfile::tempdir().unwrap();

@@ -1,7 +1,7 @@
-//! Reads the data directory of a dead member: its database, and the log entries that are not in it yet.
+//! Reads a dead member's data directory: its database, and the log entries not yet applied to it.
 //!
-//! A database lags its log by up to 100 ms or 10,000 operations, so a copy of it alone loses acknowledged writes.
-//! Nothing is written here; what the entries mean to the keys is the business of whoever applies them.
+//! The database lags the log by up to 100 ms or 10,000 operations, so copying it alone loses
+//! acknowledged writes. This module is read-only, and the caller applies the entries.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -18,16 +18,17 @@ use crate::wal::{EntryReader, EntryRef, Reader, Replay, Tail};
 /// Entries read from disk at a time.
 const RUN: usize = 256;
 
-/// What to do with entries behind the known commit index.
+/// What to do with log entries after the known commit index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TailPolicy {
-    /// Leave them out: a leader may have replaced them.
+    /// Skip them, because a leader may have overwritten them.
     CommittedOnly,
-    /// Take them: with a single survivor, one of them may be the last write that the dead leader acknowledged.
+    /// Include them. With a single survivor, they may hold the last writes that the dead leader
+    /// acknowledged.
     KeepTail,
 }
 
-/// A dead member's data, opened.
+/// A dead member's opened data directory.
 #[derive(Debug)]
 pub struct Survivor {
     data_dir: DataDir,
@@ -36,14 +37,14 @@ pub struct Survivor {
     entries: EntryReader,
     consistent_index: u64,
     tail: Tail,
-    /// Nobody else had a vote: whatever is in the log was committed.
+    /// This member was the only voter, so every entry in its log was committed.
     is_alone: bool,
 }
 
 impl Survivor {
-    /// Opens the directory read-only. Fails where a server has it open, where database and log do not meet, and where
-    /// either is damaged in what is read here (see [`Database::check`] for the whole database). A log that has lost its end
-    /// is opened: see [`Survivor::lost`].
+    /// Opens the directory read-only. Fails if a server has it open, if there is a gap between
+    /// database and log, or if the parts read here are corrupt ([`Database::check`] checks the
+    /// whole database). A log that has lost its end still opens; see [`Survivor::lost`].
     pub fn open(data_dir: &DataDir) -> Result<Survivor> {
         if !data_dir.is_idle()? {
             let what = "in use: stop the server that has this data directory open";
@@ -65,13 +66,13 @@ impl Survivor {
         let is_alone = false;
         let mut survivor =
             Survivor { data_dir, database, replay, entries, consistent_index, tail, is_alone };
-        survivor.check_meeting(&wal)?;
-        survivor.is_alone = survivor.has_the_only_vote();
+        survivor.check_no_gap(&wal)?;
+        survivor.is_alone = survivor.is_only_voter();
         Ok(survivor)
     }
 
-    /// Whether it was the only voter up to the end of its log, as far as that can be read.
-    fn has_the_only_vote(&self) -> bool {
+    /// Whether this member was the only voter through the end of its readable log.
+    fn is_only_voter(&self) -> bool {
         let members = self.membership().map(|found| found.members).unwrap_or_default();
         let n_voters = members.values().filter(|member| !member.is_learner).count();
         let mut pending = self.range(self.consistent_index + 1, self.replay.last_index());
@@ -79,18 +80,19 @@ impl Survivor {
             && pending.all(|entry| entry.is_ok_and(|it| it.r#type() == EntryType::EntryNormal))
     }
 
-    /// The database as it was flushed last.
+    /// The database as of its last flush.
     pub fn database(&self) -> &Database {
         &self.database
     }
 
-    /// Identity, hard state and places of all entries of the log.
+    /// The log's identity, hard state and entry positions.
     pub fn replay(&self) -> &Replay {
         &self.replay
     }
 
-    /// What the log has lost, told as damage: its last entries, though they had been synced, or even applied. What is left
-    /// can be read, but no member may go on with it: it would have forgotten what it has promised and acknowledged.
+    /// Returns an error if the log has lost entries that were synced or even applied. The rest is
+    /// readable, but no member may run on it, because it would forget its votes and acknowledged
+    /// writes.
     pub fn lost(&self) -> Option<Error> {
         if let Some(hole) = &self.replay.hole {
             return Some(hole.error());
@@ -98,15 +100,15 @@ impl Survivor {
         let last = self.replay.last_index();
         (self.consistent_index > last).then(|| {
             let what = format!(
-                "the log ends here with entry {last}, but the database holds what was applied up to entry {}: the entries \
-                 between, and maybe later ones, are lost",
+                "the log ends at entry {last}, but the database has applied up to entry {}; the \
+                 entries in between, and possibly later ones, are lost",
                 self.consistent_index
             );
             Error::damaged(&self.tail.segment.path, self.tail.offset, what)
         })
     }
 
-    /// Index of the last entry that is in the database.
+    /// Index of the last entry applied to the database.
     pub fn consistent_index(&self) -> u64 {
         self.consistent_index
     }
@@ -117,12 +119,12 @@ impl Survivor {
         if self.is_alone { known.max(self.replay.last_index()) } else { known }
     }
 
-    /// How many entries stand behind the commit index.
+    /// Number of entries after the commit index.
     pub fn tail_len(&self) -> u64 {
         self.replay.last_index().saturating_sub(self.commit_index())
     }
 
-    /// The entries that are not in the database yet, in order, read from disk as the iterator advances.
+    /// Lazily reads the entries that are not in the database yet, in order.
     pub fn pending(&self, policy: TailPolicy) -> impl Iterator<Item = Result<raftpb::Entry>> + '_ {
         let last = match policy {
             TailPolicy::CommittedOnly => self.commit_index().min(self.replay.last_index()),
@@ -131,23 +133,22 @@ impl Survivor {
         self.range(self.consistent_index + 1, last)
     }
 
-    /// The entries behind the commit index, for showing what [`TailPolicy::KeepTail`] would add.
+    /// The entries after the commit index, which [`TailPolicy::KeepTail`] would add.
     pub fn tail(&self) -> impl Iterator<Item = Result<raftpb::Entry>> + '_ {
         self.range(self.commit_index() + 1, self.replay.last_index())
     }
 
-    /// The directory.
     pub fn data_dir(&self) -> &DataDir {
         &self.data_dir
     }
 
-    /// Term of the last entry that is in the database; 0 for a database without any.
+    /// Term of the last entry applied to the database, or 0 if there is none.
     pub fn term(&self) -> Result<u64> {
         let index = self.consistent_index;
         if let Some(entry) = self.replay.entry_ref(index) {
             return Ok(entry.term);
         }
-        // The log begins behind it: with a snapshot, whose record names its term. 3.4 has no row.
+        // The log starts after that entry, so try its snapshot record. etcd 3.4 has no term row.
         let recorded = self.replay.snapshots.iter().rev().find(|s| s.index() == index);
         if let Some(snapshot) = recorded {
             return Ok(snapshot.term());
@@ -160,7 +161,8 @@ impl Survivor {
             Some(term) => Ok(term),
             None if index == 0 => Ok(0),
             None => {
-                let what = format!("neither log nor database tell the term of entry {index}");
+                let what =
+                    format!("the term of entry {index} is in neither the log nor the database");
                 Err(Error::unsupported(self.database.path(), what))
             }
         }
@@ -184,11 +186,11 @@ impl Survivor {
         })
     }
 
-    fn check_meeting(&self, wal: &Path) -> Result<()> {
+    fn check_no_gap(&self, wal: &Path) -> Result<()> {
         let (first, next) = (self.replay.first_index, self.consistent_index + 1);
         if first > next {
             let what = format!(
-                "the log begins with entry {first}, the database ends with entry {}: the entries between are missing",
+                "the log starts at entry {first}, but the database ends at entry {}; the entries in between are missing",
                 self.consistent_index
             );
             return Err(Error::unsupported(wal, what));
@@ -197,7 +199,8 @@ impl Survivor {
     }
 }
 
-/// The database, or the one that a leader sent last and that had not been moved into its place yet.
+/// Opens the database, or a newer one that was received from the leader but not yet moved into
+/// place.
 fn newest_database(data_dir: &DataDir, replay: &Replay) -> Result<(Database, u64)> {
     let database = Database::open(&data_dir.database())?;
     let index = consistent_index(&database)?;
@@ -216,7 +219,7 @@ fn consistent_index(database: &Database) -> Result<u64> {
         Some(marks) => marks.get(meta::CONSISTENT_INDEX)?,
         None => None,
     };
-    // A database that has never been flushed holds nothing of the log.
+    // A database that was never flushed has applied no entries.
     let Some(value) = row else { return Ok(0) };
     let wrong = || Error::unsupported(database.path(), "consistent_index is not eight bytes");
     meta::decode_number(&value).ok_or_else(wrong)

@@ -1,4 +1,4 @@
-//! Tests of what needs no real etcd: the initial cluster's texts and checks, and the log of a new member.
+//! Tests of initial cluster parsing and bootstrap logs, which need no real etcd.
 
 use std::sync::Arc;
 
@@ -6,7 +6,7 @@ use super::*;
 use crate::disk::OsDisk;
 use crate::wal::{EntryReader, Options, Reader, Replay};
 
-/// Names may come several times; URLs are sorted within a member.
+/// Names may repeat, and each member's URLs are sorted.
 #[test]
 fn an_initial_cluster_is_parsed() {
     let urls = InitialCluster::parse("b=http://b:1,a=http://z:1,a=http://a:1").unwrap();
@@ -24,7 +24,7 @@ fn an_initial_cluster_is_parsed() {
     assert!(InitialCluster::parse("a=http://[::1]:2380").is_ok());
 }
 
-/// The local member must be part of the cluster, with the URLs it advertises, and no URL may be there twice.
+/// The local member must be listed with its advertised URLs, and URLs must be unique.
 #[test]
 fn the_local_member_is_checked() {
     let urls = InitialCluster::parse("a=http://a:1,b=http://b:1").unwrap();
@@ -46,7 +46,7 @@ fn the_local_member_is_checked() {
     assert_eq!(error.to_string(), "initial cluster a=http://a:1,b=http://a:1 has duplicate url");
 }
 
-/// A new member's log has all members as committed entries, and says whose it is.
+/// A new member's log records its IDs, and has one committed entry per member.
 #[test]
 fn a_new_log_holds_the_cluster() {
     let temp = tempfile::tempdir().unwrap();
@@ -66,7 +66,7 @@ fn a_new_log_holds_the_cluster() {
     assert!(entries.iter().all(|entry| entry.term() == 1));
 }
 
-/// The log of a member that joins says whose it is; members and terms come from the cluster's leader.
+/// A joining member's log records only its IDs. Everything else comes from the leader.
 #[test]
 fn a_joining_members_log_is_empty() {
     let temp = tempfile::tempdir().unwrap();

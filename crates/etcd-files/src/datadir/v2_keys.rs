@@ -1,5 +1,5 @@
-//! Whether users of etcd's v2 API have left keys in a directory. Up to 3.5 they are in the newest `.snap` file and in the
-//! entries behind it, never in the database.
+//! Detects v2 API keys in a data directory. Up to etcd 3.5 they are stored in the newest `.snap`
+//! file and later log entries, never in the database.
 
 use prost::Message;
 use quorate_proto::etcdserverpb::InternalRaftRequest;
@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::request::writes_v2_key;
 use crate::snap;
 
-/// The part of a store that tells it: users' keys are the children of `/1`.
+/// The relevant part of the v2 store: user keys are the children of `/1`.
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Store {
@@ -40,7 +40,7 @@ fn has_keys(json: &[u8]) -> bool {
 }
 
 impl Survivor {
-    /// See the module. Keys that the last entries have removed again may count.
+    /// Whether the member holds v2 keys. May count keys that recent entries deleted.
     ///
     /// # Errors
     /// The log cannot be read.
@@ -53,7 +53,7 @@ impl Survivor {
         }
         for entry in self.range(index + 1, self.replay().last_index()) {
             let data = entry?.data.unwrap_or_default();
-            // Nearly all are requests of the newer kind, which this tells soonest.
+            // Nearly all entries are v3 requests, so rule those out first.
             if InternalRaftRequest::decode(data.clone()).is_err() && writes_v2_key(data) {
                 return Ok(true);
             }
@@ -66,7 +66,7 @@ impl Survivor {
 mod tests {
     use super::*;
 
-    /// What etcd keeps for itself does not count.
+    /// etcd's internal keys do not count.
     #[test]
     fn only_users_keys_count() {
         let store = |keys: &str| {

@@ -1,5 +1,5 @@
-//! Applies one log entry to the state. What etcd would have answered with an error changes nothing here either; what
-//! cannot be applied faithfully stops the rescue rather than be guessed.
+//! Applies one log entry. A request that etcd would reject changes nothing. A request that cannot
+//! be applied faithfully aborts the rescue.
 
 use bytes::Bytes;
 use prost::Message;
@@ -17,23 +17,22 @@ use crate::decode_request;
 use crate::error::Result;
 use crate::rows::{Revision, bucket, lease_key, meta};
 
-/// Longest lease that etcd grants, in seconds.
+/// etcd's maximum lease TTL, in seconds.
 const TTL_MAX: i64 = 9_000_000_000;
-/// Shortest lease of a server with default timings (one and a half election timeouts, rounded up), in seconds.
+/// The minimum lease TTL with default timings (1.5 election timeouts, rounded up), in seconds.
 const TTL_MIN: i64 = 2;
 
-/// What became of an entry.
+/// The result of applying an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Applied {
-    /// It is in the state now, or had nothing to change.
+    /// The entry was applied, or was a no-op.
     Done,
-    /// etcd answered it with this error.
+    /// etcd would have returned this error.
     Refused(Refusal),
-    /// It cannot be applied here; the reason reads after "entry 7: ".
+    /// The entry cannot be applied offline. The reason follows "entry 7 cannot be applied: ".
     Impossible(&'static str),
 }
 
-/// Applies an entry.
 pub(super) fn apply(state: &mut State<'_>, entry: &raftpb::Entry) -> Result<Applied> {
     let data = entry.data.clone().unwrap_or_default();
     // Membership is not carried over, and a new leader's first entry is empty.
@@ -41,7 +40,7 @@ pub(super) fn apply(state: &mut State<'_>, entry: &raftpb::Entry) -> Result<Appl
         return Ok(Applied::Done);
     }
     let Ok(request) = decode_request(data) else {
-        return Ok(Applied::Impossible("it is of a kind that is not known"));
+        return Ok(Applied::Impossible("unknown request type"));
     };
     if let Some(applied) = auth::apply(state, &request) {
         return Ok(applied);
@@ -91,7 +90,7 @@ pub(super) fn apply(state: &mut State<'_>, entry: &raftpb::Entry) -> Result<Appl
 }
 
 fn apply_put(state: &mut State<'_>, put: &PutRequest) -> Result<Option<Refusal>> {
-    if let Some(refusal) = alarm_against_growth(state).or_else(|| check_put(state, put)) {
+    if let Some(refusal) = blocking_alarm(state).or_else(|| check_put(state, put)) {
         return Ok(Some(refusal));
     }
     let mut changes = Changes::begin(state);
@@ -118,14 +117,14 @@ fn has_put(txn: &TxnRequest) -> bool {
     })
 }
 
-fn alarm_against_growth(state: &State<'_>) -> Option<Refusal> {
+fn blocking_alarm(state: &State<'_>) -> Option<Refusal> {
     if state.has_alarm(AlarmType::Corrupt) {
         return Some("corrupt cluster");
     }
     state.has_alarm(AlarmType::Nospace).then_some("mvcc: database space exceeded")
 }
 
-/// Marks the compaction as begun; whoever starts on the snapshot resumes it.
+/// Schedules the compaction. The server that starts from the snapshot completes it.
 fn compact(state: &mut State<'_>, request: &CompactionRequest) -> Option<Refusal> {
     if state.has_alarm(AlarmType::Corrupt) {
         return Some("corrupt cluster");
@@ -143,7 +142,7 @@ fn compact(state: &mut State<'_>, request: &CompactionRequest) -> Option<Refusal
 }
 
 fn grant_lease(state: &mut State<'_>, request: &LeaseGrantRequest) -> Option<Refusal> {
-    if let Some(refusal) = alarm_against_growth(state) {
+    if let Some(refusal) = blocking_alarm(state) {
         return Some(refusal);
     }
     if request.id == 0 {

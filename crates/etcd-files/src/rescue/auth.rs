@@ -1,5 +1,5 @@
-//! Changes of users and roles by etcd's rules (`etcd:server/auth/store.go`). Each that changes anything raises the auth
-//! revision by one, but for switching authentication on.
+//! Applies user and role changes like `etcd:server/auth/store.go`. Every effective change
+//! increments the auth revision, except enabling authentication.
 
 use base64::Engine as _;
 use bytes::Bytes;
@@ -20,45 +20,45 @@ const INVALID: Applied = Applied::Refused("invalid auth management");
 const NO_USER: Applied = Applied::Refused("user name not found");
 const NO_ROLE: Applied = Applied::Refused("role name not found");
 
-/// Applies a request about users and roles; `None` where it is about something else.
+/// Applies an auth request. Returns `None` for any other request.
 pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest) -> Option<Applied> {
     let refusal = permission::check_admin(state, request).map(Applied::Refused);
-    let judge = |applied: &dyn Fn(&mut State<'_>) -> Applied, state: &mut State<'_>| {
+    let authorized = |applied: &dyn Fn(&mut State<'_>) -> Applied, state: &mut State<'_>| {
         Some(refusal.unwrap_or_else(|| applied(state)))
     };
     let r = request;
     if r.auth_enable.is_some() {
-        return judge(&enable, state);
+        return authorized(&enable, state);
     }
     if r.auth_disable.is_some() {
-        return judge(&disable, state);
+        return authorized(&disable, state);
     }
     if let Some(add) = &r.auth_user_add {
-        return judge(&|state| add_user(state, add), state);
+        return authorized(&|state| add_user(state, add), state);
     }
     if let Some(delete) = &r.auth_user_delete {
-        return judge(&|state| delete_user(state, &delete.name), state);
+        return authorized(&|state| delete_user(state, &delete.name), state);
     }
     if let Some(change) = &r.auth_user_change_password {
-        return judge(&|state| change_password(state, change), state);
+        return authorized(&|state| change_password(state, change), state);
     }
     if let Some(grant) = &r.auth_user_grant_role {
-        return judge(&|state| grant_role(state, grant), state);
+        return authorized(&|state| grant_role(state, grant), state);
     }
     if let Some(revoke) = &r.auth_user_revoke_role {
-        return judge(&|state| revoke_role(state, revoke), state);
+        return authorized(&|state| revoke_role(state, revoke), state);
     }
     if let Some(add) = &r.auth_role_add {
-        return judge(&|state| add_role(state, &add.name), state);
+        return authorized(&|state| add_role(state, &add.name), state);
     }
     if let Some(delete) = &r.auth_role_delete {
-        return judge(&|state| delete_role(state, &delete.role), state);
+        return authorized(&|state| delete_role(state, &delete.role), state);
     }
     if let Some(grant) = &r.auth_role_grant_permission {
-        return judge(&|state| grant_permission(state, grant), state);
+        return authorized(&|state| grant_permission(state, grant), state);
     }
     if let Some(revoke) = &r.auth_role_revoke_permission {
-        return judge(&|state| revoke_permission(state, revoke), state);
+        return authorized(&|state| revoke_permission(state, revoke), state);
     }
     None
 }
@@ -118,7 +118,7 @@ const CLEAR_PASSWORD: Applied = Applied::Impossible(
     "it sets a password that only a server can hash; start a server on a copy of the directory instead",
 );
 
-/// The bcrypt text of a password; `None` for requests of etcd 3.4, which hashed it only when applying.
+/// Decodes a bcrypt hash. Returns `None` if the request carries none, as in etcd 3.4.
 fn hashed(base64: &str) -> Option<Bytes> {
     let decoded = base64::engine::general_purpose::STANDARD.decode(base64).ok()?;
     (!decoded.is_empty()).then(|| Bytes::from(decoded))

@@ -1,22 +1,20 @@
-//! Which keys a log entry may change: what an operator is shown before a tail is kept or dropped.
+//! Lists the keys that a log entry may change, so an operator can decide whether to keep the tail.
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::etcdserverpb::{InternalRaftRequest, TxnRequest, request_op::Request};
 use quorate_proto::raftpb;
 
-/// Keys from `key` up to `range_end`, which is not among them; a single key where it is empty; all from `key` on
-/// where it is one zero byte.
+/// The range `[key, range_end)`. An empty `range_end` means a single key, and a zero byte means all
+/// keys from `key` on.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeyRange {
-    /// The first key.
     pub key: Bytes,
-    /// See the type.
     pub range_end: Bytes,
 }
 
-/// The keys that an entry puts or deletes, either branch of a transaction included. Empty for entries about anything
-/// else, a revoked lease among them: its keys are not in the entry.
+/// The keys that an entry puts or deletes, including both branches of a transaction. Empty for
+/// other entries, including lease revocations, which do not list their keys.
 pub fn affected_keys(entry: &raftpb::Entry) -> Vec<KeyRange> {
     let mut keys = Vec::new();
     if entry.r#type() != raftpb::EntryType::EntryNormal {

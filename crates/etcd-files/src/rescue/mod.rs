@@ -1,5 +1,5 @@
-//! Saves the data of a dead member as a snapshot file: its database, and on top of it the log entries that had not
-//! reached it, applied here by etcd's rules. No server of any kind is needed, and the directory is only read.
+//! Exports a dead member as a snapshot file, by replaying its unapplied log entries onto its
+//! database with etcd's semantics. Needs no server and does not modify the directory.
 //!
 //! Membership is not carried over: a snapshot is restored into a new cluster.
 

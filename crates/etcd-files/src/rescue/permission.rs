@@ -1,5 +1,5 @@
-//! What a user may do, by etcd's rules: it decides when an entry is applied, not when it is proposed, so an entry of
-//! a user without the right is in the log but changes nothing (`etcd:server/etcdserver/apply/auth.go`, `auth/store.go`).
+//! Permission checks, as in `etcd:server/etcdserver/apply/auth.go` and `auth/store.go`. etcd checks
+//! at apply time, so the log contains denied requests, which must change nothing.
 
 use std::collections::BTreeMap;
 
@@ -16,7 +16,7 @@ use super::txn::Refusal;
 
 pub(super) const ROOT: &str = "root";
 
-/// Users and roles as they are now.
+/// The current users and roles.
 #[derive(Debug, Default)]
 pub(super) struct Auth {
     pub(super) is_enabled: bool,
@@ -25,7 +25,7 @@ pub(super) struct Auth {
     pub(super) roles: BTreeMap<Bytes, authpb::Role>,
 }
 
-/// A right that an entry needs.
+/// A permission that an entry requires.
 struct Need {
     key: Bytes,
     range_end: Bytes,
@@ -33,14 +33,14 @@ struct Need {
 }
 
 impl Auth {
-    /// Takes a row of bucket `authUsers`; false where it is none.
+    /// Loads a row of bucket `authUsers`. Returns false if it is malformed.
     #[must_use]
     pub(super) fn add_user(&mut self, name: Bytes, value: Bytes) -> bool {
         let user = authpb::User::decode(value);
         user.map(|user| self.users.insert(name, user)).is_ok()
     }
 
-    /// Takes a row of bucket `authRoles`; false where it is none.
+    /// Loads a row of bucket `authRoles`. Returns false if it is malformed.
     #[must_use]
     pub(super) fn add_role(&mut self, name: Bytes, value: Bytes) -> bool {
         let role = authpb::Role::decode(value);
@@ -59,7 +59,7 @@ impl Auth {
             fitting.map(|p| Interval::new(&p.key, &p.range_end)).collect();
         granted.sort();
         let wanted = Interval::new(&need.key, &need.range_end);
-        // Neighbouring grants add up.
+        // Adjacent grants combine to cover a range.
         let mut reached = wanted.start.clone();
         for interval in granted {
             if interval.start > reached {
@@ -78,7 +78,7 @@ impl Auth {
     }
 }
 
-/// Keys from `start` to before `end`; without end where it is `None`.
+/// The range `[start, end)`, which is unbounded if `end` is `None`.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Interval {
     start: Vec<u8>,
@@ -96,14 +96,15 @@ impl Interval {
     }
 }
 
-/// Says why etcd would refuse the request's user, if it would.
+/// The error with which etcd would deny the request, if any.
 pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<Refusal> {
     let auth = &state.auth;
     if !auth.is_enabled {
         return None;
     }
     let needs = needs(state, request);
-    // Compactions are judged before they are proposed: a server proposes them too, in nobody's name.
+    // Compactions are authorized before they are proposed, and the server proposes some without a
+    // user.
     if needs.is_empty() {
         return None;
     }
@@ -125,7 +126,7 @@ pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<
     (!is_allowed).then_some("permission denied")
 }
 
-/// The same for requests that are for root alone: all about users and roles.
+/// Like [`check`], for requests that require root, such as user and role changes.
 pub(super) fn check_admin(state: &State<'_>, request: &InternalRaftRequest) -> Option<Refusal> {
     if !state.auth.is_enabled {
         return None;
@@ -174,7 +175,7 @@ fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<Need>) {
     }
 }
 
-/// Whoever uses or ends a lease must be allowed to write all keys that hang on it.
+/// Using or revoking a lease requires write permission on all its keys.
 fn of_lease(state: &State<'_>, id: i64, needs: &mut Vec<Need>) {
     if id == 0 {
         return;
@@ -187,7 +188,7 @@ fn of_lease(state: &State<'_>, id: i64, needs: &mut Vec<Need>) {
     }));
 }
 
-/// The rights of both branches, whichever will be taken.
+/// Requires the permissions of both branches, whichever runs.
 fn of_txn(txn: &TxnRequest, needs: &mut Vec<Need>) {
     for compare in &txn.compare {
         let (key, range_end) = (compare.key.clone(), compare.range_end.clone());
@@ -211,7 +212,7 @@ fn of_txn(txn: &TxnRequest, needs: &mut Vec<Need>) {
 mod tests {
     use super::*;
 
-    /// Grants of several roles add up; a gap between them does not.
+    /// Grants of several roles combine, but do not cover a gap between them.
     #[test]
     fn neighbouring_grants_add_up() {
         let permission = |kind: Type, key: &'static str, end: &'static str| authpb::Permission {

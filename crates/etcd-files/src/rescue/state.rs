@@ -1,5 +1,5 @@
-//! The state while entries are applied: an index of live keys, leases and alarms in memory, rows changed so far over
-//! the rows of the database.
+//! The replay state: an in-memory index of live keys, leases and alarms, and an overlay of changed
+//! rows on top of the database.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -14,7 +14,7 @@ use crate::error::{Error, Result};
 use crate::rows::{Revision, RevisionKey, bucket, decode_lease_key, meta};
 use crate::snapfile;
 
-/// What is known of a live key without its value.
+/// A live key's metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Live {
     pub(super) create_revision: i64,
@@ -23,7 +23,6 @@ pub(super) struct Live {
     pub(super) lease: i64,
 }
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct State<'a> {
     database: &'a Database,
@@ -38,15 +37,15 @@ pub(super) struct State<'a> {
     /// Current main revision.
     pub(super) revision: i64,
     pub(super) compact_revision: i64,
-    /// What is to be changed in the database.
+    /// The rows changed so far.
     pub(super) plan: RewritePlan,
 }
 
 impl<'a> State<'a> {
-    /// Reads the index of a database. Memory grows with the number of live keys, as in etcd.
+    /// Builds the index from a database. Memory grows with the number of live keys, as in etcd.
     pub(super) fn load(database: &'a Database) -> Result<State<'a>> {
         let Some(keys) = database.bucket(bucket::KEY)? else {
-            return Err(Error::unsupported(database.path(), "a database without the bucket key"));
+            return Err(Error::unsupported(database.path(), "the database has no key bucket"));
         };
         let mut state = State {
             database,
@@ -60,7 +59,7 @@ impl<'a> State<'a> {
             compact_revision: snapfile::compact_revision(database)?,
             plan: RewritePlan::new(),
         };
-        // A compaction that was begun is in force, whether or not its rows are gone already.
+        // A scheduled compaction is in effect even if its rows are not deleted yet.
         if let Some(begun) = state.row(bucket::META, meta::SCHEDULED_COMPACT)? {
             let begun = Revision::decode(&begun).map_or(-1, |revision| revision.main);
             state.compact_revision = state.compact_revision.max(begun);
@@ -74,7 +73,7 @@ impl<'a> State<'a> {
         for row in self.keys.rows()? {
             let (key, value) = row?;
             let wrong = || {
-                let what = format!("row {key:?} of bucket key is no key-value pair");
+                let what = format!("row {key:?} of bucket key is not a key-value pair");
                 Error::unsupported(self.database.path(), what)
             };
             let row = RevisionKey::decode(&key).ok_or_else(wrong)?;
@@ -89,7 +88,7 @@ impl<'a> State<'a> {
                 version: pair.version,
                 lease: pair.lease,
             };
-            // A copy, lest every key hold on to the page it was read from.
+            // Copy the key, or it would keep its whole page in memory.
             self.live.insert(Bytes::copy_from_slice(&pair.key), live);
         }
         Ok(())
@@ -98,7 +97,7 @@ impl<'a> State<'a> {
     fn load_others(&mut self) -> Result<()> {
         let path = self.database.path();
         let wrong =
-            |name: &str| Error::unsupported(path, format!("an unreadable row in bucket {name}"));
+            |name: &str| Error::unsupported(path, format!("unreadable row in bucket {name}"));
         for (key, value) in self.rows(bucket::LEASE)? {
             let id = decode_lease_key(&key).ok_or_else(|| wrong(bucket::LEASE))?;
             let lease = leasepb::Lease::decode(value).map_err(|_| wrong(bucket::LEASE))?;
@@ -136,7 +135,7 @@ impl<'a> State<'a> {
         }
     }
 
-    /// One row as it is now.
+    /// Reads a row, including pending changes.
     pub(super) fn row(&self, name: &str, key: &[u8]) -> Result<Option<Bytes>> {
         if let Some(changed) = self.plan.get(name).and_then(|plan| plan.changes.get(key)) {
             return Ok(changed.as_ref().map(|value| Bytes::copy_from_slice(value)));
@@ -156,7 +155,7 @@ impl<'a> State<'a> {
         plan.changes.insert(key.to_vec(), value);
     }
 
-    /// The pair under a live key with its value.
+    /// Loads a live key's full key-value pair.
     pub(super) fn pair(&self, live: &Live) -> Result<mvccpb::KeyValue> {
         let row = self.row(bucket::KEY, &live.modified.encode())?;
         let pair = row.and_then(|value| mvccpb::KeyValue::decode(value).ok());
@@ -167,7 +166,7 @@ impl<'a> State<'a> {
         })
     }
 
-    /// The live keys of an interval, ascending; `range_end` as in a range request.
+    /// The live keys in a range, in order. `range_end` works as in a range request.
     pub(super) fn range(&self, key: &Bytes, range_end: &Bytes) -> Vec<(Bytes, Live)> {
         if range_end.is_empty() {
             return self.live.get(key).map(|live| (key.clone(), *live)).into_iter().collect();

@@ -1,4 +1,4 @@
-//! Puts and deletes by etcd's rules: revisions, versions, rows (`etcd:server/storage/mvcc/kvstore_txn.go`).
+//! Applies puts and deletes like `etcd:server/storage/mvcc/kvstore_txn.go`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -9,7 +9,7 @@ use super::state::{Live, State};
 use crate::error::Result;
 use crate::rows::{Revision, RevisionKey, bucket};
 
-/// The changes of one entry: all get the same main revision, which counts only if there is any.
+/// The changes of one entry, which share one main revision.
 #[derive(Debug)]
 pub(super) struct Changes<'s, 'a> {
     pub(super) state: &'s mut State<'a>,
@@ -21,7 +21,7 @@ impl<'s, 'a> Changes<'s, 'a> {
         Changes { state, count: 0 }
     }
 
-    /// Ends the entry: the revision rises if anything changed.
+    /// Increments the revision if anything changed.
     pub(super) fn finish(self) {
         if self.count > 0 {
             self.state.revision += 1;
@@ -61,7 +61,7 @@ impl<'s, 'a> Changes<'s, 'a> {
         Ok(())
     }
 
-    /// Deletes all keys of an interval.
+    /// Deletes all keys in a range.
     pub(super) fn delete(&mut self, key: &Bytes, range_end: &Bytes) {
         for (key, _) in self.state.range(key, range_end) {
             let revision = self.next_revision();

@@ -1,5 +1,5 @@
-//! Transactions by etcd's rules: all compares first, then the checks of the chosen operations, then the operations
-//! (`etcd:server/etcdserver/txn`).
+//! Applies transactions like `etcd:server/etcdserver/txn`: evaluate all comparisons, validate the
+//! chosen operations, then run them.
 
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::request_op::Request;
@@ -10,10 +10,10 @@ use super::state::State;
 use super::store::Changes;
 use crate::error::Result;
 
-/// Why etcd would have answered an entry with an error instead of changing anything.
+/// The error with which etcd would reject an entry.
 pub(super) type Refusal = &'static str;
 
-/// Applies a transaction; says why where etcd refuses it.
+/// Applies a transaction, or returns the error with which etcd would reject it.
 pub(super) fn apply(state: &mut State<'_>, txn: &TxnRequest) -> Result<Option<Refusal>> {
     let mut chosen = Vec::new();
     choose(state, txn, &mut chosen)?;
@@ -39,7 +39,7 @@ pub(super) fn apply(state: &mut State<'_>, txn: &TxnRequest) -> Result<Option<Re
     Ok(None)
 }
 
-/// The operations of the branches that the compares choose, nested ones in place, in order.
+/// Collects the operations of the chosen branches in order, flattening nested transactions.
 fn choose<'t>(state: &State<'_>, txn: &'t TxnRequest, chosen: &mut Vec<&'t Request>) -> Result<()> {
     let mut holds = true;
     for compare in &txn.compare {
@@ -60,7 +60,7 @@ fn evaluate(state: &State<'_>, compare: &Compare) -> Result<bool> {
     let found = state.range(&compare.key, &compare.range_end);
     let is_value = compare.target() == CompareTarget::Value;
     if found.is_empty() {
-        // A missing value is not an empty one.
+        // A value comparison on a missing key is always false.
         return Ok(!is_value && holds(compare, &mvccpb::KeyValue::default()));
     }
     for (_, live) in found {

@@ -1,4 +1,4 @@
-//! Entries of the v2 API. The rules are `quorate_v2`'s, the rows lie in a bucket of Quorate's own.
+//! Applies v2 entries through `quorate_v2`. The rows are stored in a Quorate-specific bucket.
 
 use quorate_proto::etcdserverpb::{AlarmType, InternalRaftRequest};
 use quorate_v2::{Action, Request, action_of};
@@ -8,7 +8,6 @@ use super::permission;
 use super::state::State;
 use crate::rows::bucket;
 
-/// Applies a request to the keys of the v2 API.
 pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest, v2: &Request) -> Applied {
     let frees = [Action::Delete, Action::CompareAndDelete, Action::Expire].contains(&action_of(v2));
     if let Some(refusal) = permission::check_admin(state, request) {

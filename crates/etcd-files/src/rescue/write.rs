@@ -1,4 +1,4 @@
-//! The rescue as a whole: apply what is pending, write the snapshot file with its digest.
+//! Runs a rescue: applies the pending entries and writes the snapshot file with its digest.
 
 use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -14,26 +14,26 @@ use crate::datadir::{Survivor, TailPolicy};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
 
-/// What was saved.
+/// The result of a rescue.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Rescued {
     /// Newest revision in the file.
     pub revision: i64,
-    /// Index of the last entry that is in it.
+    /// Index of the last applied entry.
     pub applied_index: u64,
-    /// Entries that were applied to the database.
+    /// Number of log entries replayed.
     pub entries: u64,
-    /// Entries that etcd would have answered with an error; index and its text. They changed nothing.
+    /// Index and error of each entry that etcd would have rejected. These changed nothing.
     pub refused: Vec<(u64, &'static str)>,
-    /// Bytes of the file.
+    /// File size in bytes.
     pub size: u64,
 }
 
-/// Writes the state of a dead member as a snapshot file at `target`, which must not exist. It appears whole or not at
-/// all. Fails where an entry cannot be applied faithfully, such as one that changes users or roles.
+/// Atomically writes a dead member's state as a snapshot file at `target`, which must not exist.
+/// Fails if an entry cannot be applied faithfully, such as an unknown request type.
 pub fn rescue(survivor: &Survivor, policy: TailPolicy, target: &Path) -> Result<Rescued> {
     if target.exists() {
-        return Err(Error::Refused(format!("{} exists already", target.display())));
+        return Err(Error::Refused(format!("{} already exists", target.display())));
     }
     let mut state = State::load(survivor.database())?;
     let (mut applied_index, mut term) = (survivor.consistent_index(), None);
@@ -54,7 +54,7 @@ pub fn rescue(survivor: &Survivor, policy: TailPolicy, target: &Path) -> Result<
     let mark = applied_index.to_be_bytes().to_vec();
     state.change(bucket::META, meta::CONSISTENT_INDEX, Some(mark));
     if let Some(term) = term.filter(|_| entries > 0) {
-        // Only where the schema has the row: its presence is how a release older than 3.5 is told apart.
+        // Update the row only if it exists: its absence identifies a release before 3.5.
         if state.row(bucket::META, meta::TERM)?.is_some() {
             state.change(bucket::META, meta::TERM, Some(term.to_be_bytes().to_vec()));
         }
@@ -71,7 +71,7 @@ fn write(survivor: &Survivor, plan: RewritePlan, target: &Path) -> Result<u64> {
     let mut options = fs::OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).owner_only();
     let mut file = options.open(&building).map_err(Error::io("create", &building))?;
-    // One that was there already, left by a rescue that broke off, may have been anybody's to read.
+    // A file left by an interrupted rescue may be world-readable.
     quorate_files::protect(&file).map_err(Error::io("protect", &building))?;
     let layout = rewrite(survivor.database(), plan, &file, &building)?;
     let digest = digest(&mut file).map_err(Error::io("read", &building))?;

@@ -1,4 +1,4 @@
-//! Names of etcd's buckets, in the order in which they stand in a file.
+//! The names of etcd's buckets, in file order.
 
 /// Raised alarms.
 pub const ALARM: &str = "alarm";
@@ -16,14 +16,14 @@ pub const KEY: &str = "key";
 pub const LEASE: &str = "lease";
 /// Members by id.
 pub const MEMBERS: &str = "members";
-/// Ids of members that can never come back.
+/// IDs of removed members, which can never rejoin.
 pub const MEMBERS_REMOVED: &str = "members_removed";
-/// What the server notes about the file itself.
+/// Metadata about the database itself.
 pub const META: &str = "meta";
 
-/// The keys of the v2 API: Quorate's own, and only where that API has been used.
+/// v2 API keys. Specific to Quorate, and present only if that API was used.
 pub const V2: &str = "quorate_v2";
 
-/// All buckets that etcd 3.4 to 3.7 make, ascending.
+/// All buckets that etcd 3.4 to 3.7 create, sorted.
 pub const ALL: [&str; 10] =
     [ALARM, AUTH, AUTH_ROLES, AUTH_USERS, CLUSTER, KEY, LEASE, MEMBERS, MEMBERS_REMOVED, META];

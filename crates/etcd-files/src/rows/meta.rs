@@ -1,9 +1,10 @@
-//! Bucket `meta`, and the texts of bucket `cluster`: keys and encodings.
+//! Keys and encodings of the `meta` and `cluster` buckets. "be64" means a big-endian 64-bit
+//! integer.
 
 use quorate_proto::raftpb;
 use serde::{Deserialize, Serialize};
 
-/// Index of the last log entry that is in the database; be64.
+/// Index of the last log entry applied to the database; be64.
 pub const CONSISTENT_INDEX: &[u8] = b"consistent_index";
 /// Term of that entry; be64; since 3.5.
 pub const TERM: &[u8] = b"term";
@@ -11,9 +12,9 @@ pub const TERM: &[u8] = b"term";
 pub const CONF_STATE: &[u8] = b"confState";
 /// Version of the schema, for example `3.6.0`; since 3.6.
 pub const STORAGE_VERSION: &[u8] = b"storageVersion";
-/// Revision up to which a compaction was begun.
+/// Revision of the last scheduled compaction.
 pub const SCHEDULED_COMPACT: &[u8] = b"scheduledCompactRev";
-/// Revision up to which a compaction was ended.
+/// Revision of the last finished compaction.
 pub const FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
 /// Key of the cluster version in bucket `cluster`.
 pub const CLUSTER_VERSION: &[u8] = b"clusterVersion";
@@ -50,7 +51,7 @@ pub fn encode_conf_state(conf_state: &raftpb::ConfState) -> Vec<u8> {
         learners_next: conf_state.learners_next.clone(),
         auto_leave: conf_state.auto_leave(),
     };
-    serde_json::to_vec(&json).expect("numbers and a flag are always JSON")
+    serde_json::to_vec(&json).expect("numbers and a flag always serialize")
 }
 
 /// Reads the JSON under [`CONF_STATE`].

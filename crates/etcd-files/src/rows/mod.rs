@@ -1,10 +1,8 @@
-//! What etcd keeps in its buckets: names, keys and values as bytes, and back.
+//! Encodings of the keys and values in etcd's buckets. No I/O.
 //!
-//! Messages that are plain protobuf (`KeyValue`, `Lease`, `User`, …) are in `quorate_proto`; here is what protobuf does not
-//! say. Nothing here reads or writes a file.
+//! Plain protobuf messages (`KeyValue`, `Lease`, `User`, …) are in `quorate_proto`.
 
 pub mod bucket;
-mod validate;
 mod lease;
 mod member;
 pub mod meta;
@@ -12,9 +10,10 @@ mod pair;
 mod revision;
 #[cfg(test)]
 mod tests;
+mod validate;
 
-pub use validate::check;
 pub use lease::{decode_lease_key, lease_key};
 pub use member::{Member, member_key, parse_member_key};
 pub use pair::PairFacts;
 pub use revision::{Revision, RevisionKey, user_key};
+pub use validate::check;

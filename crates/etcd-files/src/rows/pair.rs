@@ -1,24 +1,24 @@
-//! Values of bucket `key`, read where they lie: nothing is allocated, since there may be a hundred million of them. Whoever
-//! needs the user's value decodes a `mvccpb.KeyValue`.
+//! Zero-allocation parsing of the values in bucket `key`, of which there may be a hundred million.
+//! To get the user's value, decode a `mvccpb.KeyValue` instead.
 
 use prost::encoding::WireType::{LengthDelimited, Varint};
 use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
 
-/// What a row says of its pair, beside the value and the revision that it lies under.
+/// The fields of a `KeyValue` other than its value and modification revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct PairFacts<'a> {
     /// The user's key.
     pub key: &'a [u8],
-    /// Main revision of the put that began this life of the key.
+    /// Main revision of the put that created the key.
     pub create_revision: i64,
-    /// Number of puts in this life.
+    /// Number of puts since the key was created.
     pub version: i64,
     /// The lease, 0 for none.
     pub lease: i64,
 }
 
 impl<'a> PairFacts<'a> {
-    /// Reads a row; `None` exactly where it does not decode as `mvccpb.KeyValue`.
+    /// Parses a row. Returns `None` if and only if it is not a valid `mvccpb.KeyValue`.
     pub fn of(mut row: &'a [u8]) -> Option<PairFacts<'a>> {
         let mut facts = PairFacts::default();
         while !row.is_empty() {

@@ -1,15 +1,16 @@
-//! Keys of bucket `key`: be64 main, `_`, be64 sub, and `t` behind a tombstone.
+//! Keys of bucket `key`: big-endian main revision, `_`, big-endian sub revision, and a trailing `t`
+//! for a tombstone.
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::mvccpb;
 
-/// Main and sub revision; main counts changes of the store, sub the operations within one.
+/// An MVCC revision.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct Revision {
-    /// Change of the store, from 1.
+    /// Counts transactions that changed the store, from 1.
     pub main: i64,
-    /// Operation within the change, from 0.
+    /// Counts operations within the transaction, from 0.
     pub sub: i64,
 }
 
@@ -18,12 +19,12 @@ pub struct Revision {
 pub struct RevisionKey {
     /// When the row was written.
     pub revision: Revision,
-    /// The row says that its key was deleted.
+    /// Whether the row records a deletion.
     pub is_tombstone: bool,
 }
 
 impl Revision {
-    /// Bytes of an encoded revision.
+    /// Size of an encoded revision.
     pub const BYTES: usize = 17;
 
     /// The 17 bytes, as in the compaction marks and in the keys of puts.
@@ -34,7 +35,7 @@ impl Revision {
         bytes
     }
 
-    /// Reads 17 bytes; `None` where they are no revision.
+    /// Returns `None` unless `bytes` is a 17-byte encoded revision.
     pub fn decode(bytes: &[u8]) -> Option<Revision> {
         let bytes: &[u8; Self::BYTES] = bytes.try_into().ok()?;
         let number = |at: usize| bytes[at..at + 8].try_into().map(i64::from_be_bytes).ok();
@@ -46,7 +47,7 @@ impl Revision {
 }
 
 impl RevisionKey {
-    /// Reads the key of a row; `None` where it is none.
+    /// Returns `None` if the key is malformed.
     pub fn decode(key: &[u8]) -> Option<RevisionKey> {
         let (revision, is_tombstone) = match key.split_last() {
             Some((b't', revision)) if revision.len() == Revision::BYTES => (revision, true),
@@ -64,9 +65,10 @@ impl RevisionKey {
     }
 }
 
-/// The user's key of a row of bucket `key`, without decoding the rest; `None` where the value is no `KeyValue`.
+/// Extracts the user's key from a row of bucket `key` without decoding the rest. Returns `None` if
+/// the value is malformed.
 pub fn user_key(value: &Bytes) -> Option<Bytes> {
-    // etcd writes the key first and short keys' lengths in one byte; anything else takes the long way.
+    // Fast path: etcd writes the key first, and a short key's length takes one byte.
     if let [0x0a, length @ 0..0x80, rest @ ..] = &value[..]
         && usize::from(*length) <= rest.len()
     {

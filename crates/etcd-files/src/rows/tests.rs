@@ -21,9 +21,9 @@ fn revisions_are_encoded_as_etcd_does() {
     }
 }
 
-/// The text of a member row, with what etcd omits.
+/// A member row is JSON with the same omitted fields as etcd's.
 #[test]
-fn members_are_gos_json() {
+fn members_match_go_json() {
     let mut member =
         Member { id: 7, peer_urls: vec!["http://localhost:2380".into()], ..Default::default() };
     assert_eq!(member.to_json(), br#"{"id":7,"peerURLs":["http://localhost:2380"]}"#);
@@ -43,7 +43,7 @@ fn members_are_gos_json() {
 
 /// Empty lists are left out of a conf state, and read as empty.
 #[test]
-fn conf_states_are_gos_json() {
+fn conf_states_match_go_json() {
     let conf_state = quorate_proto::raftpb::ConfState { voters: vec![1, 2], ..Default::default() };
     let json = meta::encode_conf_state(&conf_state);
     assert_eq!(json, br#"{"voters":[1,2],"auto_leave":false}"#);
@@ -51,7 +51,7 @@ fn conf_states_are_gos_json() {
     assert_eq!(meta::decode_conf_state(br#"{"voters":[3]}"#).unwrap().voters, [3]);
 }
 
-/// The short way to a user's key agrees with decoding, for short, long, empty and foreign values.
+/// The fast path agrees with full decoding for short, long, empty and malformed values.
 #[test]
 fn user_keys_are_found() {
     use prost::Message;

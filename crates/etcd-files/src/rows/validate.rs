@@ -1,5 +1,5 @@
-//! Can a server read a row? Judged without keeping anything of it, so that a file can be judged before anything is done
-//! with it. What the rows say together is not judged.
+//! Checks that a server could decode a row. The check is stateless, so a file can be validated
+//! before it is used. Consistency between rows is not checked.
 
 use prost::Message;
 use quorate_proto::etcdserverpb::AlarmMember;
@@ -9,11 +9,11 @@ use super::{Member, PairFacts, Revision, RevisionKey, bucket, meta, parse_member
 use crate::error::{Error, Result};
 use std::path::Path;
 
-/// Rows of bucket `auth` and `cluster` that are decoded at a start.
+/// Rows of the `auth` and `cluster` buckets that a server decodes at startup.
 const AUTH_REVISION: &[u8] = b"authRevision";
 const DOWNGRADE: &[u8] = b"downgrade";
 
-/// Refuses a row of the database at `path` that no server can read, and names it.
+/// Fails if a server could not decode this row of the database at `path`.
 ///
 /// # Errors
 /// [`Error::DamagedRow`].
@@ -23,22 +23,24 @@ pub fn check(path: &Path, bucket: &str, key: &[u8], value: &[u8]) -> Result<()> 
     Err(Error::DamagedRow { path, bucket, key: key.to_vec(), what })
 }
 
-/// What is wrong with a row of a bucket, as part of a sentence; `None` where a server can read it. Buckets and rows that no
-/// server reads are never wrong.
+/// Describes what is wrong with a row, or returns `None`. Rows that no server reads are always
+/// valid.
 fn damage(bucket: &str, key: &[u8], value: &[u8]) -> Option<&'static str> {
     let (is_right, what) = match bucket {
-        bucket::KEY if RevisionKey::decode(key).is_none() => (false, "its key is no revision"),
-        bucket::KEY => (PairFacts::of(value).is_some(), "its value is no key-value pair"),
-        bucket::LEASE => (leasepb::Lease::decode(value).is_ok(), "its value is no lease"),
-        bucket::ALARM => (AlarmMember::decode(key).is_ok(), "its key is no alarm"),
-        bucket::AUTH if key == AUTH_REVISION => (value.len() == 8, "it has not eight bytes"),
-        bucket::AUTH_USERS => (authpb::User::decode(value).is_ok(), "its value is no user"),
-        bucket::AUTH_ROLES => (authpb::Role::decode(value).is_ok(), "its value is no role"),
-        bucket::MEMBERS => (Member::from_json(value).is_some(), "its value is no member"),
-        bucket::MEMBERS_REMOVED => (parse_member_key(key).is_some(), "its key is no member id"),
-        bucket::CLUSTER if key == DOWNGRADE => (is_json(value), "its value is no downgrade"),
+        bucket::KEY if RevisionKey::decode(key).is_none() => (false, "its key is not a revision"),
+        bucket::KEY => (PairFacts::of(value).is_some(), "its value is not a key-value pair"),
+        bucket::LEASE => (leasepb::Lease::decode(value).is_ok(), "its value is not a lease"),
+        bucket::ALARM => (AlarmMember::decode(key).is_ok(), "its key is not an alarm"),
+        bucket::AUTH if key == AUTH_REVISION => {
+            (value.len() == 8, "its value is not eight bytes long")
+        }
+        bucket::AUTH_USERS => (authpb::User::decode(value).is_ok(), "its value is not a user"),
+        bucket::AUTH_ROLES => (authpb::Role::decode(value).is_ok(), "its value is not a role"),
+        bucket::MEMBERS => (Member::from_json(value).is_some(), "its value is not a member"),
+        bucket::MEMBERS_REMOVED => (parse_member_key(key).is_some(), "its key is not a member id"),
+        bucket::CLUSTER if key == DOWNGRADE => (is_json(value), "its value is not valid JSON"),
         bucket::META if key == meta::SCHEDULED_COMPACT || key == meta::FINISHED_COMPACT => {
-            (Revision::decode(value).is_some(), "its value is no revision")
+            (Revision::decode(value).is_some(), "its value is not a revision")
         }
         _ => return None,
     };
@@ -79,9 +81,10 @@ mod tests {
     }
 
     proptest! {
-        /// What is called a pair is what decodes as one, for pairs with some bytes changed and cut off as for any bytes.
+        /// `PairFacts` accepts exactly what `KeyValue` decodes, for mutated, truncated and random
+        /// input.
         #[test]
-        fn a_pair_is_what_decodes(
+        fn pair_facts_agree_with_protobuf_decoding(
             value in prop::collection::vec(any::<u8>(), 0..300),
             changes in prop::collection::vec((any::<prop::sample::Index>(), any::<u8>()), 0..3),
             cut in prop::option::of(any::<prop::sample::Index>()),
@@ -99,9 +102,8 @@ mod tests {
         }
     }
 
-    /// Every bucket has its own idea of a row.
     #[test]
-    fn rows_are_judged_by_their_bucket() {
+    fn rows_are_validated_by_their_bucket() {
         let revision = Revision { main: 5, sub: 0 }.encode();
         let pair = pair(b"value".to_vec());
         let alarm = AlarmMember { member_id: 7, alarm: 1 }.encode_to_vec();

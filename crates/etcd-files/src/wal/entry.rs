@@ -1,10 +1,10 @@
-//! A log entry as borrowed fields, and its encoding around the data without copying the data.
+//! A borrowed log entry that can be encoded without copying its data.
 
 use quorate_proto::raftpb;
 
 use super::frame::push_varint;
 
-/// The fields of an entry, borrowed: the fast way in.
+/// The fields of an entry, borrowed to avoid building a `raftpb.Entry`.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct EntryParts<'a> {
     /// Normal or configuration change.
@@ -15,9 +15,9 @@ pub struct EntryParts<'a> {
     pub index: u64,
     /// The command; empty for a leader's first entry.
     pub data: &'a [u8],
-    /// Quorate's field 1000, written where not `None`.
+    /// Quorate's extension field 1000, omitted if `None`.
     pub leader_member_id: Option<u64>,
-    /// Quorate's field 1001, written where not `None`.
+    /// Quorate's extension field 1001, omitted if `None`.
     pub membership: Option<&'a [u8]>,
 }
 
@@ -35,7 +35,8 @@ impl<'a> From<&'a raftpb::Entry> for EntryParts<'a> {
 }
 
 impl EntryParts<'_> {
-    /// Encodes what stands before and behind the data in a `raftpb.Entry`. Scalars are always written, as etcd does.
+    /// Encodes the `raftpb.Entry` fields before and after the data. Like etcd, always writes
+    /// scalars.
     pub(super) fn encode_around(&self, head: &mut Vec<u8>, tail: &mut Vec<u8>) {
         head.clear();
         head.extend_from_slice(&[0x08, self.kind as i32 as u8, 0x10]);

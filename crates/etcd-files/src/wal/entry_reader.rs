@@ -1,5 +1,5 @@
-//! Reads single entries and runs of entries by their place: for followers that lag and for applying after a restart.
-//! Every entry is checked against the checksum chain again. Buffered entries that are not written yet are not seen.
+//! Random access to log entries, for lagging followers and for replay after a restart. Checksums
+//! are verified again on every read. Entries still in the writer's buffer are not visible.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -14,10 +14,10 @@ use super::segment::{Segment, list_segments};
 use crate::disk::{Disk, File};
 use crate::error::{Error, Result};
 
-/// Most bytes read in one go; a longer entry is read alone.
+/// Maximum size of one read. A larger entry is read on its own.
 const RUN_MAX: u64 = 1 << 20;
 
-/// Shared by a log's writer and its readers: which segments there are, and their open files.
+/// The segments and their open files, shared by a log's writer and readers.
 #[derive(Debug, Default)]
 pub(super) struct SegmentTable(Mutex<BTreeMap<u64, Slot>>);
 
@@ -43,7 +43,7 @@ impl SegmentTable {
     }
 
     fn lock(&self) -> std::sync::MutexGuard<'_, BTreeMap<u64, Slot>> {
-        // The map is whole after every single operation, so a panic elsewhere does not matter here.
+        // Every operation leaves the map consistent, so poisoning can be ignored.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -61,7 +61,7 @@ impl SegmentTable {
     }
 }
 
-/// Reads entries by [`EntryRef`]. Cheap to clone; may be used from any thread beside the writer.
+/// Reads entries by [`EntryRef`]. Cheap to clone, and safe to use concurrently with the writer.
 #[derive(Clone, Debug)]
 pub struct EntryReader {
     disk: Arc<dyn Disk>,
@@ -79,13 +79,12 @@ impl EntryReader {
         EntryReader { disk, table }
     }
 
-    /// The entry at this place.
     pub fn read(&self, entry: &EntryRef) -> Result<raftpb::Entry> {
         let mut entries = self.read_run(std::slice::from_ref(entry))?;
         Ok(entries.pop().expect("one entry was asked for and read"))
     }
 
-    /// The entries at these places, in order; neighbours are read together.
+    /// Reads the given entries in order, coalescing adjacent ones into one read.
     pub fn read_run(&self, refs: &[EntryRef]) -> Result<Vec<raftpb::Entry>> {
         let mut entries = Vec::with_capacity(refs.len());
         let mut rest = refs;

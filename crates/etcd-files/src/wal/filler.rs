@@ -1,6 +1,7 @@
-//! The helper thread of the writer: makes the next segment ahead of time and fills space with zeros ahead of the
-//! writer, because a sync of bytes over allocated zeros costs half of one that must allocate. It works through file
-//! handles of its own: an error of its syncs must not hide one from the writer's. It never decides where records go.
+//! The writer's preallocation thread. It creates the next segment in advance and writes zeros ahead
+//! of the writer, because syncing over allocated blocks costs half as much as allocating.
+//!
+//! It uses separate file handles, so that its syncs cannot consume an error meant for the writer.
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,18 +11,18 @@ use std::thread::JoinHandle;
 
 use crate::disk::{Disk, File};
 
-/// Zeros written per lock of the file: short enough that the writer never notices.
+/// Zeros written per lock acquisition, small enough not to stall the writer.
 const STEP: usize = 128 << 10;
-/// Zeros written per sync: what one of the writer's syncs may have to flush beside its own bytes.
+/// Zeros written per sync, which bounds the extra data that a sync by the writer may flush.
 const SYNC_EVERY: u64 = 1 << 20;
-/// How far ahead of the writer zeros reach.
+/// How far ahead of the writer to fill.
 pub(super) const FILL_AHEAD: u64 = 8 << 20;
-/// Jobs that may wait; a job that finds no room is asked for again at the next write.
+/// Queue capacity. A job that does not fit is requested again on the next write.
 const JOBS_MAX: usize = 4;
 
 static ZEROS: [u8; STEP] = [0; STEP];
 
-/// End of the writer's bytes in a segment. Whoever writes to the file holds the lock while doing so.
+/// The end of the writer's data in a segment. The lock must be held while writing to the file.
 pub(super) type WriteEnd = Arc<Mutex<u64>>;
 
 enum Job {
@@ -29,14 +30,14 @@ enum Job {
     Prepare { path: PathBuf, bytes: u64 },
 }
 
-/// A segment made ahead: allocated, its beginning zero-filled, under a temporary name.
+/// A preallocated segment under a temporary name, with its start zero-filled.
 pub(super) struct Prepared {
     pub(super) path: PathBuf,
     pub(super) file: Arc<dyn File>,
     pub(super) filled: u64,
 }
 
-/// Handle of the thread; dropping it stops the thread and removes what was made ahead.
+/// The thread's handle. Dropping it stops the thread and removes any unused segment.
 #[derive(Debug)]
 pub(super) struct Filler {
     jobs: Option<SyncSender<Job>>,
@@ -46,7 +47,7 @@ pub(super) struct Filler {
 }
 
 impl Filler {
-    /// Starts the thread; `None` where the system has no thread to give (the writer then does without).
+    /// Starts the thread. Returns `None` if that fails, and the writer runs without it.
     pub(super) fn start(disk: Arc<dyn Disk>) -> Option<Filler> {
         let (jobs, inbox) = sync_channel(JOBS_MAX);
         let (outbox, prepared) = sync_channel(JOBS_MAX);
@@ -57,18 +58,19 @@ impl Filler {
         Some(Filler { jobs: Some(jobs), prepared, is_stopping, thread: Some(thread) })
     }
 
-    /// Asks for zeros in `from..to`; true where the job was taken.
+    /// Requests zeros in `from..to`. Returns whether the job was queued.
     pub(super) fn fill(&self, path: &Path, from: u64, to: u64, write_end: &WriteEnd) -> bool {
         let write_end = write_end.clone();
         self.send(Job::Fill { path: path.to_owned(), from, to, write_end })
     }
 
-    /// Asks for a segment of `bytes` under the temporary name `path`; true where the job was taken.
+    /// Requests a segment of `bytes` at the temporary `path`. Returns whether the job was queued.
     pub(super) fn prepare(&self, path: PathBuf, bytes: u64) -> bool {
         self.send(Job::Prepare { path, bytes })
     }
 
-    /// Waits for the segment asked for by [`Filler::prepare`]; `None` where it could not be made.
+    /// Waits for the segment requested by [`Filler::prepare`]. Returns `None` if creating it
+    /// failed.
     pub(super) fn take(&self) -> Option<Prepared> {
         self.prepared.recv().ok().flatten()
     }
@@ -86,7 +88,7 @@ impl Drop for Filler {
         self.is_stopping.store(true, Ordering::Relaxed);
         self.jobs = None;
         if let Some(thread) = self.thread.take() {
-            // A panic of the thread has been printed by its own hook; there is nothing to clean up after it.
+            // The panic hook has already reported any panic, and there is nothing to clean up.
             let _ = thread.join();
         }
     }
@@ -102,7 +104,7 @@ fn work(
     while let Ok(job) = inbox.recv() {
         match job {
             Job::Fill { path, from, to, write_end } => {
-                // Filling is a convenience: where it fails the writer meets the same error and reports it.
+                // Best effort: if this fails, the writer hits the same error and reports it.
                 if let Ok(file) = disk.open(&path) {
                     let _ = zero(file.as_ref(), from, to, &write_end, is_stopping);
                 }
@@ -116,13 +118,13 @@ fn work(
             }
         }
     }
-    // The writer renames the file when it takes it, so this removes only one that was never used.
+    // The writer renames a segment when it uses it, so this only removes an unused one.
     if let Some(path) = made {
         let _ = disk.remove_file(&path);
     }
 }
 
-/// Makes a segment of `bytes` under a temporary name with its beginning filled.
+/// Creates a segment of `bytes` at `path` and zero-fills its start.
 fn prepare(
     disk: &dyn Disk,
     path: &Path,
@@ -151,7 +153,7 @@ fn zero(
     let mut unsynced = 0;
     while at < to && !is_stopping.load(Ordering::Relaxed) {
         let end = write_end.lock().unwrap_or_else(PoisonError::into_inner);
-        // The writer may have come past: never write over its bytes.
+        // The writer may have overtaken this thread. Never overwrite its data.
         at = at.max(*end);
         let step = to.saturating_sub(at).min(STEP as u64);
         if step == 0 {

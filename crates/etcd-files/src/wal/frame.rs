@@ -1,13 +1,13 @@
-//! One frame of the log: length field, `walpb.Record`, padding. Encoding without intermediate buffers, decoding
-//! without copies. Files and positions in them are the business of `writer` and `reader`.
+//! One log frame: a length field, a `walpb.Record` and padding. Encodes without intermediate
+//! buffers and decodes without copying.
 
 use bytes::Bytes;
 use prost::Message;
 use quorate_proto::{raftpb, walpb};
 
-/// Bytes of the length field before each record.
+/// Size of the length field before each record.
 pub(super) const HEADER: usize = 8;
-/// Largest record that is believed; a larger length is damage (etcd's own limit is the request size, 1.5 MiB).
+/// Maximum record size; a larger length is corruption. etcd limits requests to 1.5 MiB.
 pub(super) const RECORD_MAX: u64 = 512 << 20;
 /// Unit in which a disk tears a write.
 const SECTOR: u64 = 512;
@@ -26,7 +26,7 @@ pub(super) enum Kind {
 /// A decoded record.
 #[derive(Clone, Debug, PartialEq)]
 pub enum Record {
-    /// Whose log this is; the second record of every segment.
+    /// The member and cluster IDs; the second record of every segment.
     Metadata(walpb::Metadata),
     /// A log entry; replaces one of the same index and all that follow it.
     Entry(raftpb::Entry),
@@ -38,14 +38,14 @@ pub enum Record {
     Snapshot(walpb::Snapshot),
 }
 
-/// Where a frame is, and what is needed to check it on its own.
+/// A frame's location, and the checksum needed to verify it in isolation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Position {
     /// Sequence number of the segment.
     pub segment: u32,
     /// Byte offset of the frame in it.
     pub offset: u32,
-    /// Bytes of the whole frame, padding included.
+    /// Size of the whole frame, including padding.
     pub length: u32,
     /// Running checksum before this record.
     pub previous_crc: u32,
@@ -99,15 +99,15 @@ pub(super) fn push_frame(buffer: &mut Vec<u8>, kind: Kind, crc: u32, parts: &[&[
     crc
 }
 
-/// The length field taken apart: (record bytes, padding bytes).
+/// Splits the length field into record size and padding size.
 pub(super) fn split_length(field: [u8; 8]) -> (u64, u64) {
     let field = u64::from_le_bytes(field);
     let padding = if field >> 63 == 1 { (field >> 56) & 7 } else { 0 };
     (field & 0x00ff_ffff_ffff_ffff, padding)
 }
 
-/// Decodes and checks the record of one frame (without header and padding). Returns it with the running checksum
-/// after it, or what is wrong.
+/// Decodes and verifies a record, given without header and padding. Also returns the running
+/// checksum after it.
 pub(super) fn decode(record: Bytes, previous_crc: u32) -> Result<(Record, u32), String> {
     let raw = walpb::Record::decode(record).map_err(|error| format!("not a record: {error}"))?;
     let data = raw.data.unwrap_or_default();
@@ -116,7 +116,7 @@ pub(super) fn decode(record: Bytes, previous_crc: u32) -> Result<(Record, u32), 
     }
     let crc = crc32c::crc32c_append(previous_crc, &data);
     if crc != raw.crc {
-        return Err(format!("checksum is {crc:08x}, the record says {:08x}", raw.crc));
+        return Err(format!("checksum mismatch: computed {crc:08x}, stored {:08x}", raw.crc));
     }
     let undecodable = |error: prost::DecodeError| format!("record data: {error}");
     let record = match raw.r#type {
@@ -124,17 +124,18 @@ pub(super) fn decode(record: Bytes, previous_crc: u32) -> Result<(Record, u32), 
         2 => Record::Entry(raftpb::Entry::decode(data).map_err(undecodable)?),
         3 => Record::HardState(raftpb::HardState::decode(data).map_err(undecodable)?),
         5 => Record::Snapshot(walpb::Snapshot::decode(data).map_err(undecodable)?),
-        other => return Err(format!("record type {other} is not known")),
+        other => return Err(format!("unknown record type {other}")),
     };
     Ok((record, crc))
 }
 
-/// True when a frame that cannot be read looks like a write that a power loss cut short, rather than like damage:
-/// a sector of it never reached the disk, and what is there does not contradict its length.
+/// Whether an unreadable frame looks like a torn write rather than corruption: a sector is missing,
+/// and the bytes before it are consistent with the frame's length.
 ///
-/// `body` is what the file holds of the record, without padding; `body_offset` is where it starts in the file; `is_cut` says that the
-/// file ends within the frame. etcd's rule (`wal/decoder.go`, isTornEntry) plus the check of the length, so that a flipped
-/// bit in a length never costs the records behind it.
+/// `body` is the available part of the record without padding, at file offset `body_offset`.
+/// `is_cut` means that the file ends inside the frame. This is etcd's rule (`isTornEntry` in
+/// `wal/decoder.go`) plus the length check, so that a flipped length bit never truncates the
+/// records after it.
 pub(super) fn looks_torn(body: &[u8], body_offset: u64, record_len: u64, is_cut: bool) -> bool {
     let first = ((SECTOR - body_offset % SECTOR) as usize).min(body.len());
     let sectors = std::iter::once(0..first).chain(
@@ -144,12 +145,13 @@ pub(super) fn looks_torn(body: &[u8], body_offset: u64, record_len: u64, is_cut:
     );
     let is_zero = |sector: &std::ops::Range<usize>| body[sector.clone()].iter().all(|b| *b == 0);
     let lost = sectors.filter(|sector| !sector.is_empty()).find(is_zero);
-    // Only what stands before the lost sector can contradict.
+    // Only the bytes before the lost sector can be checked.
     let known = lost.as_ref().map_or(body.len(), |sector| sector.start);
     (is_cut || lost.is_some()) && agrees(&body[..known], record_len)
 }
 
-/// Does the beginning of a record agree with the length its frame claims? Too few bytes to tell is a yes.
+/// Whether the start of a record is consistent with its frame's length. True if it is too short to
+/// tell.
 fn agrees(body: &[u8], record_len: u64) -> bool {
     let mut rest = body;
     let mut tag = |expected: u8| -> Option<Option<u64>> {
@@ -185,8 +187,8 @@ fn agrees(body: &[u8], record_len: u64) -> bool {
 mod tests {
     use super::*;
 
-    /// A record whose first bytes reached the disk and whose next sector did not is torn, wherever the sector begins;
-    /// one whose length contradicts its first bytes is damaged.
+    /// A record with a lost sector is torn at any alignment, unless its length contradicts its
+    /// first bytes.
     #[test]
     fn a_lost_sector_is_a_torn_record() {
         let mut frame = Vec::new();

@@ -1,29 +1,32 @@
-//! Looks behind the place where a log seems to end, for records that no crash leaves there. What to do about them is the
-//! caller's business; a log that ends for good has nothing but zeros there.
+//! Distinguishes a torn tail from a hole in synced records, by scanning past the apparent end of
+//! the log. A cleanly ended log has only zeros there.
 //!
-//! A power loss loses sectors of what no sync covered, in any order, and a torn tail is cut off for that. A sector that was
-//! lost later, of records that were synced and acknowledged, looks the same from before. From behind it does not, because of
-//! how both writers of such logs go about it, etcd's `wal.Save` and this server's log writer:
+//! A power loss drops unsynced sectors in any order, and the resulting torn tail is truncated. A
+//! sector of synced, acknowledged records that is lost later looks the same at first. The records
+//! after it tell the two apart, because both writers (etcd's `wal.Save` and Quorate's) follow two
+//! rules:
 //!
-//! * Records come in batches: any number of entries, then at most one hard state, as the last record.
-//! * A batch with an entry in it is synced before anything of the next one is written. One with nothing but a hard state
-//!   (a commit index that has moved on) is not.
+//! - Records are written in batches: any number of entries, then at most one hard state.
+//! - A batch that contains an entry is synced before the next batch is written. A batch with only a
+//!   hard state (an advanced commit index) is not.
 //!
-//! The commit index alone proves nothing: a follower hears of it together with the entries, a leader may have it from the
-//! others before its own sync, and etcd up to 3.5 commits at once where it is alone; the hard state then stands in the same
-//! batch as the entries it covers. But it is the end of that batch. So of these records, in this order, behind a tear,
+//! The commit index alone proves nothing, because a hard state can share a batch with the entries
+//! that it commits. A follower receives both together, a leader may learn the index before its own
+//! sync, and a single-node etcd up to 3.5 commits immediately. But a hard state does end its batch.
+//! So suppose that these records follow the tear, in this order:
 //!
-//! 1. an entry, whole or the torn record itself,
-//! 2. the first hard state behind it, with which its batch has ended if not before,
-//! 3. any record at all, which is of a later batch,
+//! 1. An entry, either intact or the torn record itself.
+//! 2. The first hard state after it, by which the entry's batch has ended.
+//! 3. Any further record, which must belong to a later batch.
 //!
-//! the third was written after a sync that covered the first, and the tear with it: the tear is damage. Whatever has less
-//! behind it may be a crash's and is left to be repaired, so that a tear in the last batch or two stays undecided.
+//! The third record was written after a sync that covered the first, and therefore the tear. The
+//! tear is then corruption. With less evidence it may come from a crash and is repaired, so a tear
+//! in the last batch or two is undecidable.
 //!
-//! Whether a record is whole is judged by the one before it, whose stored checksum it goes on from; the first one found
-//! behind a tear is judged by its successor alone. Records count only in one unbroken chain, so that remains of an older tail
-//! between them are never taken for their successors. With `--unsafe-no-fsync` a power loss may leave such a log too, and
-//! refusing it is right: acknowledged writes are gone.
+//! A record is verified against the stored checksum of its predecessor. The first one after a tear
+//! can only be verified by its successor. Only an unbroken chain counts, so remains of an older
+//! tail are never mistaken for successors. With `--unsafe-no-fsync`, a power loss can also leave
+//! such a log. Rejecting it is correct, because acknowledged writes are gone.
 
 use bytes::Bytes;
 
@@ -34,35 +37,36 @@ use std::path::PathBuf;
 
 /// Frames begin at multiples of this.
 const ALIGNMENT: u64 = 8;
-/// Bytes that hold the length, the kind, the checksum and the length of the data of any record.
+/// Enough bytes to hold any record's length, kind, checksum and data length.
 const HEAD_MAX: u64 = HEADER as u64 + 24;
 
 static ZEROS: [u8; 4096] = [0; 4096];
 
-/// A place in a log where records that had been synced are lost: whole ones stand behind it.
+/// A gap in a log where synced records were lost, with intact records after it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Hole {
     /// The segment.
     pub path: PathBuf,
     /// Offset of the first record that cannot be read.
     pub offset: u64,
-    /// Offset of the record behind it that was written after the lost ones had been synced.
+    /// Offset of a later record that was written after the lost ones had been synced.
     pub proof: u64,
 }
 
 impl Hole {
-    /// The hole as damage of the file.
+    /// Reports the hole as corruption.
     pub fn error(&self) -> Error {
         let what = format!(
-            "the record there cannot be read, and it was not torn by a crash: the whole record at offset {} was written after \
-             this one had been synced. Acknowledged writes from here on are lost on this disk",
+            "the record is unreadable and was not torn by a crash: the intact record at offset {} \
+             was written after it had been synced. Acknowledged writes from here on are lost on \
+             this disk",
             self.proof
         );
         Error::damaged(&self.path, self.offset, what)
     }
 }
 
-/// A frame that looks whole; its checksum is not judged yet.
+/// A frame that looks complete. Its checksum is not verified yet.
 struct Seen {
     kind: u8,
     crc: u32,
@@ -70,7 +74,7 @@ struct Seen {
     frame_len: u64,
 }
 
-/// How far the proof of a hole has come.
+/// The evidence for a hole collected so far.
 #[derive(Clone, Copy, Default)]
 struct Proof {
     has_entry: bool,
@@ -78,8 +82,8 @@ struct Proof {
 }
 
 impl Reader {
-    /// The offset of a record at or behind `from` that proves that what stands before `from` was synced once.
-    /// `loses_entry` says that an entry is known to be lost there.
+    /// Finds a record at or after `from` that proves that the bytes before `from` were synced.
+    /// `loses_entry` means that the lost record is known to be an entry.
     pub(super) fn find_proof(&mut self, from: u64, loses_entry: bool) -> Result<Option<u64>> {
         let mut at = from.next_multiple_of(ALIGNMENT);
         let written = self.data_ranges()?;
@@ -90,7 +94,7 @@ impl Reader {
             }
             let mut next = at + chunk.len() as u64 / ALIGNMENT * ALIGNMENT;
             if is_zero(&chunk) {
-                // Most of a segment was never written: 64 MB of zeros need not be read at every start.
+                // Skip unallocated ranges, to avoid reading up to 64 MB of zeros on every start.
                 let Some(data) = written.iter().find(|data| data.end > next) else {
                     return Ok(None);
                 };
@@ -114,7 +118,8 @@ impl Reader {
         }
     }
 
-    /// Follows the chain that begins at `start`: where it ends, and the record that proves a hole before it.
+    /// Follows the chain at `start`. Returns where it ends and the record, if any, that proves a
+    /// hole.
     fn follow(&mut self, start: u64, loses_entry: bool) -> Result<(u64, Option<u64>)> {
         let Some(first) = self.seen_at(start)? else { return Ok((start + ALIGNMENT, None)) };
         let mut proof = Proof { has_entry: loses_entry, is_batch_over: false };
@@ -124,7 +129,7 @@ impl Reader {
             if seen.crc != crc32c::crc32c_append(crc, &seen.data) {
                 break;
             }
-            // A segment with another behind it was synced as a whole.
+            // Any segment but the last was synced completely.
             if proof.is_batch_over || !self.is_last() {
                 return Ok((at, Some(at)));
             }
@@ -136,7 +141,7 @@ impl Reader {
         Ok((end, None))
     }
 
-    /// The frame at `at`, if the bytes there can be one.
+    /// The frame at `at`, if the bytes there form a plausible one.
     fn seen_at(&mut self, at: u64) -> Result<Option<Seen>> {
         let head = self.read(at, HEAD_MAX)?;
         let Some(parsed) = parse(&head) else { return Ok(None) };
@@ -160,12 +165,12 @@ impl Proof {
     }
 }
 
-/// True for nothing but zeros. Compares memory, since prepared space comes by the 64 MB.
+/// Whether all bytes are zero. Uses memcmp, because preallocated space is up to 64 MB.
 pub(super) fn is_zero(bytes: &[u8]) -> bool {
     bytes.chunks(ZEROS.len()).all(|chunk| *chunk == ZEROS[..chunk.len()])
 }
 
-/// Can these eight bytes be the length field of a record? Nearly nothing else can.
+/// Whether these eight bytes are a valid length field. Other data rarely is.
 fn is_length(word: &[u8]) -> bool {
     let Some(field) = word.first_chunk::<HEADER>() else { return false };
     let (record_len, padding) = split_length(*field);
@@ -179,13 +184,13 @@ fn is_length(word: &[u8]) -> bool {
 struct Parsed {
     kind: u8,
     crc: u32,
-    /// Within the record.
+    /// Offset of the data within the record.
     data_at: usize,
     data_len: usize,
     frame_len: u64,
 }
 
-/// Reads the beginning of a frame; `None` unless every part of it fits the others.
+/// Parses the start of a frame. Returns `None` unless all its fields are consistent.
 fn parse(head: &[u8]) -> Option<Parsed> {
     let (field, record) = head.split_first_chunk::<HEADER>()?;
     if !is_length(field) {

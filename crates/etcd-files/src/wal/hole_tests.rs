@@ -1,4 +1,4 @@
-//! Tests of what stands behind a tear: a crash's is repaired, whatever it lost; one in records that had been synced is not.
+//! Tests that a torn tail is always repaired, while a hole in synced records is rejected.
 
 use std::fs;
 use std::ops::Range;
@@ -19,12 +19,12 @@ fn disk() -> Arc<dyn Disk> {
     Arc::new(OsDisk)
 }
 
-/// One batch as the log writers of etcd and of this server make it: entries, then maybe a hard state; synced where it has
-/// an entry.
+/// One batch as etcd and Quorate write it: entries, then an optional hard state. It is synced if it
+/// contains an entry.
 #[derive(Clone, Debug)]
 struct Batch {
     sizes: Vec<usize>,
-    /// How far behind the last entry the commit index of the hard state is.
+    /// How far the hard state's commit index lags the last entry.
     commit: Option<u64>,
 }
 
@@ -34,19 +34,19 @@ fn batches(count: Range<usize>) -> impl Strategy<Value = Vec<Batch>> {
     prop::collection::vec(batch, count)
 }
 
-/// A log of such batches, and where in its only segment everything is.
+/// A single-segment log of such batches, with the position of everything in it.
 struct Log {
     _temp: tempfile::TempDir,
     dir: PathBuf,
     segment: PathBuf,
-    /// The bytes of each batch.
+    /// The byte range of each batch.
     places: Vec<Range<usize>>,
-    /// The places of the entries of each batch.
+    /// The entry positions of each batch.
     entries: Vec<Vec<EntryRef>>,
 }
 
 fn write(batches: &[Batch]) -> Log {
-    // In memory, where there is room: hundreds of logs are synced at every batch.
+    // Prefer tmpfs, because hundreds of logs are synced after every batch.
     let temp = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
     let dir = temp.path().join("wal");
     let mut writer = Writer::create(disk(), &dir, walpb::Metadata::default(), OPTIONS).unwrap();
@@ -57,7 +57,7 @@ fn write(batches: &[Batch]) -> Log {
         let mut refs = Vec::new();
         for size in &batch.sizes {
             index += 1;
-            // No data that is zero by itself, and some that looks like a length.
+            // The data has no zero runs, and parts of it resemble a length field.
             let data: Bytes = (0..*size).map(|at| [1, 0, 0x84][at % 3] | index as u8).collect();
             refs.push(writer.append(&EntryParts {
                 index,
@@ -106,10 +106,10 @@ fn plain(count: usize) -> Log {
     write(&vec![Batch { sizes: vec![300, 300], commit: Some(0) }; count])
 }
 
-/// A sector lost in the middle of acknowledged records is refused, with the tear and its proof, and the file is left as it was;
-/// who only reads may read what is left.
+/// A sector lost among acknowledged records fails the open and leaves the file unchanged. Readers
+/// can still read up to the hole.
 #[test]
-fn a_hole_is_refused_and_not_repaired() {
+fn a_hole_is_rejected_and_not_repaired() {
     let log = plain(10);
     let sector = log.places[4].start / SECTOR + 1;
     lose_sector(&log.segment, sector);
@@ -118,7 +118,7 @@ fn a_hole_is_refused_and_not_repaired() {
     assert!(error.is_damaged(), "{error}");
     assert!(error.to_string().contains("not torn by a crash"), "{error}");
     assert_eq!(fs::read(&log.segment).unwrap(), was);
-    assert_eq!(disk().list(&log.dir).unwrap().len(), 1, "nothing is put aside");
+    assert_eq!(disk().list(&log.dir).unwrap().len(), 1, "no .broken copy is made");
     let mut reader = Reader::open(&disk(), &log.dir).unwrap();
     let replay = Replay::read_to_hole(&mut reader).unwrap();
     let hole = replay.hole.clone().unwrap();
@@ -128,8 +128,8 @@ fn a_hole_is_refused_and_not_repaired() {
     assert!((8..10).contains(&replay.last_index()), "{}", replay.last_index());
 }
 
-/// Any sectors of the last batch may be lost by a crash, those of its entries too while its hard state, which commits them, is
-/// there; so may the hard states before it that were not worth a sync.
+/// A crash may lose any sectors of the last batch, even entries whose committing hard state
+/// survives. It may also lose the unsynced hard states before that batch.
 #[test]
 fn a_tear_in_the_last_batch_is_repaired() {
     let plain = Batch { sizes: vec![300], commit: Some(0) };
@@ -155,9 +155,9 @@ fn a_tear_in_the_last_batch_is_repaired() {
     open(&log.dir).unwrap();
 }
 
-/// A value that holds a piece of a log is no proof while the record around it is there.
+/// Log frames embedded in a value are not evidence while the enclosing record is recognizable.
 #[test]
-fn a_log_within_a_value_is_no_proof() {
+fn a_log_within_a_value_is_not_evidence_of_a_hole() {
     let inner = plain(6);
     let bytes = fs::read(&inner.segment).unwrap();
     let data = [&[b'x'; 2048], &bytes[..inner.places[5].end]].concat();
@@ -174,9 +174,9 @@ fn a_log_within_a_value_is_no_proof() {
     assert_eq!(replay.last_index(), 0);
 }
 
-/// Lost at the end of a closed segment, behind which there is an empty one, is lost all the same.
+/// A loss at the end of a closed segment is a hole even if the next segment is empty.
 #[test]
-fn a_hole_before_an_empty_segment_is_refused() {
+fn a_hole_before_an_empty_segment_is_rejected() {
     let log = plain(10);
     let end = log.places[9].end;
     let file = fs::OpenOptions::new().write(true).open(&log.segment).unwrap();
@@ -184,7 +184,7 @@ fn a_hole_before_an_empty_segment_is_refused() {
     fs::write(log.dir.join("0000000000000001-0000000000000015.wal"), [0; 4096]).unwrap();
     assert_eq!(open(&log.dir).unwrap().1.last_index(), 20);
     fs::write(log.dir.join("0000000000000001-0000000000000015.wal"), [0; 4096]).unwrap();
-    // From a record's first byte on, so that it looks like the end.
+    // Zero a whole record, so that it looks like the end of the log.
     let mut bytes = fs::read(&log.segment).unwrap();
     let entry = log.entries[8][0].position;
     bytes[entry.offset as usize..entry.end() as usize].fill(0);
@@ -196,11 +196,12 @@ fn a_hole_before_an_empty_segment_is_refused() {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
 
-    /// Whatever sectors of the unsynced end a power loss takes, the log opens with all that was synced.
+    /// Whichever unsynced sectors a power loss drops, the log opens with everything that was
+    /// synced.
     #[test]
-    fn no_crash_is_taken_for_a_hole(batches in batches(1..14), lost in any::<u64>(), cut in prop::option::of(0.0..1.0f64)) {
+    fn a_crash_is_never_mistaken_for_a_hole(batches in batches(1..14), lost in any::<u64>(), cut in prop::option::of(0.0..1.0f64)) {
         let log = write(&batches);
-        // The last batch was on its way to the disk, and so was all since the last sync before it.
+        // The last batch was not yet synced, nor was anything since the previous sync.
         let earlier = &batches[..batches.len() - 1];
         let synced = earlier.iter().rposition(|batch| !batch.sizes.is_empty());
         let unsynced = synced.map_or(log.places[0].start, |at| log.places[at].end);
@@ -220,14 +221,16 @@ proptest! {
         prop_assert!(replay.last_index() >= synced as u64, "{} of {synced}", replay.last_index());
     }
 
-    /// One lost sector is never overlooked where an entry, a hard state and one more record follow in whole.
+    /// A lost sector is always detected if an entry, a hard state and one more record follow
+    /// intact.
     #[test]
-    fn every_hole_with_proof_behind_it_is_refused(batches in batches(6..30), at in 0.0..1.0f64) {
+    fn every_provable_hole_is_rejected(batches in batches(6..30), at in 0.0..1.0f64) {
         let log = write(&batches);
         let (from, to) = (log.places[0].start, log.places.last().unwrap().end);
         let sector = ((from as f64 + (to - from) as f64 * at) as usize) / SECTOR;
         let behind = (sector + 1) * SECTOR;
-        // The first frame behind the sector may be half in it, and the first whole one is only known by its successor.
+        // The first frame after the sector may overlap it, and the first intact one is verified
+        // only by its successor.
         let mut whole = (0..batches.len()).filter(|at| log.places[*at].start >= behind + 1024);
         let entry = whole.find(|at| !batches[*at].sizes.is_empty());
         let state = entry.and_then(|entry| (entry..batches.len()).find(|at| batches[*at].commit.is_some()));

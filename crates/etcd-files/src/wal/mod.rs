@@ -1,13 +1,13 @@
 //! etcd's write-ahead log: one writer, streaming readers, repair of a torn tail.
 //!
-//! Format: `%016x-%016x.wal` segments of length-prefixed `walpb.Record` frames with a rolling CRC-32C
-//! (`etcd:server/storage/wal`). Which entries are committed, and what they mean, is not decided here.
+//! Format: `%016x-%016x.wal` segments of length-prefixed `walpb.Record` frames with a rolling
+//! CRC-32C (`etcd:server/storage/wal`). The caller decides which entries are committed.
 
-mod hole;
 mod entry;
 mod entry_reader;
 mod filler;
 mod frame;
+mod hole;
 #[cfg(test)]
 mod hole_tests;
 #[cfg(test)]
@@ -20,10 +20,10 @@ mod segment;
 mod tests;
 mod writer;
 
-pub use hole::Hole;
 pub use entry::EntryParts;
 pub use entry_reader::EntryReader;
 pub use frame::{Position, Record};
+pub use hole::Hole;
 pub use reader::{Reader, Tail};
 pub use replay::{EntryRef, Repair, Replay};
 pub use segment::{Segment, list_segments};

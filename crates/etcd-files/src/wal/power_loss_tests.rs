@@ -1,4 +1,4 @@
-//! Tests of the log on a disk that loses what was not synced: what a sync covered is there, whatever else is.
+//! Tests the log on a disk that loses unsynced data. Everything synced must survive.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::lossy_disk::{LossyDisk, PowerLoss};
 
 const DIR: &str = "/data/member/wal";
 
-/// A disk with the directory that the log is to be made in.
+/// A disk with the log's parent directory.
 fn new_disk() -> LossyDisk {
     let disk = LossyDisk::default();
     disk.create_dir_all(Path::new("/data/member")).unwrap();
@@ -49,8 +49,9 @@ fn reopen(disk: &LossyDisk, options: Options) -> (Writer, Replay, Vec<raftpb::En
 proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
-    /// Round after round of writes, a power loss in each: all that was synced is there, what more is there was
-    /// written, the log goes on, and no crash is taken for damage. Batches end with a sync, or with a hard state and a sync.
+    /// After each round of writes and a power loss, all synced entries are present, any others were
+    /// really written, and the log opens without reporting corruption. Batches end with a sync,
+    /// optionally preceded by a hard state.
     #[test]
     fn what_was_synced_survives(
         seed: u64,
@@ -63,7 +64,7 @@ proptest! {
         let mut writer = log(&disk, options).unwrap();
         let mut present: Vec<raftpb::Entry> = Vec::new();
         for (term, round) in (1..).zip(rounds) {
-            // What a crash may leave, oldest first; the first is what is synced.
+            // The states that a crash may leave, oldest first. The first is the synced one.
             let mut states = vec![present.clone()];
             for (back, size, end) in round {
                 if back == 3 {
@@ -82,7 +83,7 @@ proptest! {
                     states.drain(..states.len() - 1);
                 }
                 if end % 2 == 1 && end >= 2 {
-                    // A commit index that moves on is not worth a sync.
+                    // An advanced commit index is not synced.
                     writer.append_hard_state(&commit(present.len() as u64));
                     writer.write().unwrap();
                 }
@@ -97,7 +98,7 @@ proptest! {
     }
 }
 
-/// A failed sync poisons the log: what is on disk is unknown, so nothing more is taken.
+/// A failed sync poisons the log, because the state on disk is unknown.
 #[test]
 fn a_failed_sync_is_final() {
     let options = Options { segment_bytes: 1 << 20, prepare_ahead: false };
@@ -112,9 +113,8 @@ fn a_failed_sync_is_final() {
     assert!(matches!(writer.write().unwrap_err(), crate::Error::Poisoned { .. }));
 }
 
-/// A full disk is named as such.
 #[test]
-fn a_full_disk_is_told() {
+fn a_full_disk_is_reported() {
     let options = Options { segment_bytes: 64 << 10, prepare_ahead: false };
     let disk = new_disk();
     let mut writer = log(&disk, options).unwrap();
@@ -129,9 +129,9 @@ fn a_full_disk_is_told() {
     assert!(error.hint().unwrap().starts_with("Free space"));
 }
 
-/// A log whose making was cut short by a crash can be made again.
+/// If a crash interrupts creating a log, it can be created again.
 #[test]
-fn a_half_made_log_is_not_there() {
+fn creating_a_log_is_atomic() {
     let options = Options { segment_bytes: 64 << 10, prepare_ahead: false };
     for operations in 0..20 {
         let disk = new_disk();

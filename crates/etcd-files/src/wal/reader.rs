@@ -1,5 +1,5 @@
-//! Reads a log from its first record to its last, one record at a time, in constant memory and without changing a
-//! byte. Safe beside a live writer. Folding records into a state is `replay`'s part.
+//! Reads a log's records sequentially, in constant memory. It never writes, and is safe to use
+//! while a writer is running. `replay` builds the state from the records.
 
 use std::ops::Range;
 use std::path::Path;
@@ -8,8 +8,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use quorate_proto::walpb;
 
-use super::hole::Hole;
 use super::frame::{HEADER, Kind, Position, RECORD_MAX, Record, decode, looks_torn, split_length};
+use super::hole::Hole;
 use super::segment::{Segment, list_segments};
 use crate::disk::{Disk, File};
 use crate::error::{Error, Result};
@@ -22,13 +22,13 @@ pub(super) const CHUNK: u64 = 1 << 20;
 pub struct Tail {
     /// The last segment.
     pub segment: Segment,
-    /// Offset after its last whole record.
+    /// Offset after its last complete record.
     pub offset: u64,
     /// Running checksum there.
     pub crc: u32,
-    /// A record that was cut short by a crash follows.
+    /// Whether a record torn by a crash follows.
     pub is_torn: bool,
-    /// What follows cannot be read, and no crash explains it.
+    /// Set if the unreadable data that follows cannot be explained by a crash.
     pub hole: Option<Hole>,
 }
 
@@ -49,18 +49,18 @@ pub struct Reader {
     is_done: bool,
 }
 
-/// What stands at an offset.
+/// The result of reading at an offset.
 enum Frame {
     /// Record bytes and the length of the whole frame.
     Whole(Bytes, u64),
     /// No further record in this segment.
     End,
-    /// The last write was cut short here.
+    /// The last write was torn here.
     Torn,
 }
 
 impl Reader {
-    /// Opens the log in `dir` for reading from its first record on. Reads nothing but the directory yet.
+    /// Opens the log in `dir` at its first record. Only lists the directory.
     pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Reader> {
         let segments = list_segments(disk.as_ref(), dir)?;
         Ok(Reader {
@@ -91,8 +91,9 @@ impl Reader {
         Tail { segment, offset: self.offset, crc: self.crc, is_torn: self.is_torn, hole }
     }
 
-    /// The next record and its place; `None` at the end of the log, which includes a torn tail and a [`Hole`] (see
-    /// [`Reader::tail`]). Fails with the file and offset on damage anywhere else.
+    /// Returns the next record and its position, or `None` at the end of the log. A torn tail or a
+    /// [`Hole`] also ends it (see [`Reader::tail`]). Other corruption is an error with file and
+    /// offset.
     pub fn next_record(&mut self) -> Result<Option<(Record, Position)>> {
         while !self.is_done {
             let (record, frame_len) = match self.next_frame()? {
@@ -132,10 +133,10 @@ impl Reader {
         Ok(None)
     }
 
-    /// Goes on behind the last record of a segment: in the next one, or nowhere.
+    /// Advances to the next segment after the last record of this one, or ends the log.
     fn end_segment(&mut self) -> Result<()> {
         let proof = self.find_proof(self.offset + HEADER as u64, false)?;
-        if proof.is_some() && self.has_gone_on()? {
+        if proof.is_some() && self.has_grown()? {
             return Ok(());
         }
         self.end_in_hole(proof);
@@ -147,8 +148,8 @@ impl Reader {
         Ok(())
     }
 
-    /// True where a live writer has written on where there was nothing before: its records are not behind a hole.
-    fn has_gone_on(&mut self) -> Result<bool> {
+    /// Whether a live writer has appended here since the last read, in which case there is no hole.
+    fn has_grown(&mut self) -> Result<bool> {
         self.chunk = Bytes::new();
         let header = self.read(self.offset, HEADER as u64)?;
         Ok(header.iter().any(|byte| *byte != 0))
@@ -159,17 +160,16 @@ impl Reader {
         self.hole = proof.map(|proof| Hole { path, offset: self.offset, proof });
     }
 
-    /// Rules that span records: the checksum chain over segments, one owner for the whole log.
+    /// Checks the rules that span segments: a continuous checksum chain and identical metadata.
     fn check(&mut self, record: &Record) -> Result<()> {
         match record {
             Record::Crc(crc) if self.crc != 0 && *crc != self.crc => Err(self.damaged(format!(
-                "the checksum chain is {:08x} here, the record says {crc:08x}",
+                "checksum chain mismatch: computed {:08x}, stored {crc:08x}",
                 self.crc
             ))),
             Record::Metadata(metadata) => match &self.metadata {
-                Some(known) if known != metadata => {
-                    Err(self.damaged("this segment belongs to another member than the one before"))
-                }
+                Some(known) if known != metadata => Err(self
+                    .damaged("this segment belongs to a different member than the previous one")),
                 _ => {
                     self.metadata = Some(*metadata);
                     Ok(())
@@ -181,7 +181,7 @@ impl Reader {
 
     fn position(&self, frame_len: u64) -> Result<Position> {
         let narrow = |value: u64| {
-            u32::try_from(value).map_err(|_| self.damaged("beyond the 4 GiB a segment may have"))
+            u32::try_from(value).map_err(|_| self.damaged("the segment exceeds the 4 GiB limit"))
         };
         Ok(Position {
             segment: narrow(self.segments[self.current].sequence)?,
@@ -223,7 +223,7 @@ impl Reader {
         }
         let (record_len, padding) = split_length(field);
         if record_len > RECORD_MAX {
-            return Err(self.damaged(format!("a record of {record_len} bytes is not possible")));
+            return Err(self.damaged(format!("invalid record length {record_len}")));
         }
         let frame_len = HEADER as u64 + record_len + padding;
         let body_offset = self.offset + HEADER as u64;
@@ -238,16 +238,16 @@ impl Reader {
         Ok(Frame::Whole(body.slice(..record_len as usize), frame_len))
     }
 
-    /// `length` bytes at `offset`, fewer where the segment ends before.
+    /// Reads `length` bytes at `offset`, or fewer at the end of the segment.
     pub(super) fn read(&mut self, offset: u64, length: u64) -> Result<Bytes> {
         if let Some(found) = self.cached(offset, length) {
             return Ok(found);
         }
         let path = self.segments[self.current].path.clone();
         let file = self.file()?;
-        // A live writer cuts a full segment to its true length: ask again when the file got shorter meanwhile.
+        // A live writer truncates a full segment, so retry if the file shrank meanwhile.
         for _ in 0..3 {
-            let present = file.len().map_err(Error::io("measure", &path))?.saturating_sub(offset);
+            let present = file.len().map_err(Error::io("stat", &path))?.saturating_sub(offset);
             if present == 0 {
                 return Ok(Bytes::new());
             }
@@ -265,10 +265,10 @@ impl Reader {
         Err(self.damaged("the segment keeps changing its length while it is read"))
     }
 
-    /// Where the present segment holds data; all else in it is zeros.
+    /// The allocated ranges of the current segment. The rest is zeros.
     pub(super) fn data_ranges(&mut self) -> Result<Vec<Range<u64>>> {
         let file = self.file()?;
-        file.data_ranges().map_err(Error::io("measure", &self.segments[self.current].path))
+        file.data_ranges().map_err(Error::io("stat", &self.segments[self.current].path))
     }
 
     fn file(&mut self) -> Result<Arc<dyn File>> {

@@ -1,4 +1,5 @@
-//! What opening a log for writing puts right after a crash. Only space behind the last whole record is touched.
+//! Crash repair when a log is opened for writing. Only touches space after the last complete
+//! record.
 
 use std::path::{Path, PathBuf};
 
@@ -11,15 +12,15 @@ use crate::error::{Error, Result};
 /// Bytes copied or examined at a time.
 const COPY_CHUNK: u64 = 1 << 20;
 
-/// `path` with `suffix` behind its last name.
+/// Appends `suffix` to the last component of `path`.
 pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(suffix);
     PathBuf::from(name)
 }
 
-/// Removes segments that were being made ahead when the process died.
-pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> Result<()> {
+/// Removes preallocated segments left by a crashed process.
+pub(super) fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<()> {
     for path in disk.list(dir).map_err(Error::io("list", dir))? {
         if path.extension().is_some_and(|extension| extension == "tmp") {
             disk.remove_file(&path).map_err(Error::io("remove", &path))?;
@@ -28,8 +29,8 @@ pub(super) fn remove_left_overs(disk: &dyn Disk, dir: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Copies a torn segment to `<name>.broken`, then cuts it behind its last whole record.
-pub(super) fn put_aside(
+/// Copies a torn segment to `<name>.broken`, then truncates it after its last complete record.
+pub(super) fn truncate_torn_tail(
     disk: &dyn Disk,
     dir: &Path,
     tail: &Tail,
@@ -41,7 +42,7 @@ pub(super) fn put_aside(
         disk.remove_file(&broken).map_err(Error::io("remove", &broken))?;
     }
     let copy = disk.create(&broken).map_err(Error::io("create", &broken))?;
-    let length = file.len().map_err(Error::io("measure", path))?;
+    let length = file.len().map_err(Error::io("stat", path))?;
     let mut chunk = Vec::new();
     let mut at = 0;
     while at < length {
@@ -56,10 +57,10 @@ pub(super) fn put_aside(
     Ok(Repair { path: path.clone(), offset: tail.offset, broken })
 }
 
-/// Zeroes what a crash may have left behind the last record, so that it can never be taken for a record later.
-pub(super) fn zero_behind(file: &dyn File, path: &Path, offset: u64) -> Result<()> {
+/// Zeroes any crash debris after the last record, so that it is never mistaken for a record.
+pub(super) fn zero_after(file: &dyn File, path: &Path, offset: u64) -> Result<()> {
     let mut chunk = Vec::new();
-    for data in file.data_ranges().map_err(Error::io("measure", path))? {
+    for data in file.data_ranges().map_err(Error::io("stat", path))? {
         let mut at = data.start.max(offset);
         while at < data.end {
             chunk.resize((data.end - at).min(COPY_CHUNK) as usize, 0);

@@ -1,63 +1,63 @@
-//! Folds the records of a log into what a restarting member needs: identity, hard state, snapshots, and where each
-//! entry is. Entries themselves stay on disk until asked for, so a log of any size is replayed in little memory.
+//! Replays a log into what a restarting member needs: identity, hard state, snapshots and entry
+//! positions. Entry data stays on disk, so even a large log needs little memory.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
 use quorate_proto::{raftpb, walpb};
 
-use super::hole::Hole;
 use super::frame::{Position, Record};
+use super::hole::Hole;
 use super::reader::Reader;
 use crate::error::{Error, Result};
 
-/// Term and place of one entry; its index follows from its place in [`Replay::entries`].
+/// An entry's term and position. Its index follows from its slot in [`Replay::entries`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct EntryRef {
-    /// Term of the entry.
     pub term: u64,
-    /// Where its record is.
     pub position: Position,
 }
 
-/// What was done to a torn tail.
+/// The repair applied to a torn tail.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Repair {
-    /// The segment that was cut.
+    /// The truncated segment.
     pub path: PathBuf,
     /// Its length now, in bytes.
     pub offset: u64,
-    /// Copy of the segment as it was.
+    /// A copy of the segment before the repair.
     pub broken: PathBuf,
 }
 
-/// A log, folded.
+/// The state recovered from a log.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Replay {
-    /// Whose log it is.
+    /// The member and cluster IDs.
     pub metadata: walpb::Metadata,
-    /// The last hard state; default where none was written.
+    /// The last hard state, or the default if none was written.
     pub hard_state: raftpb::HardState,
-    /// Snapshot records in the order written, the first being {0, 0} unless old segments were purged. One above
-    /// `hard_state.commit` is not valid.
+    /// Snapshot records in the order written, the first being {0, 0} unless old segments were
+    /// purged. One above `hard_state.commit` is not valid.
     pub snapshots: Vec<walpb::Snapshot>,
-    /// Index of `entries[0]`, or of the next entry where there is none.
+    /// Index of `entries[0]`, or of the next entry if there are none.
     pub first_index: u64,
-    /// The entries in force, without gaps.
+    /// The entries that were not overwritten, without gaps.
     pub entries: Vec<EntryRef>,
-    /// Index of the last entry of every term and leader that was ever written to what is left of the log, cut off since or
-    /// not. Snapshot records count as the entry that they name. Entries of etcd's name no leader, which is then 0.
+    /// For each (term, leader), the highest index ever written to the remaining segments, even if
+    /// it was later truncated. A snapshot record counts as the entry at its index. etcd's entries
+    /// have leader 0.
     pub written: BTreeMap<(u64, u64), u64>,
     /// Old segments are gone, so the log does not begin with entry 1.
     pub is_purged: bool,
     /// Set when a torn tail was repaired on opening.
     pub repair: Option<Repair>,
-    /// Where records were lost that had been synced; only [`Replay::read_to_hole`] returns with one.
+    /// Where synced records were lost. Only [`Replay::read_to_hole`] sets this.
     pub hole: Option<Hole>,
 }
 
 impl Replay {
-    /// Reads a whole log without changing it. A torn tail ends it quietly, as a restart would; a [`Hole`] is refused.
+    /// Reads a whole log without modifying it. A torn tail is ignored, as on restart; a [`Hole`] is
+    /// an error.
     pub fn read(reader: &mut Reader) -> Result<Replay> {
         let replay = Replay::read_to_hole(reader)?;
         match &replay.hole {
@@ -66,7 +66,7 @@ impl Replay {
         }
     }
 
-    /// [`Replay::read`] for whoever wants what is left of a log whatever has happened to it.
+    /// Like [`Replay::read`], but stops at a hole instead of failing.
     pub fn read_to_hole(reader: &mut Reader) -> Result<Replay> {
         let mut replay = Replay { first_index: 1, ..Replay::default() };
         replay.is_purged = reader.segments()[0].sequence != 0;
@@ -90,18 +90,18 @@ impl Replay {
         }
         if !has_metadata {
             let path = reader.segments()[0].path.clone();
-            return Err(Error::damaged(&path, 0, "the log does not say whose it is (no metadata)"));
+            return Err(Error::damaged(&path, 0, "the log has no metadata record"));
         }
         replay.hole = reader.tail().hole;
         Ok(replay)
     }
 
-    /// Index of the last entry in force; `first_index - 1` where there is none.
+    /// Index of the last entry, or `first_index - 1` if there are none.
     pub fn last_index(&self) -> u64 {
         self.first_index - 1 + self.entries.len() as u64
     }
 
-    /// The entry at `index`, where the log has it.
+    /// The entry at `index`, if the log has it.
     pub fn entry_ref(&self, index: u64) -> Option<&EntryRef> {
         self.entries.get(usize::try_from(index.checked_sub(self.first_index)?).ok()?)
     }
@@ -117,8 +117,8 @@ impl Replay {
         if index == 0 {
             return Err("an entry with index 0".to_owned());
         }
-        // Where old segments were purged the first entry seen may have any index; an entry may also replace all that
-        // this log still has.
+        // After a purge, the first entry may have any index. An entry may also overwrite the entire
+        // remaining log.
         if index < self.first_index || (self.is_purged && self.entries.is_empty()) {
             self.entries.clear();
             self.first_index = index;
@@ -132,7 +132,7 @@ impl Replay {
         Ok(())
     }
 
-    /// Takes in a snapshot record that stands behind everything read so far.
+    /// Applies a snapshot record that follows everything read so far.
     pub fn note_snapshot(&mut self, snapshot: walpb::Snapshot) {
         if self.is_replaced_by(&snapshot) {
             self.entries.clear();
@@ -147,19 +147,19 @@ impl Replay {
         *last = index.max(*last);
     }
 
-    /// Whether the state came from the leader, so that no entry before the record counts any more: neither those it
-    /// covers, which may be others than the leader's, nor a tail behind them that was never committed.
+    /// Whether the snapshot came from the leader and invalidates all earlier entries. The covered
+    /// ones may differ from the leader's, and any after them were never committed.
     fn is_replaced_by(&self, snapshot: &walpb::Snapshot) -> bool {
         match self.entry_ref(snapshot.index()) {
-            Some(entry) => entry.term != snapshot.term() || starts_log_anew(snapshot),
+            Some(entry) => entry.term != snapshot.term() || resets_log(snapshot),
             None => snapshot.index() > self.last_index(),
         }
     }
 }
 
-/// Whether a record says by its form that the log begins anew behind it. This server writes one without a membership
-/// where it has installed a snapshot beyond the end of its log; the records of its own state carry the membership, and
-/// etcd's name no leader.
-pub(super) fn starts_log_anew(snapshot: &walpb::Snapshot) -> bool {
+/// Whether a snapshot record marks a log reset. Quorate writes a record with a leader but no
+/// membership after installing a snapshot beyond the end of its log. Its local snapshots include
+/// the membership, and etcd's records have no leader.
+pub(super) fn resets_log(snapshot: &walpb::Snapshot) -> bool {
     snapshot.leader_member_id.is_some() && snapshot.conf_state.is_none()
 }

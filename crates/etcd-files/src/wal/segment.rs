@@ -1,18 +1,17 @@
-//! Names of segments, and the list of them in a directory. What is in a segment is not looked at.
+//! Segment file names, and listing the segments in a directory.
 
 use std::path::{Path, PathBuf};
 
 use crate::disk::Disk;
 use crate::error::{Error, Result};
 
-/// One segment file by its name.
+/// A segment file, as described by its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Segment {
-    /// Sequence number; rises by one from file to file.
+    /// Sequence number, which increases by one per file.
     pub sequence: u64,
     /// Index of the first entry that was written to it.
     pub first_index: u64,
-    /// Where it is.
     pub path: PathBuf,
 }
 
@@ -35,9 +34,9 @@ impl Segment {
     }
 }
 
-/// The segments of a log directory in order; other files are passed over.
+/// Lists the segments of a log directory in order, ignoring other files.
 ///
-/// Fails with `NoSegments` where there is none, and where one is missing between two others.
+/// Fails if there are none, or if the sequence has a gap.
 pub fn list_segments(disk: &dyn Disk, dir: &Path) -> Result<Vec<Segment>> {
     let names = disk.list(dir).map_err(Error::io("list", dir))?;
     let mut segments: Vec<Segment> =

@@ -1,4 +1,4 @@
-//! Tests of the log: what was written is read back, through overwrites, cuts, crashes and flipped bits.
+//! Round-trip tests of the log, with overwrites, segment cuts, crashes and flipped bits.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -39,7 +39,7 @@ fn new_log(options: Options) -> (tempfile::TempDir, PathBuf, Writer) {
     (temp, dir, writer)
 }
 
-/// All entries in force and the replay they came from, read without repair.
+/// Replays the log without repairing it, and reads all its entries.
 fn read(dir: &Path) -> crate::Result<(Replay, Vec<raftpb::Entry>)> {
     let replay = Replay::read(&mut Reader::open(&disk(), dir)?)?;
     let entries = EntryReader::open(&disk(), dir)?.read_run(&replay.entries)?;
@@ -65,7 +65,7 @@ fn a_new_log_starts_as_etcd_starts_it() {
 
 /// Nothing buffered is visible to a reader, everything written is.
 #[test]
-fn a_reader_beside_the_writer_sees_whole_writes_only() {
+fn a_concurrent_reader_sees_only_complete_writes() {
     let (_temp, dir, mut writer) = new_log(SMALL);
     writer.append_entry(&entry(1, 1, b"a"));
     writer.append_entry(&entry(2, 1, b"b"));
@@ -74,10 +74,10 @@ fn a_reader_beside_the_writer_sees_whole_writes_only() {
     assert_eq!(read(&dir).unwrap().1, [entry(1, 1, b"a"), entry(2, 1, b"b")]);
 }
 
-/// While a writer writes, cuts and has segments made ahead, readers find whole records and never a torn tail: other
-/// programs may repair a log that looks torn.
+/// Concurrent readers never see a torn tail while the writer appends, cuts and preallocates. Other
+/// programs might "repair" a log that looks torn.
 #[test]
-fn readers_beside_a_busy_writer_find_no_torn_tail() {
+fn concurrent_readers_never_see_a_torn_tail() {
     let options = Options { segment_bytes: 256 << 10, prepare_ahead: true };
     let (_temp, dir, mut writer) = new_log(options);
     let is_done = std::sync::atomic::AtomicBool::new(false);
@@ -109,9 +109,9 @@ fn readers_beside_a_busy_writer_find_no_torn_tail() {
     assert_eq!(read(&dir).unwrap().1.len(), 3000);
 }
 
-/// The filler thread and a cut under it leave a log that reads back whole, and no temporary file.
+/// Cutting to preallocated segments leaves a complete log and no temporary file.
 #[test]
-fn segments_made_ahead_are_used() {
+fn preallocated_segments_are_used() {
     let options = Options { segment_bytes: 64 << 10, prepare_ahead: true };
     let (_temp, dir, mut writer) = new_log(options);
     let data = vec![0; 1000];
@@ -155,7 +155,7 @@ fn purge_keeps_what_is_needed() {
     assert_eq!(read(&dir).unwrap().0.last_index(), 51);
 }
 
-/// A snapshot record beyond the log empties it, and the log goes on behind it.
+/// A snapshot record beyond the end discards the log, which then continues after the snapshot.
 #[test]
 fn a_snapshot_beyond_the_log_restarts_it() {
     let (_temp, dir, mut writer) = new_log(SMALL);
@@ -170,7 +170,7 @@ fn a_snapshot_beyond_the_log_restarts_it() {
     assert_eq!(replay.last_snapshot(), Some(&snapshot));
 }
 
-/// A log with a hole is refused, naming the segment that is missing.
+/// The error names the missing segment.
 #[test]
 fn a_segment_missing_in_the_middle_is_damage() {
     let (_temp, dir, mut writer) = new_log(SMALL);
@@ -185,9 +185,9 @@ fn a_segment_missing_in_the_middle_is_damage() {
     assert!(error.to_string().contains("number 2, is missing"), "{error}");
 }
 
-/// A flipped bit in a record with others behind it is refused with file and offset, not repaired away.
+/// A flipped bit before the tail is reported with file and offset, never truncated.
 #[test]
-fn damage_before_the_tail_is_refused() {
+fn damage_before_the_tail_is_rejected() {
     let (_temp, dir, mut writer) = new_log(SMALL);
     let refs: Vec<_> = (1..=3).map(|index| writer.append_entry(&entry(index, 1, b"abc"))).collect();
     writer.write().unwrap();
@@ -271,7 +271,7 @@ fn run(steps: &[Step]) -> Run {
                     commit: Some(entries.len() as u64),
                     ..Default::default()
                 });
-                // It ends the batch.
+                // A hard state ends the batch.
                 writer.write().unwrap();
                 writer.sync().unwrap();
                 (synced, synced_ref) = (states.len(), last_ref);
@@ -310,8 +310,8 @@ proptest! {
         prop_assert_eq!(&read(&run.dir).unwrap().1, run.states.last().unwrap());
     }
 
-    /// After a crash that lost a sector or the end of what was not synced, the log opens at a whole state that
-    /// holds all that was synced, and takes records again.
+    /// After a crash drops a sector or the end of the unsynced data, the log opens in a consistent
+    /// state with everything that was synced, and accepts writes.
     #[test]
     fn a_torn_tail_costs_only_what_was_not_synced(steps in steps(), at in 0.0..1.0f64, cut: bool) {
         let run = run(&steps);
@@ -339,20 +339,20 @@ proptest! {
         prop_assert_eq!(entries.last(), Some(&next));
     }
 
-    /// Any bytes at all in a segment are read without a panic.
+    /// Arbitrary bytes never cause a panic.
     #[test]
     fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..2000), zeros in 0..3usize) {
         let temp = tempfile::tempdir().unwrap();
         let name = "0000000000000000-0000000000000000.wal";
         let mut bytes = bytes;
-        // Lengths that are small enough to be followed.
+        // Keep the length small enough for the reader to follow.
         bytes.iter_mut().skip(zeros).take(7).for_each(|byte| *byte = 0);
         fs::write(temp.path().join(name), bytes).unwrap();
         let _ = read(temp.path());
         let _ = Writer::open(disk(), temp.path(), SMALL);
     }
 
-    /// A flipped bit gives an error, or a log cut at that point; never a panic, never an entry that was not written.
+    /// A flipped bit yields an error or a truncated log, never a panic or an invented entry.
     #[test]
     fn flipped_bits_are_found(steps in steps(), at in 0.0..1.0f64, bit in 0..8u32) {
         let run = run(&steps);

@@ -1,5 +1,5 @@
-//! Appends records to a log: encode into one buffer, write it with one call, sync when asked. Meant for one thread
-//! that owns it. Reading what was written is the business of `entry_reader`, folding of `replay`.
+//! The single-threaded log writer: encodes records into a buffer, writes them in a batch, and syncs
+//! on request.
 
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, PoisonError};
@@ -13,17 +13,17 @@ use super::entry_reader::{EntryReader, SegmentTable};
 use super::filler::{FILL_AHEAD, Filler, Prepared, WriteEnd};
 use super::frame::{HEADER, Kind, Position, push_frame};
 use super::reader::Reader;
-use super::repair::{put_aside, remove_left_overs, with_suffix, zero_behind};
-use super::replay::{EntryRef, Replay, starts_log_anew};
+use super::repair::{remove_leftovers, truncate_torn_tail, with_suffix, zero_after};
+use super::replay::{EntryRef, Replay, resets_log};
 use super::segment::{Segment, list_segments};
 use crate::disk::{Disk, File};
 use crate::error::{Error, Result};
 
-/// Size of a segment in bytes, as etcd's (`wal.SegmentSizeBytes`).
+/// Segment size in bytes, as in etcd (`wal.SegmentSizeBytes`).
 pub const SEGMENT_BYTES: u64 = 64_000_000;
 /// Segments that etcd keeps (`--max-wals`); the usual `keep` of [`Writer::purge`].
 pub const SEGMENTS_KEPT: usize = 5;
-/// Bytes of an emptied buffer that are kept for the next records.
+/// Buffer capacity retained between writes.
 const BUFFER_KEPT: usize = 4 << 20;
 
 /// How a log is written.
@@ -31,8 +31,8 @@ const BUFFER_KEPT: usize = 4 << 20;
 pub struct Options {
     /// A segment that has reached this many bytes is closed at the next sync.
     pub segment_bytes: u64,
-    /// Zero-fill and make segments ahead in a thread. Right for a server; a tool that writes a few records and
-    /// exits needs none.
+    /// Preallocate and zero-fill segments on a background thread. Useful for a server, but not for
+    /// a tool that writes a few records and exits.
     pub prepare_ahead: bool,
 }
 
@@ -54,11 +54,11 @@ pub struct Writer {
     segments: Vec<Segment>,
     table: Arc<SegmentTable>,
     file: Arc<dyn File>,
-    /// Bytes of whole frames in the current segment's file.
+    /// Length of the complete frames in the current segment.
     offset: u64,
-    /// Same, shared with the filler.
+    /// A copy of `offset` that is shared with the filler.
     write_end: WriteEnd,
-    /// Zeros reach to here, as far as was asked for.
+    /// The offset up to which zero-filling was requested.
     filled: u64,
     filler: Option<Filler>,
     is_next_asked: bool,
@@ -71,8 +71,8 @@ pub struct Writer {
 }
 
 impl Writer {
-    /// Makes a new log in `dir`, which must not exist; its parent must. It appears whole or not at all (built as
-    /// `<dir>.tmp`, then renamed).
+    /// Creates a log in `dir`, which must not exist, though its parent must. It is built as
+    /// `<dir>.tmp` and renamed atomically.
     pub fn create(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -82,7 +82,7 @@ impl Writer {
         Writer::create_with(disk, dir, metadata, options, |_| {})
     }
 
-    /// [`Writer::create`] with first records that `fill` appends: they are there as soon as the log is.
+    /// Like [`Writer::create`], with initial records from `fill` included atomically.
     pub fn create_with(
         disk: Arc<dyn Disk>,
         dir: &Path,
@@ -91,7 +91,7 @@ impl Writer {
         fill: impl FnOnce(&mut Writer),
     ) -> Result<Writer> {
         if disk.exists(dir) {
-            return Err(Error::Refused(format!("{} exists already", dir.display())));
+            return Err(Error::Refused(format!("{} already exists", dir.display())));
         }
         let temporary = with_suffix(dir, ".tmp");
         disk.create_dir_all(&temporary).map_err(Error::io("create", &temporary))?;
@@ -119,20 +119,21 @@ impl Writer {
         Ok(writer)
     }
 
-    /// Opens the log in `dir`, reads it through, and repairs what a crash left: a torn tail is copied to
-    /// `<segment>.broken` and cut off, and everything behind the last record is zeroed. A [`super::Hole`] is refused.
+    /// Opens and replays the log in `dir`, and repairs crash damage. A torn tail is copied to
+    /// `<segment>.broken` and truncated, and everything after the last record is zeroed. A
+    /// [`super::Hole`] is an error.
     pub fn open(disk: Arc<dyn Disk>, dir: &Path, options: Options) -> Result<(Writer, Replay)> {
         let mut reader = Reader::open(&disk, dir)?;
         let mut replay = Replay::read(&mut reader)?;
         let tail = reader.tail();
         let segments = list_segments(disk.as_ref(), dir)?;
-        remove_left_overs(disk.as_ref(), dir)?;
+        remove_leftovers(disk.as_ref(), dir)?;
         let path = tail.segment.path.clone();
         let file = disk.open(&path).map_err(Error::io("open", &path))?;
         if tail.is_torn {
-            replay.repair = Some(put_aside(disk.as_ref(), dir, &tail, file.as_ref())?);
+            replay.repair = Some(truncate_torn_tail(disk.as_ref(), dir, &tail, file.as_ref())?);
         }
-        zero_behind(file.as_ref(), &path, tail.offset)?;
+        zero_after(file.as_ref(), &path, tail.offset)?;
         file.sync_data().map_err(Error::io("sync", &path))?;
         let metadata = with_explicit_ids(replay.metadata).encode_to_vec();
         let mut writer = Writer::assemble(disk, dir, options, metadata, segments, file);
@@ -143,7 +144,7 @@ impl Writer {
         }
         writer.set_offset(tail.offset);
         if tail.offset == 0 {
-            // A crash can leave a new segment under its name with nothing in it.
+            // A crash can leave a new segment renamed but empty.
             writer.push_header();
         }
         writer.start_filler();
@@ -196,8 +197,8 @@ impl Writer {
         self.append(&EntryParts::from(entry))
     }
 
-    /// Buffers a hard state. A change of the commit index alone needs no sync. A hard state ends a batch: where an entry
-    /// stands in it, it has to be synced before anything else is written (see `behind`).
+    /// Buffers a hard state, which ends a batch. If the batch contains an entry, it must be synced
+    /// before anything else is written (see `hole`). A commit index change alone needs no sync.
     pub fn append_hard_state(&mut self, hard_state: &raftpb::HardState) {
         self.hard_state = Some(raftpb::HardState {
             term: Some(hard_state.term()),
@@ -213,12 +214,12 @@ impl Writer {
         let mut snapshot = snapshot.clone();
         snapshot.index = Some(snapshot.index());
         snapshot.term = Some(snapshot.term());
-        self.last_index = match starts_log_anew(&snapshot) {
+        self.last_index = match resets_log(&snapshot) {
             true => snapshot.index(),
             false => self.last_index.max(snapshot.index()),
         };
         self.head.clear();
-        snapshot.encode(&mut self.head).expect("a Vec takes any length");
+        snapshot.encode(&mut self.head).expect("encoding into a Vec cannot fail");
         self.crc = push_frame(&mut self.buffer, Kind::Snapshot, self.crc, &[&self.head]);
     }
 
@@ -227,17 +228,17 @@ impl Writer {
         self.buffer.len()
     }
 
-    /// Hands everything appended so far to the operating system. After an error the log takes no more records.
+    /// Writes the buffered records, without syncing. An error poisons the log.
     pub fn write(&mut self) -> Result<()> {
         self.guard(|writer| {
             writer.put_buffer()?;
-            writer.ask_ahead();
+            writer.preallocate();
             Ok(())
         })
     }
 
-    /// Makes everything written so far durable; returns how long the system's sync took. A full segment is closed
-    /// here, after the sync. After an error the log takes no more records: what is on disk is unknown.
+    /// Makes everything written durable and returns the sync's duration. Then closes the segment if
+    /// it is full. An error poisons the log, because the state on disk is unknown.
     pub fn sync(&mut self) -> Result<Duration> {
         self.guard(|writer| {
             let start = Instant::now();
@@ -250,8 +251,8 @@ impl Writer {
         })
     }
 
-    /// Removes the segments whose entries all lie below `below_index`, oldest first, but leaves at least `keep`
-    /// segments. Returns how many were removed.
+    /// Removes the segments whose entries all lie below `below_index`, oldest first, but leaves at
+    /// least `keep` segments. Returns how many were removed.
     pub fn purge(&mut self, below_index: u64, keep: usize) -> Result<usize> {
         let mut removed = 0;
         while self.segments.len() > keep.max(1) && self.segments[1].first_index <= below_index {
@@ -271,7 +272,7 @@ impl Writer {
         EntryReader::new(self.disk.clone(), self.table.clone())
     }
 
-    /// The segments that exist, the one being written last.
+    /// All segments, with the current one last.
     pub fn segments(&self) -> &[Segment] {
         &self.segments
     }
@@ -308,13 +309,13 @@ impl Writer {
     fn push_hard_state(&mut self) {
         if let Some(hard_state) = &self.hard_state {
             self.head.clear();
-            hard_state.encode(&mut self.head).expect("a Vec takes any length");
+            hard_state.encode(&mut self.head).expect("encoding into a Vec cannot fail");
             self.crc = push_frame(&mut self.buffer, Kind::HardState, self.crc, &[&self.head]);
         }
     }
 
-    /// Writes the buffer so that a reader beside us sees all of it or nothing: the first length field, which is what
-    /// makes the rest visible, goes last.
+    /// Writes the buffer so that a concurrent reader sees all of it or none. The first length field
+    /// makes the rest visible, so it is written last.
     fn put_buffer(&mut self) -> Result<()> {
         if self.buffer.is_empty() {
             return Ok(());
@@ -342,12 +343,12 @@ impl Writer {
     fn start_filler(&mut self) {
         if self.options.prepare_ahead {
             self.filler = Filler::start(self.disk.clone());
-            self.ask_ahead();
+            self.preallocate();
         }
     }
 
-    /// Keeps zeros ahead of the writer, and from the middle of a segment on the next one.
-    fn ask_ahead(&mut self) {
+    /// Keeps zeros ahead of the writer, and requests the next segment once this one is half full.
+    fn preallocate(&mut self) {
         let Some(filler) = &self.filler else { return };
         let segment_bytes = self.options.segment_bytes;
         if self.filled < segment_bytes && self.filled < self.offset + FILL_AHEAD / 2 {
@@ -368,10 +369,10 @@ impl Writer {
         self.dir.join(format!("{}.tmp", (self.current().sequence + 1) % 2))
     }
 
-    /// Closes the current segment at its true length and goes on in the next one.
+    /// Truncates the current segment to its used length and switches to the next one.
     fn cut(&mut self) -> Result<()> {
         let path = self.current().path.clone();
-        // The filler must not lengthen what is closed.
+        // Stop the filler from extending the closed segment.
         *self.write_end.lock().unwrap_or_else(PoisonError::into_inner) = u64::MAX;
         self.file.set_len(self.offset).map_err(Error::io("truncate", &path))?;
         self.file.sync_data().map_err(Error::io("sync", &path))?;

@@ -1,13 +1,15 @@
-//! Real etcd for tests: finds the reference binaries, starts servers on free ports, runs the command-line tools.
+//! Real etcd for tests: finds the reference binaries, starts servers on free ports, runs the
+//! command-line tools.
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-/// A program of one release.
+/// The path of a binary from one etcd release.
 ///
-/// Looked up in `$QUORATE_REFERENCE_DIR/<version>/<program>`, by default under `target/reference` of the workspace.
+/// Looked up in `$QUORATE_REFERENCE_DIR/<version>/<program>`, by default under `target/reference`
+/// of the workspace.
 pub fn program(version: &str, name: &str) -> PathBuf {
     let path = testbed::reference_home().join(version).join(name);
     assert!(
@@ -18,14 +20,14 @@ pub fn program(version: &str, name: &str) -> PathBuf {
     path
 }
 
-/// A tool with more time than its five seconds: the machine may be busy.
+/// A tool with longer timeouts than the default 5 s, because the host may be busy.
 pub fn tool(version: &str, name: &str) -> Command {
     let mut command = Command::new(program(version, name));
     command.env("ETCDCTL_COMMAND_TIMEOUT", "60s").env("ETCDCTL_DIAL_TIMEOUT", "30s");
     command
 }
 
-/// Runs a tool to its end and returns its standard output; panics with its standard error where it fails.
+/// Runs a tool and returns its stdout. Panics with its stderr if it fails.
 pub fn run(version: &str, name: &str, args: &[&str]) -> String {
     let output = tool(version, name).args(args).env("ETCD_VERIFY", "all").output().unwrap();
     let stderr = String::from_utf8_lossy(&output.stderr);
@@ -33,23 +35,24 @@ pub fn run(version: &str, name: &str, args: &[&str]) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// A running etcd of one member; killed when dropped.
+/// A single-node etcd, killed on drop.
 pub struct Etcd {
     version: &'static str,
     child: Child,
     pub client_url: String,
 }
 
-/// Peer URL that every test member advertises. Nothing listens there: a single member needs no peers.
+/// Peer URL that every test member advertises. Nothing listens there: a single member needs no
+/// peers.
 pub const PEER_URL: &str = "http://127.0.0.1:2380";
 
 impl Etcd {
-    /// Starts a server on `data_dir` and waits until it answers.
+    /// Starts a server on `data_dir` and waits until it responds.
     pub fn start(version: &'static str, data_dir: &Path, extra: &[&str]) -> Etcd {
         Etcd::start_as(version, data_dir, extra, &[])
     }
 
-    /// Starts a server whose data demands a password; `user` is `name:password`.
+    /// Starts a server whose data has authentication enabled. `user` is `name:password`.
     #[allow(dead_code, reason = "not every test binary has passwords")]
     pub fn start_with_auth(version: &'static str, data_dir: &Path, user: &str) -> Etcd {
         Etcd::start_as(version, data_dir, &[], &["--user", user])
@@ -99,7 +102,7 @@ impl Etcd {
         run(self.version, "etcdctl", &all)
     }
 
-    /// Runs `etcdctl` and says whether it succeeded.
+    /// Runs `etcdctl` and returns whether it succeeded.
     #[allow(dead_code, reason = "not every test binary expects failures")]
     pub fn try_ctl(&self, args: &[&str]) -> bool {
         let mut command = tool(self.version, "etcdctl");
