@@ -1,4 +1,4 @@
-//! Authentication: the session's token, and the calls of the Auth service.
+//! Authentication: token management, and the Auth service.
 
 use crate::call::{Client, Method};
 use crate::config::Credentials;
@@ -14,22 +14,23 @@ use tokio::sync::Mutex;
 pub(crate) struct Session {
     credentials: Option<Credentials>,
     state: Mutex<State>,
-    /// Held by who fetches a token.
+    /// Held while a token is being fetched.
     fetching: Mutex<()>,
 }
 
-/// How long callers wait for the token that another one fetches, before they try themselves: it may be asking a member
-/// that hangs.
+/// How long a caller waits for another's token fetch before fetching one itself. The other may be
+/// stuck on a hung member.
 const FETCH_WAIT: Duration = Duration::from_millis(400);
 
-/// A call that takes longer makes us ask whether its token still means anything; after that, more and more rarely.
-const QUIET_MAX: Duration = Duration::from_secs(1);
-const QUIET_PAUSE_MAX: Duration = Duration::from_secs(30);
+/// After a request has been pending this long, check whether its token is stale. The interval then
+/// doubles up to the maximum.
+const CHECK_AFTER: Duration = Duration::from_secs(1);
+const CHECK_INTERVAL_MAX: Duration = Duration::from_secs(30);
 
 enum State {
-    /// Not asked yet, or the last token was refused.
+    /// No token was fetched yet, or the last one was rejected.
     Unknown,
-    /// The cluster said that authentication is off.
+    /// The cluster reported that authentication is disabled.
     Off,
     Token(String),
 }
@@ -39,7 +40,7 @@ impl Session {
         Session { credentials, state: Mutex::new(State::Unknown), fetching: Mutex::new(()) }
     }
 
-    /// The token to send, fetched if needed. One caller fetches, the others wait for it for a while.
+    /// Returns the token to send, fetching it if needed. Concurrent callers share one fetch.
     pub(crate) async fn token(&self, client: &Client) -> Result<Option<String>> {
         let (user, password) = match &self.credentials {
             None => return Ok(None),
@@ -64,13 +65,13 @@ impl Session {
         Ok(token)
     }
 
-    /// Whether it is known how to call, or no password was given.
+    /// Whether no login is pending: it has completed, or there is no password.
     pub(crate) async fn is_open(&self) -> bool {
         let has_password = matches!(self.credentials, Some(Credentials::Password { .. }));
         !has_password || !matches!(&*self.state.lock().await, State::Unknown)
     }
 
-    /// What is known without asking: a token, or that none is needed.
+    /// The cached result: a token, or `Some(None)` if none is needed.
     async fn known(&self) -> Option<Option<String>> {
         match &*self.state.lock().await {
             State::Token(token) => Some(Some(token.clone())),
@@ -79,18 +80,18 @@ impl Session {
         }
     }
 
-    /// True if the call failed for want of a fresh token and we can get one.
+    /// Whether the request failed for lack of a fresh token, and one can be fetched.
     pub(crate) fn refresh_helps(&self, error: &ClientError, token: Option<&str>) -> bool {
         matches!(self.credentials, Some(Credentials::Password { .. }))
             && match error.etcd() {
                 Some(EtcdError::InvalidAuthToken | EtcdError::RevisionOfAuthStoreIsOld) => true,
-                // Authentication was off when we asked and has been turned on since.
+                // Authentication was enabled after our last login attempt.
                 Some(EtcdError::UserNameIsEmpty) => token.is_none(),
                 _ => false,
             }
     }
 
-    /// Drops the token that was refused, unless another caller has replaced it already.
+    /// Drops a rejected token, unless another caller has already replaced it.
     pub(crate) async fn forget(&self, refused: Option<&str>) {
         let mut state = self.state.lock().await;
         let same = match &*state {
@@ -105,32 +106,34 @@ impl Session {
 }
 
 impl Session {
-    /// Drops whatever token there is, for streams, which do not know which token they were opened with.
+    /// Drops the token unconditionally. Streams do not know which token they were opened with.
     pub(crate) async fn forget_any(&self) {
         *self.state.lock().await = State::Unknown;
     }
 }
 
 impl Session {
-    /// Comes back when a call waits in vain for its token to be looked at, with another token at hand.
+    /// Resolves once `token` turns out to be stale and a replacement is available.
     ///
-    /// A simple token ends with the length of the log when it was made, and etcd lets its bearer wait until the log is that long. In a
-    /// cluster that a recovery has made anew, with a log that begins anew, that may take days.
-    pub(crate) async fn until_void(&self, client: &Client, token: Option<&str>) {
+    /// A simple token ends with the log index at which it was issued, and etcd blocks its requests
+    /// until the log reaches that index. After a recovery has restarted the log, that can take
+    /// days.
+    pub(crate) async fn until_stale(&self, client: &Client, token: Option<&str>) {
         let (Some(made_at), Some(Credentials::Password { user, password })) =
-            (token.and_then(log_length), &self.credentials)
+            (token.and_then(issued_at_index), &self.credentials)
         else {
             return std::future::pending().await;
         };
-        let is_younger = |token: &str| log_length(token).is_some_and(|length| length < made_at);
-        let mut pause = QUIET_MAX;
+        let is_younger =
+            |token: &str| issued_at_index(token).is_some_and(|length| length < made_at);
+        let mut pause = CHECK_AFTER;
         loop {
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(QUIET_PAUSE_MAX);
+            pause = (pause * 2).min(CHECK_INTERVAL_MAX);
             if matches!(&*self.state.lock().await, State::Token(now) if is_younger(now)) {
                 return;
             }
-            // One asks for all.
+            // One caller checks on behalf of all.
             let Ok(_fetching) = self.fetching.try_lock() else { continue };
             if let Ok(fresh) = Box::pin(log_in(client, user, password)).await
                 && is_younger(&fresh)
@@ -142,8 +145,8 @@ impl Session {
     }
 }
 
-/// How long the log was when a simple token was made; other tokens do not tell.
-fn log_length(token: &str) -> Option<u64> {
+/// The log index at which a simple token was issued. Other token types do not carry one.
+fn issued_at_index(token: &str) -> Option<u64> {
     token.rsplit_once('.')?.1.parse().ok()
 }
 
@@ -152,7 +155,7 @@ async fn log_in(client: &Client, user: &str, password: &str) -> Result<String> {
     let anonymous = Client { session: Session::new(None).into(), ..client.clone() };
     let mut answer = anonymous.auth().authenticate(user, password).await;
     if matches!(&answer, Err(error) if error.etcd() == Some(EtcdError::NotSupportedForLearner)) {
-        // A learner takes the token of a voter, but gives none.
+        // A learner accepts a voter's token but cannot issue one.
         let home = Client { pool: Arc::clone(&client.home), ..anonymous };
         answer = home.auth().authenticate(user, password).await;
     }
@@ -165,19 +168,19 @@ macro_rules! method {
     };
 }
 
-/// The Auth service. Errors are the server's.
+/// Client for the Auth service.
 #[derive(Clone)]
 pub struct AuthClient(Client);
 
 impl Client {
-    /// The Auth service.
+    /// Returns a client for the Auth service.
     pub fn auth(&self) -> AuthClient {
         AuthClient(self.clone())
     }
 }
 
 impl AuthClient {
-    /// Exchanges a password for a token. Client calls do this by themselves.
+    /// Exchanges a password for a token. Other requests do this automatically.
     pub async fn authenticate(
         &self,
         user: &str,
@@ -185,26 +188,27 @@ impl AuthClient {
     ) -> Result<pb::AuthenticateResponse> {
         let request =
             pb::AuthenticateRequest { name: user.to_owned(), password: password.to_owned() };
-        // A second token does no harm, so this may be sent again like a read. Boxed, because every call may end here.
+        // Issuing a second token is harmless, so this is retried like a read. Boxed, because every
+        // request's future can contain this one.
         Box::pin(self.0.unary(method!(read, "Authenticate"), request)).await
     }
 
-    /// Turns authentication on.
+    /// Enables authentication.
     pub async fn enable(&self) -> Result<pb::AuthEnableResponse> {
         self.0.unary(method!(write, "AuthEnable"), pb::AuthEnableRequest {}).await
     }
 
-    /// Turns authentication off.
+    /// Disables authentication.
     pub async fn disable(&self) -> Result<pb::AuthDisableResponse> {
         self.0.unary(method!(write, "AuthDisable"), pb::AuthDisableRequest {}).await
     }
 
-    /// Whether authentication is on, and its revision.
+    /// Returns whether authentication is enabled, and the auth revision.
     pub async fn status(&self) -> Result<pb::AuthStatusResponse> {
         self.0.unary(method!(read, "AuthStatus"), pb::AuthStatusRequest {}).await
     }
 
-    /// Adds a user; `password` `None` makes one that can only log in by certificate.
+    /// Adds a user. Without a password, the user can only authenticate by certificate.
     pub async fn user_add(
         &self,
         name: &str,
@@ -219,13 +223,13 @@ impl AuthClient {
         self.0.unary(method!(write, "UserAdd"), request).await
     }
 
-    /// The roles of a user.
+    /// Returns a user's roles.
     pub async fn user_get(&self, name: &str) -> Result<pb::AuthUserGetResponse> {
         let request = pb::AuthUserGetRequest { name: name.to_owned() };
         self.0.unary(method!(read, "UserGet"), request).await
     }
 
-    /// All users.
+    /// Lists all users.
     pub async fn user_list(&self) -> Result<pb::AuthUserListResponse> {
         self.0.unary(method!(read, "UserList"), pb::AuthUserListRequest {}).await
     }
@@ -236,7 +240,7 @@ impl AuthClient {
         self.0.unary(method!(write, "UserDelete"), request).await
     }
 
-    /// Gives a user another password.
+    /// Changes a user's password.
     pub async fn user_change_password(
         &self,
         name: &str,
@@ -250,7 +254,7 @@ impl AuthClient {
         self.0.unary(method!(write, "UserChangePassword"), request).await
     }
 
-    /// Gives a role to a user.
+    /// Grants a role to a user.
     pub async fn user_grant_role(
         &self,
         user: &str,
@@ -260,7 +264,7 @@ impl AuthClient {
         self.0.unary(method!(write, "UserGrantRole"), request).await
     }
 
-    /// Takes a role from a user.
+    /// Revokes a role from a user.
     pub async fn user_revoke_role(
         &self,
         name: &str,
@@ -277,13 +281,13 @@ impl AuthClient {
         self.0.unary(method!(write, "RoleAdd"), request).await
     }
 
-    /// The permissions of a role.
+    /// Returns a role's permissions.
     pub async fn role_get(&self, role: &str) -> Result<pb::AuthRoleGetResponse> {
         let request = pb::AuthRoleGetRequest { role: role.to_owned() };
         self.0.unary(method!(read, "RoleGet"), request).await
     }
 
-    /// All roles.
+    /// Lists all roles.
     pub async fn role_list(&self) -> Result<pb::AuthRoleListResponse> {
         self.0.unary(method!(read, "RoleList"), pb::AuthRoleListRequest {}).await
     }
@@ -294,7 +298,7 @@ impl AuthClient {
         self.0.unary(method!(write, "RoleDelete"), request).await
     }
 
-    /// Gives a permission to a role.
+    /// Grants a permission to a role.
     pub async fn role_grant_permission(
         &self,
         name: &str,
@@ -305,7 +309,7 @@ impl AuthClient {
         self.0.unary(method!(write, "RoleGrantPermission"), request).await
     }
 
-    /// Takes the permission of exactly this interval from a role.
+    /// Revokes a role's permission on exactly this key range.
     pub async fn role_revoke_permission(
         &self,
         request: pb::AuthRoleRevokePermissionRequest,

@@ -1,16 +1,20 @@
-//! One place for every call: token, deadline, retry rules. The sub-clients only name a method and a message.
+//! Sends every RPC, adding the token, deadline and retries. Service clients only supply the method
+//! and message.
 //!
 //! Retry rules (see also `etcd:client/v3/retry.go`):
-//! - the request surely did not leave (no connection, stream refused): next endpoint, reads and writes alike;
-//! - the member has no vote or no leader, and says so before it looks at the request: next endpoint, too;
-//! - a read met an unavailable member, or one that hangs: next endpoint;
-//! - the token was refused: a new token, once, then the next endpoint; the refused request had no effect;
-//! - anything else is the caller's to see. A write whose outcome is unknown is never sent again.
+//! - The request was certainly not sent (no connection, stream refused): try the next endpoint, for
+//!   reads and writes alike.
+//! - The member is a learner or has no leader, and rejects the request unprocessed: try the next
+//!   endpoint.
+//! - A read hit an unavailable or hung member: try the next endpoint.
+//! - The token was rejected, so the request had no effect: refresh the token once, then try the
+//!   next endpoint.
+//! - Any other error is returned. A write whose outcome is unknown is never retried.
 
 use crate::auth::Session;
 use crate::config::{Config, Patience};
 use crate::error::{ClientError, Result};
-use crate::pool::{Lane, Pool, open_lane};
+use crate::pool::{Pool, Subchannel, new_subchannel};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use prost::Message;
@@ -25,23 +29,23 @@ use tonic::transport::Channel;
 use tonic::{Code, Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
-/// Version told to the server in metadata `client-api-version`.
+/// Sent as the `client-api-version` metadata.
 const CLIENT_API_VERSION: &str = "3.7";
 
-/// First pause between two rounds over all endpoints; doubled up to the second, with jitter.
+/// Backoff between rounds over all endpoints. Doubles up to the maximum, with jitter.
 const PAUSE_FIRST: Duration = Duration::from_millis(25);
 const PAUSE_MAX: Duration = Duration::from_millis(500);
 
 /// What a method does, for the retry rules.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Effect {
-    /// Changes nothing: may be sent again.
+    /// Safe to retry.
     Read,
-    /// Changes something: sent again only if it surely did not leave.
+    /// Retried only if it certainly had no effect.
     Write,
 }
 
-/// A method of a service.
+/// A gRPC method.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Method {
     /// `/package.Service/Method`.
@@ -59,15 +63,16 @@ impl Method {
     }
 }
 
-/// One attempt on its way. Boxed: the shapes of calls differ, and one allocation is nothing beside a round trip.
+/// One attempt in flight. Boxed because RPC kinds differ in type; the allocation is negligible next
+/// to a round trip.
 type Attempt<T> = BoxFuture<'static, std::result::Result<T, Status>>;
 
-/// A client of one cluster. Cheap to clone; clones share connections and token.
+/// A client for one cluster. Cheap to clone; clones share connections and the token.
 #[derive(Clone)]
 pub struct Client {
     pub(crate) config: Arc<Config>,
     pub(crate) pool: Arc<Pool>,
-    /// Where to log in when the one asked takes no login: all endpoints of the client that this one was made from.
+    /// All endpoints of the parent client, used to log in when a pinned member cannot issue tokens.
     pub(crate) home: Arc<Pool>,
     pub(crate) session: Arc<Session>,
     pub(crate) timeout: Option<Duration>,
@@ -75,8 +80,8 @@ pub struct Client {
 }
 
 impl Client {
-    /// Checks the configuration and prepares the connections. Nothing is dialled before the first call, so a cluster
-    /// that is down is reported by that call.
+    /// Validates the configuration and creates the client. Connections are opened lazily, so an
+    /// unreachable cluster is reported by the first request.
     pub async fn connect(config: Config) -> Result<Client> {
         let pool = Pool::new(&config.endpoints, &config)?;
         let session = Session::new(config.credentials.clone());
@@ -87,35 +92,35 @@ impl Client {
         Ok(Client { config, pool, home, session, timeout, require_leader: false })
     }
 
-    /// Exchanges the password for a token now, where there is one; else the first call does it.
+    /// Exchanges the password, if any, for a token now instead of on the first request.
     ///
     /// # Errors
-    /// The password is refused, or no quorum answers in time.
+    /// The password is rejected, or no quorum responds in time.
     pub async fn log_in(&self) -> Result<()> {
         self.session.token(self).await.map(drop)
     }
 
-    /// Whether calls have what they need to be let in: no password was given, or it was exchanged for a token.
+    /// Whether the login has completed, or no password was configured.
     pub async fn is_logged_in(&self) -> bool {
         self.session.is_open().await
     }
 
-    /// A client that asks only `endpoint`, with the same credentials: for status, health, defragment, snapshot.
-    /// It shares the connection if the endpoint is one of this client's.
+    /// Returns a client pinned to `endpoint` with the same credentials, for per-member requests
+    /// such as status, defragment and snapshot. Reuses this client's connection if it has one.
     pub fn at(&self, endpoint: &str) -> Result<Client> {
-        let lane = match self.pool.find(endpoint) {
-            Some(lane) => lane.clone(),
-            None => open_lane(endpoint, &self.config)?,
+        let subchannel = match self.pool.find(endpoint) {
+            Some(subchannel) => subchannel.clone(),
+            None => new_subchannel(endpoint, &self.config)?,
         };
-        Ok(Client { pool: Arc::new(Pool::single(lane)), ..self.clone() })
+        Ok(Client { pool: Arc::new(Pool::single(subchannel)), ..self.clone() })
     }
 
-    /// The same client with another limit for unary calls; `None` waits as long as it takes.
+    /// Returns a clone with a different timeout for unary RPCs. `None` disables it.
     pub fn with_timeout(&self, timeout: Option<Duration>) -> Client {
         Client { timeout, ..self.clone() }
     }
 
-    /// The same client whose calls fail with "no leader" on a member that knows none.
+    /// Returns a clone whose requests fail with "no leader" on a member that has none.
     pub fn with_require_leader(&self) -> Client {
         Client { require_leader: true, ..self.clone() }
     }
@@ -125,17 +130,17 @@ impl Client {
         self.pool.endpoints().map(str::to_owned).collect()
     }
 
-    /// The endpoint that the next call goes to.
+    /// The endpoint that the next request will use.
     pub fn current_endpoint(&self) -> String {
         self.pool.current().1.endpoint.text.clone()
     }
 
-    /// The configuration this client was made with.
+    /// The configuration that this client was created with.
     pub fn config(&self) -> &Config {
         &self.config
     }
 
-    /// A unary call under the rules of this file.
+    /// Sends a unary RPC, with retries.
     pub(crate) async fn unary<Q, A>(&self, method: Method, request: Q) -> Result<A>
     where
         Q: Message + Clone + 'static,
@@ -176,7 +181,7 @@ impl Client {
         Ok(answer.into_inner())
     }
 
-    /// Opens a stream in both directions on the present endpoint; the caller moves on when it fails.
+    /// Opens a bidirectional stream on the current endpoint. The caller handles retries.
     pub(crate) async fn bidi_stream<Q, A, S>(
         &self,
         path: &'static str,
@@ -189,8 +194,8 @@ impl Client {
     {
         self.find_voter().await;
         let token = self.session.token(self).await?;
-        let (number, lane) = self.pool.current();
-        let mut grpc = self.grpc(lane.channel.clone());
+        let (number, subchannel) = self.pool.current();
+        let mut grpc = self.grpc(subchannel.channel.clone());
         let opened = async {
             grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
             let request = self.decorate(requests, token.as_deref(), None)?;
@@ -199,13 +204,13 @@ impl Client {
         };
         let opened = tokio::select! {
             opened = opened => opened,
-            () = self.session.until_void(self, token.as_deref()) => Err(EtcdError::InvalidAuthToken.into()),
+            () = self.session.until_stale(self, token.as_deref()) => Err(EtcdError::InvalidAuthToken.into()),
         };
         match opened {
             Ok(answer) => Ok((number, answer.into_inner())),
             Err(status) => {
-                let error = ClientError::from_status(&lane.endpoint.text, status);
-                if error.is_unavailable() || error.is_refused_by_rank() {
+                let error = ClientError::from_status(&subchannel.endpoint.text, status);
+                if error.is_unavailable() || error.is_learner_or_leaderless() {
                     self.pool.move_on(number);
                 }
                 Err(error)
@@ -213,7 +218,7 @@ impl Client {
         }
     }
 
-    /// Runs attempts until one succeeds or the rules say stop.
+    /// Retries until an attempt succeeds or the retry rules forbid another.
     async fn run<Q, T>(
         &self,
         effect: Effect,
@@ -222,7 +227,7 @@ impl Client {
     ) -> Result<T> {
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         let mut round = Rounds::new(self.pool.len());
-        // A call without a limit of its own still does not try to connect for ever.
+        // Even a request without a timeout must not retry connecting forever.
         let give_up = deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
         let mut refused_token = false;
         let mut refusals = 0;
@@ -235,18 +240,18 @@ impl Client {
             if effect == Effect::Write && within(deadline, self.find_voter()).await.is_none() {
                 return Err(self.timed_out(last));
             }
-            let (number, lane) = self.pool.current();
+            let (number, subchannel) = self.pool.current();
             let decorated = self
                 .decorate(request(), token.as_deref(), deadline)
-                .map_err(|status| ClientError::from_status(&lane.endpoint.text, status))?;
-            let answer = attempt(self.grpc(lane.channel.clone()), decorated);
-            let answer = self.watch_over(effect, lane, token.as_deref(), answer);
+                .map_err(|status| ClientError::from_status(&subchannel.endpoint.text, status))?;
+            let answer = attempt(self.grpc(subchannel.channel.clone()), decorated);
+            let answer = self.await_response(effect, subchannel, token.as_deref(), answer);
             let error = match within(deadline, answer).await {
                 Some(Ok(answer)) => {
-                    lane.pulse.beat();
+                    subchannel.liveness.mark_alive();
                     return Ok(answer);
                 }
-                Some(Err(status)) => ClientError::from_status(&lane.endpoint.text, status),
+                Some(Err(status)) => ClientError::from_status(&subchannel.endpoint.text, status),
                 None => return Err(self.timed_out(None)),
             };
             if is_own_timeout(&error, deadline) {
@@ -257,9 +262,9 @@ impl Client {
                 self.session.forget(token.as_deref()).await;
                 continue;
             }
-            // A member that refuses a token made a moment ago cannot check any.
-            let is_deaf = refused_token && error.etcd() == Some(EtcdError::InvalidAuthToken);
-            let is_refused = error.is_refused_by_rank() || is_deaf;
+            // A member that rejects a token issued just now cannot validate any token.
+            let rejects_tokens = refused_token && error.etcd() == Some(EtcdError::InvalidAuthToken);
+            let is_refused = error.is_learner_or_leaderless() || rejects_tokens;
             refusals += usize::from(is_refused);
             let again = error.is_unsent()
                 || (is_refused && refusals < self.pool.len())
@@ -281,26 +286,26 @@ impl Client {
         }
     }
 
-    /// Waits for an answer; a read is given up when the member turns out to hang, as another one can answer it, and when its
-    /// token means nothing to this cluster. A write is left to its end, and the next one has the other token.
-    async fn watch_over<T>(
+    /// Waits for a response. A read is abandoned if the member hangs or the token is stale, because
+    /// it can be retried. A write is always awaited, and the next one uses the new token.
+    async fn await_response<T>(
         &self,
         effect: Effect,
-        lane: &Lane,
+        subchannel: &Subchannel,
         token: Option<&str>,
         mut answer: Attempt<T>,
     ) -> std::result::Result<T, Status> {
         if effect == Effect::Write {
             return tokio::select! {
                 answer = &mut answer => answer,
-                () = self.session.until_void(self, token) => answer.await,
+                () = self.session.until_stale(self, token) => answer.await,
             };
         }
         tokio::select! {
             answer = answer => answer,
-            () = self.session.until_void(self, token) => Err(EtcdError::InvalidAuthToken.into()),
-            () = self.until_it_hangs(lane) => {
-                Err(Status::unavailable("the member takes requests and answers none"))
+            () = self.session.until_stale(self, token) => Err(EtcdError::InvalidAuthToken.into()),
+            () = self.until_it_hangs(subchannel) => {
+                Err(Status::unavailable("the member accepts requests but does not respond"))
             }
         }
     }
@@ -313,7 +318,7 @@ impl Client {
         Grpc::new(channel).max_decoding_message_size(self.config.receive_limit_bytes)
     }
 
-    /// Puts token, version, leader requirement and time limit on a request.
+    /// Adds the token, API version, leader requirement and timeout to a request.
     fn decorate<M>(
         &self,
         message: M,
@@ -336,7 +341,7 @@ impl Client {
         Ok(request)
     }
 
-    /// Refuses what is too large to send, with the text of Go's library.
+    /// Rejects an oversized request with the Go client's message.
     fn check_size(&self, request: &impl Message) -> Result<()> {
         let (size, limit) = (request.encoded_len(), self.config.send_limit_bytes);
         if size <= limit {
@@ -351,7 +356,7 @@ impl Client {
     }
 }
 
-/// Runs `future` up to the deadline; `None` means that it passed.
+/// Runs `future` until the deadline. Returns `None` on timeout.
 async fn within<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Output> {
     match deadline {
         Some(deadline) => tokio::time::timeout_at(deadline, future).await.ok(),
@@ -359,13 +364,14 @@ async fn within<F: Future>(deadline: Option<Instant>, future: F) -> Option<F::Ou
     }
 }
 
-/// The time limit is also sent to the server and kept by the channel; whoever notices first, the caller sees one error.
+/// The server and the channel also enforce the deadline. Report the same error whichever fires
+/// first.
 fn is_own_timeout(error: &ClientError, deadline: Option<Instant>) -> bool {
     deadline.is_some_and(|deadline| Instant::now() >= deadline)
         && matches!(error.code(), Code::DeadlineExceeded | Code::Cancelled)
 }
 
-/// Counts attempts and says how long to pause before the next one.
+/// Counts attempts and computes the backoff.
 struct Rounds {
     endpoints: usize,
     failures: usize,
@@ -377,17 +383,17 @@ impl Rounds {
         Rounds { endpoints, failures: 0, pause: PAUSE_FIRST }
     }
 
-    /// Notes a failure; true if no further attempt is due.
+    /// Records a failure. Returns whether to give up.
     fn is_over(&mut self, patience: Patience, deadline: Option<Instant>) -> bool {
         self.failures += 1;
         match (patience, deadline) {
             (Patience::UntilTimeout, Some(_)) => false,
-            // One attempt more than endpoints: a connection that was found broken gets its chance to be made anew.
+            // Allow one extra attempt, so that a connection found to be broken can be reopened.
             _ => self.failures > self.endpoints,
         }
     }
 
-    /// Endpoints not tried yet are tried at once; between rounds the pause grows.
+    /// Untried endpoints are tried immediately. The backoff applies between rounds.
     fn pause(&mut self) -> Duration {
         if !self.failures.is_multiple_of(self.endpoints) {
             return Duration::ZERO;

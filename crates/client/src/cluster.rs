@@ -1,27 +1,27 @@
-//! The Cluster service: who the members are.
+//! The Cluster service: lists and changes members.
 
 use crate::call::{Client, Method};
 use crate::error::Result;
 use quorate_proto::etcdserverpb as pb;
 
-/// The Cluster service. Errors are the server's.
+/// Client for the Cluster service.
 #[derive(Clone)]
 pub struct ClusterClient(Client);
 
 impl Client {
-    /// The Cluster service.
+    /// Returns a client for the Cluster service.
     pub fn cluster(&self) -> ClusterClient {
         ClusterClient(self.clone())
     }
 }
 
 impl ClusterClient {
-    /// The members, confirmed by a quorum.
+    /// Lists the members with a linearizable read.
     pub async fn member_list(&self) -> Result<pb::MemberListResponse> {
         self.list(true).await
     }
 
-    /// The members as the asked member knows them; works without a quorum.
+    /// Lists the members from the contacted member's local state. Works without a quorum.
     pub async fn member_list_local(&self) -> Result<pb::MemberListResponse> {
         self.list(false).await
     }
@@ -53,7 +53,7 @@ impl ClusterClient {
         self.0.unary(method, pb::MemberAddRequest { peer_ur_ls, is_learner }).await
     }
 
-    /// Removes a member for good.
+    /// Permanently removes a member.
     pub async fn member_remove(&self, id: u64) -> Result<pb::MemberRemoveResponse> {
         let method = Method::write("/etcdserverpb.Cluster/MemberRemove");
         self.0.unary(method, pb::MemberRemoveRequest { id }).await
@@ -69,7 +69,7 @@ impl ClusterClient {
         self.0.unary(method, pb::MemberUpdateRequest { id, peer_ur_ls: peer_urls }).await
     }
 
-    /// Makes a learner a voter.
+    /// Promotes a learner to a voter.
     pub async fn member_promote(&self, id: u64) -> Result<pb::MemberPromoteResponse> {
         let method = Method::write("/etcdserverpb.Cluster/MemberPromote");
         self.0.unary(method, pb::MemberPromoteRequest { id }).await

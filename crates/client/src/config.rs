@@ -1,40 +1,41 @@
-//! What a client is told before it connects: endpoints, limits, credentials, TLS. No I/O.
+//! Client configuration: endpoints, limits, credentials and TLS.
 //!
-//! The defaults are those of etcdctl 3.7.4 (`etcd:client/v3/config.go`, `etcdctl/ctlv3/command/global.go`).
+//! The defaults are those of etcdctl 3.7.4 (`etcd:client/v3/config.go`,
+//! `etcdctl/ctlv3/command/global.go`).
 
 use std::fmt;
 use std::path::PathBuf;
 use std::time::Duration;
 
-/// Largest request sent unless configured: etcd's client refuses more than 2 MiB.
+/// Default request size limit, as in etcd's client.
 pub const SEND_LIMIT_BYTES: usize = 2 * 1024 * 1024;
 
-/// Largest answer accepted unless configured: 2^31 - 1, so a big range is never cut by the client.
+/// Default response size limit: 2^31 - 1, so the client never rejects a large range.
 pub const RECEIVE_LIMIT_BYTES: usize = i32::MAX as usize;
 
-/// Everything a [`crate::Client`] needs to know.
+/// Configuration of a [`crate::Client`].
 #[derive(Clone, Debug)]
 pub struct Config {
     /// Where to connect: `host:port`, `http://…`, `https://…`, `unix://path`, `unixs://path`.
     pub endpoints: Vec<String>,
-    /// Limit of one connection attempt, TLS handshake included.
+    /// Timeout of one connection attempt, including the TLS handshake.
     pub dial_timeout: Duration,
-    /// Limit of one unary call with all its retries; `None` waits as long as it takes.
+    /// Timeout of one unary RPC, including retries. `None` disables it.
     pub request_timeout: Option<Duration>,
-    /// Pause between pings on a connection that carries calls. etcd refuses clients that ping more often than every
-    /// 5 s and Go's library never goes below 10 s, so lower values are raised to 10 s.
+    /// Interval between pings on an active connection. Values below 10 s are raised to 10 s, as in
+    /// Go's library, because etcd disconnects clients that ping more than once per 5 s.
     pub keepalive_time: Duration,
-    /// How long a ping may stay unanswered before the connection is given up.
+    /// How long to wait for a ping response before closing the connection.
     pub keepalive_timeout: Duration,
-    /// Who we are, where the cluster asks for it.
+    /// Credentials for a cluster with authentication enabled.
     pub credentials: Option<Credentials>,
-    /// TLS files and names. Without them an `https://` endpoint is checked against the system's roots.
+    /// TLS settings. Without them, an `https://` endpoint is verified against the system's CAs.
     pub tls: Option<Tls>,
-    /// Largest request, in bytes.
+    /// Maximum request size, in bytes.
     pub send_limit_bytes: usize,
-    /// Largest answer, in bytes.
+    /// Maximum response size, in bytes.
     pub receive_limit_bytes: usize,
-    /// What to do while no endpoint can be reached.
+    /// How long to retry while no endpoint is reachable.
     pub patience: Patience,
 }
 
@@ -62,26 +63,27 @@ impl Config {
     }
 }
 
-/// How long a call goes on trying when endpoints do not answer.
+/// How long a request is retried when endpoints do not respond. Also exported as `RetryPolicy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Patience {
-    /// Tries every endpoint once more than it fails and reports the last error: what a dashboard wants.
+    /// Tries every endpoint once, plus one extra attempt, then returns the last error. Suits
+    /// dashboards.
     OneRound,
-    /// Goes on until the request timeout, as etcdctl does.
+    /// Retries until the request timeout, like etcdctl.
     UntilTimeout,
 }
 
-/// Proof of identity. Never shown by `Debug`.
+/// Authentication credentials. `Debug` hides the secrets.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Credentials {
-    /// Exchanged for a token at the first call and again whenever the token has expired.
+    /// Exchanged for a token on the first request, and again whenever the token expires.
     Password {
         /// User name.
         user: String,
         /// The password.
         password: String,
     },
-    /// A token made elsewhere (a JWT), sent as it is.
+    /// An externally issued token (JWT), sent unchanged.
     Token(String),
 }
 
@@ -94,17 +96,17 @@ impl fmt::Debug for Credentials {
     }
 }
 
-/// TLS as etcdctl's flags describe it.
+/// TLS settings, corresponding to etcdctl's flags.
 #[derive(Clone, Debug, Default)]
 pub struct Tls {
-    /// PEM file of the authorities that may sign a server's certificate; `None` means the system's.
+    /// PEM file of the CAs that verify server certificates. `None` uses the system's.
     pub ca: Option<PathBuf>,
-    /// PEM file of our certificate, with `key`.
+    /// PEM file of the client certificate. Requires `key`.
     pub cert: Option<PathBuf>,
     /// PEM file of the key of `cert`.
     pub key: Option<PathBuf>,
     /// Name expected in the server's certificate instead of the endpoint's host.
     pub server_name: Option<String>,
-    /// Accept any certificate. Only for tests and rescue work.
+    /// Skip server certificate verification. Only for testing or recovery.
     pub skip_verify: bool,
 }

@@ -1,12 +1,12 @@
-//! Opens connections: TCP or unix socket, TLS or not, within the dial timeout. Knows nothing of gRPC calls.
+//! Opens TCP and Unix socket connections, with or without TLS, within the dial timeout.
 //!
-//! A failure here is a [`DialError`], which is how the call layer knows that a request never left this machine.
+//! A [`DialError`] tells the retry logic that a request was never sent.
 
 use crate::config::Config;
 use crate::endpoint::{Endpoint, Target};
 use crate::error::Result;
 use crate::obstacle::{self, Obstacle};
-use crate::tls::Keeper;
+use crate::tls::Reloader;
 use hyper_util::rt::TokioIo;
 use rustls::pki_types::ServerName;
 use std::io;
@@ -25,7 +25,7 @@ pub(crate) type Connection = Box<dyn Duplex>;
 pub(crate) trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Duplex for T {}
 
-/// A connection that could not be made.
+/// A failed connection attempt.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{cause}")]
 pub(crate) struct DialError {
@@ -33,8 +33,8 @@ pub(crate) struct DialError {
     pub(crate) obstacle: Obstacle,
 }
 
-/// The dial failure below `error`, if there is one. A server that refuses our certificate says so after the handshake, but
-/// before it has read a request: that is a connection which was not made, too.
+/// Finds a dial failure among the sources of `error`. A rejected client certificate counts too: the
+/// server reports it after the handshake, but before reading any request.
 pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<DialError> {
     let mut next = Some(error);
     while let Some(error) = next {
@@ -59,32 +59,31 @@ pub(crate) fn dial_cause(error: &(dyn std::error::Error + 'static)) -> Option<Di
 pub(crate) struct Dialer {
     endpoint: Arc<Endpoint>,
     timeout: Duration,
-    tls: Option<(Arc<Keeper>, ServerName<'static>)>,
+    tls: Option<(Arc<Reloader>, ServerName<'static>)>,
 }
 
 impl Dialer {
-    /// Prepares TLS where the endpoint needs it. `alpn` is the protocol to agree on.
+    /// Loads the TLS configuration if the endpoint needs it. `alpn` is the protocol to negotiate.
     pub(crate) fn new(endpoint: &Endpoint, config: &Config, alpn: &[u8]) -> Result<Self> {
         let tls = if endpoint.secure {
             let files = config.tls.clone().unwrap_or_default();
             let name = files.server_name.clone().unwrap_or_else(|| endpoint.host().to_owned());
             let name = ServerName::try_from(name.clone()).map_err(|_| {
-                crate::ClientError::Config(format!("{name:?} cannot be a server name in TLS"))
+                crate::ClientError::Config(format!("invalid TLS server name {name:?}"))
             })?;
-            Some((Arc::new(Keeper::new(files, alpn)?), name))
+            Some((Arc::new(Reloader::new(files, alpn)?), name))
         } else {
             None
         };
         Ok(Dialer { endpoint: Arc::new(endpoint.clone()), timeout: config.dial_timeout, tls })
     }
 
-    /// Opens a connection.
     pub(crate) async fn dial(&self) -> std::result::Result<Connection, DialError> {
-        Ok(self.dial_shown().await?.0)
+        Ok(self.dial_with_expiry().await?.0)
     }
 
-    /// Opens a connection; also tells when the certificate ends that the server has shown, in Unix seconds.
-    pub(crate) async fn dial_shown(
+    /// Opens a connection, and returns the server certificate's expiry in Unix seconds.
+    pub(crate) async fn dial_with_expiry(
         &self,
     ) -> std::result::Result<(Connection, Option<i64>), DialError> {
         let mut late = Obstacle::NoConnection;
@@ -108,7 +107,7 @@ impl Dialer {
         };
         let outcome = tokio::time::timeout(self.timeout, attempt).await;
         outcome.unwrap_or_else(|_| {
-            let cause = format!("no connection within {:?}", self.timeout);
+            let cause = format!("connection timed out after {:?}", self.timeout);
             Err(DialError { cause, obstacle: late })
         })
     }
@@ -124,7 +123,7 @@ impl Dialer {
             Target::Unix(path) => Ok(Box::new(tokio::net::UnixStream::connect(path).await?)),
             #[cfg(windows)]
             Target::Unix(_) => {
-                Err(io::Error::other("socket files are not for Windows: use http://"))
+                Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))
             }
         }
     }
@@ -140,14 +139,14 @@ impl tower::Service<http::Uri> for Dialer {
         Poll::Ready(Ok(()))
     }
 
-    /// The address of the request is ignored: a dialer serves one endpoint.
+    /// Ignores the URI, because a dialer serves one endpoint.
     fn call(&mut self, _: http::Uri) -> Self::Future {
         let dialer = self.clone();
         Box::pin(async move { Ok(TokioIo::new(Opened(dialer.dial().await?))) })
     }
 }
 
-/// A connection as a named type, which tonic's connector asks for.
+/// A newtype around the connection, which tonic's connector requires.
 pub(crate) struct Opened(pub(crate) Connection);
 
 impl AsyncRead for Opened {

@@ -1,24 +1,23 @@
-//! An endpoint as users write it, taken apart. No I/O.
+//! Parses endpoints in the forms that etcdctl accepts
+//! (`etcd:client/v3/internal/endpoint/endpoint.go`).
 //!
-//! The forms are etcdctl's (`etcd:client/v3/internal/endpoint/endpoint.go`): without a scheme TLS is used exactly
-//! when TLS was configured.
+//! An endpoint without a scheme uses TLS if and only if TLS is configured.
 
 use crate::config::Config;
 use crate::error::{ClientError, Result};
 use std::path::PathBuf;
 
-/// Where one member listens for clients.
+/// A member's client address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {
     /// As the user wrote it; used in messages.
     pub text: String,
-    /// How to get there.
     pub(crate) target: Target,
-    /// Whether TLS is spoken.
+    /// Whether to use TLS.
     pub(crate) secure: bool,
 }
 
-/// `http://user:word@host:2379` as `http://host:2379`.
+/// Turns `http://user:password@host:2379` into `http://host:2379`.
 fn without_login(text: &str) -> String {
     let (scheme, rest) = text.split_at(text.find("://").map_or(0, |at| at + "://".len()));
     let is_path = scheme.to_ascii_lowercase().starts_with("unix") || text.starts_with("unix");
@@ -28,7 +27,7 @@ fn without_login(text: &str) -> String {
     }
 }
 
-/// A socket address by name.
+/// An unresolved socket address.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Target {
     /// `host:port`, the host without brackets.
@@ -38,13 +37,13 @@ pub(crate) enum Target {
 }
 
 impl Endpoint {
-    /// Takes `text` apart. `config` tells whether an endpoint without a scheme is secure.
+    /// Parses an endpoint. If it has no scheme, `config` determines whether it uses TLS.
     pub fn parse(text: &str, config: &Config) -> Result<Endpoint> {
-        // Copied from a browser or another tool, a URL may carry a login, which etcd's clients pass over. It must not show.
+        // A pasted URL may contain credentials. etcd's clients ignore them, and they must never
+        // appear in messages.
         let text = without_login(quorate_input::tidy(text).value);
         let text = text.as_str();
-        let bad =
-            |why: &str| ClientError::Config(format!("endpoint {text:?} cannot be used: {why}"));
+        let bad = |why: &str| ClientError::Config(format!("invalid endpoint {text:?}: {why}"));
         let (scheme, rest) = match text.split_once("://") {
             Some((scheme, rest)) => (scheme.to_ascii_lowercase(), rest),
             None => match text.split_once(':') {
@@ -53,17 +52,17 @@ impl Endpoint {
             },
         };
         if rest.split_whitespace().nth(1).is_some() && !scheme.starts_with("unix") {
-            return Err(bad("it looks like several: put commas between them"));
+            return Err(bad("separate multiple endpoints with commas"));
         }
         let secure = match scheme.as_str() {
             "https" | "unixs" => true,
             "http" | "unix" => false,
             "" => config.tls.is_some(),
-            _ => return Err(bad("its scheme is none of http, https, unix, unixs")),
+            _ => return Err(bad("the scheme must be http, https, unix or unixs")),
         };
         if scheme.starts_with("unix") {
             if rest.is_empty() {
-                return Err(bad("it names no socket"));
+                return Err(bad("missing socket path"));
             }
             let target = Target::Unix(PathBuf::from(rest));
             return Ok(Endpoint { text: text.to_owned(), target, secure });
@@ -71,11 +70,11 @@ impl Endpoint {
         let host_port = rest.split(['/', '?']).next().unwrap_or_default();
         let (host, port) = match host_port.rsplit_once(':') {
             Some((host, port)) if !host.contains(':') || host.starts_with('[') => {
-                (host, port.parse().map_err(|_| bad("its port is no number up to 65535"))?)
+                (host, port.parse().map_err(|_| bad("the port must be a number up to 65535"))?)
             }
             _ if scheme == "https" => (host_port, 443),
             _ if scheme == "http" => (host_port, 80),
-            _ => return Err(bad("it has no port")),
+            _ => return Err(bad("missing port")),
         };
         let host = host.trim_start_matches('[').trim_end_matches(']');
         let host = if host.is_empty() { "localhost" } else { host };
@@ -83,8 +82,8 @@ impl Endpoint {
         Ok(Endpoint { text: text.to_owned(), target, secure })
     }
 
-    /// `host:port` for HTTP's authority. For a unix socket its name, as etcd's clients have it (`localhost:2379` of
-    /// `unix://localhost:2379`), or `localhost` where the name cannot be one.
+    /// The HTTP authority, `host:port`. Like etcd's clients, a Unix socket uses its file name
+    /// (`localhost:2379` for `unix://localhost:2379`), or `localhost` if that is not valid.
     pub(crate) fn authority(&self) -> String {
         match &self.target {
             Target::Tcp { host, port } if host.contains(':') => format!("[{host}]:{port}"),
@@ -102,7 +101,7 @@ impl Endpoint {
         if self.secure { "https" } else { "http" }
     }
 
-    /// The name a certificate is checked against unless another was configured.
+    /// The default name for verifying the server certificate.
     pub(crate) fn host(&self) -> &str {
         match &self.target {
             Target::Tcp { host, .. } => host,
@@ -120,9 +119,8 @@ mod tests {
         Endpoint::parse(text, &Config::default())
     }
 
-    /// Every form that etcdctl takes is understood.
     #[test]
-    fn forms_of_etcdctl() {
+    fn accepts_all_etcdctl_forms() {
         assert_eq!(parse("127.0.0.1:2379").unwrap().authority(), "127.0.0.1:2379");
         assert_eq!(parse("http://h:1/path").unwrap().authority(), "h:1");
         assert!(parse("https://h").unwrap().secure);
@@ -138,9 +136,9 @@ mod tests {
         assert_eq!(parse("unix:a b").unwrap().authority(), "localhost");
     }
 
-    /// What an environment file or a copied URL brings along does not matter, and a login is never shown.
+    /// Stray quotes and whitespace are ignored, and credentials are never shown.
     #[test]
-    fn forms_of_people() {
+    fn cleans_up_pasted_endpoints() {
         for text in ["h:1\r", " h:1", "\"h:1\"", "'h:1'", "me:secret@h:1"] {
             assert_eq!(parse(text).unwrap().text, "h:1", "{text:?}");
         }
@@ -159,9 +157,9 @@ mod tests {
         assert!(!Endpoint::parse("http://h:1", &config).unwrap().secure);
     }
 
-    /// What cannot be an endpoint is refused with its text.
+    /// The error names the invalid endpoint.
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_endpoints_are_rejected() {
         for text in ["ftp://h:1", "h:99999", "h", "unix://"] {
             assert!(parse(text).unwrap_err().message().contains(text), "{text}");
         }

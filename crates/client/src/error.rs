@@ -1,4 +1,4 @@
-//! The client's error: what went wrong, whether trying again is safe, and the server's exact text.
+//! The client's error type. It preserves the server's message and tells whether a retry is safe.
 
 use crate::obstacle::Obstacle;
 use quorate_proto::errors::EtcdError;
@@ -8,41 +8,41 @@ use tonic::{Code, Status};
 /// Result with [`ClientError`].
 pub type Result<T> = std::result::Result<T, ClientError>;
 
-/// Why a call failed.
+/// Why a request failed.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum ClientError {
-    /// The configuration cannot be used: a bad endpoint, an unreadable TLS file.
+    /// The configuration is invalid, such as a bad endpoint or an unreadable TLS file.
     #[error("{0}")]
     Config(String),
-    /// No connection could be made, so nothing has left this machine.
+    /// The connection failed, so nothing was sent.
     #[error("cannot connect to {endpoint}: {cause}")]
     Connect {
         /// The endpoint tried last.
         endpoint: String,
-        /// The reason given by the network or TLS.
+        /// The network or TLS error.
         cause: String,
-        /// What kind of reason that is.
+        /// The category of the failure.
         obstacle: Obstacle,
     },
-    /// The server answered with an error, or the connection broke under the call.
+    /// The server returned an error, or the connection broke during the request.
     #[error("{}", .status.message())]
     Server {
-        /// The endpoint that was asked.
+        /// The endpoint that was contacted.
         endpoint: String,
         /// The status as received.
         status: Box<Status>,
-        /// True if the request surely was not sent (the connection was closed before).
+        /// Whether the request was certainly not sent, because the connection was already closed.
         unsent: bool,
     },
-    /// The request timeout passed.
+    /// The request timed out.
     #[error("context deadline exceeded")]
     Timeout {
-        /// The limit that passed.
+        /// The timeout.
         after: Duration,
-        /// What the last attempt before it ran into, if there was one.
+        /// The error of the last completed attempt, if any.
         last: Option<Box<ClientError>>,
     },
-    /// A watch cannot go on: history up to this revision is gone.
+    /// A watch cannot continue, because the revision it needs was compacted.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     Compacted {
         /// The oldest revision a watch may start from.
@@ -54,7 +54,7 @@ pub enum ClientError {
         /// The server's reason.
         reason: String,
     },
-    /// A snapshot's bytes do not match the hash at its end.
+    /// A snapshot does not match its trailing hash.
     #[error("snapshot is damaged: expected sha256 {expected}, got {got}")]
     SnapshotDamaged {
         /// Hash sent by the server, hex.
@@ -63,27 +63,27 @@ pub enum ClientError {
         got: String,
     },
     /// A snapshot stream ended early.
-    #[error("snapshot is cut short after {received} bytes")]
+    #[error("snapshot is truncated after {received} bytes")]
     SnapshotShort {
         /// Bytes received.
         received: u64,
     },
-    /// An HTTP helper call failed.
+    /// A plain HTTP request failed.
     #[error("{method} {url} failed: {cause}")]
     Http {
         /// The HTTP method.
         method: &'static str,
-        /// The address asked.
+        /// The requested URL.
         url: String,
         /// What went wrong.
         cause: String,
-        /// Whether the time limit passed.
+        /// Whether the request timed out.
         timed_out: bool,
     },
 }
 
 impl ClientError {
-    /// The gRPC code, [`Code::Unknown`] where there was none.
+    /// The gRPC code, or [`Code::Unknown`] if there is none.
     pub fn code(&self) -> Code {
         match self {
             ClientError::Server { status, .. } => status.code(),
@@ -98,12 +98,12 @@ impl ClientError {
         }
     }
 
-    /// The text as the server sent it, or our own for errors of this machine.
+    /// The server's message, or the client's for a local error.
     pub fn message(&self) -> String {
         self.to_string()
     }
 
-    /// The etcd error whose text this is, if it is one.
+    /// The matching etcd error, if any.
     pub fn etcd(&self) -> Option<EtcdError> {
         match self {
             ClientError::Server { status, .. } => EtcdError::from_text(status.message())
@@ -117,7 +117,7 @@ impl ClientError {
         }
     }
 
-    /// True if the member could not be reached or said that it cannot serve now.
+    /// Whether the member was unreachable or reported itself unavailable.
     pub fn is_unavailable(&self) -> bool {
         match self {
             ClientError::Timeout { last, .. } => last.as_ref().is_some_and(|e| e.is_unavailable()),
@@ -125,7 +125,7 @@ impl ClientError {
         }
     }
 
-    /// True if the request surely had no effect because it never left this machine.
+    /// Whether the request was never sent, and so certainly had no effect.
     pub fn is_unsent(&self) -> bool {
         match self {
             ClientError::Config(_) | ClientError::Connect { .. } => true,
@@ -134,26 +134,33 @@ impl ClientError {
         }
     }
 
-    /// True if a read with this error may be tried again, now or on another member.
+    /// Whether a read that failed with this error may be retried, on this or another member.
     pub fn is_retryable(&self) -> bool {
         self.is_unavailable()
             || matches!(self, ClientError::Server { status, .. } if status.code() == Code::Internal
                 && status.message().contains("h2 protocol error"))
     }
 
-    /// True if the member refused because it has no vote, or knows no leader: another member may take the same request, and
-    /// this one has done nothing with it.
-    pub fn is_refused_by_rank(&self) -> bool {
+    /// Whether the member rejected the request unprocessed because it is a learner or has no
+    /// leader. Another member may accept it.
+    pub fn is_learner_or_leaderless(&self) -> bool {
         matches!(self.etcd(), Some(EtcdError::NotSupportedForLearner | EtcdError::NoLeader))
     }
 
-    /// True if a write with this error may or may not have been done. Read before writing again.
+    /// Alias of [`ClientError::is_learner_or_leaderless`].
+    pub fn is_refused_by_rank(&self) -> bool {
+        self.is_learner_or_leaderless()
+    }
+
+    /// Whether a write that failed with this error may have been applied. If so, read before
+    /// retrying.
     pub fn is_outcome_unknown(&self) -> bool {
         match self {
             ClientError::Timeout { last, .. } => last.as_ref().is_none_or(|e| !e.is_unsent()),
             ClientError::Server { status, unsent, .. } => {
-                // A server that stops says so to those who wait for a proposal that it has made, too.
-                let refused = self.is_refused_by_rank();
+                // A stopping server returns these codes even for proposals that it has already
+                // made.
+                let refused = self.is_learner_or_leaderless();
                 let lost = matches!(
                     status.code(),
                     Code::Unavailable | Code::Internal | Code::Cancelled | Code::DeadlineExceeded
@@ -164,7 +171,7 @@ impl ClientError {
         }
     }
 
-    /// Turns a received status into an error; knows by its sources whether the request had left.
+    /// Converts a status, and determines from its sources whether the request was sent.
     pub(crate) fn from_status(endpoint: &str, status: Status) -> Self {
         if let Some(dial) = crate::dial::dial_cause(&status) {
             let (cause, obstacle) = (dial.cause, dial.obstacle);
@@ -179,7 +186,7 @@ impl ClientError {
     }
 }
 
-/// The cause of a status that no server has sent: tonic makes one of code Unknown when a connection breaks.
+/// The cause of a broken connection, which tonic reports as a status with code Unknown.
 fn broken_connection(status: &Status) -> Option<String> {
     let transport = std::error::Error::source(status)?;
     let is_transport = transport.is::<tonic::transport::Error>() || transport.is::<hyper::Error>();
@@ -191,7 +198,7 @@ fn broken_connection(status: &Status) -> Option<String> {
     (is_transport && !is_deadline).then(|| deepest.to_string())
 }
 
-/// An answer over our limit is refused with the code and words of Go's library, which scripts know.
+/// Rewrites an oversized-response error to the Go client's code and message, which scripts match.
 fn go_limit_text(status: Status) -> Status {
     let numbers = status
         .message()
@@ -207,8 +214,8 @@ fn go_limit_text(status: Status) -> Status {
     Status::resource_exhausted(text)
 }
 
-/// hyper reports a request that it dropped before giving it to the connection as "canceled"; a peer that refuses a
-/// stream unprocessed says so by REFUSED_STREAM. In both cases the request had no effect.
+/// hyper reports a request that it dropped before sending as "canceled". A peer rejects an
+/// unprocessed stream with REFUSED_STREAM. In both cases the request had no effect.
 fn was_unsent(status: &Status) -> bool {
     let mut source = std::error::Error::source(status);
     while let Some(error) = source {

@@ -1,4 +1,5 @@
-//! `GET` over HTTP/1.1 for `/metrics`, `/health` and `/version`, with the client's TLS. Not a general HTTP client.
+//! `GET` over HTTP/1.1 for `/metrics`, `/health` and `/version`, with the client's TLS. Not a
+//! general HTTP client.
 
 use crate::config::Config;
 use crate::dial::{Dialer, Opened};
@@ -16,35 +17,35 @@ use std::time::Duration;
 use tokio::sync::Mutex;
 use tokio::task::JoinSet;
 
-/// Largest body read: a busy etcd's metrics are about 200 KiB.
+/// Maximum body size. A busy etcd's metrics are about 200 KiB.
 const BODY_LIMIT_BYTES: usize = 16 * 1024 * 1024;
 
-/// What a server answered.
+/// An HTTP response. Also exported as `HttpResponse`.
 #[derive(Clone, Debug)]
 pub struct HttpAnswer {
     /// HTTP status code.
     pub status: u16,
     /// The body.
     pub body: Bytes,
-    /// The server's clock, as the answer's head says it.
+    /// The `Date` header, which shows the server's clock.
     pub date: Option<String>,
-    /// When the certificate that the server has shown ends, in Unix seconds.
+    /// Expiry of the server's certificate, in Unix seconds.
     pub certificate_ends: Option<i64>,
 }
 
 impl HttpAnswer {
-    /// The body as text; bytes that are no UTF-8 are replaced.
+    /// The body as text, with invalid UTF-8 replaced.
     pub fn text(&self) -> Cow<'_, str> {
-        // The lossy reader goes byte by byte, which on a page of metrics costs more than all that is read from it.
+        // Validate first: lossy decoding is slow enough to dominate the parsing of a metrics page.
         std::str::from_utf8(&self.body)
             .map_or_else(|_| String::from_utf8_lossy(&self.body), Cow::Borrowed)
     }
 }
 
-/// Fetches `path` (with its leading slash) from an endpoint within `timeout`. Any HTTP status is an answer.
+/// Fetches `path` (with its leading slash) within `timeout`. Any HTTP status counts as success.
 ///
 /// # Errors
-/// No connection, a broken answer, or the time limit.
+/// The connection failed, the response was invalid, or the request timed out.
 pub async fn http_get(
     config: &Config,
     endpoint: &str,
@@ -54,7 +55,7 @@ pub async fn http_get(
     HttpEndpoint::new(config, endpoint)?.get(path, timeout).await
 }
 
-/// The HTTP side of one endpoint, for who asks it again and again: the connection is kept open between the questions.
+/// An HTTP client for polling one endpoint. Keeps the connection open between requests.
 pub struct HttpEndpoint {
     endpoint: Endpoint,
     dialer: Dialer,
@@ -64,29 +65,29 @@ pub struct HttpEndpoint {
 struct Open {
     sender: SendRequest<Empty<Bytes>>,
     certificate_ends: Option<i64>,
-    // Moves the bytes; ends with this value.
+    // Drives the connection, and is aborted on drop.
     _driver: JoinSet<()>,
 }
 
 impl HttpEndpoint {
-    /// Prepares; opens no connection.
+    /// Creates the client without connecting.
     ///
     /// # Errors
-    /// The endpoint or a TLS file cannot be used.
+    /// The endpoint or a TLS file is invalid.
     pub fn new(config: &Config, endpoint: &str) -> Result<Self> {
         let endpoint = Endpoint::parse(endpoint, config)?;
         let dialer = Dialer::new(&endpoint, config, b"http/1.1")?;
         Ok(Self { endpoint, dialer, open: Mutex::new(None) })
     }
 
-    /// Fetches `path` (with its leading slash) within `timeout`. Any HTTP status is an answer.
+    /// Fetches `path` (with its leading slash) within `timeout`. Any HTTP status counts as success.
     ///
     /// # Errors
-    /// No connection, a broken answer, or the time limit.
+    /// The connection failed, the response was invalid, or the request timed out.
     pub async fn get(&self, path: &str, timeout: Duration) -> Result<HttpAnswer> {
         let fetch = async {
             let mut open = self.open.lock().await;
-            // The server may have closed what was kept, which shows only when it is used.
+            // The server may have closed the kept connection, which is detected only on use.
             if let Some(mut kept) = open.take()
                 && kept.sender.ready().await.is_ok()
                 && let Ok(answer) = self.exchange(&mut kept, path).await
@@ -102,7 +103,7 @@ impl HttpEndpoint {
         };
         match tokio::time::timeout(timeout, fetch).await {
             Ok(answer) => answer,
-            Err(_) => Err(self.failed(path, format!("no answer within {timeout:?}"), true)),
+            Err(_) => Err(self.failed(path, format!("no response within {timeout:?}"), true)),
         }
     }
 
@@ -117,15 +118,18 @@ impl HttpEndpoint {
             cause,
             obstacle,
         };
-        let (connection, certificate_ends) =
-            self.dialer.dial_shown().await.map_err(|error| refused(error.cause, error.obstacle))?;
+        let (connection, certificate_ends) = self
+            .dialer
+            .dial_with_expiry()
+            .await
+            .map_err(|error| refused(error.cause, error.obstacle))?;
         let io = TokioIo::new(Opened(connection));
         let (sender, driver) = http1::handshake(io)
             .await
             .map_err(|error| refused(error.to_string(), crate::Obstacle::Other))?;
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
-            // A broken connection is told to whoever waits for an answer on it.
+            // The pending request reports any connection error.
             let _ = driver.await;
         });
         Ok(Open { sender, certificate_ends, _driver: tasks })

@@ -1,4 +1,4 @@
-//! The KV service: range, put, delete, txn, compact, and the ends of key intervals.
+//! The KV service (range, put, delete, txn, compact) and key range helpers.
 
 use crate::call::{Client, Method};
 use crate::error::{ClientError, Result};
@@ -6,12 +6,12 @@ use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use tonic::Streaming;
 
-/// The KV service. Errors are the server's.
+/// Client for the KV service.
 #[derive(Clone)]
 pub struct KvClient(Client);
 
 impl Client {
-    /// The KV service.
+    /// Returns a client for the KV service.
     pub fn kv(&self) -> KvClient {
         KvClient(self.clone())
     }
@@ -28,7 +28,7 @@ impl KvClient {
         self.range(pb::RangeRequest { key: key.into(), ..Default::default() }).await
     }
 
-    /// Reads keys in chunks of one pinned revision (servers from 3.7 on).
+    /// Reads keys in chunks, all at one revision. Requires etcd 3.7 or later.
     pub async fn range_stream(&self, request: pb::RangeRequest) -> Result<RangeStream> {
         let method = Method::read("/etcdserverpb.KV/RangeStream");
         let stream = self.0.server_stream(method, request).await?;
@@ -45,14 +45,14 @@ impl KvClient {
         self.0.unary(Method::write("/etcdserverpb.KV/DeleteRange"), request).await
     }
 
-    /// Runs a transaction. One that only reads is retried like a read.
+    /// Runs a transaction. A read-only one is retried like a read.
     pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
         let path = "/etcdserverpb.KV/Txn";
         let method = if only_reads(&request) { Method::read(path) } else { Method::write(path) };
         self.0.unary(method, request).await
     }
 
-    /// Forgets history up to `revision`; with `physical` the answer waits until it is gone from disk.
+    /// Discards history before `revision`. With `physical`, waits until it is removed from disk.
     pub async fn compact(&self, request: pb::CompactionRequest) -> Result<pb::CompactionResponse> {
         self.0.unary(Method::write("/etcdserverpb.KV/Compact"), request).await
     }
@@ -85,7 +85,7 @@ impl RangeStream {
     }
 }
 
-/// The `range_end` that makes an interval of all keys starting with `prefix`.
+/// The `range_end` that selects all keys starting with `prefix`.
 pub fn prefix_end(prefix: &[u8]) -> Bytes {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -97,7 +97,7 @@ pub fn prefix_end(prefix: &[u8]) -> Bytes {
     from_key_end()
 }
 
-/// The `range_end` that makes an interval up to the end of the key space.
+/// The `range_end` that selects all keys to the end of the key space.
 pub fn from_key_end() -> Bytes {
     Bytes::from_static(b"\0")
 }
@@ -106,7 +106,7 @@ pub fn from_key_end() -> Bytes {
 mod tests {
     use super::*;
 
-    /// The end of a prefix raises its last byte below 0xff; all 0xff means "to the end".
+    /// The last byte below 0xff is incremented. If there is none, the range is open-ended.
     #[test]
     fn prefix_ends() {
         assert_eq!(&prefix_end(b"foo")[..], b"fop");

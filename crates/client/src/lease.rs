@@ -12,21 +12,21 @@ use tonic::Streaming;
 
 const KEEP_ALIVE: &str = "/etcdserverpb.Lease/LeaseKeepAlive";
 
-/// Requests waiting to be sent on a keep-alive stream: one at a time is ever due.
+/// Send queue of a keep-alive stream. Only one request is due at a time.
 const REQUEST_QUEUE: usize = 4;
 
-/// Pause before a broken keep-alive stream is opened again (Go's client waits as long).
+/// Delay before reopening a broken keep-alive stream, as in Go's client.
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
-/// Longest wait for the answer to one keep-alive before the stream counts as broken.
+/// A stream counts as broken if a keep-alive gets no response within this time.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The Lease service. Errors are the server's.
+/// Client for the Lease service.
 #[derive(Clone)]
 pub struct LeaseClient(Client);
 
 impl Client {
-    /// The Lease service.
+    /// Returns a client for the Lease service.
     pub fn lease(&self) -> LeaseClient {
         LeaseClient(self.clone())
     }
@@ -45,13 +45,14 @@ impl LeaseClient {
         self.0.unary(method, pb::LeaseRevokeRequest { id }).await
     }
 
-    /// Remaining and granted time, with `keys` also the attached keys. A lease that is gone has TTL -1.
+    /// Returns the remaining and granted TTL and, with `keys`, the attached keys. An expired or
+    /// revoked lease has TTL -1.
     pub async fn time_to_live(&self, id: i64, keys: bool) -> Result<pb::LeaseTimeToLiveResponse> {
         let method = Method::read("/etcdserverpb.Lease/LeaseTimeToLive");
         self.0.unary(method, pb::LeaseTimeToLiveRequest { id, keys }).await
     }
 
-    /// All leases.
+    /// Lists all leases.
     pub async fn list(&self) -> Result<pb::LeaseLeasesResponse> {
         let method = Method::read("/etcdserverpb.Lease/LeaseLeases");
         self.0.unary(method, pb::LeaseLeasesRequest {}).await
@@ -60,7 +61,7 @@ impl LeaseClient {
     /// Renews a lease once.
     ///
     /// # Errors
-    /// [`EtcdError::LeaseNotFound`] if it is gone.
+    /// [`EtcdError::LeaseNotFound`] if it has expired or was revoked.
     pub async fn keep_alive_once(&self, id: i64) -> Result<pb::LeaseKeepAliveResponse> {
         let mut keeper = self.keep_alive(id);
         loop {
@@ -99,15 +100,16 @@ pub struct KeepAlive {
 }
 
 impl KeepAlive {
-    /// Waits until the lease is due and renews it; `None` once it is gone, or could not be renewed within its TTL.
+    /// Waits until renewal is due and renews the lease. Returns `None` once the lease is gone or
+    /// could not be renewed within its TTL.
     ///
     /// # Errors
-    /// Those that trying again cannot mend, such as a refused permission.
+    /// Errors that a retry cannot fix, such as permission denied.
     pub async fn next(&mut self) -> Result<Option<pb::LeaseKeepAliveResponse>> {
         loop {
             tokio::time::sleep_until(self.due).await;
             let renewed = match self.expires {
-                // An answer that comes after the lease has ended is of no use to anybody.
+                // A response after the lease has expired would be useless.
                 Some(expires) => match tokio::time::timeout_at(expires, self.renew()).await {
                     Ok(renewed) => renewed,
                     Err(_) => {
@@ -137,7 +139,7 @@ impl KeepAlive {
         }
     }
 
-    /// One request and its answer.
+    /// Sends one keep-alive and waits for the response.
     async fn renew(&mut self) -> Result<pb::LeaseKeepAliveResponse> {
         let broken = |status: tonic::Status, client: &Client| {
             ClientError::from_status(&client.current_endpoint(), status)
@@ -145,8 +147,8 @@ impl KeepAlive {
         let request = pb::LeaseKeepAliveRequest { id: self.id };
         if self.stream.is_none() {
             let (sender, receiver) = mpsc::channel(REQUEST_QUEUE);
-            // The first request goes into the queue before the stream is opened: some servers answer the opening
-            // only after it.
+            // Queue the first request before opening the stream: some servers send response headers
+            // only after receiving it.
             let _ = sender.try_send(request);
             let requests = ReceiverStream::new(receiver);
             let (_, stream) = self.client.bidi_stream(KEEP_ALIVE, requests).await?;
@@ -161,11 +163,12 @@ impl KeepAlive {
         };
         match tokio::time::timeout(ANSWER_TIMEOUT, stream.message()).await {
             Ok(Ok(Some(answer))) => Ok(answer),
-            Ok(Ok(None)) => {
-                Err(broken(tonic::Status::unavailable("stream was ended"), &self.client))
-            }
+            Ok(Ok(None)) => Err(broken(
+                tonic::Status::unavailable("the server closed the stream"),
+                &self.client,
+            )),
             Ok(Err(status)) => Err(broken(status, &self.client)),
-            Err(_) => Err(broken(tonic::Status::unavailable("no answer"), &self.client)),
+            Err(_) => Err(broken(tonic::Status::unavailable("no response"), &self.client)),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! The async client of etcd and Quorate clusters.
+//! An async client for etcd and Quorate clusters.
 //!
 //! ```text
 //! Client ── kv() watch() lease() cluster() maintenance() auth() lock()    one typed sub-client per service
@@ -7,13 +7,13 @@
 //!         └─ pool     endpoints, round robin on failure
 //!              └─ dial    TCP, unix sockets, TLS
 //! ```
-//! Rules that hold for every call:
-//! 1. A read may be sent again when a member was unavailable; a write whose outcome is unknown never is. A write is
-//!    sent again only when it surely did not leave this machine.
-//! 2. The server's text reaches the caller unchanged ([`ClientError::message`]).
-//! 3. Every wait has a limit: dial timeout, request timeout, or the caller dropping the future.
+//! Guarantees for every request:
+//! - A read is retried if a member is unavailable. A write is retried only if it certainly had no
+//!   effect, and never if its outcome is unknown.
+//! - The server's error message reaches the caller unchanged ([`ClientError::message`]).
+//! - Every wait is bounded by the dial timeout, the request timeout, or dropping the future.
 //!
-//! No terminal code, no printing, no files beyond the TLS files named in [`Config`].
+//! The crate prints nothing and reads no files except the TLS files named in [`Config`].
 
 #![warn(missing_docs)]
 
@@ -27,11 +27,11 @@ mod error;
 mod http_get;
 mod kv;
 mod lease;
+mod liveness;
 mod lock;
 mod maintenance;
 mod obstacle;
 mod pool;
-mod pulse;
 mod snapshot;
 mod tls;
 mod watch;
@@ -39,15 +39,15 @@ mod watch;
 pub use auth::AuthClient;
 pub use call::Client;
 pub use cluster::ClusterClient;
-pub use config::{Config, Credentials, Patience, Tls};
+pub use config::{Config, Credentials, Patience, Patience as RetryPolicy, Tls};
 pub use endpoint::Endpoint;
 pub use error::{ClientError, Result};
-pub use http_get::{HttpAnswer, HttpEndpoint, http_get};
+pub use http_get::{HttpAnswer, HttpAnswer as HttpResponse, HttpEndpoint, http_get};
 pub use kv::{KvClient, RangeStream, from_key_end, prefix_end};
 pub use lease::{KeepAlive, LeaseClient};
 pub use lock::{ElectionClient, LockClient, Observe};
 pub use maintenance::MaintenanceClient;
-pub use obstacle::{Obstacle, diagnose, knock};
+pub use obstacle::{Obstacle, Obstacle as ConnectFailure, diagnose, knock, knock as probe};
 pub use quorate_proto as proto;
 pub use quorate_proto::errors::EtcdError;
 pub use snapshot::SnapshotStream;

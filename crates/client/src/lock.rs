@@ -1,4 +1,4 @@
-//! The Lock and Election services of the server. Blocking calls wait without a time limit of their own.
+//! The server's Lock and Election services. Blocking requests have no timeout.
 
 use crate::call::{Client, Method};
 use crate::error::{ClientError, Result};
@@ -7,34 +7,34 @@ use quorate_proto::v3electionpb as election;
 use quorate_proto::v3lockpb as lock;
 use tonic::Streaming;
 
-/// The Lock service.
+/// Client for the Lock service.
 #[derive(Clone)]
 pub struct LockClient(Client);
 
-/// The Election service.
+/// Client for the Election service.
 #[derive(Clone)]
 pub struct ElectionClient(Client);
 
 impl Client {
-    /// The Lock service.
+    /// Returns a client for the Lock service.
     pub fn lock(&self) -> LockClient {
         LockClient(self.clone())
     }
 
-    /// The Election service.
+    /// Returns a client for the Election service.
     pub fn election(&self) -> ElectionClient {
         ElectionClient(self.clone())
     }
 }
 
 impl LockClient {
-    /// Waits for the lock `name` under `lease`; the answer names the key that holds it.
+    /// Acquires the lock `name` under `lease`. The response contains the ownership key.
     pub async fn lock(&self, name: impl Into<Bytes>, lease: i64) -> Result<lock::LockResponse> {
         let request = lock::LockRequest { name: name.into(), lease };
         self.0.with_timeout(None).unary(Method::write("/v3lockpb.Lock/Lock"), request).await
     }
 
-    /// Gives a lock back by its key.
+    /// Releases a lock, given its ownership key.
     pub async fn unlock(&self, key: impl Into<Bytes>) -> Result<lock::UnlockResponse> {
         let request = lock::UnlockRequest { key: key.into() };
         self.0.unary(Method::write("/v3lockpb.Lock/Unlock"), request).await
@@ -60,13 +60,13 @@ impl ElectionClient {
         self.0.unary(Method::write("/v3electionpb.Election/Resign"), request).await
     }
 
-    /// The present leader.
+    /// Returns the current leader.
     pub async fn leader(&self, name: impl Into<Bytes>) -> Result<election::LeaderResponse> {
         let request = election::LeaderRequest { name: name.into() };
         self.0.unary(Method::read("/v3electionpb.Election/Leader"), request).await
     }
 
-    /// Every leader from now on.
+    /// Streams every leader from now on.
     pub async fn observe(&self, name: impl Into<Bytes>) -> Result<Observe> {
         let request = election::LeaderRequest { name: name.into() };
         let method = Method::read("/v3electionpb.Election/Observe");
@@ -75,7 +75,7 @@ impl ElectionClient {
     }
 }
 
-/// The leaders of an election as they come.
+/// A stream of an election's leaders.
 pub struct Observe {
     stream: Streaming<election::LeaderResponse>,
     endpoint: String,

@@ -1,30 +1,30 @@
 //! The Maintenance service: status, alarms, defragmentation, hashes, snapshots, leadership.
 //!
-//! Most of these are answered by the asked member alone; use them through [`Client::at`].
+//! Most of these concern only the contacted member, so use them through [`Client::at`].
 
 use crate::call::{Client, Method};
 use crate::error::Result;
 use crate::snapshot::SnapshotStream;
 use quorate_proto::etcdserverpb as pb;
 
-/// The Maintenance service. Errors are the server's.
+/// Client for the Maintenance service.
 #[derive(Clone)]
 pub struct MaintenanceClient(Client);
 
 impl Client {
-    /// The Maintenance service.
+    /// Returns a client for the Maintenance service.
     pub fn maintenance(&self) -> MaintenanceClient {
         MaintenanceClient(self.clone())
     }
 }
 
 impl MaintenanceClient {
-    /// The member's own state; works without a quorum.
+    /// Returns the member's status. Works without a quorum.
     pub async fn status(&self) -> Result<pb::StatusResponse> {
         self.0.unary(Method::read("/etcdserverpb.Maintenance/Status"), pb::StatusRequest {}).await
     }
 
-    /// All alarms of the cluster. Needs a quorum.
+    /// Lists all alarms of the cluster. Requires a quorum.
     pub async fn alarm_list(&self) -> Result<pb::AlarmResponse> {
         let request = pb::AlarmRequest {
             action: pb::alarm_request::AlarmAction::Get as i32,
@@ -34,7 +34,7 @@ impl MaintenanceClient {
         self.0.unary(Method::read("/etcdserverpb.Maintenance/Alarm"), request).await
     }
 
-    /// Clears one alarm; answers with it if it was set.
+    /// Clears one alarm. The response contains it if it was raised.
     pub async fn alarm_disarm(&self, alarm: pb::AlarmMember) -> Result<pb::AlarmResponse> {
         let request = pb::AlarmRequest {
             action: pb::alarm_request::AlarmAction::Deactivate as i32,
@@ -44,7 +44,7 @@ impl MaintenanceClient {
         self.0.unary(Method::write("/etcdserverpb.Maintenance/Alarm"), request).await
     }
 
-    /// Reclaims file space. The member serves nothing meanwhile.
+    /// Reclaims disk space. An etcd member blocks requests meanwhile.
     pub async fn defragment(&self) -> Result<pb::DefragmentResponse> {
         let method = Method::write("/etcdserverpb.Maintenance/Defragment");
         self.0.unary(method, pb::DefragmentRequest {}).await
@@ -55,13 +55,13 @@ impl MaintenanceClient {
         self.0.unary(Method::read("/etcdserverpb.Maintenance/Hash"), pb::HashRequest {}).await
     }
 
-    /// Hash of the key space at `revision`, 0 for now.
+    /// Hash of the key space at `revision`; 0 means the latest.
     pub async fn hash_kv(&self, revision: i64) -> Result<pb::HashKvResponse> {
         let request = pb::HashKvRequest { revision };
         self.0.unary(Method::read("/etcdserverpb.Maintenance/HashKV"), request).await
     }
 
-    /// Streams the member's snapshot, verified on the way.
+    /// Streams the member's snapshot and verifies its hash.
     pub async fn snapshot(&self) -> Result<SnapshotStream> {
         let method = Method::read("/etcdserverpb.Maintenance/Snapshot");
         let endpoint = self.0.current_endpoint();
@@ -70,7 +70,7 @@ impl MaintenanceClient {
         Ok(SnapshotStream::new(stream, endpoint))
     }
 
-    /// Hands leadership to `target`; only the leader takes this.
+    /// Transfers leadership to `target`. Must be sent to the leader.
     pub async fn move_leader(&self, target: u64) -> Result<pb::MoveLeaderResponse> {
         let method = Method::write("/etcdserverpb.Maintenance/MoveLeader");
         self.0.unary(method, pb::MoveLeaderRequest { target_id: target }).await

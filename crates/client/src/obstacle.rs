@@ -1,4 +1,4 @@
-//! Why a server cannot be talked to: the kinds that need different remedies, told apart by what network and TLS say.
+//! Diagnoses connection failures, and classifies them by the fix that they need.
 
 use crate::config::{Config, Tls};
 use crate::dial::{Connection, Dialer};
@@ -10,38 +10,38 @@ use std::io;
 use std::time::Duration;
 use tokio::io::AsyncReadExt;
 
-/// What stands between us and a server.
+/// Why a server cannot be reached. Also exported as `ConnectFailure`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Obstacle {
-    /// The machine answers: nobody listens on this port.
+    /// The host is up, but nothing listens on this port.
     ConnectionRefused,
-    /// No connection: no route, no such name, or silence.
+    /// No route to the host, an unknown host name, or a connect timeout.
     NoConnection,
-    /// The connection is taken, and then nothing comes.
+    /// The server accepts the connection but does not respond.
     NoAnswer,
-    /// The server's certificate has ended, or has not begun.
+    /// The server's certificate has expired or is not yet valid.
     CertificateExpired,
-    /// The server's certificate is signed by nobody we trust.
+    /// The server's certificate is not signed by a trusted CA.
     CertificateUntrusted,
     /// The server's certificate is for another name.
     CertificateName,
-    /// Our own certificate has ended.
+    /// The client certificate has expired.
     OurCertificateExpired,
-    /// The server wants another client certificate than ours, or one at all.
+    /// The server rejected the client certificate, or requires one.
     OurCertificateRefused,
-    /// The server speaks TLS and was asked without it.
+    /// The server requires TLS, but the client did not use it.
     SpeaksTls,
-    /// The server speaks no TLS and was asked with it.
+    /// The client used TLS, but the server does not support it.
     SpeaksPlain,
-    /// Members talk to each other on this port; clients have another one.
+    /// This is a peer port, not a client port.
     PeerPort,
-    /// Something else answers.
+    /// The server is not etcd.
     NotEtcd,
-    /// Another failure; its text is all that is known.
+    /// Any other failure. Only its message is known.
     Other,
 }
 
-/// By the error of a connection attempt.
+/// Classifies the error of a connection attempt.
 pub(crate) fn of_io(error: &io::Error) -> Obstacle {
     if let Some(tls) = tls_error(error) {
         return of_tls(tls);
@@ -51,20 +51,20 @@ pub(crate) fn of_io(error: &io::Error) -> Obstacle {
         io::ErrorKind::TimedOut
         | io::ErrorKind::HostUnreachable
         | io::ErrorKind::NetworkUnreachable => Obstacle::NoConnection,
-        // The server has closed the connection under the TLS handshake.
+        // The server closed the connection during the TLS handshake.
         io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset => Obstacle::Other,
-        // The resolver's errors have neither a kind nor a number.
+        // DNS resolver errors have neither a kind nor an OS error code.
         _ if error.raw_os_error().is_none() => Obstacle::NoConnection,
         _ => Obstacle::Other,
     }
 }
 
-/// The error of rustls inside an I/O error.
+/// The rustls error inside an I/O error.
 pub(crate) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
     error.get_ref()?.downcast_ref()
 }
 
-/// By the error of a TLS connection.
+/// Classifies a TLS error.
 pub(crate) fn of_tls(error: &rustls::Error) -> Obstacle {
     match error {
         rustls::Error::InvalidCertificate(wrong) => match wrong {
@@ -93,10 +93,10 @@ pub(crate) fn of_tls(error: &rustls::Error) -> Obstacle {
     }
 }
 
-/// Opens a connection and closes it again.
+/// Tests whether a connection can be opened. Also exported as `probe`.
 ///
 /// # Errors
-/// What stands in the way.
+/// Why the connection failed.
 pub async fn knock(config: &Config, endpoint: &str, limit: Duration) -> Result<(), Obstacle> {
     let config = Config { dial_timeout: limit, ..config.clone() };
     let endpoint = Endpoint::parse(endpoint, &config).map_err(|_| Obstacle::Other)?;
@@ -104,17 +104,17 @@ pub async fn knock(config: &Config, endpoint: &str, limit: Duration) -> Result<(
     dialer.dial().await.map(drop).map_err(|error| error.obstacle)
 }
 
-/// Looks for the reason why calls to `endpoint` fail, with a few connections of its own and no request that needs a login.
-/// Takes up to three times `limit`. `None` means that there is none: it speaks as a client expects it.
+/// Finds out why requests to `endpoint` fail, using a few separate connections and no login. Takes
+/// up to three times `limit`. Returns `None` if the endpoint looks fine.
 pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Option<Obstacle> {
     let config = Config { dial_timeout: limit, ..config.clone() };
     let parsed = Endpoint::parse(endpoint, &config).ok()?;
     let dialer = Dialer::new(&parsed, &config, b"h2").ok()?;
     match dialer.dial().await {
         Err(error) if error.obstacle == Obstacle::OurCertificateRefused => {
-            return Some(ours(config.tls.as_ref()));
+            return Some(client_certificate_failure(config.tls.as_ref()));
         }
-        // A server without TLS hangs up on a handshake, or answers it in its own words.
+        // A server without TLS either closes the connection or responds in plain text.
         Err(error) if matches!(error.obstacle, Obstacle::Other | Obstacle::SpeaksPlain) => {
             let plain = format!("http://{}", parsed.authority());
             let speaks =
@@ -122,11 +122,14 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
             return Some(if speaks { Obstacle::SpeaksPlain } else { error.obstacle });
         }
         Err(error) => return Some(error.obstacle),
-        // With TLS 1.3 the server refuses our certificate only now; nothing is sent, so its word is not lost.
+        // With TLS 1.3, a client certificate is rejected after the handshake. Send nothing, so that
+        // the alert is not lost.
         Ok(connection) if parsed.secure => {
             if let Some(obstacle) = refusal(connection, limit).await {
                 return Some(match obstacle {
-                    Obstacle::OurCertificateRefused => ours(config.tls.as_ref()),
+                    Obstacle::OurCertificateRefused => {
+                        client_certificate_failure(config.tls.as_ref())
+                    }
                     other => other,
                 });
             }
@@ -140,8 +143,8 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
     speaks_http(&config, endpoint, limit).await
 }
 
-/// Our certificate is refused: because it has ended?
-fn ours(tls: Option<&Tls>) -> Obstacle {
+/// Determines whether the client certificate was rejected because it expired.
+fn client_certificate_failure(tls: Option<&Tls>) -> Obstacle {
     let path = tls.and_then(|tls| tls.cert.as_deref());
     match path.and_then(crate::tls::ends) {
         Some(ends) if ends < unix_now() => Obstacle::OurCertificateExpired,
@@ -154,7 +157,7 @@ fn unix_now() -> i64 {
     now.map_or(0, |now| now.as_secs().cast_signed())
 }
 
-/// What the server says against us before we have said anything.
+/// Waits for a TLS alert from the server, without sending anything.
 async fn refusal(mut connection: Connection, limit: Duration) -> Option<Obstacle> {
     let first = tokio::time::timeout(limit.min(REFUSAL_WAIT), connection.read_u8()).await;
     match first {
@@ -163,7 +166,7 @@ async fn refusal(mut connection: Connection, limit: Duration) -> Option<Obstacle
     }
 }
 
-/// How long a server may take to refuse a client certificate.
+/// How long a server may take to reject a client certificate.
 const REFUSAL_WAIT: Duration = Duration::from_millis(300);
 
 async fn speaks_tls(endpoint: &Endpoint, config: &Config) -> bool {
@@ -177,7 +180,7 @@ async fn speaks_tls(endpoint: &Endpoint, config: &Config) -> bool {
     }
 }
 
-/// Both ports of a member answer HTTP; only that of the members lists them.
+/// Both the client and the peer port serve HTTP, but only the peer port serves `/members`.
 async fn speaks_http(config: &Config, endpoint: &str, limit: Duration) -> Option<Obstacle> {
     match http_get(config, endpoint, "/members", limit).await {
         Ok(page) if page.status == 200 && page.text().contains("peerURLs") => {

@@ -1,8 +1,7 @@
-//! A snapshot while it streams: chunks as they come, the hash at the end checked on the way, memory bounded by one
-//! chunk. Where the bytes go is the caller's business.
+//! Streams a snapshot and verifies its hash, holding one chunk in memory at a time.
 //!
-//! The stream is a bbolt file followed by its 32-byte SHA-256. Whether the hash came is known only at the end, so the last
-//! 32 bytes seen are always held back from hashing.
+//! The stream is a bbolt file followed by its 32-byte SHA-256. The end is not known in advance, so
+//! the last 32 bytes seen are always held back from hashing.
 
 use crate::error::{ClientError, Result};
 use bytes::Bytes;
@@ -13,10 +12,10 @@ use tonic::Streaming;
 /// Length of the hash at the end.
 const HASH_BYTES: usize = 32;
 
-/// A database file is a whole number of these; so a complete snapshot has `HASH_BYTES` more.
+/// A database's size is a multiple of this. A complete snapshot is `HASH_BYTES` longer.
 const SECTOR_BYTES: u64 = 512;
 
-/// See the file's header.
+/// A snapshot download that is verified as it is read.
 pub struct SnapshotStream {
     stream: Streaming<pb::SnapshotResponse>,
     endpoint: String,
@@ -33,10 +32,11 @@ impl SnapshotStream {
         SnapshotStream { stream, endpoint, check, version, remaining: 0, is_done: false }
     }
 
-    /// The next bytes of the file, the hash at its end included; `None` once all have come and the hash was right.
+    /// Returns the next chunk, including the trailing hash. Returns `None` once the snapshot is
+    /// complete and verified.
     ///
     /// # Errors
-    /// The connection broke, the stream was cut short, or the hash is wrong: what was received must not be used.
+    /// The connection broke, the stream was truncated, or the hash is wrong. Discard the data.
     pub async fn next(&mut self) -> Result<Option<Bytes>> {
         while !self.is_done {
             let message = self.stream.message().await;
@@ -59,7 +59,7 @@ impl SnapshotStream {
         Ok(None)
     }
 
-    /// Storage version of the server, from the first message on; empty from servers before 3.6.
+    /// The server's storage version, available after the first chunk. Empty before etcd 3.6.
     pub fn version(&self) -> &str {
         &self.version
     }
@@ -69,17 +69,17 @@ impl SnapshotStream {
         self.check.received
     }
 
-    /// Bytes of the database still to come, as the server said last.
+    /// Database bytes remaining, as last reported by the server.
     pub fn remaining(&self) -> u64 {
         self.remaining
     }
 
-    /// SHA-256 of the whole file, hex, as `sha256sum` prints it, once the stream has ended well.
+    /// Hex SHA-256 of the whole file, as `sha256sum` prints it. Available after verification.
     pub fn file_sha256(&self) -> Option<&str> {
         self.check.whole.as_deref()
     }
 
-    /// SHA-256 of the database, hex, once the stream has ended well.
+    /// Hex SHA-256 of the database. Available after verification.
     pub fn sha256(&self) -> Option<&str> {
         self.check.verified.as_deref()
     }
@@ -148,7 +148,6 @@ mod tests {
         check.finish()
     }
 
-    /// However the stream is cut, a whole file passes.
     #[test]
     fn any_chunking_passes() {
         for chunk in [1, 7, 31, 32, 33, 500, 4096] {
@@ -156,7 +155,6 @@ mod tests {
         }
     }
 
-    /// One flipped bit is found.
     #[test]
     fn flipped_bit_is_found() {
         let mut file = file();
@@ -164,7 +162,6 @@ mod tests {
         assert!(matches!(check(&file, 100), Err(ClientError::SnapshotDamaged { .. })));
     }
 
-    /// A stream without its end is called short.
     #[test]
     fn short_stream_is_found() {
         let file = file();

@@ -1,4 +1,4 @@
-//! Makes rustls configurations from the files a user names. Reads files, opens no connection.
+//! Builds rustls configurations from the user's certificate and key files.
 
 use crate::config::Tls;
 use crate::error::{ClientError, Result};
@@ -10,9 +10,9 @@ use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::SystemTime;
 
-/// The configuration made from a user's files, and made anew when they have changed: certificates are renewed while a
-/// program runs.
-pub(crate) struct Keeper {
+/// A TLS configuration that reloads when its files change, so certificates can be rotated without a
+/// restart.
+pub(crate) struct Reloader {
     files: Tls,
     alpn: Vec<u8>,
     made: Mutex<Made>,
@@ -23,14 +23,14 @@ struct Made {
     times: [Option<SystemTime>; 3],
 }
 
-impl Keeper {
-    /// Reads the files for the first time.
-    pub(crate) fn new(files: Tls, alpn: &[u8]) -> Result<Keeper> {
+impl Reloader {
+    pub(crate) fn new(files: Tls, alpn: &[u8]) -> Result<Reloader> {
         let made = Made { times: times(&files), config: client_config(&files, alpn)? };
-        Ok(Keeper { files, alpn: alpn.to_vec(), made: Mutex::new(made) })
+        Ok(Reloader { files, alpn: alpn.to_vec(), made: Mutex::new(made) })
     }
 
-    /// The configuration by the files of now. Files that cannot be used leave the last good one: they may be half written.
+    /// Reloads if the files changed. Invalid files may be half-written, so they leave the last good
+    /// configuration in place.
     pub(crate) fn current(&self) -> Arc<ClientConfig> {
         let times = times(&self.files);
         let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
@@ -43,18 +43,18 @@ impl Keeper {
     }
 }
 
-/// When the files were changed last.
+/// The files' modification times.
 fn times(files: &Tls) -> [Option<SystemTime>; 3] {
     [&files.ca, &files.cert, &files.key]
         .map(|path| path.as_ref().and_then(|path| std::fs::metadata(path).ok()?.modified().ok()))
 }
 
-/// The configuration for gRPC (`h2`) or plain HTTP (`http/1.1`), as `alpn` says.
+/// `alpn` selects gRPC (`h2`) or plain HTTP (`http/1.1`).
 fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let builder = ClientConfig::builder_with_provider(provider.clone())
         .with_safe_default_protocol_versions()
-        .map_err(|error| ClientError::Config(format!("TLS cannot be set up: {error}")))?;
+        .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?;
     let trust = match &tls.ca {
         _ if tls.skip_verify => ServerTrust::in_anyone(provider),
         ca => {
@@ -64,7 +64,7 @@ fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
                 None => Authorities::of_the_system(),
             };
             ServerTrust::in_those(authorities, provider)
-                .map_err(|error| ClientError::Config(format!("TLS cannot be set up: {error}")))?
+                .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?
         }
     };
     let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(trust));
@@ -76,7 +76,7 @@ fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
             let key = PrivateKeyDer::from_pem_slice(quorate_host::without_mark(&text))
                 .map_err(|error| unreadable("key", key, &error.to_string()))?;
             builder.with_client_auth_cert(chain, key).map_err(|error| {
-                ClientError::Config(format!("client certificate cannot be used: {error}"))
+                ClientError::Config(format!("invalid client certificate: {error}"))
             })?
         }
         (None, None) => builder.with_no_client_auth(),
@@ -97,16 +97,16 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
     list.map_err(|cause| unreadable("certificate", path, &cause))
 }
 
-/// When the first certificate of a PEM file ends, in Unix seconds.
+/// Expiry of the first certificate in a PEM file, in Unix seconds.
 pub(crate) fn ends(path: &Path) -> Option<i64> {
     certificates(path).ok()?.first().and_then(|certificate| ends_at(certificate))
 }
 
-/// When a certificate ends, in Unix seconds.
+/// Expiry of a certificate, in Unix seconds.
 pub(crate) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
     Facts::read(certificate).ok().map(|facts| facts.not_after)
 }
 
 fn unreadable(what: &str, path: &Path, cause: &str) -> ClientError {
-    ClientError::Config(format!("{what} file {} cannot be used: {cause}", path.display()))
+    ClientError::Config(format!("cannot use {what} file {}: {cause}", path.display()))
 }

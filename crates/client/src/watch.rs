@@ -1,5 +1,6 @@
-//! Watches that survive a member: after a break the watcher goes on, on the next endpoint, from the revision after
-//! the last one it has seen. Events come once, in order, without gaps; a gap that cannot be closed is an error.
+//! Watches with failover. After a disconnect, the watcher resumes on the next endpoint from the
+//! revision after the last one seen. Events arrive exactly once and in order; an unrecoverable gap
+//! is an error.
 
 use crate::call::Client;
 use crate::error::{ClientError, Result};
@@ -16,42 +17,42 @@ const WATCH: &str = "/etcdserverpb.Watch/Watch";
 /// Requests waiting to be sent on one watch stream: a create and a few progress requests.
 const REQUEST_QUEUE: usize = 16;
 
-/// Pauses between attempts to reconnect: doubled from the first to the second, with jitter.
+/// Reconnect backoff. Doubles up to the maximum, with jitter.
 const PAUSE_FIRST: Duration = Duration::from_millis(50);
 const PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// What to watch.
 #[derive(Clone, Debug, Default)]
 pub struct WatchOptions {
-    /// The key, or the first key of an interval.
+    /// The key, or the start of a range.
     pub key: Bytes,
-    /// End of the interval; empty for a single key (see [`crate::prefix_end`]).
+    /// Exclusive end of the range; empty for a single key (see [`crate::prefix_end`]).
     pub range_end: Bytes,
-    /// First revision wanted; 0 means from now on.
+    /// Revision to start at; 0 means now.
     pub start_revision: i64,
-    /// Also deliver the pair before each change.
+    /// Include the previous key-value pair in each event.
     pub prev_kv: bool,
-    /// Have the server say "nothing happened up to revision N" from time to time.
+    /// Request periodic progress notifications while there are no events.
     pub progress_notify: bool,
-    /// Leave out puts or deletes.
+    /// Filter out puts or deletes.
     pub filters: Vec<pb::watch_create_request::FilterType>,
-    /// Let the server cut large messages; the watcher puts them together again.
+    /// Allow the server to fragment large messages. The watcher reassembles them.
     pub fragment: bool,
 }
 
-/// The Watch service.
+/// Client for the Watch service.
 #[derive(Clone)]
 pub struct WatchClient(Client);
 
 impl Client {
-    /// The Watch service.
+    /// Returns a client for the Watch service.
     pub fn watch(&self) -> WatchClient {
         WatchClient(self.clone())
     }
 }
 
 impl WatchClient {
-    /// Makes a watcher; the stream is opened by its first [`Watcher::next`].
+    /// Creates a watcher. The first [`Watcher::next`] opens the stream.
     pub fn start(&self, options: WatchOptions) -> Watcher {
         let next_revision = options.start_revision;
         Watcher {
@@ -59,7 +60,7 @@ impl WatchClient {
             options,
             link: None,
             next_revision,
-            pieces: Vec::new(),
+            fragments: Vec::new(),
             pause: PAUSE_FIRST,
             is_over: false,
             closing: None,
@@ -79,22 +80,23 @@ pub struct Watcher {
     client: Client,
     options: WatchOptions,
     link: Option<Link>,
-    /// Where to go on after a break; 0 until the server has named a revision.
+    /// Where to resume after a disconnect; 0 until the server has reported a revision.
     next_revision: i64,
-    /// Events of a message that the server has cut and not yet finished.
-    pieces: Vec<Event>,
+    /// Events of a fragmented message that is still incomplete.
+    fragments: Vec<Event>,
     pause: Duration,
     is_over: bool,
-    /// The message by which the server ended the watch.
+    /// The message with which the server canceled the watch.
     closing: Option<pb::WatchResponse>,
 }
 
-/// Asks a running watcher's stream for a progress message.
+/// A handle for requesting progress notifications on a running watch.
 #[derive(Clone)]
 pub struct Progress(mpsc::Sender<pb::WatchRequest>);
 
 impl Progress {
-    /// Sends the request; the answer comes as a message without events. False if the stream is gone.
+    /// Requests a notification, which arrives as a message without events. Returns false if the
+    /// stream is closed or its queue is full.
     pub fn request(&self) -> bool {
         let union = pb::watch_request::RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
         self.0.try_send(pb::WatchRequest { request_union: Some(union) }).is_ok()
@@ -102,18 +104,19 @@ impl Progress {
 }
 
 impl Watcher {
-    /// The next message: events, a progress notice (no events), or the confirmation of the creation (`created`, sent
-    /// again after each reconnection). Safe to drop while waiting.
+    /// Returns the next message: events, a progress notification (no events), or a creation
+    /// confirmation (`created`, repeated after each reconnect). Cancel-safe.
     ///
     /// # Errors
-    /// [`ClientError::Compacted`] if the wanted history is gone, [`ClientError::WatchCanceled`] if the server refuses,
-    /// or an error that reconnecting cannot mend. After an error the watcher is over: `None`.
+    /// [`ClientError::Compacted`] if the revision was compacted, [`ClientError::WatchCanceled`] if
+    /// the server cancels the watch, or any error that reconnecting cannot fix. After an error,
+    /// returns `None`.
     pub async fn next(&mut self) -> Option<Result<pb::WatchResponse>> {
         while !self.is_over {
             if self.link.is_none()
                 && let Err(error) = self.open().await
             {
-                if let Some(error) = self.mend(error).await {
+                if let Some(error) = self.back_off(error).await {
                     return self.end(error);
                 }
                 continue;
@@ -126,41 +129,41 @@ impl Watcher {
                     Err(error) => return self.end(error),
                 },
                 Ok(None) => {
-                    let status = tonic::Status::unavailable("watch stream was ended");
+                    let status = tonic::Status::unavailable("the server closed the watch stream");
                     ClientError::from_status(&link.endpoint, status)
                 }
                 Err(status) => ClientError::from_status(&link.endpoint, status),
             };
             self.client.pool.move_on(link.endpoint_number);
             self.link = None;
-            self.pieces.clear();
-            if let Some(error) = self.mend(error).await {
+            self.fragments.clear();
+            if let Some(error) = self.back_off(error).await {
                 return self.end(error);
             }
         }
         None
     }
 
-    /// A handle for progress requests on the present stream, if there is one.
+    /// A handle for progress requests on the current stream, if one is open.
     pub fn progress(&self) -> Option<Progress> {
         self.link.as_ref().map(|link| Progress(link.requests.clone()))
     }
 
-    /// Leaves the present member, for whoever notices that it has fallen silent: the next message comes from the next endpoint, and no
-    /// event is lost in between.
+    /// Fails over to the next endpoint without losing events. Call this when the current member has
+    /// stopped responding.
     pub fn move_on(&mut self) {
         if let Some(link) = self.link.take() {
             self.client.pool.move_on(link.endpoint_number);
-            self.pieces.clear();
+            self.fragments.clear();
         }
     }
 
-    /// The message by which the server ended the watch, if it did.
+    /// The message with which the server canceled the watch, if it did.
     pub fn closing(&self) -> Option<&pb::WatchResponse> {
         self.closing.as_ref()
     }
 
-    /// The revision the watch would go on from after a break; 0 before the server has named one.
+    /// The revision to resume from after a disconnect; 0 until the server has reported one.
     pub fn next_revision(&self) -> i64 {
         self.next_revision
     }
@@ -184,7 +187,8 @@ impl Watcher {
         };
         let union = pb::watch_request::RequestUnion::CreateRequest(create);
         let (requests, receiver) = mpsc::channel(REQUEST_QUEUE);
-        // Before the stream is opened: servers answer the opening only after the first request.
+        // Queue this before opening the stream: servers send response headers only after the first
+        // request.
         let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
         let (endpoint_number, answers) =
             self.client.bidi_stream(WATCH, ReceiverStream::new(receiver)).await?;
@@ -193,16 +197,16 @@ impl Watcher {
         Ok(())
     }
 
-    /// Pauses before the next attempt; gives the error back if another attempt cannot help.
-    async fn mend(&mut self, error: ClientError) -> Option<ClientError> {
+    /// Backs off before the next attempt, or returns the error if a retry cannot help.
+    async fn back_off(&mut self, error: ClientError) -> Option<ClientError> {
         let token_refused = error.etcd() == Some(crate::EtcdError::InvalidAuthToken);
         if token_refused {
             self.client.session.forget_any().await;
         }
         let broken = error.is_retryable() || matches!(error.code(), Code::Internal | Code::Unknown);
         let refused = error.etcd().is_some_and(|_| !error.is_unavailable());
-        // The pool has moved on from a learner to the next endpoint.
-        let is_elsewhere = error.is_refused_by_rank() && self.client.pool.len() > 1;
+        // The pool has already advanced past the learner.
+        let is_elsewhere = error.is_learner_or_leaderless() && self.client.pool.len() > 1;
         if !token_refused && !is_elsewhere && (!broken || refused) {
             return Some(error);
         }
@@ -211,7 +215,7 @@ impl Watcher {
         None
     }
 
-    /// Digests a message: notes its revision, joins pieces, turns cancellations into errors.
+    /// Tracks the revision, reassembles fragments, and turns cancellations into errors.
     fn take(&mut self, mut message: pb::WatchResponse) -> Result<Option<pb::WatchResponse>> {
         self.pause = PAUSE_FIRST;
         if message.compact_revision != 0 || message.canceled {
@@ -229,11 +233,11 @@ impl Watcher {
             return Err(ClientError::WatchCanceled { reason });
         }
         if message.fragment {
-            self.pieces.append(&mut message.events);
+            self.fragments.append(&mut message.events);
             return Ok(None);
         }
-        if !self.pieces.is_empty() {
-            let mut events = std::mem::take(&mut self.pieces);
+        if !self.fragments.is_empty() {
+            let mut events = std::mem::take(&mut self.fragments);
             events.append(&mut message.events);
             message.events = events;
         }
@@ -241,8 +245,9 @@ impl Watcher {
         let last = message.events.last().and_then(|event| event.kv.as_ref());
         match last {
             Some(kv) => self.next_revision = kv.mod_revision + 1,
-            // The confirmation names "now" for a watch from now on, and nothing for one of the past; a progress
-            // notice promises that everything up to its revision has been sent.
+            // A creation confirmation sets the start of a watch from now, but says nothing about a
+            // historical one. A progress notification guarantees that everything up to its revision
+            // was sent.
             None if message.created && self.next_revision != 0 => {}
             None => self.next_revision = self.next_revision.max(header + 1),
         }

@@ -1,4 +1,4 @@
-//! The client against real etcd 3.7.4: the calls, failover, watches over restarts, and no write done twice.
+//! Tests against etcd 3.7.4: all services, failover, watch resumption and at-most-once writes.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -19,7 +19,7 @@ fn put(key: &str, value: &str) -> pb::PutRequest {
     }
 }
 
-/// Kills and restarts a member beside the runtime, so that the client sees its connection close as it would in life.
+/// Kills and restarts a member off the runtime thread, so the client sees its connection close.
 async fn restart(mut member: Member) -> Member {
     let restarted = tokio::task::spawn_blocking(move || {
         member.kill();
@@ -33,9 +33,9 @@ async fn connect<S: Into<String>>(endpoints: impl IntoIterator<Item = S>) -> Cli
     Client::connect(Config::new(endpoints)).await.unwrap()
 }
 
-/// Every service answers through its sub-client, and errors keep the server's text.
+/// Every service client works, and errors keep the server's message.
 #[tokio::test]
-async fn services_answer() {
+async fn all_services_work() {
     let member = Member::start();
     let client = connect([member.endpoint()]).await;
     client.kv().put(put("a", "1")).await.unwrap();
@@ -57,7 +57,6 @@ async fn services_answer() {
     assert!(!error.is_retryable() && !error.is_outcome_unknown());
 }
 
-/// When the endpoint in use dies, reads and writes go on at the next one.
 #[tokio::test]
 async fn fails_over_to_the_next_endpoint() {
     let (mut first, second) = (Member::start(), Member::start());
@@ -76,7 +75,7 @@ async fn second_put(member: &Member) {
     client.kv().put(put("who", "second")).await.unwrap();
 }
 
-/// A cluster that is down is reported at once by default, and only after the time limit when asked to be patient.
+/// An unreachable cluster fails immediately by default, or at the timeout with `UntilTimeout`.
 #[tokio::test]
 async fn unreachable_cluster_is_reported() {
     let endpoint = format!("127.0.0.1:{}", free_port());
@@ -94,7 +93,7 @@ async fn unreachable_cluster_is_reported() {
     assert!(error.is_unavailable());
 }
 
-/// A watch goes on after its member was killed and restarted: every event once, in order.
+/// Every event arrives exactly once and in order.
 #[tokio::test]
 async fn watch_resumes_after_restart() {
     let member = Member::start();
@@ -125,9 +124,9 @@ async fn collect(watcher: &mut quorate_client::Watcher, seen: &mut Vec<String>, 
     }
 }
 
-/// A watch whose history has been compacted away ends with that error, and says from where to start.
+/// The error carries the oldest revision that can still be watched.
 #[tokio::test]
-async fn compacted_watch_says_so() {
+async fn compacted_watch_reports_the_compact_revision() {
     let member = Member::start();
     let client = connect([member.endpoint()]).await;
     for n in 0..5 {
@@ -143,9 +142,9 @@ async fn compacted_watch_says_so() {
     assert!(watcher.next().await.is_none());
 }
 
-/// Writes whose member is killed under them are never done twice, whatever the client reports about them.
+/// Writes in flight when the member is killed are never applied twice.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn no_write_is_done_twice() {
+async fn no_write_is_applied_twice() {
     let mut member = Member::start();
     let client = connect([member.endpoint()]).await;
     client.kv().put(put("warm", "")).await.unwrap();
@@ -187,16 +186,15 @@ async fn no_write_is_done_twice() {
             (Ok(_), Some(_)) => {}
         }
     }
-    assert!(failed > 0, "the member died too late for this test to say anything");
+    assert!(failed > 0, "the member died too late to interrupt any write");
 }
 
-/// The snapshot stream ends with a verified hash.
 #[tokio::test]
 async fn snapshot_is_verified() {
     let member = Member::start();
     let client = connect([member.endpoint()]).await;
     client.kv().put(put("a", "1")).await.unwrap();
-    // The storage version is in the file some moments after the start.
+    // The storage version is written shortly after startup.
     let deadline = std::time::Instant::now() + Duration::from_secs(10);
     loop {
         let mut snapshot = client.maintenance().snapshot().await.unwrap();
@@ -213,7 +211,7 @@ async fn snapshot_is_verified() {
     }
 }
 
-/// With a password the client gets its token by itself, and a new one when the server has forgotten it.
+/// The client logs in automatically, and again after the server has forgotten its token.
 #[tokio::test]
 async fn token_is_fetched_and_renewed() {
     let member = Member::start();
@@ -237,7 +235,7 @@ async fn token_is_fetched_and_renewed() {
     assert_eq!(error.etcd(), Some(EtcdError::AuthFailed));
 }
 
-/// Over TLS a stranger's certificate is refused before anything is sent, unless the check was switched off.
+/// An untrusted certificate is rejected before anything is sent, unless verification is disabled.
 #[tokio::test]
 async fn tls_checks_the_certificate() {
     let member = Member::start_with_tls();
@@ -247,7 +245,7 @@ async fn tls_checks_the_certificate() {
     assert!(matches!(error, ClientError::Connect { .. }), "{error:?}");
     assert!(error.message().contains("TLS handshake failed"), "{error}");
     let tls = Tls { skip_verify: true, ..Tls::default() };
-    // Without a scheme, TLS is spoken because it is configured.
+    // With TLS configured, an endpoint without a scheme uses it.
     let config = Config { tls: Some(tls), ..Config::new([member.endpoint()]) };
     let version = http_get(&config, &endpoint, "/version", Duration::from_secs(5)).await.unwrap();
     assert_eq!(version.status, 200);
@@ -255,16 +253,14 @@ async fn tls_checks_the_certificate() {
     client.kv().put(put("a", "1")).await.unwrap();
 }
 
-/// A unix socket serves as well as a port.
 #[tokio::test]
-async fn unix_socket_serves() {
+async fn connects_over_a_unix_socket() {
     let member = Member::start();
     let client = connect([format!("unix://{}", member.socket().display())]).await;
     client.kv().put(put("a", "1")).await.unwrap();
     assert_eq!(&client.kv().get("a").await.unwrap().kvs[0].value[..], b"1");
 }
 
-/// The HTTP helper reads what the dashboard reads.
 #[tokio::test]
 async fn http_helper_reads_metrics() {
     let member = Member::start();

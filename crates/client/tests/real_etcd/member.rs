@@ -1,4 +1,4 @@
-//! A real etcd member for tests: own temporary directory, own free ports, killed on drop.
+//! A real etcd member for tests, with a temporary directory and free ports. Killed on drop.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -12,10 +12,10 @@ pub fn free_port() -> u16 {
     free_ports(1).unwrap()[0]
 }
 
-/// One etcd member of a cluster of its own.
+/// A single-node etcd cluster.
 pub struct Member {
     process: Process,
-    // After `process`: the folder goes when nobody writes to it any more.
+    // Declared after `process`, so the directory is removed after the process is killed.
     dir: tempfile::TempDir,
     port: u16,
 }
@@ -26,7 +26,7 @@ impl Member {
         Member::start_as(false)
     }
 
-    /// Starts a member that speaks TLS with a certificate of its own making.
+    /// Starts a member with a self-signed TLS certificate.
     pub fn start_with_tls() -> Member {
         Member::start_as(true)
     }
@@ -62,7 +62,7 @@ impl Member {
         member
     }
 
-    /// A unix socket on which the member listens besides.
+    /// The Unix socket that the member also listens on.
     pub fn socket(&self) -> PathBuf {
         self.dir.path().join("client.sock")
     }
@@ -77,7 +77,7 @@ impl Member {
         self.process.kill().unwrap();
     }
 
-    /// Starts the process, again with the same data and ports.
+    /// Starts or restarts the process with the same data and ports.
     pub fn run(&mut self) {
         self.process.start().unwrap();
         self.process.wait_ready(START_LIMIT).unwrap();
