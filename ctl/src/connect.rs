@@ -1,4 +1,5 @@
-//! From the global flags to a client: endpoints, TLS, credentials. The only place that asks for a password to log in.
+//! Builds a client from the global flags: endpoints, TLS and credentials, including the login
+//! prompt.
 
 use crate::cli::Global;
 use crate::failure::{Failure, Outcome};
@@ -6,23 +7,21 @@ use crate::print::Printer;
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
 use std::path::{Path, PathBuf};
 
-/// What every command gets: the flags, a client that is not connected yet, a printer.
+/// The context of every online command. The client connects on first use.
 pub struct Session {
-    /// The global flags.
     pub flags: Global,
-    /// The client; its calls end with the command timeout.
+    /// Requests time out after `--command-timeout`.
     pub client: Client,
-    /// Prints in the chosen format.
     pub printer: Printer,
-    /// `quoratectl`, or the name of the link it was called by.
+    /// `quoratectl`, or the name of the symlink that it was invoked through.
     pub program: &'static str,
 }
 
 impl Session {
-    /// Prepares a client. Dials nothing.
+    /// Creates the client without connecting.
     ///
     /// # Errors
-    /// Flags that cannot be used: unknown format, unreadable certificate, no endpoint.
+    /// Invalid flags: an unknown format, an unreadable certificate, or no endpoints.
     pub async fn open(flags: Global, program: &'static str) -> Outcome<Session> {
         let printer = Printer::from_flags(&flags, program)?;
         let endpoints = crate::discovery::endpoints(&flags).await?;
@@ -36,7 +35,6 @@ impl Session {
     }
 }
 
-/// The client's configuration that the flags describe, for these endpoints.
 fn config(flags: &Global, endpoints: Vec<String>) -> Outcome<Config> {
     let mut config = Config {
         dial_timeout: flags.dial_timeout,
@@ -71,11 +69,11 @@ fn tls(flags: &Global, endpoints: &[String]) -> Outcome<Option<Tls>> {
         return Err(Failure::bad_args(text));
     }
     [cert, key, ca].into_iter().flatten().try_for_each(|path| readable(Path::new(path)))?;
-    // An endpoint without a scheme is secure exactly when TLS is configured, and skipping the verification alone
-    // does not configure it.
+    // An endpoint without a scheme uses TLS if and only if TLS is configured. Skipping verification
+    // does not count as configuring it.
     let is_https = endpoints.iter().any(|text| text.starts_with("https:"));
-    // Whoever wants no insecure record wants TLS. Certificates must name the hosts, of which DNS says that they are the
-    // domain's: etcdctl sets the domain as their name, but its addresses come with names of their own, which win.
+    // Rejecting insecure SRV records implies TLS. Certificates must name the hosts in the records:
+    // etcdctl sets the domain as the server name, but each address's own name overrides it.
     let is_secure_domain = !flags.insecure_discovery && !flags.discovery_srv.is_empty();
     let wanted = cert.is_some()
         || ca.is_some()
@@ -91,7 +89,7 @@ fn tls(flags: &Global, endpoints: &[String]) -> Outcome<Option<Tls>> {
     }))
 }
 
-/// Fails with Go's words if a file cannot be opened.
+/// Fails with Go's error message if the file cannot be opened.
 fn readable(path: &Path) -> Outcome {
     match std::fs::File::open(path) {
         Ok(_) => Ok(()),
@@ -109,7 +107,7 @@ fn credentials(flags: &Global) -> Outcome<Option<Credentials>> {
     user_password(&flags.user, &flags.password)
 }
 
-/// Credentials from `name:password`, from both apart, or with a prompt.
+/// Takes the password from `password`, from `name:password`, or from a prompt.
 pub fn user_password(user: &str, password: &str) -> Outcome<Option<Credentials>> {
     if user.is_empty() {
         return Ok(None);
@@ -121,7 +119,7 @@ pub fn user_password(user: &str, password: &str) -> Outcome<Option<Credentials>>
     } else {
         (user.to_owned(), crate::password::ask("Password: ")?)
     };
-    // etcd's client logs in with no empty password, but calls as nobody; the server says what it thinks of that.
+    // With an empty password, etcd's client skips the login and sends anonymous requests.
     if password.is_empty() {
         return Ok(None);
     }

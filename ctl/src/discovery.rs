@@ -1,5 +1,5 @@
-//! Endpoints by DNS: SRV records of a domain name the members (`--discovery-srv`). Where records come from is the system's
-//! resolver configuration. How members find each other at their first start is the server's business.
+//! Endpoint discovery through DNS SRV records (`--discovery-srv`), using the system's resolver
+//! configuration. Peer discovery at bootstrap is implemented in the server.
 //!
 //! Source: `etcd:client/pkg/srv/srv.go` (`GetClient`), `etcd:etcdctl/ctlv3/command/global.go`.
 
@@ -11,10 +11,10 @@ use quorate_host::{Dns, DnsError, first_name_server};
 /// Scheme and service of the records.
 const SERVICES: [(&str, &str); 2] = [("https", "etcd-client-ssl"), ("http", "etcd-client")];
 
-/// The endpoints to ask: those that DNS names, where a domain is given and names any, else those given.
+/// Returns the discovered endpoints, or `--endpoints` if there is no domain or it lists none.
 ///
 /// # Errors
-/// A domain is given, and neither of its two services can be looked up.
+/// Both SRV lookups failed.
 pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
     let discovered = match flags.discovery_srv.as_str() {
         "" => Vec::new(),
@@ -31,13 +31,13 @@ pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
         .collect())
 }
 
-/// The endpoints that DNS names for a domain; a name is added to those of the two services.
+/// Looks up a domain's endpoints. A non-empty `name` is appended to both service names.
 ///
 /// # Errors
-/// Neither of them can be looked up.
+/// Both SRV lookups failed.
 pub async fn look_up(domain: &str, name: &str, takes_insecure: bool) -> Outcome<Vec<String>> {
     let dns = Dns::of_the_system().map_err(|error| {
-        let text = format!("failed to read how to ask DNS: {error}. Look at /etc/resolv.conf.");
+        let text = format!("cannot read the DNS configuration: {error}. Check /etc/resolv.conf.");
         Failure::new(exit::ERROR, text)
     })?;
     let (mut endpoints, mut reasons) = (Vec::new(), Vec::new());
@@ -69,7 +69,7 @@ pub async fn look_up(domain: &str, name: &str, takes_insecure: bool) -> Outcome<
     Ok(endpoints)
 }
 
-/// Hosts with their ports, best priority first; the reason in Go's words where there are none.
+/// Returns `host:port` targets in priority order, or Go's error message.
 async fn targets(dns: &Dns, name: &str) -> Result<Vec<String>, String> {
     let found = dns.targets(name).await.map_err(|error| {
         let asked =

@@ -1,16 +1,15 @@
-//! `quoratectl`: the scriptable twin of `etcdctl`. Called by another name (a link
-//! `etcdctl` or `etcdutl`), it behaves as that program.
+//! `quoratectl`: a drop-in replacement for `etcdctl` and `etcdutl`. When invoked through a symlink
+//! with one of those names, it behaves like that program.
 //!
-//! ```text
-//! main → cli (clap, by Go's flag rules) → command (one file per noun) → quorate-client
-//!                                             └→ print (one file per format)
-//! v2 (the whole etcdctl of API 2, where ETCDCTL_API=2 asks for it)
-//! stopped (data directories of stopped members) → quorate-etcd-files, quorate-storage
-//! leaves: progress (a bar on stderr) · go (Go's number, string and time formats) · terminal (stdin, stdout, stderr) · failure (exit codes)
-//! ```
-//! Answers go to stdout, errors as `Error: …` to stderr, with etcdctl's exit codes.
-
-#![allow(missing_docs, reason = "a program, not a library: file headers and why-comments carry it")]
+//! - `cli` parses the command line with clap, following Go's flag rules.
+//! - `command` has one module per command, built on `quorate-client`.
+//! - `print` has one module per output format.
+//! - `offline` reads stopped members through `quorate-etcd-files` and `quorate-storage`.
+//! - `v2` is the separate v2 etcdctl, selected by `ETCDCTL_API=2`.
+//! - `progress`, `go`, `terminal` and `failure` provide progress bars, Go's text formats, standard
+//!   I/O and exit codes.
+//!
+//! Results go to stdout. Errors go to stderr as `Error: …`, with etcdctl's exit codes.
 
 mod cli;
 mod command;
@@ -18,10 +17,10 @@ mod connect;
 mod discovery;
 mod failure;
 mod go;
+mod offline;
 mod password;
 mod print;
 mod progress;
-mod offline;
 mod terminal;
 mod v2;
 
@@ -31,16 +30,15 @@ use std::ffi::OsString;
 use std::path::Path;
 use std::process::ExitCode;
 
-/// Our own name.
 pub const PROGRAM: &str = "quoratectl";
 
-/// The name of a link that makes us work on files only.
+/// When invoked under this name, only the offline commands are available.
 pub const UTL: &str = "etcdutl";
 
 fn main() -> ExitCode {
     let arguments: Vec<OsString> = std::env::args_os().collect();
     let program = program_name(&arguments);
-    if program != UTL && v2::is_asked_for() {
+    if program != UTL && v2::is_selected() {
         return v2::run(program, &arguments);
     }
     let outcome = if program == UTL {
@@ -52,7 +50,7 @@ fn main() -> ExitCode {
         Ok(Ok(())) => ExitCode::SUCCESS,
         Ok(Err(failure)) => {
             if !failure.cause.is_empty() {
-                terminal::log("warn", "no member answered", &[("error", &failure.cause)]);
+                terminal::log("warn", "no member responded", &[("error", &failure.cause)]);
             }
             if !failure.text.is_empty() {
                 terminal::print_error(format!("Error: {}", failure.text));
@@ -77,7 +75,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// The name we were called by: that of a link to us, or our own.
+/// The name that the binary was invoked as.
 fn program_name(arguments: &[OsString]) -> &'static str {
     let name = arguments.first().and_then(|path| Path::new(path).file_name());
     match name.and_then(|name| name.to_str()) {
@@ -91,7 +89,7 @@ fn run(cli: cli::Cli, program: &'static str, arguments: &[OsString]) -> Outcome 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
     let outcome = runtime.block_on(command::run(cli, program, arguments));
-    // A thread that still waits for stdin must not hold the program back.
+    // Do not wait for a thread that is blocked on stdin.
     runtime.shutdown_background();
     outcome
 }

@@ -1,4 +1,4 @@
-//! What the commands on stopped members share: the words for what `quorate-storage` finds in a data directory.
+//! Export and error reporting shared by the commands that read a stopped member's data directory.
 
 use crate::failure::{Failure, exit};
 use crate::terminal::log;
@@ -6,7 +6,7 @@ use quorate_etcd_files::datadir::TailPolicy;
 use quorate_storage::{Exported, StoppedError, StoppedMember};
 use std::path::Path;
 
-/// Writes the state of a stopped member, log included, as a snapshot file, and warns of what its log has lost.
+/// Exports a stopped member, including its log, as a snapshot file. Warns about lost log entries.
 pub fn export(
     member: &StoppedMember,
     policy: TailPolicy,
@@ -14,12 +14,16 @@ pub fn export(
 ) -> Result<Exported, Failure> {
     let exported = member.export(policy, target).map_err(stopped_failure)?;
     if let Some(lost) = &exported.lost {
-        log("warn", "the log has lost entries; what is left of it is read", &[("error", lost)]);
+        log(
+            "warn",
+            "the write-ahead log has lost entries; using the remaining ones",
+            &[("error", lost)],
+        );
     }
     Ok(exported)
 }
 
-/// The error's own words, and what to do about it.
+/// Combines the error with its hint.
 pub fn files_failure(error: quorate_etcd_files::Error) -> Failure {
     let text = match error.hint() {
         Some(hint) => format!("{error}. {hint}"),
@@ -28,7 +32,7 @@ pub fn files_failure(error: quorate_etcd_files::Error) -> Failure {
     Failure::new(exit::ERROR, text)
 }
 
-/// The same for everything that reading a stopped member can end in.
+/// Like [`files_failure`], for any error from reading a stopped member.
 pub fn stopped_failure(error: StoppedError) -> Failure {
     match error {
         StoppedError::Files(error) => files_failure(error),
@@ -39,7 +43,7 @@ pub fn stopped_failure(error: StoppedError) -> Failure {
         StoppedError::State(error) => Failure::new(exit::ERROR, error.to_string()),
         StoppedError::Room(error) => {
             let text = format!(
-                "failed to write the state to a temporary file: {}. Name a directory with enough room in TMPDIR.",
+                "failed to write the state to a temporary file: {}. Set TMPDIR to a directory with enough free space.",
                 crate::go::io_text(&error)
             );
             Failure::new(exit::IO, text)

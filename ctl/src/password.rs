@@ -1,4 +1,4 @@
-//! Asks for a password without showing it. Passwords never go into logs or error texts.
+//! Password prompts. Passwords never appear on screen, in logs or in error messages.
 
 use crate::failure::{Failure, Outcome, exit};
 use crate::terminal::{print_text, read_password, stdin_is_terminal};
@@ -6,8 +6,8 @@ use crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifier
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
 use std::io;
 
-/// Prints a prompt and reads a line, hidden where stdin is a terminal. Who is asked and interrupts ends the program
-/// without a word, as with etcdctl, and with the terminal as it was.
+/// Prints `prompt` and reads a line, without echo if stdin is a terminal. As in etcdctl, Ctrl-C
+/// restores the terminal and exits silently.
 pub fn ask(prompt: &str) -> Outcome<String> {
     print_text(prompt);
     let line = match stdin_is_terminal() {
@@ -18,31 +18,31 @@ pub fn ask(prompt: &str) -> Outcome<String> {
     line.ok_or_else(|| Failure::silent(exit::SIGNALED))
 }
 
-/// The terminal gives us every key as it is, Ctrl-C too, and shows none. Dropped, it is as it was.
+/// Leaves raw mode on drop. Raw mode disables echo and delivers Ctrl-C as a key.
 struct Raw;
 
 impl Drop for Raw {
     fn drop(&mut self) {
-        // Where the terminal is gone there is nothing to mend.
+        // If the terminal is gone, there is nothing to restore.
         let _ = disable_raw_mode();
     }
 }
 
-/// A line as it is typed; none where it was interrupted.
+/// Reads a line without echo. Returns `None` if interrupted.
 fn read_hidden() -> io::Result<Option<String>> {
     enable_raw_mode()?;
     let _raw = Raw;
     let mut text = String::new();
     loop {
         match event::read()? {
-            Event::Key(key) if key.kind != KeyEventKind::Release => match Typed::of(key) {
-                Typed::End => return Ok(Some(text)),
-                Typed::EndOfInput if text.is_empty() => return Ok(Some(text)),
-                Typed::Interrupt => return Ok(None),
-                Typed::Character(typed) => text.push(typed),
-                Typed::Erase => drop(text.pop()),
-                Typed::EraseAll => text.clear(),
-                Typed::EndOfInput | Typed::Nothing => {}
+            Event::Key(key) if key.kind != KeyEventKind::Release => match KeyAction::of(key) {
+                KeyAction::End => return Ok(Some(text)),
+                KeyAction::EndOfInput if text.is_empty() => return Ok(Some(text)),
+                KeyAction::Interrupt => return Ok(None),
+                KeyAction::Character(typed) => text.push(typed),
+                KeyAction::Erase => drop(text.pop()),
+                KeyAction::EraseAll => text.clear(),
+                KeyAction::EndOfInput | KeyAction::Nothing => {}
             },
             Event::Paste(pasted) => text.push_str(&pasted),
             _ => {}
@@ -50,9 +50,9 @@ fn read_hidden() -> io::Result<Option<String>> {
     }
 }
 
-/// What a key means on a line that is not shown.
+/// The effect of a key press at the password prompt.
 #[derive(Debug, PartialEq)]
-enum Typed {
+enum KeyAction {
     Character(char),
     Erase,
     EraseAll,
@@ -62,20 +62,20 @@ enum Typed {
     Nothing,
 }
 
-impl Typed {
-    fn of(key: KeyEvent) -> Typed {
+impl KeyAction {
+    fn of(key: KeyEvent) -> KeyAction {
         let is_control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
-            KeyCode::Enter => Typed::End,
-            KeyCode::Char('j' | 'm') if is_control => Typed::End,
-            KeyCode::Char('d') if is_control => Typed::EndOfInput,
+            KeyCode::Enter => KeyAction::End,
+            KeyCode::Char('j' | 'm') if is_control => KeyAction::End,
+            KeyCode::Char('d') if is_control => KeyAction::EndOfInput,
             // crossterm reads Ctrl-\ as Ctrl-4.
-            KeyCode::Char('c' | '4' | '\\') if is_control => Typed::Interrupt,
-            KeyCode::Backspace => Typed::Erase,
-            KeyCode::Char('h') if is_control => Typed::Erase,
-            KeyCode::Char('u') if is_control => Typed::EraseAll,
-            KeyCode::Char(typed) if !is_control => Typed::Character(typed),
-            _ => Typed::Nothing,
+            KeyCode::Char('c' | '4' | '\\') if is_control => KeyAction::Interrupt,
+            KeyCode::Backspace => KeyAction::Erase,
+            KeyCode::Char('h') if is_control => KeyAction::Erase,
+            KeyCode::Char('u') if is_control => KeyAction::EraseAll,
+            KeyCode::Char(typed) if !is_control => KeyAction::Character(typed),
+            _ => KeyAction::Nothing,
         }
     }
 }
@@ -84,18 +84,18 @@ impl Typed {
 mod tests {
     use super::*;
 
-    /// Keys that end, break off or mend the line are no part of a password.
+    /// Enter, interrupt and editing keys do not become part of the password.
     #[test]
     fn keys() {
-        let plain = |code| Typed::of(KeyEvent::new(code, KeyModifiers::NONE));
-        let control = |c| Typed::of(KeyEvent::new(KeyCode::Char(c), KeyModifiers::CONTROL));
-        assert_eq!(plain(KeyCode::Char('ß')), Typed::Character('ß'));
-        assert_eq!(plain(KeyCode::Enter), Typed::End);
-        assert_eq!(plain(KeyCode::Backspace), Typed::Erase);
-        assert_eq!(control('j'), Typed::End);
-        assert_eq!(control('c'), Typed::Interrupt);
-        assert_eq!(control('4'), Typed::Interrupt);
-        assert_eq!(control('u'), Typed::EraseAll);
-        assert_eq!(control('x'), Typed::Nothing);
+        let plain = |code| KeyAction::of(KeyEvent::new(code, KeyModifiers::NONE));
+        let control = |c| KeyAction::of(KeyEvent::new(KeyCode::Char(c), KeyModifiers::CONTROL));
+        assert_eq!(plain(KeyCode::Char('ß')), KeyAction::Character('ß'));
+        assert_eq!(plain(KeyCode::Enter), KeyAction::End);
+        assert_eq!(plain(KeyCode::Backspace), KeyAction::Erase);
+        assert_eq!(control('j'), KeyAction::End);
+        assert_eq!(control('c'), KeyAction::Interrupt);
+        assert_eq!(control('4'), KeyAction::Interrupt);
+        assert_eq!(control('u'), KeyAction::EraseAll);
+        assert_eq!(control('x'), KeyAction::Nothing);
     }
 }

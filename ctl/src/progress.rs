@@ -1,5 +1,5 @@
-//! How far a long transfer is, drawn on one line of stderr. Only for a person: nothing is drawn where stderr is no
-//! terminal, so logs and scripts see none of it.
+//! A one-line progress bar on stderr. It is drawn only on a terminal, so it never reaches logs or
+//! scripts.
 
 use crate::go::format_size;
 use std::io::{self, IsTerminal, Write};
@@ -8,12 +8,10 @@ use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// How often the line is drawn anew.
 const DRAW_EVERY: Duration = Duration::from_millis(200);
-/// Characters of the bar itself.
+/// Width of the bar in characters.
 const BAR_CELLS: usize = 30;
 
-/// What is counted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
     /// Shown as `25 kB`.
@@ -32,19 +30,19 @@ pub struct Progress {
 }
 
 impl Progress {
-    /// A line for what `what` names, for example `saving`.
+    /// `what` labels the line, for example `saving`.
     pub fn new(what: &'static str, unit: Unit) -> Progress {
         let is_shown = io::stderr().is_terminal();
         Progress { what, unit, started: Instant::now(), drawn: None, is_shown }
     }
 
-    /// Draws, if it is time to. `total` is 0 where it is not known.
+    /// Redraws at most once per `DRAW_EVERY`. `total` is 0 if unknown.
     pub fn show(&mut self, done: u64, total: u64) {
         let is_due = self.drawn.is_none_or(|drawn| drawn.elapsed() >= DRAW_EVERY);
         if self.is_shown && is_due {
             self.drawn = Some(Instant::now());
             let line = line(self.what, self.unit, done, total, self.started.elapsed());
-            // To the start of the line, the text, then erase what is left of the old one.
+            // Return to column 0, print, then erase the rest of the old line.
             let _ = write!(io::stderr(), "\r{line}\x1b[K");
         }
     }
@@ -58,7 +56,7 @@ impl Drop for Progress {
     }
 }
 
-/// The line: bar and percentage where the total is known, amount, rate, time left.
+/// Formats the amount and rate, plus a bar, percentage and ETA if the total is known.
 fn line(what: &str, unit: Unit, done: u64, total: u64, elapsed: Duration) -> String {
     let amount = |n: u64| match unit {
         Unit::Bytes => format_size(n),
@@ -82,15 +80,15 @@ fn line(what: &str, unit: Unit, done: u64, total: u64, elapsed: Duration) -> Str
 }
 
 /// Shows the growth of a file that other code writes, until dropped.
-pub struct Watched {
+pub struct FileProgress {
     worker: Option<(SyncSender<()>, JoinHandle<()>)>,
 }
 
-impl Watched {
-    /// Watches the file at `path`, which need not be there yet, on its way to `total` bytes.
-    pub fn file(what: &'static str, path: PathBuf, total: u64) -> Watched {
+impl FileProgress {
+    /// Polls the size of the file at `path`, which need not exist yet, against `total` bytes.
+    pub fn file(what: &'static str, path: PathBuf, total: u64) -> FileProgress {
         if !io::stderr().is_terminal() {
-            return Watched { worker: None };
+            return FileProgress { worker: None };
         }
         let (stop, stopped) = sync_channel(1);
         let worker = std::thread::spawn(move || {
@@ -101,11 +99,11 @@ impl Watched {
                 }
             }
         });
-        Watched { worker: Some((stop, worker)) }
+        FileProgress { worker: Some((stop, worker)) }
     }
 }
 
-impl Drop for Watched {
+impl Drop for FileProgress {
     fn drop(&mut self) {
         if let Some((stop, worker)) = self.worker.take() {
             drop(stop);
@@ -118,7 +116,6 @@ impl Drop for Watched {
 mod tests {
     use super::*;
 
-    /// With a total: bar, share, amounts, rate and the time that is left.
     #[test]
     fn shows_share_and_time_left() {
         let line = line("saving", Unit::Bytes, 500_000, 2_000_000, Duration::from_secs(1));
@@ -128,16 +125,14 @@ mod tests {
         );
     }
 
-    /// Without a total: amount and rate only.
     #[test]
     fn shows_amount_without_total() {
         let line = line("mirroring", Unit::Keys, 30, 0, Duration::from_secs(2));
         assert_eq!(line, "mirroring 30 keys (15 keys/s)");
     }
 
-    /// More than was announced stays at the end of the bar.
     #[test]
-    fn never_passes_its_end() {
+    fn caps_at_100_percent() {
         let line = line("restoring", Unit::Bytes, 3_000, 2_000, Duration::from_secs(1));
         assert!(line.contains("100%"), "{line}");
     }

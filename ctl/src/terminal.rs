@@ -1,4 +1,4 @@
-//! Output to the terminal or pipe, and input from it. The only place that touches stdout, stderr and stdin.
+//! Access to stdin, stdout and stderr.
 
 use crate::failure::{Failure, Outcome, exit};
 use std::io::{self, BufRead, IsTerminal, Read, Write};
@@ -6,8 +6,8 @@ use std::io::{self, BufRead, IsTerminal, Read, Write};
 /// Exit code of a process ended by SIGPIPE, as a shell shows it.
 const EXIT_PIPE: i32 = 141;
 
-/// Writes bytes to stdout at once. A reader that has gone ends the program, as SIGPIPE does for etcdctl; so does a full
-/// disk, of which a script that keeps the output has to hear.
+/// Writes to stdout and flushes. Exits on a broken pipe, as SIGPIPE does for etcdctl. Also exits on
+/// other errors, so that a script redirecting to a full disk notices.
 pub fn print_bytes(bytes: &[u8]) {
     let mut stdout = io::stdout().lock();
     let Err(error) = stdout.write_all(bytes).and_then(|()| stdout.flush()) else { return };
@@ -18,7 +18,6 @@ pub fn print_bytes(bytes: &[u8]) {
     std::process::exit(exit::IO.into());
 }
 
-/// Writes a line to stdout.
 pub fn print_line(line: impl AsRef<str>) {
     let mut text = line.as_ref().to_owned();
     text.push('\n');
@@ -30,7 +29,7 @@ pub fn print_text(text: impl AsRef<str>) {
     print_bytes(text.as_ref().as_bytes());
 }
 
-/// Empties the screen, where stdout is one.
+/// Clears the screen if stdout is a terminal.
 pub fn clear_screen() {
     if io::stdout().is_terminal() {
         print_text("\x1b[H\x1b[2J");
@@ -42,7 +41,6 @@ pub fn print_error(line: impl AsRef<str>) {
     let _ = writeln!(io::stderr(), "{}", line.as_ref());
 }
 
-/// Reads all of stdin.
 pub fn read_all() -> Outcome<Vec<u8>> {
     let mut bytes = Vec::new();
     match io::stdin().lock().read_to_end(&mut bytes) {
@@ -51,18 +49,18 @@ pub fn read_all() -> Outcome<Vec<u8>> {
     }
 }
 
-/// Reads a line from stdin, its line end included; `None` at the end of input, also if a part of a line is left, as
-/// Go's reader treats it.
+/// Reads a line from stdin, including its newline. Like Go's reader, returns `None` at the end of
+/// input even if a partial line remains.
 pub fn read_line() -> Option<String> {
     whole_line().map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
 }
 
-/// As [`read_line`], for what is going to be stored: bytes that are no text are an error and not replaced.
+/// Like [`read_line`], for data to be stored: invalid UTF-8 is an error rather than replaced.
 pub fn read_text_line() -> Option<Outcome<String>> {
     Some(text_of(whole_line()?))
 }
 
-/// A password from stdin, without its line end, which it may lack: `printf` writes none. Empty where nothing comes.
+/// Reads a password from stdin. The newline is optional, because `printf` writes none.
 pub fn read_password() -> Outcome<String> {
     Ok(text_of(read_line_bytes())?.trim_end_matches(['\r', '\n']).to_owned())
 }
@@ -74,30 +72,29 @@ fn text_of(bytes: Vec<u8>) -> Outcome<String> {
         Ok(text) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
         Err(error) if error.as_bytes().contains(&0) => refused(UTF16),
         Err(_) => refused(
-            "a line holds bytes that are not UTF-8 text. Save the file as UTF-8; bytes are written as \"\\xNN\"",
+            "input is not UTF-8. Save the file as UTF-8, and escape binary data as \"\\xNN\"",
         ),
     }
 }
 
-const UTF16: &str = "standard input is UTF-16, as Windows writes it. Save the file as UTF-8";
+const UTF16: &str = "input is UTF-16, which some Windows tools write. Save the file as UTF-8";
 
 fn whole_line() -> Option<Vec<u8>> {
     Some(read_line_bytes()).filter(|bytes| bytes.ends_with(b"\n"))
 }
 
-/// What there is up to the next line end; input that cannot be read is at its end.
+/// Reads up to the next newline. A read error is treated as the end of input.
 fn read_line_bytes() -> Vec<u8> {
     let mut bytes = Vec::new();
     let _ = io::stdin().lock().read_until(b'\n', &mut bytes);
     bytes
 }
 
-/// Whether a person sits at stdin.
 pub fn stdin_is_terminal() -> bool {
     io::stdin().is_terminal()
 }
 
-/// Writes one log line in JSON to stderr, as etcdctl does for what is neither answer nor error.
+/// Writes a JSON log line to stderr, as etcdctl does for diagnostics.
 pub fn log(level: &str, message: &str, fields: &[(&str, &str)]) {
     let mut line = serde_json::Map::new();
     line.insert("level".to_owned(), level.into());

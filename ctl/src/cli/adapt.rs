@@ -1,14 +1,14 @@
-//! Makes clap read a command line as Go's flag library does, whatever the command.
+//! Configures clap to parse every command the way Go's flag library does.
 //!
-//! - a switch may have a value: `--prefix`, `--prefix=false`;
-//! - a flag given twice keeps the last value;
-//! - a flag's value may start with a dash: `--limit -1`;
-//! - commands may be shortened while they stay unambiguous.
+//! - A boolean flag may have a value: `--prefix`, `--prefix=false`.
+//! - If a flag is repeated, the last value wins.
+//! - A flag's value may start with a dash: `--limit -1`.
+//! - Commands may be abbreviated to any unambiguous prefix.
 
 use clap::{Arg, ArgAction, Command};
 use std::any::TypeId;
 
-/// Changes a definition, all subcommands included.
+/// Applies these rules to `command` and all its subcommands.
 pub(super) fn adapt(command: Command) -> Command {
     let command = command
         .infer_subcommands(true)
@@ -29,8 +29,8 @@ fn adapt_arg(arg: Arg) -> Arg {
     if arg.is_positional() {
         return arg;
     }
-    // They are many and the same for every command: `options` lists them.
-    let arg = if arg.is_global_set() && is_everywhere(&arg) { arg.hide(true) } else { arg };
+    // Global flags would clutter every help page. The `options` command lists them instead.
+    let arg = if arg.is_global_set() && is_top_level(&arg) { arg.hide(true) } else { arg };
     match arg.get_action() {
         ArgAction::SetTrue | ArgAction::Set if is_switch(&arg) => {
             let default = arg.get_default_values().first().is_some_and(|value| value == "true");
@@ -48,8 +48,8 @@ fn adapt_arg(arg: Arg) -> Arg {
     }
 }
 
-/// Whether a flag is one of every command, not only of a command's subcommands.
-fn is_everywhere(arg: &Arg) -> bool {
+/// Whether a flag applies to all commands, not just to the subcommands of one.
+fn is_top_level(arg: &Arg) -> bool {
     arg.get_help_heading() == Some(super::global::HEADING)
 }
 

@@ -1,5 +1,5 @@
-//! Global flags from the environment: `QUORATECTL_<FLAG>`, else `ETCDCTL_<FLAG>`. A flag given both ways is an error,
-//! as in etcdctl, because one of the two would silently be ignored.
+//! Reads global flags from `QUORATECTL_<FLAG>` or `ETCDCTL_<FLAG>`. As in etcdctl, setting both a
+//! flag and its variable is an error, because one of them would be silently ignored.
 
 use super::error::CliError;
 use crate::terminal::log;
@@ -7,13 +7,13 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, Command};
 use std::ffi::{OsStr, OsString};
 
-/// Prefixes, the one that wins first.
+/// In order of precedence.
 const PREFIXES: [&str; 2] = ["QUORATECTL_", "ETCDCTL_"];
 
-/// Variables with the prefix that are no flags: read by commands, or left from older versions.
+/// Known variables that are not flags: commands read them, or older versions did.
 const OTHERS: [&str; 3] = ["API", "WATCH_KEY", "WATCH_RANGE_END"];
 
-/// The arguments, completed by what the environment says about flags that were not given.
+/// Returns `arguments` plus the flags that are set in the environment.
 pub(super) fn complete(
     definition: &Command,
     matches: &ArgMatches,
@@ -36,8 +36,8 @@ pub(super) fn complete(
             return Err(CliError::error(format!("{text}: {variable}. {hint}")));
         }
         let mut word = OsString::from(format!("--{name}="));
-        word.push(meant(name, &value));
-        // A value that the flag does not take is passed over, as etcdctl does.
+        word.push(clean_value(name, &value));
+        // Like etcdctl, ignore a value that is invalid for the flag.
         let trial = [arguments[0].clone(), word.clone(), OsString::from("version")];
         if definition.clone().try_get_matches_from(trial).is_ok() {
             complete.insert(1, word);
@@ -47,9 +47,9 @@ pub(super) fn complete(
     Ok(complete)
 }
 
-/// The value without what an environment file left around it; spaces and quotes may belong to a secret, a line's end does
-/// not.
-fn meant<'a>(flag: &str, value: &'a OsStr) -> &'a OsStr {
+/// Strips the quotes and whitespace that environment files leave around a value. Secrets lose only
+/// their line ending, because spaces and quotes may be part of them.
+fn clean_value<'a>(flag: &str, value: &'a OsStr) -> &'a OsStr {
     let is_secret = matches!(flag, "user" | "password" | "auth-jwt-token");
     match value.to_str() {
         Some(text) if is_secret => OsStr::new(text.trim_end_matches(['\r', '\n'])),
@@ -58,12 +58,12 @@ fn meant<'a>(flag: &str, value: &'a OsStr) -> &'a OsStr {
     }
 }
 
-/// What the variable of a flag says, if it is set to something.
+/// The value of a flag's environment variable, unless it is unset or empty.
 pub fn variable_of(flag: &str) -> Option<OsString> {
     lookup(Some(flag)).map(|(_, value)| value)
 }
 
-/// The variable of a flag that is set to something.
+/// Like [`variable_of`], but also returns the variable's name.
 fn lookup(flag: Option<&str>) -> Option<(String, OsString)> {
     let upper = flag?.to_uppercase().replace('-', "_");
     PREFIXES.iter().find_map(|prefix| {

@@ -1,19 +1,19 @@
-//! What is wrong with a command line, in etcdctl's words, with its exit code. Help that was asked for also ends here.
+//! Command-line errors, with etcdctl's messages and exit codes. Help output takes this path too.
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
 use std::ffi::OsString;
 
-/// Why a command line is not run.
+/// Why parsing produced no command to run.
 #[derive(Debug)]
 pub enum CliError {
     /// Help for stdout; exit code 0.
     Help(String),
-    /// A remark for stderr; exit code 0.
+    /// A notice for stderr; exit code 0.
     Notice(String),
     /// An error for stderr and the usage to show below it; exit code 1.
     Error {
-        /// After `Error: `.
+        /// Printed after `Error: `.
         text: String,
         /// Empty if none is shown.
         usage: String,
@@ -26,7 +26,7 @@ impl CliError {
         CliError::Error { text: text.into(), usage: String::new() }
     }
 
-    /// Puts clap's error into etcdctl's words.
+    /// Translates a clap error into etcdctl's message.
     pub(super) fn from_clap(
         error: &clap::Error,
         definition: &Command,
@@ -82,7 +82,7 @@ impl CliError {
     }
 }
 
-/// The command that the arguments name, as far as they name one, and whether it is the root.
+/// Returns the deepest command that the arguments name, and whether that is the root.
 fn find_command(definition: &Command, arguments: &[OsString]) -> (Command, bool) {
     let mut built = definition.clone();
     built.build();
@@ -106,7 +106,7 @@ fn find_command(definition: &Command, arguments: &[OsString]) -> (Command, bool)
     (command, is_root)
 }
 
-/// Go's words for a flag that is not defined. clap names only the flag, Go also the word it stands in.
+/// Go's message for an unknown flag. Unlike clap, Go also names the argument that contains it.
 fn unknown_flag(flag: &str, arguments: &[OsString]) -> String {
     if flag.starts_with("--") {
         return format!("unknown flag: {}", flag.split('=').next().unwrap_or(flag));
@@ -119,7 +119,7 @@ fn unknown_flag(flag: &str, arguments: &[OsString]) -> String {
     format!("unknown shorthand flag: '{letter}' in {}", word.unwrap_or(flag))
 }
 
-/// Go's words for a flag at the end of the line that wants a value.
+/// Go's message for a trailing flag that lacks its value.
 fn missing_value(command: &Command, shown: &str, arguments: &[OsString]) -> String {
     let long = long_name(shown);
     let short = command
@@ -152,7 +152,7 @@ fn long_name(shown: &str) -> &str {
     &name[..end]
 }
 
-/// Go's words for an unknown command, with what was perhaps meant.
+/// Go's message for an unknown command, with suggestions.
 fn unknown_command(definition: &Command, word: &str, arguments: &[OsString]) -> String {
     let program = definition.get_name();
     let quoted = crate::go::quote(word.as_bytes());
@@ -173,7 +173,7 @@ fn unknown_command(definition: &Command, word: &str, arguments: &[OsString]) -> 
     text
 }
 
-/// Levenshtein's distance.
+/// Levenshtein distance.
 fn distance(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
@@ -198,7 +198,6 @@ fn first_line(text: &str) -> String {
 mod tests {
     use super::*;
 
-    /// The distance is that of the fewest single-letter edits.
     #[test]
     fn distances() {
         assert_eq!(distance("get", "get"), 0);

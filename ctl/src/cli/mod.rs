@@ -1,9 +1,10 @@
-//! The command line: what may be given ([`Cli`], [`Global`]), read by clap but by the rules of Go's flag library
-//! ([`adapt`]), with errors in etcdctl's words ([`error`]).
+//! Command-line parsing. [`Cli`] and [`Global`] define the commands and flags, [`adapt`] makes clap
+//! follow Go's flag rules, and [`error`] produces etcdctl's error messages.
 
 mod adapt;
 mod environment;
 mod error;
+mod examples;
 mod global;
 mod parse;
 mod root;

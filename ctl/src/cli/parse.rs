@@ -1,24 +1,23 @@
-//! Reads command lines: the program's own, one of etcdutl, or a line of a txn or an interactive watch. What may be in
-//! them is said elsewhere.
+//! Parses etcdctl and etcdutl command lines, and the input lines of `txn` and `watch -i`.
 
-use super::{Cli, CliError, Command, Utl, adapt, environment};
+use super::{Cli, CliError, Command, Utl, adapt, environment, examples};
 use clap::{CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 
-/// The whole command line as clap knows it, for `program`.
+/// The clap definition for the binary when it is invoked as `program`.
 pub fn definition(program: &'static str) -> clap::Command {
     let command = match program {
         crate::UTL => Utl::command(),
         crate::PROGRAM => Cli::command(),
         _ => without(Cli::command(), &OWN_COMMANDS),
     };
-    adapt::adapt(command.name(program).bin_name(program))
+    adapt::adapt(examples::add(command.name(program).bin_name(program), program))
 }
 
-/// Commands that etcdctl has not. Under its name they would make its abbreviations ambiguous.
+/// Commands that etcdctl lacks. They are removed when invoked as `etcdctl`, where they would make
+/// its abbreviations ambiguous.
 const OWN_COMMANDS: [&str; 3] = ["hashkv", "migrate", "generate"];
 
-/// A definition without some of its commands.
 fn without(command: clap::Command, names: &[&str]) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
     let after = command.get_after_help().cloned().unwrap_or_default();
@@ -30,10 +29,7 @@ fn without(command: clap::Command, names: &[&str]) -> clap::Command {
         .subcommands(kept.cloned())
 }
 
-/// Reads a command line of etcdutl.
-///
-/// # Errors
-/// As [`parse`].
+/// Parses an etcdutl command line. Fails like [`parse`].
 pub fn parse_utl(program: &'static str, arguments: &[OsString]) -> Result<Utl, CliError> {
     let definition = definition(program);
     definition
@@ -43,13 +39,13 @@ pub fn parse_utl(program: &'static str, arguments: &[OsString]) -> Result<Utl, C
         .map_err(|error| CliError::from_clap(&error, &definition, arguments))
 }
 
-/// Reads a command line, environment variables included. The first argument is the program.
+/// Parses a command line and the environment. The first argument is the program name.
 ///
 /// # Errors
-/// Help that was asked for, or what is wrong, in etcdctl's words.
+/// The command line is invalid, or it requests help.
 pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliError> {
     let definition = definition(program);
-    // What every other program takes, etcdctl does not.
+    // etcdctl rejects `--version`, so accept it only when invoked as `quoratectl`.
     let asks_version =
         matches!(arguments, [_, word] if program == crate::PROGRAM && word == "--version");
     let version = [OsString::from(program), OsString::from("version")];
@@ -67,10 +63,7 @@ pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliEr
         .map_err(|error| CliError::from_clap(&error, &definition, &arguments))
 }
 
-/// Reads one line of a txn or an interactive watch as a command, without the environment.
-///
-/// # Errors
-/// What is wrong with it.
+/// Parses one input line of `txn` or `watch -i` as a command. Ignores the environment.
 pub fn parse_line(program: &'static str, words: &[OsString]) -> Result<Command, CliError> {
     let definition = definition(program);
     let arguments: Vec<OsString> =

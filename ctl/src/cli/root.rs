@@ -1,18 +1,18 @@
-//! The lists of commands, in etcdctl's order (suggestions follow it), and of those that a link named `etcdutl` gives.
-//! Each command's own file has its arguments.
+//! The top-level commands of etcdctl and etcdutl. The order matches etcdctl's, because "did you
+//! mean" suggestions follow it. Each command's module defines its arguments.
 
 use super::Global;
 use crate::command as c;
 use clap::{Parser, Subcommand};
 
-/// Talks to an etcd or Quorate cluster: the scriptable twin of etcdctl
+/// Command-line client for etcd and Quorate, compatible with etcdctl
 #[derive(Parser, Debug)]
 #[command(
-    after_help = "The options of every command are listed by the command `options`. Each may also come\n\
-from the environment: QUORATECTL_<OPTION> or ETCDCTL_<OPTION>.\n\
-With ETCDCTL_API=2 the commands are those of the v2 etcdctl (set, ls, mkdir, exec-watch, …).\n\
-Exit codes: 0 done, 1 error, 2 no connection, 3 input not understood, 4 a value not supported,\n\
-5 interrupted, 6 input or output failed, 128 wrong arguments."
+    after_help = "Run the `options` command to list the global options. Each can also be set in the\n\
+                  environment as QUORATECTL_<OPTION> or ETCDCTL_<OPTION>.\n\
+                  Set ETCDCTL_API=2 to use the v2 commands (set, ls, mkdir, exec-watch, …).\n\n\
+                  Exit codes: 0 success, 1 error, 2 connection failed, 3 invalid input,\n\
+                  4 unsupported value, 5 interrupted, 6 I/O error, 128 invalid arguments."
 )]
 pub struct Cli {
     #[command(flatten)]
@@ -21,7 +21,6 @@ pub struct Cli {
     pub command: Command,
 }
 
-/// One command.
 #[derive(Subcommand, Debug)]
 pub enum Command {
     Get(c::get::Args),
@@ -48,41 +47,40 @@ pub enum Command {
     Completion(c::completion::Args),
     Downgrade(c::downgrade::Args),
     Options(c::options::Args),
-    /// Shows the HashKV of a snapshot file, or of a stopped member's data directory
+    /// Prints the HashKV of a snapshot file or a stopped member's data directory
     Hashkv(c::snapshot_file::HashArgs),
-    /// Changes the schema of a stopped etcd member's database, so that another release opens it
+    /// Migrates a stopped etcd member's database to the schema of another release
     Migrate(c::data_dir::MigrateArgs),
     PutBack(c::put_back::Args),
     #[command(hide = true)]
     Generate(c::generate::Args),
 }
 
-/// Works on files of stopped members and on snapshots, without a cluster: the twin of etcdutl
+/// Offline tool for snapshots and stopped members' data directories, compatible with etcdutl
 #[derive(Parser, Debug)]
 pub struct Utl {
     /// Output format: simple, json, fields or table
     #[arg(short, long, global = true, default_value = "simple")]
     pub write_out: String,
-    /// How long to wait for whoever has a file open; 0 waits for ever
+    /// How long to wait for a file lock; 0 waits forever
     #[arg(long, global = true, default_value = "10s", value_parser = super::duration)]
     pub timeout: std::time::Duration,
     #[command(subcommand)]
     pub command: UtlCommand,
 }
 
-/// One command of etcdutl.
 #[derive(Subcommand, Debug)]
 pub enum UtlCommand {
-    /// Shows and restores snapshots
+    /// Inspects, exports and restores snapshots
     Snapshot {
         #[command(subcommand)]
         action: c::snapshot_file::Action,
     },
-    /// Shows the HashKV of a snapshot file, or of a stopped member's data directory
+    /// Prints the HashKV of a snapshot file or a stopped member's data directory
     Hashkv(c::snapshot_file::HashArgs),
-    /// Writes the database of a stopped member anew, so that it takes no more space than it needs
+    /// Defragments a stopped member's database to reclaim disk space
     Defrag(c::data_dir::DefragArgs),
-    /// Changes the schema of a stopped etcd member's database, so that another release opens it
+    /// Migrates a stopped etcd member's database to the schema of another release
     Migrate(c::data_dir::MigrateArgs),
     Version(c::version::Args),
     Completion(c::completion::Args),

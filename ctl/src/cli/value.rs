@@ -1,4 +1,4 @@
-//! Values of flags, read as Go reads them; the error texts are Go's.
+//! Flag value parsers with Go's syntax and error messages.
 
 use std::time::Duration;
 

@@ -2,7 +2,7 @@
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_client::proto::etcdserverpb::AlarmResponse;
 use std::ffi::OsString;
 
@@ -15,7 +15,7 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Clears all alarms. Remove their cause first: they come back
+    /// Clears all alarms. Fix the cause first, or they are raised again
     Disarm {
         #[arg(hide = true)]
         rest: Vec<OsString>,
@@ -27,23 +27,22 @@ enum Action {
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let maintenance = session.client.maintenance();
     match args.action {
         Action::List { rest } => {
             no_arguments(&rest, "list")?;
             let response = maintenance.alarm_list().await?;
-            session.printer.print(&Answer::Alarm(response))
+            session.printer.print(&Output::Alarm(response))
         }
         Action::Disarm { rest } => {
             no_arguments(&rest, "disarm")?;
-            // The answer collects what was cleared and has no header, as in Go's client.
+            // As in Go's client, the response lists the cleared alarms and has no header.
             let mut cleared = AlarmResponse::default();
             for alarm in maintenance.alarm_list().await?.alarms {
                 cleared.alarms.extend(maintenance.alarm_disarm(alarm).await?.alarms);
             }
-            session.printer.print(&Answer::Alarm(cleared))
+            session.printer.print(&Output::Alarm(cleared))
         }
     }
 }

@@ -2,11 +2,11 @@
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_client::EtcdError;
 use std::ffi::OsString;
 
-/// Turns authentication on and off
+/// Enables and disables authentication
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(subcommand)]
@@ -15,24 +15,23 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Turns authentication on. User root must exist
+    /// Enables authentication. The root user must exist
     Enable {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
-    /// Turns authentication off
+    /// Disables authentication
     Disable {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
-    /// Shows whether authentication is on
+    /// Shows whether authentication is enabled
     Status {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
@@ -48,20 +47,20 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
         Action::Status { rest } => {
             no_arguments(&rest, "status")?;
-            session.printer.print(&Answer::AuthStatus(auth.status().await?))
+            session.printer.print(&Output::AuthStatus(auth.status().await?))
         }
     }
 }
 
 fn done(is_enabled: bool, session: &Session) -> Outcome {
     let word = if is_enabled { "Enabled" } else { "Disabled" };
-    session.printer.print(&Answer::Plain {
+    session.printer.print(&Output::Plain {
         lines: vec![format!("Authentication {word}")],
         fields: vec![("enabled", is_enabled.into())],
     })
 }
 
-/// Enables; if only the role root is missing, it is made and granted first.
+/// Enables authentication, first creating and granting the root role if that is missing.
 async fn enable(session: &Session) -> Outcome {
     let auth = session.client.auth();
     loop {

@@ -1,6 +1,6 @@
-//! Locks and elections as etcd's Go client holds them (`etcd:client/v3/concurrency`): under a prefix, the oldest key
-//! wins; every candidate's key hangs on its own lease. Built from reads, writes and watches only, so it works with
-//! every server that has those.
+//! Locks and elections, compatible with `etcd:client/v3/concurrency`. Each candidate puts a leased
+//! key under a shared prefix, and the oldest key wins. Only the KV, lease and watch APIs are used,
+//! so the server needs no lock or election service.
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
@@ -11,7 +11,7 @@ use quorate_client::{Client, WatchOptions, prefix_end};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 
-/// One candidate: a lease kept alive, and a key under the shared prefix.
+/// A contender for a lock or election: a kept-alive lease and a key under the shared prefix.
 pub struct Candidate {
     client: Client,
     lease: i64,
@@ -22,8 +22,8 @@ pub struct Candidate {
 }
 
 impl Candidate {
-    /// Grants a lease of `ttl` seconds and puts the key `<name>/<lease>` with `value`. The turn is ours once no older key
-    /// is left under `<name>/`.
+    /// Grants a lease of `ttl` seconds and puts `value` at `<name>/<lease>`. The candidate wins
+    /// once no older key remains under `<name>/`.
     pub async fn join(
         session: &Session,
         name: &[u8],
@@ -45,8 +45,8 @@ impl Candidate {
         Ok(Candidate { client, lease, key, create_revision, keeper, kept })
     }
 
-    /// Waits for our turn. Who gives up before it, by a signal or an error, takes the key away again: it would hold up
-    /// the others for as long as its lease lives.
+    /// Waits until this candidate wins. On a signal or an error it deletes its key, which would
+    /// otherwise block the other candidates until the lease expires.
     pub async fn win(self, name: &[u8]) -> Outcome<Candidate> {
         let prefix = prefix(name);
         let outcome = tokio::select! {
@@ -57,31 +57,30 @@ impl Candidate {
         match outcome {
             Ok(()) => Ok(self),
             Err(failure) => {
-                // Why it gave up is what counts; the lease ends by itself.
+                // Report the original failure. If cleanup fails, the lease still expires.
                 let _ = self.leave().await;
                 Err(failure)
             }
         }
     }
 
-    /// The key that was put.
     pub fn key(&self) -> &Bytes {
         &self.key
     }
 
-    /// The revision the key was put at.
+    /// The create revision of the key.
     pub fn revision(&self) -> i64 {
         self.create_revision
     }
 
-    /// Ends when the lease is gone, or may be: the key does not protect anything any more.
+    /// Resolves when the lease has or may have expired, so the key no longer protects anything.
     pub async fn lost(&self) {
         let mut kept = self.kept.clone();
-        // Nothing is ever sent: the channel ends with the keeper.
+        // Nothing is ever sent: the channel closes when the keep-alive task exits.
         let _ = kept.changed().await;
     }
 
-    /// Takes the key away and gives the lease back.
+    /// Deletes the key and revokes the lease.
     pub async fn leave(self) -> Outcome {
         self.keeper.abort();
         let request = pb::DeleteRangeRequest { key: self.key.clone(), ..Default::default() };
@@ -109,7 +108,7 @@ impl Candidate {
     }
 }
 
-/// Ends when the user or the system asks the program to end: a candidate gives its key back first.
+/// Resolves on SIGINT or SIGTERM, so that the caller can clean up before exiting.
 pub async fn interrupted() {
     #[cfg(unix)]
     let terminate = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::terminate());
@@ -129,17 +128,16 @@ pub async fn interrupted() {
     }
 }
 
-/// How a wait that was left by a signal ends, in Go's words.
+/// Go's error for a wait that was interrupted by a signal.
 pub fn cancelled() -> Failure {
     Failure::new(exit::ERROR, "context canceled")
 }
 
-/// `<name>/`, under which the candidates' keys are.
+/// The prefix of all candidates' keys: `<name>/`.
 pub fn prefix(name: &[u8]) -> Bytes {
     [name, b"/"].concat().into()
 }
 
-/// Waits until a key is deleted.
 pub async fn wait_for_delete(client: &Client, key: Bytes, start_revision: i64) -> Outcome {
     let options = WatchOptions { key, start_revision, ..Default::default() };
     let mut watcher = client.watch().start(options);
@@ -153,7 +151,7 @@ pub async fn wait_for_delete(client: &Client, key: Bytes, start_revision: i64) -
     Ok(())
 }
 
-/// The request for the oldest key under `<name>/`, which is the winner's.
+/// Requests the winner's key, which is the oldest under `<name>/`.
 pub fn winner(name: &[u8]) -> pb::RangeRequest {
     let prefix = prefix(name);
     pb::RangeRequest {

@@ -1,9 +1,9 @@
-//! `check`: is this cluster fast enough (`perf`), how much memory does data take (`datascale`).
+//! `check perf` tests write performance; `check datascale` measures memory usage.
 
 use super::candidate::interrupted;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::print_line;
 use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
@@ -14,19 +14,19 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Bytes of key and value that are put.
+/// Sizes of the generated keys and values.
 const KEY_BYTES: usize = 256;
 const VALUE_BYTES: usize = 1024;
 
 /// How long `check perf` writes.
 const PERF_TIME: Duration = Duration::from_secs(60);
 
-/// Limits of a good cluster.
+/// Pass thresholds: latency and its deviation in seconds, throughput as a share of the target.
 const SLOWEST_MAX: f64 = 0.5;
 const DEVIATION_MAX: f64 = 0.1;
 const THROUGHPUT_MIN: f64 = 0.9;
 
-/// Checks speed and memory of a cluster by writing to it
+/// Checks a cluster's performance and memory usage by writing test keys
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(subcommand)]
@@ -35,19 +35,19 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Writes for a minute at a fixed rate and tells whether the cluster keeps up
+    /// Writes at a fixed rate for one minute and reports whether the cluster keeps up
     Perf {
         #[command(flatten)]
         common: Common,
-        /// Where to write; there must be no keys there
+        /// Prefix for the test keys; must contain no keys
         #[arg(long, default_value = "/etcdctl-check-perf/")]
         prefix: String,
     },
-    /// Writes many keys and tells how much memory the member takes for them
+    /// Writes many keys and reports how much memory the member uses for them
     Datascale {
         #[command(flatten)]
         common: Common,
-        /// Where to write; there must be no keys there
+        /// Prefix for the test keys; must contain no keys
         #[arg(long, default_value = "/etcdctl-check-datascale/")]
         prefix: String,
     },
@@ -57,18 +57,17 @@ enum Action {
 struct Common {
     #[arg(hide = true)]
     rest: Vec<OsString>,
-    /// s, m, l or xl: how many clients write how much
+    /// Workload size: s, m, l or xl
     #[arg(long, default_value = "s")]
     load: String,
-    /// Compact afterwards
+    /// Compact after the check
     #[arg(long)]
     auto_compact: bool,
-    /// Defragment afterwards
+    /// Defragment after the check
     #[arg(long)]
     auto_defrag: bool,
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     match args.action {
         Action::Perf { common, prefix } => perf(&common, &prefix, session).await,
@@ -76,7 +75,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-/// Clients and, of `perf`, the rate per second or, of `datascale`, the number of keys.
+/// Returns the number of clients, and the writes per second (`perf`) or key count (`datascale`).
 fn load(name: &str, models: [(u64, u64); 4]) -> Outcome<(u64, u64)> {
     match name.to_lowercase().as_str() {
         "s" | "small" => Ok(models[0]),
@@ -87,7 +86,7 @@ fn load(name: &str, models: [(u64, u64); 4]) -> Outcome<(u64, u64)> {
     }
 }
 
-async fn refuse_keys(prefix: &str, session: &Session) -> Outcome {
+async fn require_empty_prefix(prefix: &str, session: &Session) -> Outcome {
     let request = pb::RangeRequest {
         key: prefix.to_owned().into(),
         range_end: prefix_end(prefix.as_bytes()),
@@ -107,18 +106,18 @@ async fn refuse_keys(prefix: &str, session: &Session) -> Outcome {
 
 async fn perf(common: &Common, prefix: &str, session: &Session) -> Outcome {
     let (clients, rate) = load(&common.load, [(50, 150), (200, 1000), (500, 8000), (1000, 15000)])?;
-    refuse_keys(prefix, session).await?;
+    require_empty_prefix(prefix, session).await?;
     let work = Work::new(rate * PERF_TIME.as_secs(), Some(rate));
-    let took = work.run(clients, prefix, session, Some(PERF_TIME)).await?;
-    clean_up_after(&took, common, prefix, session).await?;
-    let verdict = Verdict::of(&took, rate);
+    let stats = work.run(clients, prefix, session, Some(PERF_TIME)).await?;
+    clean_up_after(&stats, common, prefix, session).await?;
+    let verdict = Verdict::of(&stats, rate);
     session
         .printer
-        .print(&Answer::Plain { lines: verdict.lines(&took), fields: verdict.fields() })?;
+        .print(&Output::Plain { lines: verdict.lines(&stats), fields: verdict.fields() })?;
     if verdict.is_good() { Ok(()) } else { Err(Failure::silent(exit::ERROR)) }
 }
 
-/// What `perf` measured against what is wanted.
+/// The measurements of `perf` and the throughput that it requires.
 struct Verdict {
     wanted: f64,
     throughput: f64,
@@ -128,13 +127,13 @@ struct Verdict {
 }
 
 impl Verdict {
-    fn of(took: &Took, rate: u64) -> Verdict {
+    fn of(stats: &Stats, rate: u64) -> Verdict {
         Verdict {
             wanted: rate as f64 * THROUGHPUT_MIN,
-            throughput: took.times.len() as f64 / took.total.as_secs_f64(),
-            slowest: took.times.iter().copied().fold(0.0, f64::max),
-            deviation: deviation(&took.times),
-            errors: took.errors,
+            throughput: stats.times.len() as f64 / stats.total.as_secs_f64(),
+            slowest: stats.times.iter().copied().fold(0.0, f64::max),
+            deviation: deviation(&stats.times),
+            errors: stats.errors,
         }
     }
 
@@ -147,8 +146,8 @@ impl Verdict {
         self.errors == 0 && self.is_fast() && is_even
     }
 
-    fn lines(&self, took: &Took) -> Vec<String> {
-        let mut lines = error_lines(took);
+    fn lines(&self, stats: &Stats) -> Vec<String> {
+        let mut lines = error_lines(stats);
         let line = |good: bool, pass: String, fail: String| match good {
             true => format!("PASS: {pass}"),
             false => format!("FAIL: {fail}"),
@@ -184,11 +183,11 @@ impl Verdict {
     }
 }
 
-fn error_lines(took: &Took) -> Vec<String> {
-    if took.errors == 0 {
+fn error_lines(stats: &Stats) -> Vec<String> {
+    if stats.errors == 0 {
         return Vec::new();
     }
-    let count = format!("FAIL: ERROR({}) -> {}", took.last_error, took.errors);
+    let count = format!("FAIL: ERROR({}) -> {}", stats.last_error, stats.errors);
     vec!["FAIL: too many errors".to_owned(), count]
 }
 
@@ -201,7 +200,7 @@ fn deviation(times: &[f64]) -> f64 {
 async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome {
     let models = [(50, 10_000), (200, 100_000), (500, 1_000_000), (1000, 3_000_000)];
     let (clients, keys) = load(&common.load, models)?;
-    refuse_keys(prefix, session).await?;
+    require_empty_prefix(prefix, session).await?;
     let before = resident_bytes(session).await?;
     if !session.printer.is_structured() {
         print_line(format!(
@@ -209,23 +208,23 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
              key-value, {clients} concurrent clients]."
         ));
     }
-    let took = Work::new(keys, None).run(clients, prefix, session, None).await?;
+    let stats = Work::new(keys, None).run(clients, prefix, session, None).await?;
     let after = resident_bytes(session).await;
-    clean_up_after(&took, common, prefix, session).await?;
+    clean_up_after(&stats, common, prefix, session).await?;
     let after = after?;
     let used = (after - before).max(0.0);
     let megabytes = used / 1024.0 / 1024.0;
-    let lines = match took.errors {
+    let lines = match stats.errors {
         0 => vec![format!("PASS: Approximate system memory used : {megabytes:.2} MB.")],
-        _ => error_lines(&took),
+        _ => error_lines(&stats),
     };
     let fields = vec![
-        ("pass", (took.errors == 0).into()),
+        ("pass", (stats.errors == 0).into()),
         ("memoryUsedBytes", (used as u64).into()),
-        ("errors", took.errors.into()),
+        ("errors", stats.errors.into()),
     ];
-    session.printer.print(&Answer::Plain { lines, fields })?;
-    if took.errors == 0 { Ok(()) } else { Err(Failure::silent(exit::ERROR)) }
+    session.printer.print(&Output::Plain { lines, fields })?;
+    if stats.errors == 0 { Ok(()) } else { Err(Failure::silent(exit::ERROR)) }
 }
 
 /// Resident memory of the first endpoint's process, from its metrics.
@@ -240,10 +239,15 @@ async fn resident_bytes(session: &Session) -> Outcome<f64> {
     value.ok_or_else(|| Failure::new(exit::ERROR, missing()))
 }
 
-/// Deletes what was put, also after an interruption, which then ends the check. A second one leaves the keys.
-async fn clean_up_after(took: &Took, common: &Common, prefix: &str, session: &Session) -> Outcome {
+/// Deletes the test keys, even after an interrupt. A second interrupt leaves them in place.
+async fn clean_up_after(
+    stats: &Stats,
+    common: &Common,
+    prefix: &str,
+    session: &Session,
+) -> Outcome {
     let interrupted_again = async {
-        if took.is_interrupted {
+        if stats.is_interrupted {
             interrupted().await;
         } else {
             std::future::pending::<()>().await;
@@ -253,14 +257,14 @@ async fn clean_up_after(took: &Took, common: &Common, prefix: &str, session: &Se
         cleaned = clean_up(common, prefix, session) => cleaned?,
         () = interrupted_again => {
             let text = format!(
-                "interrupted while deleting what was written. Delete the rest with '{} del --prefix {prefix}'",
+                "interrupted while deleting the test keys. Delete the rest with '{} del --prefix {prefix}'",
                 session.program
             );
             return Err(Failure::new(exit::INTERRUPTED, text));
         }
     }
-    match took.is_interrupted {
-        true => Err(Failure::new(exit::INTERRUPTED, "interrupted; what was written is deleted")),
+    match stats.is_interrupted {
+        true => Err(Failure::new(exit::INTERRUPTED, "interrupted; the test keys were deleted")),
         false => Ok(()),
     }
 }
@@ -273,29 +277,29 @@ async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
     };
     let answer = session.client.with_timeout(None).kv().delete(request).await?;
     let revision = answer.header.unwrap_or_default().revision;
-    let tell = |line: String| {
+    let report = |line: String| {
         if !session.printer.is_structured() {
             print_line(line);
         }
     };
     if common.auto_compact {
-        tell(format!("Compacting with revision {revision}"));
+        report(format!("Compacting with revision {revision}"));
         let request = pb::CompactionRequest { revision, physical: true };
         session.client.with_timeout(None).kv().compact(request).await?;
-        tell(format!("Compacted with revision {revision}"));
+        report(format!("Compacted with revision {revision}"));
     }
     if common.auto_defrag {
         for endpoint in session.endpoints() {
             let quoted = crate::go::quote(endpoint.as_bytes());
-            tell(format!("Defragmenting {quoted}"));
+            report(format!("Defragmenting {quoted}"));
             session.client.at(&endpoint)?.with_timeout(None).maintenance().defragment().await?;
-            tell(format!("Defragmented {quoted}"));
+            report(format!("Defragmented {quoted}"));
         }
     }
     Ok(())
 }
 
-/// Puts, shared among clients: whoever is free takes the next number, at the rate if there is one.
+/// A queue of numbered puts. Each idle client takes the next number, rate-limited if requested.
 struct Work {
     next: AtomicU64,
     count: u64,
@@ -303,9 +307,9 @@ struct Work {
     start: Instant,
 }
 
-/// What the puts took.
+/// Latencies and errors of the puts.
 #[derive(Default)]
-struct Took {
+struct Stats {
     times: Vec<f64>,
     errors: u64,
     last_error: String,
@@ -325,14 +329,14 @@ impl Work {
         prefix: &str,
         session: &Session,
         limit: Option<Duration>,
-    ) -> Outcome<Took> {
+    ) -> Outcome<Stats> {
         let mut tasks = tokio::task::JoinSet::new();
         for _ in 0..clients {
             let (work, prefix) = (self.clone(), Bytes::from(prefix.to_owned()));
             let client = Client::connect(session.client.config().clone()).await?;
             tasks.spawn(async move { work.put_all(&client, &prefix, limit).await });
         }
-        let mut whole = Took::default();
+        let mut whole = Stats::default();
         let stop = interrupted();
         tokio::pin!(stop);
         loop {
@@ -340,7 +344,7 @@ impl Work {
                 part = tasks.join_next() => part,
                 () = &mut stop, if !whole.is_interrupted => {
                     whole.is_interrupted = true;
-                    // No further number is taken; puts that are on their way come to their end.
+                    // Start no more puts, but let those in flight finish.
                     self.next.store(self.count, Ordering::Relaxed);
                     continue;
                 }
@@ -357,14 +361,14 @@ impl Work {
         Ok(whole)
     }
 
-    async fn put_all(&self, client: &Client, prefix: &[u8], limit: Option<Duration>) -> Took {
-        let mut took = Took::default();
+    async fn put_all(&self, client: &Client, prefix: &[u8], limit: Option<Duration>) -> Stats {
+        let mut stats = Stats::default();
         let value = Bytes::from(vec![b'v'; VALUE_BYTES]);
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
             let is_late = limit.is_some_and(|limit| self.start.elapsed() >= limit);
             if number >= self.count || is_late {
-                return took;
+                return stats;
             }
             if let Some(interval) = self.interval {
                 let due = interval.mul_f64(number as f64);
@@ -375,10 +379,10 @@ impl Work {
                 pb::PutRequest { key: key.into(), value: value.clone(), ..Default::default() };
             let start = Instant::now();
             match client.kv().put(put).await {
-                Ok(_) => took.times.push(start.elapsed().as_secs_f64()),
+                Ok(_) => stats.times.push(start.elapsed().as_secs_f64()),
                 Err(error) => {
-                    took.errors += 1;
-                    took.last_error = crate::failure::error_text(&error);
+                    stats.errors += 1;
+                    stats.last_error = crate::failure::error_text(&error);
                 }
             }
         }

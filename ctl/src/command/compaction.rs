@@ -1,24 +1,23 @@
-//! `compaction`: forget history.
+//! `compaction`: discards old revisions.
 
 use super::key::text;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_client::proto::etcdserverpb::CompactionRequest;
 use std::ffi::OsString;
 
-/// Forgets the history of all keys up to a revision
+/// Discards the history of all keys before a revision
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// The revision; what is current at it stays readable
+    /// Revision to compact to; it remains readable
     #[arg(value_name = "REVISION")]
     revision: Vec<OsString>,
-    /// Wait until the history is gone from disk
+    /// Wait until the old revisions are removed from disk
     #[arg(long)]
     physical: bool,
 }
 
-/// Compacts.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let [revision] = args.revision.as_slice() else {
         return Err(Failure::bad_args("compaction command needs 1 argument"));
@@ -26,11 +25,11 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let revision = crate::go::parse_int(&text(revision), 10)
         .map_err(|cause| Failure::new(exit::ERROR, cause))?;
     let request = CompactionRequest { revision, physical: args.physical };
-    // A physical compaction takes as long as there is history.
+    // No timeout: a physical compaction takes time proportional to the history.
     let client =
         if args.physical { session.client.with_timeout(None) } else { session.client.clone() };
     client.kv().compact(request).await?;
-    session.printer.print(&Answer::Plain {
+    session.printer.print(&Output::Plain {
         lines: vec![format!("compacted revision {revision}")],
         fields: vec![("compactedRevision", revision.into()), ("physical", args.physical.into())],
     })

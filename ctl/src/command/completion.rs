@@ -1,4 +1,4 @@
-//! `completion`: scripts that complete command lines in a shell, made from the same definitions as the parser.
+//! `completion`: shell completion scripts, generated from the parser's definitions.
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
@@ -7,14 +7,13 @@ use std::ffi::OsString;
 
 /// Prints a completion script for bash, zsh, fish or powershell
 ///
-/// For bash: `source <(quoratectl completion bash)`.
+/// To load it in bash: `source <(quoratectl completion bash)`.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[arg(value_name = "SHELL")]
     shell: Vec<OsString>,
 }
 
-/// Prints the script.
 pub fn run(args: &Args, program: &'static str) -> Outcome {
     let [shell] = args.shell.as_slice() else {
         let count = args.shell.len();

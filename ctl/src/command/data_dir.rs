@@ -1,6 +1,6 @@
-//! What is done with the data directory of a stopped member: `defrag --data-dir`, `migrate`.
+//! Commands on a stopped member's data directory: `defrag --data-dir` and `migrate`.
 
-use super::snapshot_file::Files;
+use super::snapshot_file::OfflineContext;
 use crate::failure::{Failure, Outcome, exit};
 use crate::offline::stopped_failure;
 use crate::terminal::log;
@@ -11,37 +11,36 @@ use std::path::PathBuf;
 /// The arguments of etcdutl's `defrag`.
 #[derive(clap::Args, Debug)]
 pub struct DefragArgs {
-    /// Required. The data directory of a stopped member, of etcd or of Quorate
+    /// Data directory of a stopped etcd or Quorate member (required to defragment offline)
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
     #[arg(hide = true)]
     rest: Vec<std::ffi::OsString>,
 }
 
-/// The arguments of `migrate`.
 #[derive(clap::Args, Debug)]
 pub struct MigrateArgs {
-    /// Required. The data directory of a stopped etcd member
+    /// Data directory of a stopped etcd member (required)
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Required. The release that is to open the directory: X.Y, at least 3.5
+    /// etcd release to migrate to, as X.Y; 3.5 or later (required)
     #[arg(long)]
     target_version: Option<String>,
-    /// Overwrite the version where a migration is refused. Not recommended
+    /// Set the storage version even if the migration fails. Not recommended
     #[arg(long)]
     force: bool,
     #[arg(hide = true)]
     rest: Vec<std::ffi::OsString>,
 }
 
-/// Writes the database of a stopped member anew.
-pub fn run_defrag(args: &DefragArgs, files: &Files) -> Outcome {
+/// Defragments a stopped member's database.
+pub fn run_defrag(args: &DefragArgs, files: &OfflineContext) -> Outcome {
     let Some(data_dir) = &args.data_dir else { return Err(missing(&["data-dir"])) };
-    let stopped = StoppedMember::new(data_dir, None, files.patience);
+    let stopped = StoppedMember::new(data_dir, None, files.lock_timeout);
     let named = |failure: Failure| {
         failure.within(&format!("Failed to defragment etcd data[{}] (", data_dir.display()), ")")
     };
-    refuse_absent(&stopped).map_err(named)?;
+    require_database(&stopped).map_err(named)?;
     let sizes = stopped.defragment().map_err(stopped_failure).map_err(named)?;
     let fields = [
         ("data-dir", data_dir.display().to_string()),
@@ -49,13 +48,13 @@ pub fn run_defrag(args: &DefragArgs, files: &Files) -> Outcome {
         ("db-size-bytes", sizes.after.to_string()),
     ];
     let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
-    // etcd's words: scripts wait for them.
+    // Scripts wait for this etcd log message.
     log("info", "finished defragmenting directory", &fields);
     Ok(())
 }
 
 /// Changes the schema of a stopped etcd member's database.
-pub fn run_migrate(args: &MigrateArgs, files: &Files) -> Outcome {
+pub fn run_migrate(args: &MigrateArgs, files: &OfflineContext) -> Outcome {
     let (data_dir, target) = match (&args.data_dir, &args.target_version) {
         (Some(data_dir), Some(target)) => (data_dir, target),
         (None, None) => return Err(missing(&["data-dir", "target-version"])),
@@ -63,14 +62,14 @@ pub fn run_migrate(args: &MigrateArgs, files: &Files) -> Outcome {
         (_, None) => return Err(missing(&["target-version"])),
     };
     let target = target_schema(target)?;
-    let stopped = StoppedMember::new(data_dir, None, files.patience);
-    refuse_absent(&stopped)?;
+    let stopped = StoppedMember::new(data_dir, None, files.lock_timeout);
+    require_database(&stopped)?;
     if let Owner::Quorate(_) = stopped.owner().map_err(stopped_failure)? {
-        let text = "this directory is Quorate's and needs no migration. To give its data to etcd, use snapshot export \
-                    and snapshot restore.";
+        let text = "this is a Quorate data directory and needs no migration. To move its data to \
+                    etcd, use `snapshot export` and then `snapshot restore`.";
         return Err(Failure::new(exit::ERROR, text));
     }
-    let migrated = migrate(stopped.data_dir(), target, args.force, files.patience)
+    let migrated = migrate(stopped.data_dir(), target, args.force, files.lock_timeout)
         .map_err(crate::offline::files_failure)?;
     let shown = target.to_string();
     match migrated {
@@ -96,8 +95,8 @@ fn missing(flags: &[&str]) -> Failure {
     Failure::new(exit::ERROR, format!("required flag(s) {} not set", names.join(", ")))
 }
 
-/// Neither etcd's database nor Quorate's state is there.
-fn refuse_absent(stopped: &StoppedMember) -> Outcome {
+/// Fails if the directory holds neither an etcd database nor Quorate state.
+fn require_database(stopped: &StoppedMember) -> Outcome {
     let path = stopped.database();
     if path.exists() || matches!(stopped.owner().map_err(stopped_failure)?, Owner::Quorate(_)) {
         return Ok(());
@@ -106,7 +105,7 @@ fn refuse_absent(stopped: &StoppedMember) -> Outcome {
     Err(Failure::new(exit::ERROR, text))
 }
 
-/// Reads `X.Y`; the errors are etcdutl's.
+/// Parses `X.Y`, with etcdutl's error messages.
 fn target_schema(text: &str) -> Outcome<Schema> {
     if text.matches('.').count() != 1 {
         let quoted = crate::go::quote(text.as_bytes());

@@ -1,18 +1,18 @@
-//! `defrag`: reclaim file space, one member after the other. With `--data-dir` it is etcdutl's, in `data_dir`.
+//! `defrag`: reclaims disk space, one member at a time. The offline form is in `data_dir`.
 
 use super::data_dir::DefragArgs;
 use super::guard::{self, Guard};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::go::format_duration;
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::{print_error, print_line};
 use quorate_cluster::plan;
 use std::time::Instant;
 
-/// Reclaims file space of the members at --endpoints, one after the other
+/// Defragments the members at --endpoints to reclaim disk space, one at a time
 ///
-/// A member of etcd serves nothing while it is defragmented; one of Quorate does.
+/// An etcd member blocks requests while it is defragmented. A Quorate member keeps serving.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(flatten)]
@@ -25,13 +25,13 @@ pub struct Args {
 }
 
 impl Args {
-    /// The arguments of etcdutl's command, if a data directory is named.
+    /// Returns the offline arguments if `--data-dir` was given.
     pub fn into_offline(self) -> Result<DefragArgs, Box<Args>> {
         if self.offline.data_dir.is_some() { Ok(self.offline) } else { Err(Box::new(self)) }
     }
 }
 
-/// Defragments; goes on after a failure and reports it by the exit code.
+/// Continues with the next member after a failure, which is reported in the exit code.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     if args.guard.is_wanted() {
         return guarded(&args, session).await;
@@ -64,12 +64,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
     if session.printer.is_structured() {
         let fields = vec![("defragmented", serde_json::Value::from(done))];
-        session.printer.print(&Answer::Plain { lines: Vec::new(), fields })?;
+        session.printer.print(&Output::Plain { lines: Vec::new(), fields })?;
     }
     outcome
 }
 
-/// Followers first, the leader last, each only while the cluster is healthy.
+/// Defragments followers first and the leader last, and stops if the cluster becomes unhealthy.
 async fn guarded(args: &Args, session: &Session) -> Outcome {
     let endpoints = session.endpoints();
     let chosen = (!args.cluster).then_some(endpoints.as_slice());
@@ -86,7 +86,7 @@ async fn guarded(args: &Args, session: &Session) -> Outcome {
     run.await.map_err(guard::failure)?;
     if session.printer.is_structured() {
         let fields = vec![("done", done.into())];
-        session.printer.print(&Answer::Plain { lines: Vec::new(), fields })?;
+        session.printer.print(&Output::Plain { lines: Vec::new(), fields })?;
     }
     Ok(())
 }

@@ -1,46 +1,45 @@
-//! `del`: delete a key, an interval, a prefix.
+//! `del`: deletes a key, a range or a prefix.
 
-use super::key::{Reach, bytes};
+use super::key::{RangeKind, bytes};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::go::quote;
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::print_error;
 use quorate_client::proto::etcdserverpb as pb;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// Time to interrupt the deletion of an interval, etcdctl's.
-const SECOND_THOUGHT: Duration = Duration::from_secs(2);
+/// How long the user has to cancel a range deletion, as in etcdctl.
+const CANCEL_DELAY: Duration = Duration::from_secs(2);
 
-/// Deletes a key, or the keys from KEY up to (not including) RANGE_END
+/// Deletes a key, or the keys in the range [KEY, RANGE_END)
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// KEY [RANGE_END]
+    /// Key to delete, and optionally the exclusive end of a range
     #[arg(value_name = "KEY [RANGE_END]")]
     keys: Vec<OsString>,
-    /// All keys that start with KEY
+    /// Delete all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// Print the deleted pairs
+    /// Print the deleted key-value pairs
     #[arg(long)]
     prev_kv: bool,
-    /// All keys from KEY on
+    /// Delete all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// Says that RANGE_END is meant, so that nobody is warned
+    /// Confirm that RANGE_END is intended, which skips the warning and the 2s delay
     #[arg(long)]
     range: bool,
 }
 
-/// Deletes and prints.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let response = session.client.kv().delete(request(args)?).await?;
-    session.printer.print(&Answer::Del(response))
+    session.printer.print(&Output::Del(response))
 }
 
-/// The request that the arguments describe; also a line of a txn. An interval may be meant for two keys: without `--range` there is
-/// a warning, and time to interrupt.
+/// Builds the request, also for `txn`. A user who passes two keys may not mean a range, so without
+/// `--range` this prints a warning and pauses.
 pub fn request(args: Args) -> Outcome<pb::DeleteRangeRequest> {
     let mut keys = args.keys.into_iter();
     let (Some(key), range_end, None) = (keys.next(), keys.next(), keys.next()) else {
@@ -48,16 +47,16 @@ pub fn request(args: Args) -> Outcome<pb::DeleteRangeRequest> {
             "del command needs one argument as key and an optional argument as range_end",
         ));
     };
-    let reach = Reach::from_flags(args.prefix, args.from_key)?;
+    let kind = RangeKind::from_flags(args.prefix, args.from_key)?;
     let (key, range_end) = (bytes(key), range_end.map(bytes));
     let warned = range_end.as_ref().filter(|_| !args.range).map(|end| (quote(&key), quote(end)));
-    let (key, range_end) = reach.interval(key, range_end)?;
+    let (key, range_end) = kind.interval(key, range_end)?;
     if let Some((first, end)) = warned {
         print_error(format!(
             "Warning: Keys between {first} and {end} will be deleted. Please interrupt the command within next 2 seconds to \
              cancel. You can provide `--range` flag to avoid the delay."
         ));
-        std::thread::sleep(SECOND_THOUGHT);
+        std::thread::sleep(CANCEL_DELAY);
     }
     Ok(pb::DeleteRangeRequest { key, range_end, prev_kv: args.prev_kv })
 }

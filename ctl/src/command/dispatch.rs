@@ -1,6 +1,6 @@
-//! From a command line that was read to the file of its command. Which commands need a cluster is decided here.
+//! Routes a parsed command to its module, and creates a client for the commands that need one.
 
-use super::snapshot_file::Files;
+use super::snapshot_file::OfflineContext;
 use super::{
     alarm, auth, check, compaction, completion, data_dir, defrag, del, downgrade, elect, endpoint,
     generate, get, lease, lock, make_mirror, member, move_leader, options, put, put_back, role,
@@ -14,17 +14,14 @@ use quorate_cluster::model::why_refused;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// How long commands on files wait for whoever has a file open: etcdutl's default.
-const PATIENCE: Duration = Duration::from_secs(10);
+/// How long offline commands wait for a file lock. This is etcdutl's default.
+const LOCK_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// Runs a command line of `etcdutl`: what needs no member.
-///
-/// # Errors
-/// What the command ends with, exit code included.
+/// Runs an `etcdutl` command. None of them needs a running member.
 pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
-    let printer = Printer { format: Format::parse(&utl.write_out)?, hex: false, is_twin: true };
-    let patience = (!utl.timeout.is_zero()).then_some(utl.timeout);
-    let files = Files { printer, patience };
+    let printer = Printer { format: Format::parse(&utl.write_out)?, hex: false, is_compat: true };
+    let lock_timeout = (!utl.timeout.is_zero()).then_some(utl.timeout);
+    let files = OfflineContext { printer, lock_timeout };
     match utl.command {
         UtlCommand::Snapshot { action } => snapshot_file::run(action, &files),
         UtlCommand::Hashkv(args) => snapshot_file::run_hash(args, &files),
@@ -35,17 +32,14 @@ pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
     }
 }
 
-/// Runs one command line.
-///
-/// # Errors
-/// What the command ends with, exit code included.
+/// Runs an `etcdctl` or `quoratectl` command.
 pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Outcome {
     let Cli { global, command } = cli;
-    // These need no cluster and must work with flags that make no client.
+    // These need no cluster, and must work even if the connection flags are invalid.
     match &command {
         Command::Version(args) => {
-            // An unknown format is no reason not to say who we are.
-            let plain = Printer { format: Format::Simple, hex: false, is_twin: true };
+            // Print the version even if the output format is unknown.
+            let plain = Printer { format: Format::Simple, hex: false, is_compat: true };
             let printer = Printer::from_flags(&global, program).unwrap_or(plain);
             return version::run(args, program, &printer);
         }
@@ -65,7 +59,8 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         && failure.text == "context deadline exceeded"
         && !session.client.is_logged_in().await
     {
-        // etcdctl logs in while it makes its client: without a quorum it has no connection.
+        // etcdctl authenticates while connecting, so it reports a lost quorum as a failed
+        // connection.
         failure.code = exit::BAD_CONNECTION;
     }
     match outcome {
@@ -74,7 +69,8 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
     }
 }
 
-/// Adds what keeps the first endpoint from answering: of a refused certificate the calls themselves only see that the connection ends.
+/// Diagnoses why the first endpoint does not respond. When a certificate is rejected, the request
+/// itself only sees a closed connection.
 async fn explain(mut failure: Failure, session: &Session) -> Failure {
     let endpoints = session.endpoints();
     let Some(endpoint) = endpoints.first() else { return failure };
@@ -118,7 +114,7 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
     }
 }
 
-/// Runs a command that works on files and needs no member; gives any other command back.
+/// Runs an offline command. Returns any other command as `Err`.
 fn run_on_files(
     command: Command,
     global: &Global,
@@ -126,7 +122,7 @@ fn run_on_files(
 ) -> Result<Outcome, Box<Command>> {
     let files = || {
         let printer = Printer::from_flags(global, program)?;
-        Ok(Files { printer, patience: Some(PATIENCE) })
+        Ok(OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) })
     };
     let outcome = match command {
         Command::Snapshot(args) => match args.into_offline() {

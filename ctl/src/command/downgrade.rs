@@ -3,11 +3,11 @@
 use super::key::text;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_client::proto::etcdserverpb::downgrade_request::DowngradeAction;
 use std::ffi::OsString;
 
-/// Prepares the cluster for members of the version before
+/// Prepares the cluster for a downgrade to the previous minor version
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(subcommand)]
@@ -16,24 +16,23 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Checks whether the cluster could go to a version (X.Y.Z)
+    /// Checks whether the cluster can be downgraded to VERSION (X.Y.Z)
     Validate {
         #[arg(value_name = "VERSION")]
         version: Vec<OsString>,
     },
-    /// Starts the way to a version (X.Y.Z)
+    /// Starts a downgrade to VERSION (X.Y.Z)
     Enable {
         #[arg(value_name = "VERSION")]
         version: Vec<OsString>,
     },
-    /// Cancels a downgrade under way
+    /// Cancels the downgrade in progress
     Cancel {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let (action, verb, version) = match args.action {
         Action::Validate { version } => (DowngradeAction::Validate, "validate", target(&version)?),
@@ -41,7 +40,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Cancel { .. } => (DowngradeAction::Cancel, "cancel", String::new()),
     };
     let response = session.client.maintenance().downgrade(action, &version).await?;
-    session.printer.print(&Answer::Downgrade { verb, response })
+    session.printer.print(&Output::Downgrade { verb, response })
 }
 
 fn target(version: &[OsString]) -> Outcome<String> {

@@ -1,16 +1,16 @@
-//! `elect`: campaign for a leadership of one's own making, or observe one.
+//! `elect`: campaigns in an application-level election, or observes one.
 
 use super::candidate::{Candidate, cancelled, interrupted, prefix, wait_for_delete, winner};
 use super::key::bytes;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::event::EventType;
 use quorate_client::{WatchOptions, prefix_end};
 use std::ffi::OsString;
 
-/// Seconds after which leadership is lost if we vanish; that of Go's client.
+/// Seconds until leadership is lost if this process dies. Matches Go's client.
 const SESSION_TTL: i64 = 60;
 
 /// Campaigns in election NAME with PROPOSAL until interrupted, or observes its leaders
@@ -23,7 +23,6 @@ pub struct Args {
     listen: bool,
 }
 
-/// Campaigns or observes.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let mut words = args.words.into_iter();
     let (Some(name), proposal, None) = (words.next(), words.next(), words.next()) else {
@@ -50,14 +49,14 @@ async fn campaign(name: &[u8], proposal: OsString, session: &Session) -> Outcome
     };
     let elected = elected.win(name).await?;
     let response = session.client.kv().get(elected.key().clone()).await?;
-    session.printer.print(&Answer::Get { response, value_only: false })?;
+    session.printer.print(&Output::Get { response, value_only: false })?;
     tokio::select! {
         () = interrupted() => elected.leave().await,
         () = elected.lost() => Err(Failure::new(exit::ERROR, "elect: session expired")),
     }
 }
 
-/// Prints the leader, and every change, as Go's client observes it: each message has one pair and no count.
+/// Prints the leader and every change. As in Go's client, each message has one pair and no count.
 async fn observe(name: &[u8], session: &Session) -> Outcome {
     let client = &session.client;
     loop {
@@ -70,12 +69,12 @@ async fn observe(name: &[u8], session: &Session) -> Outcome {
         let key = leader.key.clone();
         let first =
             pb::RangeResponse { header: answer.header, kvs: vec![leader], ..Default::default() };
-        session.printer.print(&Answer::Get { response: first, value_only: false })?;
+        session.printer.print(&Output::Get { response: first, value_only: false })?;
         print_changes(key, revision + 1, session).await?;
     }
 }
 
-/// Waits until any candidate enters.
+/// Waits until a candidate joins.
 async fn wait_for_leader(name: &[u8], start_revision: i64, session: &Session) -> Outcome {
     let key = prefix(name);
     let range_end = prefix_end(&key);
@@ -89,7 +88,7 @@ async fn wait_for_leader(name: &[u8], start_revision: i64, session: &Session) ->
     Ok(())
 }
 
-/// Prints each new proposal of a leader until its key goes.
+/// Prints each new proposal of a leader until its key is deleted.
 async fn print_changes(key: bytes::Bytes, start_revision: i64, session: &Session) -> Outcome {
     let options = WatchOptions { key: key.clone(), start_revision, ..Default::default() };
     let mut watcher = session.client.watch().start(options);
@@ -104,7 +103,7 @@ async fn print_changes(key: bytes::Bytes, start_revision: i64, session: &Session
                 kvs: event.kv.into_iter().collect(),
                 ..Default::default()
             };
-            session.printer.print(&Answer::Get { response, value_only: false })?;
+            session.printer.print(&Output::Get { response, value_only: false })?;
         }
     }
     wait_for_delete(&session.client, key, 0).await

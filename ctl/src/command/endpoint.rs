@@ -1,23 +1,23 @@
-//! `endpoint`: health, status, hashkv of single members.
+//! `endpoint`: health, status and hashkv of individual members.
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
-use crate::print::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
+use crate::print::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 use crate::terminal::{clear_screen, log, print_error};
 use quorate_client::proto::etcdserverpb::AlarmType;
 use quorate_client::{Client, ClientError, EtcdError};
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
-/// Asks single members: are they healthy, what is their state, do their contents agree
+/// Shows the health, status or key hash of individual members
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(subcommand)]
     action: Action,
-    /// Ask all members of the cluster instead of --endpoints
+    /// Query all members of the cluster instead of --endpoints
     #[arg(long, global = true)]
     cluster: bool,
-    /// Ask again and again, this long after each answer, until interrupted
+    /// Repeat until interrupted, pausing INTERVAL between queries (2s if omitted)
     #[arg(
         long,
         global = true,
@@ -37,7 +37,7 @@ enum Action {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
-    /// Shows version, size, role and log position of each endpoint
+    /// Shows the version, database size, role and Raft index of each endpoint
     Status {
         #[arg(hide = true)]
         rest: Vec<OsString>,
@@ -46,19 +46,18 @@ enum Action {
     Hashkv {
         #[arg(hide = true)]
         rest: Vec<OsString>,
-        /// Hash at this revision; 0 for now
+        /// Hash at this revision; 0 means the latest
         #[arg(long, default_value = "0", value_parser = crate::cli::int)]
         rev: i64,
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let Some(interval) = args.watch else { return ask(&args, session).await };
+    let Some(interval) = args.watch else { return query(&args, session).await };
     loop {
         clear_screen();
-        // A member that is down now may be back at the next look: say so and go on.
-        if let Err(failure) = ask(&args, session).await
+        // Report the error and continue: the member may be back by the next poll.
+        if let Err(failure) = query(&args, session).await
             && !failure.text.is_empty()
         {
             print_error(format!("Error: {}", failure.text));
@@ -67,7 +66,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-async fn ask(args: &Args, session: &Session) -> Outcome {
+async fn query(args: &Args, session: &Session) -> Outcome {
     let endpoints = endpoints(args.cluster, session).await?;
     match &args.action {
         Action::Health { .. } => health(&endpoints, session).await,
@@ -76,7 +75,7 @@ async fn ask(args: &Args, session: &Session) -> Outcome {
     }
 }
 
-/// The endpoints given, or with `cluster` the client URLs of all members.
+/// The configured endpoints or, with `cluster`, the client URLs of all members.
 pub async fn endpoints(cluster: bool, session: &Session) -> Outcome<Vec<String>> {
     if !cluster {
         return Ok(session.endpoints());
@@ -87,18 +86,18 @@ pub async fn endpoints(cluster: bool, session: &Session) -> Outcome<Vec<String>>
     Ok(members.members.into_iter().flat_map(|member| member.client_ur_ls).collect())
 }
 
-/// All at once, so that one dead member does not delay the report on the others by more than its own time limit.
+/// Checks endpoints concurrently, so dead members delay the report by at most one timeout.
 async fn health(endpoints: &[String], session: &Session) -> Outcome {
     let checks = endpoints.iter().map(|endpoint| check(endpoint, &session.client));
     let list: Vec<EndpointHealth> = futures::future::join_all(checks).await;
     let all_healthy = list.iter().all(|item| item.is_healthy);
-    session.printer.print(&Answer::Health(list))?;
+    session.printer.print(&Output::Health(list))?;
     if all_healthy { Ok(()) } else { Err(Failure::new(exit::ERROR, "unhealthy cluster")) }
 }
 
 async fn check(endpoint: &str, client: &Client) -> EndpointHealth {
     let start = Instant::now();
-    let result = ask_health(endpoint, client).await;
+    let result = query_health(endpoint, client).await;
     let took = start.elapsed();
     let endpoint = endpoint.to_owned();
     let (error, cause) = match result {
@@ -106,16 +105,16 @@ async fn check(endpoint: &str, client: &Client) -> EndpointHealth {
         Err(failure) => (failure.text, failure.cause),
     };
     if !cause.is_empty() {
-        log("warn", "no answer", &[("endpoint", &endpoint), ("error", &cause)]);
+        log("warn", "endpoint did not respond", &[("endpoint", &endpoint), ("error", &cause)]);
     }
     EndpointHealth { endpoint, is_healthy: error.is_empty(), took, error }
 }
 
-async fn ask_health(endpoint: &str, client: &Client) -> Outcome {
+async fn query_health(endpoint: &str, client: &Client) -> Outcome {
     let client = client.at(endpoint)?;
     match client.kv().get("health").await {
         Ok(_) => {}
-        // A refused permission proves that the proposal was understood.
+        // A permission error still proves that the cluster processed the request.
         Err(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {}
         Err(error) => return Err(error.into()),
     }
@@ -136,7 +135,7 @@ async fn status(endpoints: &[String], session: &Session) -> Outcome {
     let mut list = Vec::new();
     let mut outcome = Ok(());
     for endpoint in endpoints {
-        match ask_status(endpoint, &session.client).await {
+        match query_status(endpoint, &session.client).await {
             Ok(response) => list.push(EndpointStatus { endpoint: endpoint.clone(), response }),
             Err(error) => {
                 let text = error_text(&error);
@@ -145,11 +144,11 @@ async fn status(endpoints: &[String], session: &Session) -> Outcome {
             }
         }
     }
-    session.printer.print(&Answer::Status(list))?;
+    session.printer.print(&Output::Status(list))?;
     outcome
 }
 
-async fn ask_status(
+async fn query_status(
     endpoint: &str,
     client: &Client,
 ) -> Result<quorate_client::proto::etcdserverpb::StatusResponse, ClientError> {
@@ -170,6 +169,6 @@ async fn hash_kv(endpoints: &[String], revision: i64, session: &Session) -> Outc
             }
         }
     }
-    session.printer.print(&Answer::HashKv(list))?;
+    session.printer.print(&Output::HashKv(list))?;
     outcome
 }

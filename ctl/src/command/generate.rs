@@ -1,4 +1,4 @@
-//! `generate DIR`: man pages and completion scripts as files, for packages. Hidden: users have `help` and `completion`.
+//! `generate DIR`: writes man pages and completion scripts. Hidden, because only packaging uses it.
 
 use crate::failure::{Failure, Outcome, exit};
 use clap_complete::Shell;
@@ -13,7 +13,7 @@ pub struct Args {
 /// Writes `man/*.1` and `completions/*`.
 pub fn run(args: &Args, program: &'static str) -> Outcome {
     write(&args.dir, program).map_err(|error| {
-        let text = format!("failed to write into {}: {error}", args.dir.display());
+        let text = format!("failed to write to {}: {error}", args.dir.display());
         Failure::new(exit::IO, text)
     })
 }

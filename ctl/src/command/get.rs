@@ -1,67 +1,66 @@
-//! `get`: read a key, an interval, a prefix.
+//! `get`: reads a key, a range or a prefix.
 
-use super::key::{Reach, bytes};
+use super::key::{RangeKind, bytes};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::{Answer, Format};
+use crate::print::{Format, Output};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use std::ffi::OsString;
 
-/// Reads a key, or the keys from KEY up to (not including) RANGE_END
+/// Reads a key, or the keys in the range [KEY, RANGE_END)
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// KEY [RANGE_END]
+    /// Key to read, and optionally the exclusive end of a range
     #[arg(value_name = "KEY [RANGE_END]")]
     keys: Vec<OsString>,
-    /// Read through the leader (l), or what the asked member has (s)
+    /// Linearizable (l), or serializable (s), which may return stale data
     #[arg(long, default_value = "l")]
     consistency: String,
-    /// ASCEND or DESCEND
+    /// Sort order: ASCEND or DESCEND
     #[arg(long, default_value = "", hide_default_value = true)]
     order: String,
-    /// KEY, VERSION, CREATE, MODIFY or VALUE
+    /// Sort target: KEY, VERSION, CREATE, MODIFY or VALUE
     #[arg(long, default_value = "", hide_default_value = true)]
     sort_by: String,
-    /// Most keys to return; 0 for all
+    /// Maximum number of keys to return; 0 means no limit
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     limit: i64,
-    /// All keys that start with KEY
+    /// Read all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// All keys from KEY on
+    /// Read all keys greater than or equal to KEY
     #[arg(long)]
     from_key: bool,
-    /// Read at this revision; 0 for now
+    /// Read at this revision; 0 means the latest
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     rev: i64,
-    /// Leave the values out
+    /// Return only the keys
     #[arg(long)]
     keys_only: bool,
-    /// Only count (with --write-out=fields)
+    /// Return only the number of keys (requires --write-out=fields)
     #[arg(long)]
     count_only: bool,
-    /// Print values without keys (with --write-out=simple)
+    /// Print only the values (requires --write-out=simple)
     #[arg(long)]
     print_value_only: bool,
-    /// Smallest create revision
+    /// Minimum create revision
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     min_create_rev: i64,
-    /// Largest create revision
+    /// Maximum create revision
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     max_create_rev: i64,
-    /// Smallest modification revision
+    /// Minimum modification revision
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     min_mod_rev: i64,
-    /// Largest modification revision
+    /// Maximum modification revision
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     max_mod_rev: i64,
-    /// Let the server send the answer in pieces (etcd 3.7 and later)
+    /// Stream the response in chunks (etcd 3.7 and later)
     #[arg(long)]
     stream: bool,
 }
 
-/// Reads and prints.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let (stream, value_only) = (args.stream, args.print_value_only);
     let (count_only, format) = (args.count_only, session.printer.format);
@@ -77,26 +76,26 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     } else {
         session.client.kv().range(request).await?
     };
-    session.printer.print(&Answer::Get { response, value_only })
+    session.printer.print(&Output::Get { response, value_only })
 }
 
-/// The request that the arguments describe; also a line of a txn.
+/// Builds the request, also for `txn`.
 pub fn request(args: Args) -> Outcome<pb::RangeRequest> {
     let mut keys = args.keys.into_iter();
-    // More words than two are passed over, as etcdctl does; `del` is stricter.
+    // Like etcdctl, ignore extra arguments. `del` is stricter.
     let (Some(key), range_end) = (keys.next(), keys.next()) else {
         return Err(Failure::bad_args(
             "get command needs one argument as key and an optional argument as range_end",
         ));
     };
-    let reach = Reach::from_flags(args.prefix, args.from_key)?;
+    let kind = RangeKind::from_flags(args.prefix, args.from_key)?;
     if args.keys_only && args.count_only {
         return Err(Failure::bad_args(
             "`--keys-only` and `--count-only` cannot be set at the same time, choose one",
         ));
     }
     let serializable = is_serializable(&args.consistency)?;
-    let (key, range_end) = reach.interval(bytes(key), range_end.map(bytes))?;
+    let (key, range_end) = kind.interval(bytes(key), range_end.map(bytes))?;
     let (sort_order, sort_target) = sorting(&args.order, &args.sort_by)?;
     let (min_create_revision, max_create_revision) =
         bounds("Create", args.min_create_rev, args.max_create_rev)?;
@@ -118,7 +117,7 @@ pub fn request(args: Args) -> Outcome<pb::RangeRequest> {
     })
 }
 
-/// Bounds of revisions; whatever is not above 0 is none, as with etcdctl.
+/// Validates revision bounds. As in etcdctl, zero or less means unbounded.
 fn bounds(which: &str, min: i64, max: i64) -> Outcome<(i64, i64)> {
     let (min, max) = (min.max(0), max.max(0));
     if max > 0 && min > max {
@@ -157,14 +156,15 @@ fn sorting(order: &str, target: &str) -> Outcome<(SortOrder, SortTarget)> {
         "VERSION" => SortTarget::Version,
         _ => return Err(bad("target", target)),
     };
-    // Keys come in ascending order anyway; saying so would only make the server sort.
+    // Keys are already in ascending order, and requesting it would make the server sort them.
     match (sort_order, sort_target) {
         (SortOrder::Ascend, SortTarget::Key) => Ok((SortOrder::None, SortTarget::Key)),
         both => Ok(both),
     }
 }
 
-/// What the server refuses to stream is read at once, so that `--stream` never changes an answer.
+/// Requests that the server cannot stream fall back to a plain read, so `--stream` never changes
+/// the result.
 fn can_stream(request: &pb::RangeRequest) -> bool {
     request.sort_order == SortOrder::None as i32
         && request.sort_target == SortTarget::Key as i32

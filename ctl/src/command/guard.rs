@@ -1,28 +1,28 @@
-//! `--dry-run` and `--guarded`: the plan of a change to the cluster, shown, or made only if nothing speaks against it.
-//! The rules are `quorate_cluster::plan`'s; without these flags a command does what etcdctl does, unguarded.
+//! `--dry-run` prints the plan for a cluster change; `--guarded` applies it only if its safety
+//! checks pass. The checks are in `quorate_cluster::plan`. Without these flags, commands run
+//! unchecked, as in etcdctl.
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_cluster::model::{ClusterSnapshot, Collector, StrangerState};
 use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError};
 
-/// The two flags.
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub struct Guard {
-    /// Show what would be checked and done, and change nothing
+    /// Print the safety checks and planned steps without changing anything
     #[arg(long)]
     dry_run: bool,
-    /// Make the change only if every check of the plan holds
+    /// Apply the change only if all safety checks pass
     #[arg(long)]
     guarded: bool,
 }
 
 impl Guard {
-    /// Looks at the cluster and decides: `None` where the plan was only to be shown.
+    /// Inspects the cluster and builds the plan. Returns `None` after printing it for a dry run.
     ///
     /// # Errors
-    /// The cluster cannot be looked at, or a check forbids the change.
+    /// The cluster is unreachable, or a check blocks the change.
     pub async fn confirm(
         self,
         session: &Session,
@@ -31,7 +31,7 @@ impl Guard {
         let limit = session.flags.command_timeout();
         let cluster = Collector::look(session.client.config().clone(), limit).await;
         if cluster.members.is_empty() {
-            return Err(unseen(&cluster));
+            return Err(no_member_list(&cluster));
         }
         let plan = plan(&cluster);
         if self.dry_run {
@@ -44,31 +44,30 @@ impl Guard {
         plan.confirm().map(Some).map_err(failure)
     }
 
-    /// Whether one of the flags was given.
+    /// Whether either flag was given.
     pub fn is_wanted(self) -> bool {
         self.dry_run || self.guarded
     }
 }
 
-/// Of a cluster of which no member answers nothing can be said, and nothing planned.
-fn unseen(cluster: &ClusterSnapshot) -> Failure {
+/// The error for a cluster whose member list could not be fetched from any endpoint.
+fn no_member_list(cluster: &ClusterSnapshot) -> Failure {
     let reasons = cluster.strangers.iter().filter_map(|stranger| match &stranger.state {
         StrangerState::Silent { reason } | StrangerState::Refused { reason, .. } => {
             Some(format!("{}: {reason}", stranger.endpoint))
         }
-        // These answer, and so tell who the members are.
+        // These endpoints respond, so they are not why the member list is missing.
         StrangerState::OtherCluster { .. } | StrangerState::NotListed { .. } => None,
     });
     let reasons: Vec<String> = reasons.collect();
     let text = format!(
-        "no member tells who the members are, so nothing is planned ({}). Look at --endpoints and --user, and whether the \
-         members run.",
+        "cannot plan the change: failed to fetch the member list ({}). Check --endpoints and \
+         --user, and that the members are running.",
         reasons.join("; ")
     );
     Failure::new(exit::ERROR, text)
 }
 
-/// Why a plan was not made or not ended.
 pub fn failure(error: PlanError) -> Failure {
     Failure::new(exit::ERROR, error.to_string())
 }
@@ -76,7 +75,7 @@ pub fn failure(error: PlanError) -> Failure {
 fn show(plan: &Plan, session: &Session) -> Outcome {
     let mut lines = vec![format!("Plan: {}", plan.title), String::new(), "Checks".to_owned()];
     for check in &plan.checks {
-        lines.push(format!("  {:<8} {}: {}", check.verdict.word(), check.wanted, check.found));
+        lines.push(format!("  {:<8} {}", check.verdict.word(), check.found));
     }
     lines.push("Steps".to_owned());
     for (at, step) in plan.steps.iter().enumerate() {
@@ -91,5 +90,5 @@ fn show(plan: &Plan, session: &Session) -> Outcome {
     let field = |name: &'static str| (name, whole[name].clone());
     let mut fields: Vec<_> = ["title", "checks", "steps", "effects", "undo"].map(field).to_vec();
     fields.insert(1, ("blocked", plan.is_blocked().into()));
-    session.printer.print(&Answer::Plain { lines, fields })
+    session.printer.print(&Output::Plain { lines, fields })
 }

@@ -3,7 +3,7 @@
 use super::key::{lease_id, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::{Answer, Format};
+use crate::print::{Format, Output};
 use crate::terminal::print_line;
 use std::ffi::OsString;
 
@@ -26,11 +26,11 @@ enum Action {
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
     },
-    /// Shows how long a lease has to live
+    /// Shows the remaining TTL of a lease
     Timetolive {
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
-        /// Show the keys attached to it too
+        /// Also list the keys attached to the lease
         #[arg(long)]
         keys: bool,
     },
@@ -43,13 +43,12 @@ enum Action {
     KeepAlive {
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
-        /// Renew once and end
+        /// Renew once and exit
         #[arg(long)]
         once: bool,
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     match args.action {
         Action::Grant { ttl } => grant(&ttl, session).await,
@@ -58,7 +57,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::List { .. } => {
             let answer = session.client.lease().list().await;
             let answer = answer.map_err(bad_connection)?;
-            session.printer.print(&Answer::LeaseList(answer))
+            session.printer.print(&Output::LeaseList(answer))
         }
         Action::KeepAlive { id, once } => keep_alive(&id, once, session).await,
     }
@@ -68,7 +67,7 @@ fn bad_connection(error: quorate_client::ClientError) -> Failure {
     Failure::from(error).with_code(exit::BAD_CONNECTION)
 }
 
-/// The only argument, as a lease id.
+/// Parses the single argument as a lease ID.
 fn only_id(arguments: &[OsString], missing: &str) -> Outcome<i64> {
     let [id] = arguments else { return Err(Failure::bad_args(missing)) };
     lease_id(&text(id), "lease ID arg")
@@ -82,21 +81,21 @@ async fn grant(ttl: &[OsString], session: &Session) -> Outcome {
         .map_err(|cause| Failure::bad_args(format!("bad TTL ({cause})")))?;
     let granted = session.client.lease().grant(ttl, 0).await;
     let response = granted.map_err(|e| Failure::from(e).within("failed to grant lease (", ")"))?;
-    session.printer.print(&Answer::LeaseGrant(response))
+    session.printer.print(&Output::LeaseGrant(response))
 }
 
 async fn revoke(id: &[OsString], session: &Session) -> Outcome {
     let id = only_id(id, "lease revoke command needs 1 argument")?;
     let revoked = session.client.lease().revoke(id).await;
     let response = revoked.map_err(|e| Failure::from(e).within("failed to revoke lease (", ")"))?;
-    session.printer.print(&Answer::LeaseRevoke { id, response })
+    session.printer.print(&Output::LeaseRevoke { id, response })
 }
 
 async fn time_to_live(id: &[OsString], keys: bool, session: &Session) -> Outcome {
     let id = only_id(id, "lease timetolive command needs lease ID as argument")?;
     let answer = session.client.lease().time_to_live(id, keys).await;
     let response = answer.map_err(bad_connection)?;
-    session.printer.print(&Answer::LeaseTimeToLive { keys, response })
+    session.printer.print(&Output::LeaseTimeToLive { keys, response })
 }
 
 async fn keep_alive(id: &[OsString], once: bool, session: &Session) -> Outcome {
@@ -104,11 +103,11 @@ async fn keep_alive(id: &[OsString], once: bool, session: &Session) -> Outcome {
     let lease = session.client.lease();
     if once {
         let response = lease.keep_alive_once(id).await.map_err(bad_connection)?;
-        return session.printer.print(&Answer::LeaseKeepAlive(response));
+        return session.printer.print(&Output::LeaseKeepAlive(response));
     }
     let mut keeper = lease.keep_alive(id);
     while let Some(response) = keeper.next().await.map_err(bad_connection)? {
-        session.printer.print(&Answer::LeaseKeepAlive(response))?;
+        session.printer.print(&Output::LeaseKeepAlive(response))?;
     }
     if session.printer.format == Format::Simple {
         print_line(format!("lease {id:016x} expired or revoked."));

@@ -5,7 +5,7 @@ use super::key::bytes;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::exit_text;
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::log;
 use bytes::Bytes;
 use std::ffi::OsString;
@@ -14,17 +14,17 @@ use std::process::{Command, Stdio};
 
 /// Holds a lock until interrupted, or while COMMAND runs
 ///
-/// The command finds ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment; its exit code becomes ours.
+/// COMMAND receives ETCD_LOCK_KEY and ETCD_LOCK_REV in its environment. Its exit code is passed
+/// through.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[arg(value_name = "NAME [COMMAND …]")]
     words: Vec<OsString>,
-    /// Seconds after which the lock is lost if we vanish
+    /// Seconds until the lock is released if this process dies
     #[arg(long, default_value = "10", value_parser = crate::cli::int)]
     ttl: i64,
 }
 
-/// Takes the lock, holds it, gives it back.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let mut words = args.words.into_iter();
     let Some(name) = words.next() else {
@@ -49,15 +49,15 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         tokio::select! {
             outcome = &mut executed => (outcome, false),
             () = entered.lost() => {
-                // Others may have it from now on, and the command does not know.
-                let text = "the lock is lost, and the command still runs";
+                // Another client may now acquire the lock without the command noticing.
+                let text = "lost the lock while the command is still running";
                 log("warn", text, &[("lock", &String::from_utf8_lossy(&name))]);
                 (executed.await, true)
             }
         }
     };
     let left = entered.leave().await;
-    // Its code is what scripts ask for; a lock that has gone cannot be given back.
+    // Releasing a lost lock fails, and that must not mask the command's exit code.
     if is_lost { outcome } else { outcome.and(left) }
 }
 
@@ -67,7 +67,7 @@ async fn hold(session: &Session, entered: &Candidate) -> Outcome {
     if response.kvs.is_empty() {
         return Err(Failure::new(exit::ERROR, "lock lost on init"));
     }
-    session.printer.print(&Answer::Get { response, value_only: false })?;
+    session.printer.print(&Output::Get { response, value_only: false })?;
     tokio::select! {
         () = interrupted() => Ok(()),
         () = entered.lost() => Err(Failure::new(exit::ERROR, "session expired")),
@@ -78,7 +78,7 @@ async fn execute(program: &OsString, arguments: Vec<OsString>, entered: &Candida
     let mut command = Command::new(program);
     command
         .args(arguments)
-        // As with etcdctl: what a script gets on its standard input is not for this command.
+        // As in etcdctl, the command does not inherit stdin.
         .stdin(Stdio::null())
         .env("ETCD_LOCK_KEY", String::from_utf8_lossy(entered.key()).as_ref())
         .env("ETCD_LOCK_REV", entered.revision().to_string());
@@ -87,7 +87,7 @@ async fn execute(program: &OsString, arguments: Vec<OsString>, entered: &Candida
         Ok(Ok(status)) if status.success() => Ok(()),
         Ok(Ok(status)) => {
             let code = status.code().map_or(exit::SIGNALED, |code| {
-                // Codes of other systems may be larger.
+                // Exit codes can exceed 255 on other platforms.
                 u8::try_from(code).unwrap_or(exit::ERROR)
             });
             Err(Failure::new(code, exit_text(status)))
@@ -97,7 +97,7 @@ async fn execute(program: &OsString, arguments: Vec<OsString>, entered: &Candida
     }
 }
 
-/// Why a program could not be run, in Go's words.
+/// Go's message for a program that could not be started.
 pub fn exec_text(program: &OsString, error: &io::Error) -> String {
     let name = program.to_string_lossy();
     if error.kind() == io::ErrorKind::NotFound && !name.contains('/') {

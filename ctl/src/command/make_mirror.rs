@@ -15,56 +15,55 @@ use std::path::PathBuf;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// Keys read at a time while the copy is made.
+/// Page size of the initial copy.
 const PAGE_KEYS: i64 = 1000;
 
-/// A lease to recognise a cluster by ends by itself after this long.
+/// TTL of the lease that detects whether source and destination are the same cluster.
 const PROBE_SECONDS: i64 = 30;
 
 /// How often the number of copied changes is printed.
 const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 
-/// Copies keys to another cluster, and every change from then on, until interrupted
+/// Copies keys to another cluster, then replicates changes until interrupted
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[arg(value_name = "DESTINATION")]
     destination: Vec<OsString>,
-    /// Only keys that start with this
+    /// Mirror only keys with this prefix
     #[arg(long, default_value = "", hide_default_value = true)]
     prefix: String,
-    /// Copy no present keys, only the changes after this revision
+    /// Skip the initial copy and replicate only changes after this revision
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     rev: i64,
-    /// Most changes to write in one transaction
+    /// Maximum number of changes per transaction
     #[arg(long, default_value = "128", value_parser = crate::cli::unsigned)]
     max_txn_ops: u64,
-    /// What the prefix becomes at the destination
+    /// Replace --prefix with this prefix at the destination
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_prefix: String,
-    /// Drop the prefix at the destination
+    /// Strip --prefix at the destination
     #[arg(long)]
     no_dest_prefix: bool,
     /// Client certificate for the destination (PEM)
     #[arg(long, value_name = "FILE")]
     dest_cert: Option<PathBuf>,
-    /// Key of that certificate (PEM)
+    /// Private key for --dest-cert (PEM)
     #[arg(long, value_name = "FILE")]
     dest_key: Option<PathBuf>,
-    /// Authorities that may sign the destination's certificates (PEM)
+    /// CA bundle for verifying the destination's certificates (PEM)
     #[arg(long, value_name = "FILE")]
     dest_cacert: Option<PathBuf>,
-    /// Speak without TLS to the destination
+    /// Connect to the destination without TLS
     #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
     dest_insecure_transport: bool,
     /// User at the destination, NAME or NAME:PASSWORD
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_user: String,
-    /// Password of that user. Other users of this machine can see arguments: prefer the prompt
+    /// Password for --dest-user. Prefer the prompt: other users of this host can see arguments
     #[arg(long, default_value = "", hide_default_value = true)]
     dest_password: String,
 }
 
-/// Mirrors until interrupted.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let [destination] = args.destination.as_slice() else {
         return Err(Failure::bad_args("make-mirror takes one destination argument"));
@@ -90,16 +89,16 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let renaming = Renaming::new(&args);
     let target = Client::connect(config).await?;
     let mirror = Mirror { source: session.client.clone(), target, renaming };
-    if mirror.feeds_itself().await? {
+    if mirror.would_loop().await? {
         return Err(Failure::bad_args(
-            "the destination is the cluster that is read, and what is written there would be copied \
-             again without end; name another cluster, or a --dest-prefix outside --prefix",
+            "the destination is the source cluster, so mirrored keys would be copied in an endless \
+             loop; use another cluster, or a --dest-prefix outside --prefix",
         ));
     }
     mirror.run(args.rev, usize::try_from(args.max_txn_ops).unwrap_or(usize::MAX)).await
 }
 
-/// How keys are called at the destination.
+/// Maps source keys to destination keys.
 struct Renaming {
     from: Bytes,
     to: Bytes,
@@ -128,9 +127,10 @@ struct Mirror {
 }
 
 impl Mirror {
-    /// Whether each write is a change to copy. Clusters with default names have the same id; only a lease that was granted at the
-    /// destination tells whether both are one.
-    async fn feeds_itself(&self) -> Outcome<bool> {
+    /// Whether mirrored writes would be mirrored again. Cluster IDs cannot answer this, because
+    /// clusters with default names share an ID. Instead, grant a lease at the destination and look
+    /// for it at the source.
+    async fn would_loop(&self) -> Outcome<bool> {
         if !self.renaming.to.starts_with(&self.renaming.from) {
             return Ok(false);
         }
@@ -171,7 +171,7 @@ impl Mirror {
         (prefix.clone(), prefix_end(prefix))
     }
 
-    /// Copies what is there now, all of one revision; gives that revision.
+    /// Copies the existing keys at a single revision, and returns that revision.
     async fn copy(&self, copied: &mut u64) -> Outcome<i64> {
         let (mut key, range_end) = self.interval();
         let (mut revision, mut total) = (0, 0);
@@ -206,7 +206,7 @@ impl Mirror {
         }
     }
 
-    /// Writes changes in order: those of one revision in one transaction, unless there are too many of them.
+    /// Writes changes in order, one transaction per revision unless that exceeds `max_txn_ops`.
     async fn write(&self, events: Vec<Event>, max_txn_ops: usize, copied: &mut u64) -> Outcome {
         let mut batch: Vec<pb::RequestOp> = Vec::new();
         let mut batch_revision = 0;

@@ -5,7 +5,7 @@ use super::key::{member_id, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::quote;
-use crate::print::{Answer, Format};
+use crate::print::{Format, Output};
 use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::model::{ClusterSnapshot, MemberId};
@@ -21,20 +21,20 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Adds a member, which is started afterwards with the settings that are printed
+    /// Adds a member and prints the settings to start it with
     Add {
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
         /// Peer URLs of the new member, comma-separated
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
-        /// Add it as a learner, without a vote
+        /// Add the member as a non-voting learner
         #[arg(long)]
         learner: bool,
         #[command(flatten)]
         guard: Guard,
     },
-    /// Removes a member for good
+    /// Permanently removes a member
     Remove {
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
@@ -53,11 +53,11 @@ enum Action {
     List {
         #[arg(hide = true)]
         rest: Vec<OsString>,
-        /// Confirmed by a quorum (l), or as the asked member knows it (s)
+        /// Linearizable (l), or serializable (s), which may return stale data
         #[arg(long, default_value = "l")]
         consistency: String,
     },
-    /// Gives a learner its vote
+    /// Promotes a learner to a voting member
     Promote {
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
@@ -66,7 +66,6 @@ enum Action {
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let cluster = session.client.cluster();
     match args.action {
@@ -80,13 +79,13 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                 return guarded(guard, session, &[], plan).await;
             }
             let response = cluster.member_remove(id).await?;
-            session.printer.print(&Answer::MemberRemove { id, response })
+            session.printer.print(&Output::MemberRemove { id, response })
         }
         Action::Update { id, peer_urls } => {
             let id = only_id(&id)?;
             let urls = split_urls(&peer_urls)?;
             let response = cluster.member_update(id, urls).await?;
-            session.printer.print(&Answer::MemberUpdate { id, response })
+            session.printer.print(&Output::MemberUpdate { id, response })
         }
         Action::Promote { id, guard } => {
             let id = only_id(&id)?;
@@ -95,16 +94,16 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                 return guarded(guard, session, &[], plan).await;
             }
             let response = cluster.member_promote(id).await?;
-            session.printer.print(&Answer::MemberPromote { id, response })
+            session.printer.print(&Output::MemberPromote { id, response })
         }
         Action::List { consistency, .. } => {
             let response = match consistency.as_str() {
                 "l" => cluster.member_list().await?,
                 "s" => cluster.member_list_local().await?,
-                // etcdctl names the default here, not what was given.
+                // etcdctl prints the default here, not the given value.
                 _ => return Err(Failure::new(exit::BAD_FEATURE, "unknown consistency flag \"l\"")),
             };
-            session.printer.print(&Answer::MemberList(response))
+            session.printer.print(&Output::MemberList(response))
         }
     }
 }
@@ -114,7 +113,8 @@ fn only_id(arguments: &[OsString]) -> Outcome<u64> {
     member_id(&text(id))
 }
 
-/// Splits a comma-separated list and checks each URL as etcd's client does, before anything is sent.
+/// Splits a comma-separated list and checks each URL as etcd's client does, before anything is
+/// sent.
 fn split_urls(list: &str) -> Outcome<Vec<String>> {
     if list.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided"));
@@ -179,7 +179,7 @@ fn print_added(
     session: &Session,
 ) -> Outcome {
     let settings = settings(name, peer_urls, &response);
-    session.printer.print(&Answer::MemberAdd(response))?;
+    session.printer.print(&Output::MemberAdd(response))?;
     if session.printer.format == Format::Simple {
         print_line("");
         print_text(settings);
@@ -187,7 +187,8 @@ fn print_added(
     Ok(())
 }
 
-/// Shows a plan, or makes it and prints the answer as without a guard. `added` are name and peer URLs of a new member.
+/// Prints a plan, or applies it and prints the usual output. `added` holds the name and peer URLs
+/// of a new member.
 async fn guarded(
     guard: Guard,
     session: &Session,
@@ -202,10 +203,10 @@ async fn guarded(
     for step in made {
         match step {
             (plan::Action::RemoveMember { id }, Made::Removed(response)) => {
-                session.printer.print(&Answer::MemberRemove { id: id.0, response })?;
+                session.printer.print(&Output::MemberRemove { id: id.0, response })?;
             }
             (plan::Action::PromoteMember { id }, Made::Promoted(response)) => {
-                session.printer.print(&Answer::MemberPromote { id: id.0, response })?;
+                session.printer.print(&Output::MemberPromote { id: id.0, response })?;
             }
             (_, Made::Added(response)) => {
                 let [name, peer_urls] = added else { continue };
@@ -217,7 +218,7 @@ async fn guarded(
     Ok(())
 }
 
-/// The settings that the new member has to be started with.
+/// The environment variables to start the new member with.
 fn settings(name: &str, peer_urls: &str, response: &pb::MemberAddResponse) -> String {
     let id = response.member.as_ref().map(|member| member.id);
     let mut pairs = Vec::new();

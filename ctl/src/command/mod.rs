@@ -1,5 +1,5 @@
-//! The commands, one file per noun: its arguments, its checks, its calls. Printing is `print`'s, connecting
-//! `connect`'s. Only `dispatch` knows all of them.
+//! One module per command, each with its arguments, validation and requests. `dispatch` routes to
+//! them, `connect` creates the client, and `print` formats the output.
 
 pub mod alarm;
 pub mod auth;

@@ -1,15 +1,15 @@
-//! `move-leader`: hand leadership to another member.
+//! `move-leader`: transfers leadership to another member.
 
 use super::guard::{self, Guard};
 use super::key::text;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::Answer;
+use crate::print::Output;
 use quorate_cluster::model::MemberId;
 use quorate_cluster::plan::{self, Made};
 use std::ffi::OsString;
 
-/// Hands leadership to another member. The leader must be among --endpoints
+/// Transfers leadership to another member. The current leader must be in --endpoints
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[arg(value_name = "MEMBER")]
@@ -18,7 +18,7 @@ pub struct Args {
     guard: Guard,
 }
 
-/// Finds the leader among the endpoints and asks it.
+/// Finds the leader among the endpoints and sends it the request.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let [target] = args.target.as_slice() else {
         return Err(Failure::bad_args("move-leader command needs 1 argument"));
@@ -34,14 +34,14 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         if status.leader == member {
             let response = client.maintenance().move_leader(to).await?;
             let from = member;
-            return session.printer.print(&Answer::MoveLeader { from, to, response });
+            return session.printer.print(&Output::MoveLeader { from, to, response });
         }
     }
     let endpoints = session.endpoints().join(" ");
     Err(Failure::new(exit::BAD_ARGS, format!("no leader endpoint given at [{endpoints}]")))
 }
 
-/// Finds the leader among all members, whatever the endpoints.
+/// Finds the leader among all members, even if it is not in `--endpoints`.
 async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
     let mut from = 0;
     let plan = |cluster: &quorate_cluster::model::ClusterSnapshot| {
@@ -54,7 +54,7 @@ async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
     run.await.map_err(guard::failure)?;
     match answer {
         Some(Made::LeaderMoved(response)) => {
-            session.printer.print(&Answer::MoveLeader { from, to, response })
+            session.printer.print(&Output::MoveLeader { from, to, response })
         }
         _ => Ok(()),
     }

@@ -6,14 +6,13 @@ use crate::go::format_duration;
 use crate::terminal::{print_error, print_text};
 use std::ffi::OsString;
 
-/// Lists the options that every command takes
+/// Lists the global options, which every command accepts
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[arg(hide = true)]
     rest: Vec<OsString>,
 }
 
-/// Prints the help of the global flags.
 pub fn run(program: &'static str) -> Outcome {
     let mut list = clap::Command::new(program)
         .help_template("The following options can be passed to any command:\n\n{all-args}\n")
@@ -25,7 +24,7 @@ pub fn run(program: &'static str) -> Outcome {
     Ok(())
 }
 
-/// With `--debug`, the settings in effect. Secrets are only said to be set.
+/// With `--debug`, prints the effective settings. Secrets are masked.
 pub fn show_settings(session: &Session) {
     let flags = &session.flags;
     if !flags.debug {

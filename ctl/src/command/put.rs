@@ -3,7 +3,7 @@
 use super::key::{bytes, lease_id};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::{log, read_all};
 use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
@@ -11,37 +11,36 @@ use std::ffi::OsString;
 
 /// Writes a key
 ///
-/// The value is read from stdin when it is not given. A key or value that starts with a dash goes after `--`:
-/// `put -- KEY -5`.
+/// If VALUE is omitted, it is read from stdin. Put `--` before a key or value that starts with a
+/// dash: `put -- KEY -5`.
 #[derive(clap::Args, Debug)]
 pub struct Args {
-    /// KEY [VALUE]
+    /// Key to write, and its value
     #[arg(value_name = "KEY [VALUE]")]
     pair: Vec<OsString>,
     /// Lease to attach the key to, in hexadecimal
     #[arg(long, default_value = "0")]
     lease: String,
-    /// Print the pair as it was before
+    /// Print the previous key-value pair
     #[arg(long)]
     prev_kv: bool,
-    /// Keep the present value
+    /// Keep the current value
     #[arg(long)]
     ignore_value: bool,
-    /// Keep the present lease
+    /// Keep the current lease
     #[arg(long)]
     ignore_lease: bool,
 }
 
-/// etcdctl's words for a value that is nowhere.
+/// etcdctl's message for a missing value.
 pub const NO_VALUE: &str = "put command needs 1 argument and input from stdin or 2 arguments";
 
-/// Writes and prints.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let response = session.client.kv().put(request(args, read_all)?).await?;
-    session.printer.print(&Answer::Put(response))
+    session.printer.print(&Output::Put(response))
 }
 
-/// The request that the arguments describe; also a line of a txn. `read_value` is asked for a value not given.
+/// Builds the request, also for `txn`. Calls `read_value` if the value was omitted.
 pub fn request(
     args: Args,
     read_value: impl FnOnce() -> Outcome<Vec<u8>>,
@@ -51,11 +50,11 @@ pub fn request(
         return Err(Failure::bad_args(NO_VALUE));
     };
     let value = pair.next();
-    // etcdctl drops them without a word.
+    // etcdctl drops extra arguments silently; warn about them.
     let rest: Vec<String> = pair.map(|word| word.to_string_lossy().into_owned()).collect();
     if !rest.is_empty() {
-        let text = "only the first word after the key is the value; the others are not stored. \
-                    A value with spaces or quotes, such as JSON, stands in single quotes";
+        let text = "extra arguments were ignored: only the first one after the key is stored. \
+                    Put single quotes around a value with spaces or quotes, such as JSON";
         log("warn", text, &[("not-stored", &rest.join(" "))]);
     }
     let lease = lease_id(&args.lease, "lease ID")?;
@@ -68,9 +67,10 @@ pub fn request(
         _ if args.ignore_value => Bytes::new(),
         Some(value) => bytes(value),
         None => match read_value()? {
-            // The command before the pipe has failed: the value that is there must stay.
+            // Probably an upstream command in the pipe failed, so keep the existing value.
             value if value.is_empty() => {
-                let text = "nothing came by standard input, so nothing is stored; an empty value is written as ''";
+                let text =
+                    "stdin was empty, so nothing was stored; to store an empty value, pass ''";
                 log("warn", text, &[]);
                 return Err(Failure::bad_args(NO_VALUE));
             }

@@ -1,4 +1,4 @@
-//! `put-back`: writes keys that were deleted again, from the file that the dashboard saved them to, or from `get -w json`.
+//! `put-back`: restores deleted keys from a file saved by the dashboard or by `get -w json`.
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
@@ -11,22 +11,24 @@ use quorate_client::proto::etcdserverpb::request_op::Request;
 use serde::Deserialize;
 use std::path::PathBuf;
 
-/// Keys written at once.
-const AT_ONCE: usize = 32;
+/// Maximum number of concurrent writes.
+const CONCURRENCY: usize = 32;
 
-/// Writes deleted keys again, where none has come since
+/// Restores deleted keys from a file, skipping keys that already exist
 ///
-/// FILE is what the dashboard saved before `:del --prefix`, or the output of `get --prefix -w json`.
+/// Keys are restored without their leases.
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// The deleted-*.json file that the dashboard saves before `:del --prefix`, or the output of
+    /// `get --prefix -w json`
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Only say what would be written
+    /// Print the number of keys in FILE without writing anything
     #[arg(long)]
     dry_run: bool,
 }
 
-/// A pair as etcdctl writes it in JSON.
+/// A key-value pair in etcdctl's JSON encoding.
 #[derive(Deserialize)]
 struct Pair {
     key: String,
@@ -34,27 +36,27 @@ struct Pair {
     value: String,
 }
 
-/// One document of the file: a pair a line, or a whole answer.
+/// One JSON document in the file: a single pair, or a whole range response.
 #[derive(Deserialize)]
 #[serde(untagged)]
 enum Document {
-    Answer { kvs: Vec<Pair> },
+    Response { kvs: Vec<Pair> },
     Pair(Pair),
 }
 
-/// Reads the whole file before it writes anything: half a file must not become half a state.
+/// Parses the whole file before writing, so a truncated file cannot cause a partial restore.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let pairs = read(&args.file)?;
     let n_pairs = pairs.len();
     if args.dry_run {
-        print_line(format!("{n_pairs} keys would be written where there are none now"));
+        print_line(format!("{n_pairs} keys would be restored, except those that already exist"));
         return Ok(());
     }
     let written = pairs.into_iter().map(|(key, value)| async move {
         let is_new = create(session, key.clone(), value).await?;
         Ok::<_, Failure>((key, is_new))
     });
-    let mut written = stream::iter(written).buffered(AT_ONCE);
+    let mut written = stream::iter(written).buffered(CONCURRENCY);
     let (mut n_written, mut n_left) = (0, 0);
     while let Some((key, is_new)) = written.try_next().await? {
         if is_new {
@@ -63,16 +65,16 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             n_left += 1;
             log(
                 "warn",
-                "left as it is: the key is there",
+                "skipped key: it already exists",
                 &[("key", &String::from_utf8_lossy(&key))],
             );
         }
     }
-    print_line(format!("{n_written} keys put back, {n_left} left as they are"));
+    print_line(format!("{n_written} keys restored, {n_left} skipped"));
     Ok(())
 }
 
-/// Whether there was no such key, so that it was written.
+/// Writes the key unless it exists. Returns whether it was written.
 async fn create(session: &Session, key: Vec<u8>, value: Vec<u8>) -> Outcome<bool> {
     let put = pb::PutRequest {
         key: key.clone().into(),
@@ -98,7 +100,7 @@ fn read(path: &std::path::Path) -> Outcome<Vec<(Vec<u8>, Vec<u8>)>> {
     let shown = path.display();
     let wrong = |what: String| {
         let text = format!(
-            "{shown}: {what}. Give the file deleted-….json, or what `get --prefix -w json` wrote"
+            "{shown}: {what}. Pass a deleted-*.json file or the output of `get --prefix -w json`"
         );
         Failure::new(exit::INVALID_INPUT, text)
     };
@@ -108,12 +110,12 @@ fn read(path: &std::path::Path) -> Outcome<Vec<(Vec<u8>, Vec<u8>)>> {
     let mut pairs = Vec::new();
     for document in serde_json::Deserializer::from_str(&text).into_iter() {
         match document.map_err(|error| wrong(error.to_string()))? {
-            Document::Answer { kvs } => pairs.extend(kvs),
+            Document::Response { kvs } => pairs.extend(kvs),
             Document::Pair(pair) => pairs.push(pair),
         }
     }
     if pairs.is_empty() {
-        return Err(wrong("it holds no keys".into()));
+        return Err(wrong("the file contains no keys".into()));
     }
     let decode = |text: &str| STANDARD.decode(text).map_err(|error| wrong(error.to_string()));
     pairs.iter().map(|pair| Ok((decode(&pair.key)?, decode(&pair.value)?))).collect()
@@ -123,7 +125,7 @@ fn read(path: &std::path::Path) -> Outcome<Vec<(Vec<u8>, Vec<u8>)>> {
 mod tests {
     use super::*;
 
-    /// The dashboard's lines and etcdctl's document say the same; a file that is cut short gives nothing.
+    /// Both formats yield the same pairs, and a truncated file is an error.
     #[test]
     fn both_kinds_of_files_are_read() {
         let folder = tempfile::tempdir().unwrap();

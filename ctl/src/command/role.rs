@@ -3,7 +3,7 @@
 use super::key::{bytes, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
-use crate::print::{Answer, interval};
+use crate::print::{Output, interval};
 use bytes::Bytes;
 use quorate_client::proto::authpb::{Permission, permission::Type};
 use quorate_client::proto::etcdserverpb as pb;
@@ -24,7 +24,7 @@ enum Action {
         #[arg(value_name = "ROLE")]
         name: Vec<OsString>,
     },
-    /// Deletes a role, also from all users
+    /// Deletes a role and revokes it from all users
     Delete {
         #[arg(value_name = "ROLE")]
         name: Vec<OsString>,
@@ -39,31 +39,30 @@ enum Action {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
-    /// Permits a role to read, write or readwrite keys
+    /// Grants a role permission on keys. TYPE is read, write or readwrite
     GrantPermission {
         #[arg(value_name = "ROLE TYPE KEY [END]")]
         words: Vec<OsString>,
         /// All keys that start with KEY
         #[arg(long)]
         prefix: bool,
-        /// All keys from KEY on
+        /// All keys greater than or equal to KEY
         #[arg(long)]
         from_key: bool,
     },
-    /// Takes a permission from a role; the interval must be the granted one
+    /// Revokes a permission from a role. The range must match the granted range
     RevokePermission {
         #[arg(value_name = "ROLE KEY [END]")]
         words: Vec<OsString>,
         /// All keys that start with KEY
         #[arg(long)]
         prefix: bool,
-        /// All keys from KEY on
+        /// All keys greater than or equal to KEY
         #[arg(long)]
         from_key: bool,
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
@@ -80,13 +79,13 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Get { name } => {
             let name = only_name(&name, "get")?;
             let response = auth.role_get(&name).await?;
-            session.printer.print(&Answer::RoleGet { name, response })
+            session.printer.print(&Output::RoleGet { name, response })
         }
         Action::List { rest } => {
             if !rest.is_empty() {
                 return Err(Failure::bad_args("role list command requires no arguments"));
             }
-            session.printer.print(&Answer::RoleList(auth.role_list().await?))
+            session.printer.print(&Output::RoleList(auth.role_list().await?))
         }
         Action::GrantPermission { words, prefix, from_key } => {
             grant(words, prefix, from_key, session).await
@@ -98,7 +97,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 }
 
 fn done(session: &Session, line: String, header: Option<pb::ResponseHeader>) -> Outcome {
-    session.printer.print(&Answer::Done { line, header })
+    session.printer.print(&Output::Done { line, header })
 }
 
 fn only_name(arguments: &[OsString], verb: &str) -> Outcome<String> {
@@ -151,7 +150,7 @@ async fn revoke(words: Vec<OsString>, prefix: bool, from_key: bool, session: &Se
     done(session, line, response.header)
 }
 
-/// The interval that `KEY [END]` and the flags describe. The empty key means everything.
+/// The key range given by `KEY [END]` and the flags. The empty key means all keys.
 fn interval_of(
     mut words: impl Iterator<Item = OsString>,
     prefix: bool,

@@ -1,12 +1,12 @@
-//! `snapshot save`: the state of one member into a file, verified. The file appears under its name only when whole.
-//! What is done with the file afterwards, without a member, is `snapshot_file`'s.
+//! `snapshot save`: downloads and verifies a member's snapshot. The file gets its final name only
+//! once it is complete. The offline subcommands are in `snapshot_file`.
 
 use super::key::text;
 use super::snapshot_file;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::{format_duration, format_size, io_text};
-use crate::print::Answer;
+use crate::print::Output;
 use crate::progress::{Progress, Unit};
 use crate::terminal::log;
 use quorate_client::ClientError;
@@ -17,7 +17,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-/// Saves, shows and restores snapshots
+/// Saves, inspects, exports and restores snapshots
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(subcommand)]
@@ -26,7 +26,7 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Saves a snapshot of the one member at --endpoints into FILE
+    /// Saves a snapshot to FILE. --endpoints must name exactly one member
     Save {
         #[arg(value_name = "FILE")]
         file: Vec<OsString>,
@@ -36,7 +36,7 @@ enum Action {
 }
 
 impl Args {
-    /// The action, if it needs no member.
+    /// Returns the subcommand if it runs offline.
     pub fn into_offline(self) -> Result<snapshot_file::Action, Box<Args>> {
         match self.action {
             Action::File(action) => Ok(action),
@@ -45,11 +45,10 @@ impl Args {
     }
 }
 
-/// Saves.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let file = match args.action {
         Action::Save { file } => file,
-        // `into_offline` takes these before a client is made.
+        // `into_offline` handles these before a client is created.
         Action::File(_) => return Ok(()),
     };
     let [file] = file.as_slice() else {
@@ -73,21 +72,22 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         ("size", bytes.into()),
         ("serverVersion", version.into()),
     ];
-    session.printer.print(&Answer::Plain { lines, fields })
+    session.printer.print(&Output::Plain { lines, fields })
 }
 
-/// etcdctl ends a snapshot that fails, for whatever reason, with this code.
+/// etcdctl uses this exit code for every snapshot failure.
 fn interrupted(text: impl Into<String>) -> Failure {
     Failure::new(exit::INTERRUPTED, text)
 }
 
-/// Streams into `<file>.part`, syncs, renames, syncs the directory; gives the server's storage version.
+/// Streams to `<file>.part`, syncs it, renames it and syncs the directory. Returns the server's
+/// storage version and the size in bytes.
 async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
     let part = Part::create(target)?;
     log("info", "created temporary db file", &[("path", &part.path.display().to_string())]);
     let start = Instant::now();
     let transfer = receive(&part, endpoint, session);
-    // A limit only if one was asked for: a large snapshot takes its time.
+    // No default timeout, because a large snapshot can take a long time.
     let (version, bytes) = match session.flags.command_timeout {
         Some(limit) => tokio::time::timeout(limit, transfer)
             .await
@@ -108,7 +108,7 @@ async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(Stri
 
 async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
     log("info", "fetching snapshot", &[("endpoint", endpoint)]);
-    // etcdctl shows the errors of this stream with their gRPC code, etcd's own ones too.
+    // For this stream, etcdctl prints the gRPC code even with etcd's own errors.
     let failed = |error: ClientError| match &error {
         ClientError::Server { status, .. } => {
             let (code, text) = (status.code(), status.message());
@@ -126,7 +126,7 @@ async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(Str
     Ok((stream.version().to_owned(), stream.received()))
 }
 
-/// The file while it is incomplete; removed when dropped.
+/// The incomplete file, which is removed on drop.
 struct Part {
     path: PathBuf,
     file: File,
@@ -151,7 +151,7 @@ impl Part {
         interrupted(format!("{verb} {}: {}", self.path.display(), io_text(error)))
     }
 
-    /// Makes the file durable under its name.
+    /// Syncs the file and durably renames it to `target`.
     fn keep(self, target: &Path) -> Outcome {
         self.file.sync_all().map_err(|error| self.failed("fsync", &error))?;
         std::fs::rename(&self.path, target).map_err(|error| {
@@ -160,7 +160,7 @@ impl Part {
         })?;
         self.is_kept.set(true);
         let folder = target.parent().unwrap_or(Path::new("."));
-        quorate_files::sync_folder(folder).map_err(|error| self.failed("sync folder of", &error))
+        quorate_files::sync_folder(folder).map_err(|error| self.failed("sync directory of", &error))
     }
 }
 

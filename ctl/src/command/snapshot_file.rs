@@ -1,14 +1,14 @@
-//! What is done with snapshot files without a member: `snapshot status`, `snapshot restore`, `snapshot export`,
-//! `hashkv`. The formats are `quorate-etcd-files`'s; here are only the arguments and the words.
+//! Offline snapshot commands: `snapshot status`, `snapshot restore`, `snapshot export` and
+//! `hashkv`. The file formats are implemented in `quorate-etcd-files`.
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::{Answer, Printer};
-use crate::progress::Watched;
 use crate::offline::{export, files_failure};
+use crate::print::{Output, Printer};
+use crate::progress::FileProgress;
 use crate::terminal::log;
 use quorate_etcd_files::datadir::{
-    Access, Claim, DataDir, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
+    Access, DataDir, FileLock, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
     parse_urls, restore, restore_for,
 };
 use quorate_etcd_files::snapfile::SnapshotFile;
@@ -17,41 +17,39 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-/// What every command on files gets.
-pub struct Files {
-    /// Prints in the chosen format.
+/// Settings shared by all offline commands.
+pub struct OfflineContext {
     pub printer: Printer,
-    /// How long to wait for whoever has a file open; `None` means for ever.
-    pub patience: Option<Duration>,
+    /// How long to wait for a file lock; `None` waits forever.
+    pub lock_timeout: Option<Duration>,
 }
 
-/// An action on a snapshot file.
 #[derive(clap::Subcommand, Debug)]
 pub enum Action {
-    /// Shows hash, revision, keys and size of a snapshot file, after a check of its structure
+    /// Checks a snapshot's structure and prints its hash, revision, key count and size
     ///
-    /// A data directory of a stopped member, of etcd or of Quorate, is taken too.
+    /// FILE may also be the data directory of a stopped etcd or Quorate member.
     Status {
         #[arg(value_name = "FILE")]
         file: Vec<OsString>,
     },
-    /// Saves the state of a stopped member as a snapshot file, its log included
+    /// Exports a stopped member's data, including its write-ahead log, as a snapshot file
     ///
-    /// Takes data directories of etcd 3.4 to 3.7 and of Quorate, which are only read.
+    /// Supports data directories of Quorate and of etcd 3.4 to 3.7. The directory is not modified.
     Export(ExportArgs),
-    /// Makes a data directory from a snapshot file, for a member of a new cluster
+    /// Restores a snapshot into a data directory for a member of a new cluster
     Restore(RestoreArgs),
 }
 
-/// The arguments of `snapshot restore`.
 #[derive(clap::Args, Debug)]
 pub struct RestoreArgs {
+    /// Snapshot file to restore
     #[arg(value_name = "FILE")]
     file: Vec<OsString>,
-    /// Directory to make; NAME.etcd if not given
+    /// Data directory to create [default: NAME.etcd]
     #[arg(long)]
     data_dir: Option<PathBuf>,
-    /// Directory of the write-ahead log, if it is to be elsewhere
+    /// Directory for the write-ahead log [default: inside the data directory]
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// Name of this member
@@ -60,56 +58,59 @@ pub struct RestoreArgs {
     /// All members of the new cluster: NAME=URL,…
     #[arg(long, default_value = "default=http://localhost:2380")]
     initial_cluster: String,
-    /// Seed of the ids; give every new cluster its own
+    /// Token from which cluster and member IDs are derived. Use a unique one per cluster
     #[arg(long, default_value = "etcd-cluster")]
     initial_cluster_token: String,
     /// Peer URLs of this member
     #[arg(long, default_value = "http://localhost:2380")]
     initial_advertise_peer_urls: String,
-    /// Accept a file without the hash at its end, such as a copied database
+    /// Accept a file without an integrity hash, such as a copied database
     #[arg(long)]
     skip_hash_check: bool,
-    /// Taken and ignored: nothing is mapped into memory
+    /// Ignored; accepted for compatibility with etcdutl
     #[arg(long, default_value = "0", value_parser = crate::cli::unsigned)]
     initial_memory_map_size: u64,
-    /// Raise the revision by this much, so that clients with newer knowledge notice
+    /// Increase the revision by this amount, so that it exceeds any revision that clients have
+    /// seen. Requires --mark-compacted
     #[arg(long, default_value = "0", value_parser = crate::cli::unsigned)]
     bump_revision: u64,
-    /// Mark everything before the raised revision as compacted; goes with --bump-revision
+    /// Mark all revisions before the bumped one as compacted. Requires --bump-revision
     #[arg(long)]
     mark_compacted: bool,
-    /// Make a directory for an older etcd, from 3.4 on: what that release does not know is left out
+    /// Restore for an older etcd release (X.Y, 3.4 or later), omitting data that it does not
+    /// support
     #[arg(long, value_name = "RELEASE")]
     for_etcd: Option<Release>,
 }
 
-/// The arguments of `snapshot export`.
 #[derive(clap::Args, Debug)]
 pub struct ExportArgs {
+    /// Data directory of the stopped member
     #[arg(value_name = "DATA_DIR")]
     data_dir: PathBuf,
+    /// Snapshot file to write
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// Directory of the write-ahead log, if it is elsewhere
+    /// Directory of the write-ahead log [default: inside the data directory]
     #[arg(long)]
     wal_dir: Option<PathBuf>,
-    /// Take entries of the log too of which it is not known whether they were committed. For the only survivor
+    /// Include log entries that may not have been committed. Use when this is the only surviving
+    /// member
     #[arg(long)]
     with_tail: bool,
 }
 
-/// The arguments of `hashkv`.
 #[derive(clap::Args, Debug)]
 pub struct HashArgs {
+    /// Snapshot file, database file or data directory
     #[arg(value_name = "FILE")]
     file: Vec<OsString>,
-    /// Hash at this revision; 0 for the newest
+    /// Hash at this revision; 0 means the latest
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     rev: i64,
 }
 
-/// Runs an action.
-pub fn run(action: Action, files: &Files) -> Outcome {
+pub fn run(action: Action, files: &OfflineContext) -> Outcome {
     match action {
         Action::Status { file } => {
             let [file] = file.as_slice() else {
@@ -117,36 +118,36 @@ pub fn run(action: Action, files: &Files) -> Outcome {
             };
             let opened = Opened::open(Path::new(file), files)?;
             let status = opened.file.status().map_err(files_failure)?;
-            files.printer.print(&Answer::SnapshotStatus(status))
+            files.printer.print(&Output::SnapshotStatus(status))
         }
         Action::Restore(args) => run_restore(args),
         Action::Export(args) => run_export(&args, files),
     }
 }
 
-/// Shows HashKV of a snapshot or database file: the number that `endpoint hashkv` shows of a member.
-pub fn run_hash(args: HashArgs, files: &Files) -> Outcome {
+/// Prints the HashKV of a file, which is comparable with the output of `endpoint hashkv`.
+pub fn run_hash(args: HashArgs, files: &OfflineContext) -> Outcome {
     let [file] = args.file.as_slice() else {
         let text = format!("accepts 1 arg(s), received {}", args.file.len());
         return Err(Failure::new(exit::ERROR, text));
     };
     let opened = Opened::open(Path::new(file), files)?;
     let hash = opened.file.hash_kv(args.rev).map_err(files_failure)?;
-    files.printer.print(&Answer::FileHash(hash))
+    files.printer.print(&Output::FileHash(hash))
 }
 
-fn run_export(args: &ExportArgs, files: &Files) -> Outcome {
-    let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.patience);
+fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
+    let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
     let exported = export(&stopped, policy, &args.file)?;
     let rescued = &exported.rescued;
     if exported.tail > 0 && !args.with_tail {
         let count = exported.tail.to_string();
-        let text = "entries left out: not known to be committed; --with-tail takes them";
+        let text = "skipped log entries that may be uncommitted; use --with-tail to include them";
         log("warn", text, &[("entries", &count)]);
     }
     let path = args.file.display().to_string();
-    files.printer.print(&Answer::Plain {
+    files.printer.print(&Output::Plain {
         lines: vec![format!("Snapshot saved at {path}"), format!("Revision {}", rescued.revision)],
         fields: vec![
             ("path", path.into()),
@@ -192,9 +193,9 @@ fn run_restore(args: RestoreArgs) -> Outcome {
             return Err(Failure::new(exit::ERROR, text));
         }
     };
-    // The restore builds its database here, at most as large as the one it reads.
+    // The restore builds its database here. It grows to at most the size of the input.
     let growing = data_dir.join(UNFINISHED).join("snap").join("db");
-    let watched = Watched::file("restoring", growing, size);
+    let watched = FileProgress::file("restoring", growing, size);
     let restored = match args.for_etcd {
         Some(release) => restore_for(Path::new(file), &options, release),
         None => restore(Path::new(file), &options),
@@ -202,7 +203,7 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     let restored = restored.map_err(files_failure);
     drop(watched);
     let restored = restored?;
-    // Scripts wait for these words of etcdutl's.
+    // Scripts wait for these etcdutl log messages.
     for member in &members {
         let id = format!("{:x}", member.id);
         let fields =
@@ -219,28 +220,29 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     Ok(())
 }
 
-/// A snapshot or database file, kept from being written to while it is open; of a data directory, an export of it.
+/// A snapshot or database file, locked against writers. A data directory is first exported to a
+/// temporary file.
 struct Opened {
     file: SnapshotFile,
-    _claim: Claim,
+    _claim: FileLock,
     _export: Option<tempfile::TempDir>,
 }
 
 impl Opened {
-    fn open(path: &Path, files: &Files) -> Outcome<Opened> {
+    fn open(path: &Path, files: &OfflineContext) -> Outcome<Opened> {
         if path.is_dir() {
             let folder = tempfile::Builder::new().prefix("quorate-export-").tempdir();
             let folder = folder.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
             let state = folder.path().join("state.db");
-            let stopped = StoppedMember::new(path, None, files.patience);
+            let stopped = StoppedMember::new(path, None, files.lock_timeout);
             export(&stopped, TailPolicy::CommittedOnly, &state)?;
-            let opened = Opened::open_file(&state, files.patience)?;
+            let opened = Opened::open_file(&state, files.lock_timeout)?;
             return Ok(Opened { _export: Some(folder), ..opened });
         }
-        Opened::open_file(path, files.patience)
+        Opened::open_file(path, files.lock_timeout)
     }
 
-    fn open_file(path: &Path, patience: Option<Duration>) -> Outcome<Opened> {
+    fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<Opened> {
         let failed = |error: quorate_etcd_files::Error| match error {
             error if error.is_not_found() => {
                 let text = format!("stat {}: no such file or directory", path.display());
@@ -248,7 +250,7 @@ impl Opened {
             }
             error => files_failure(error),
         };
-        let claim = Claim::take(path, Access::Shared, patience).map_err(failed)?;
+        let claim = FileLock::take(path, Access::Shared, lock_timeout).map_err(failed)?;
         let file = SnapshotFile::open(path).map_err(failed)?;
         Ok(Opened { file, _claim: claim, _export: None })
     }

@@ -1,17 +1,17 @@
-//! `txn`: one transaction from lines on stdin: compares, an empty line, requests for success, an empty line, requests
-//! for failure, an empty line. The grammar is `txn_input`'s.
+//! `txn`: reads one transaction from stdin and runs it. The grammar is in `txn_input`.
 
 use super::txn_input::{parse_compare, parse_request};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::{log, print_line, read_text_line};
 use quorate_client::proto::etcdserverpb as pb;
 use std::ffi::OsString;
 
 /// Reads a transaction from stdin and runs it
 ///
-/// Three blocks of lines, each ended by an empty line: compares, requests if all hold, requests if not.
+/// The input has three blocks, each terminated by an empty line: comparisons, requests to run if
+/// all comparisons are true, and requests to run otherwise.
 ///
 ///     mod("key1") > "0"
 ///
@@ -20,19 +20,18 @@ use std::ffi::OsString;
 ///     put key1 "first value"
 ///     put key2 "another key"
 ///
-/// A compare is TARGET("KEY") OPERATOR "VALUE" with target value, version, create, mod or lease and operator =, !=, <
-/// or >. A request is a get, put or del line.
+/// A comparison is TARGET("KEY") OPERATOR "VALUE". TARGET is value, version, create, mod or lease.
+/// OPERATOR is =, !=, < or >. A request is a get, put or del command.
 #[derive(clap::Args, Debug)]
 #[command(verbatim_doc_comment)]
 pub struct Args {
     #[arg(hide = true)]
     rest: Vec<OsString>,
-    /// Say what is expected next
+    /// Prompt for each block
     #[arg(short, long)]
     interactive: bool,
 }
 
-/// Reads, runs, prints.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     if !args.rest.is_empty() {
         return Err(Failure::bad_args("txn command does not accept argument"));
@@ -50,22 +49,22 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let failure = read_block(|line| parse_request(line, session.program))?;
     let request = pb::TxnRequest { compare, success, failure };
     let response = session.client.kv().txn(request).await?;
-    session.printer.print(&Answer::Txn(response))
+    session.printer.print(&Output::Txn(response))
 }
 
-/// A file that was cut off must not pass for a transaction, so the last block needs its empty line too.
-fn ended() -> Failure {
-    let text = "standard input ended within a block: each of the three blocks (compares, requests if all hold, requests \
-                if not) ends with an empty line, the last one too";
+/// The last block needs its empty line too, so that truncated input is never run.
+fn unexpected_eof() -> Failure {
+    let text = "unexpected end of input: each of the three blocks (compares, success requests, \
+                failure requests) ends with an empty line, including the last";
     log("warn", text, &[]);
     Failure::new(exit::INVALID_INPUT, "EOF")
 }
 
-/// Reads lines up to an empty one. Spaces and Windows line ends around a line say nothing.
+/// Reads lines up to an empty one, ignoring surrounding whitespace and Windows line endings.
 fn read_block<T>(parse: impl Fn(&str) -> Outcome<T>) -> Outcome<Vec<T>> {
     let mut items = Vec::new();
     loop {
-        let line = read_text_line().ok_or_else(ended)??;
+        let line = read_text_line().ok_or_else(unexpected_eof)??;
         let line = line.trim();
         if line.is_empty() {
             return Ok(items);

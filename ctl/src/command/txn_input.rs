@@ -1,5 +1,5 @@
-//! The grammar of txn lines (`etcd:etcdctl/ctlv3/command/txn_command.go`): compares and requests. Also how a line is
-//! split into words, which the interactive watch shares. No I/O.
+//! Parses the comparisons and requests of `txn` (`etcd:etcdctl/ctlv3/command/txn_command.go`).
+//! `watch -i` shares the word splitting.
 
 use crate::cli::{CliError, Command, parse_line};
 use crate::failure::{Failure, Outcome, exit};
@@ -9,7 +9,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use std::ffi::OsString;
 
-/// The pieces of a compare line, as far as they could be read.
+/// The parts of a comparison that could be parsed.
 #[derive(Default)]
 struct Pieces {
     key: Vec<u8>,
@@ -18,7 +18,7 @@ struct Pieces {
     is_whole: bool,
 }
 
-/// Reads a compare, for example `mod("key") > "0"`.
+/// Parses a comparison such as `mod("key") > "0"`.
 pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
     let malformed = |detail: String| {
         Failure::new(exit::INVALID_INPUT, format!("malformed comparison: {detail}"))
@@ -43,7 +43,7 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
         "val" | "value" => {
             Ok((CompareTarget::Value, TargetUnion::Value(pieces.value.clone().into())))
         }
-        // A lease that is no number compares like no lease: so etcdctl does it.
+        // As in etcdctl, a lease that is not a number is treated as no lease.
         "lease" => Ok((CompareTarget::Lease, TargetUnion::Lease(number(16).unwrap_or_default()))),
         _ => return Err(malformed(format!("{line} (unknown target {target})"))),
     };
@@ -55,7 +55,7 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
         "!=" => CompareResult::NotEqual,
         ">" => CompareResult::Greater,
         "<" => CompareResult::Less,
-        // etcdctl ends here with a panic of its library, whose exit code and words these are.
+        // etcdctl panics here. Use its exit code and message.
         operator => {
             let text = format!("malformed comparison: {line} (Unknown result op {operator})");
             return Err(Failure::new(exit::PANIC, text));
@@ -70,7 +70,7 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
     })
 }
 
-/// Reads `"key") operator "value"`, each part after at least one space, as Go's `Sscanf` with `%q) %s %q` does.
+/// Scans `"key") operator "value"` like Go's `Sscanf` with `%q) %s %q`. The spaces are required.
 fn scan(text: &str) -> Pieces {
     let mut pieces = Pieces::default();
     let Some((key, rest)) = unquote_prefix(text) else { return pieces };
@@ -90,7 +90,7 @@ fn after_spaces(text: &str) -> Option<&str> {
     (rest.len() < text.len()).then_some(rest)
 }
 
-/// Reads a request: a get, put or del line with its flags.
+/// Parses a get, put or del line with its flags.
 pub fn parse_request(line: &str, program: &'static str) -> Outcome<pb::RequestOp> {
     use pb::request_op::Request;
     let invalid = |text: String| Failure::new(exit::INVALID_INPUT, text);
@@ -122,17 +122,14 @@ fn no_value() -> Outcome<Vec<u8>> {
     Err(Failure::bad_args(super::put::NO_VALUE))
 }
 
-/// Splits a line into words: bare ones, `'…'` as they are, `"…"` with Go's escapes. A quote that is not closed is refused:
-/// etcdctl drops it and takes the words behind it for others than were meant.
+/// Splits a line into words: bare, `'…'` (literal) or `"…"` (with Go's escapes).
 ///
 /// # Errors
-/// Such a quote, or an escape that Go does not know.
+/// An unclosed quote or an unknown escape. etcdctl drops such a quote and misreads the words after
+/// it.
 pub fn split_words(line: &str) -> Outcome<Vec<OsString>> {
     let unclosed = |from: &str| {
-        let text = format!(
-            "a quote is not closed, or has an escape that is not known: {}",
-            from.trim_end()
-        );
+        let text = format!("unclosed quote or invalid escape sequence: {}", from.trim_end());
         Failure::new(exit::INVALID_INPUT, text)
     };
     let mut words = Vec::new();
@@ -158,13 +155,12 @@ pub fn split_words(line: &str) -> Outcome<Vec<OsString>> {
     Ok(words)
 }
 
-/// Bytes as an argument.
 #[cfg(unix)]
 fn argument(bytes: Vec<u8>) -> OsString {
     std::os::unix::ffi::OsStringExt::from_vec(bytes)
 }
 
-/// Text as an argument: those of Windows hold nothing else.
+/// Windows arguments cannot hold arbitrary bytes, so invalid UTF-8 is replaced.
 #[cfg(windows)]
 fn argument(bytes: Vec<u8>) -> OsString {
     String::from_utf8_lossy(&bytes).into_owned().into()
@@ -174,7 +170,6 @@ fn argument(bytes: Vec<u8>) -> OsString {
 mod tests {
     use super::*;
 
-    /// Targets, operators and escapes of a compare line.
     #[test]
     fn compares() {
         let compare = parse_compare("mod(\"a\\x00b\") > \"12\"").unwrap();
@@ -185,7 +180,7 @@ mod tests {
         assert_eq!(lease.target_union, Some(TargetUnion::Lease(255)));
     }
 
-    /// Malformed compares are named as etcdctl names them.
+    /// The error messages match etcdctl's.
     #[test]
     fn malformed_compares() {
         let text = |line| parse_compare(line).unwrap_err().text;
@@ -196,7 +191,7 @@ mod tests {
         assert_eq!(text("foo(\"a\") = \"x\""), expected);
     }
 
-    /// Words may be bare or quoted either way; half a quote is no word.
+    /// Words may be bare, single-quoted or double-quoted. An unclosed quote is an error.
     #[test]
     fn words() {
         let words = split_words("  put a 'q r' \"x\\ty\"  -b=1 ").unwrap();

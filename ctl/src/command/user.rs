@@ -4,7 +4,7 @@ use super::key::text;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::password;
-use crate::print::{Answer, Format};
+use crate::print::{Format, Output};
 use crate::terminal::{print_line, read_password};
 use std::ffi::OsString;
 
@@ -17,17 +17,17 @@ pub struct Args {
 
 #[derive(clap::Subcommand, Debug)]
 enum Action {
-    /// Adds a user; the password is asked for if it is not given as NAME:PASSWORD
+    /// Adds a user. Prompts for the password unless it is given as NAME:PASSWORD
     Add {
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
-        /// Ask for the password twice; with =false it is one line on stdin
+        /// Prompt for the password twice. With =false, read it from stdin
         #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
         interactive: bool,
-        /// The password. Other users of this machine can see arguments: prefer stdin
+        /// Password of the new user. Prefer stdin: other users of this host can see arguments
         #[arg(long, default_value = "", hide_default_value = true)]
         new_user_password: String,
-        /// No password: the user can only log in by certificate
+        /// Create the user without a password, for certificate authentication only
         #[arg(long)]
         no_password: bool,
     },
@@ -40,7 +40,7 @@ enum Action {
     Get {
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
-        /// Show the permissions of the roles too
+        /// Also show the permissions of each role
         #[arg(long)]
         detail: bool,
     },
@@ -49,27 +49,26 @@ enum Action {
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
-    /// Gives a user another password
+    /// Changes a user's password
     Passwd {
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
-        /// Ask for the password twice; with =false it is one line on stdin
+        /// Prompt for the password twice. With =false, read it from stdin
         #[arg(long, default_value = "true", action = clap::ArgAction::Set)]
         interactive: bool,
     },
-    /// Gives a role to a user
+    /// Grants a role to a user
     GrantRole {
         #[arg(value_name = "USER ROLE")]
         names: Vec<OsString>,
     },
-    /// Takes a role from a user
+    /// Revokes a role from a user
     RevokeRole {
         #[arg(value_name = "USER ROLE")]
         names: Vec<OsString>,
     },
 }
 
-/// Runs one of them.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
@@ -89,7 +88,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             if !rest.is_empty() {
                 return Err(Failure::bad_args("user list command requires no arguments"));
             }
-            session.printer.print(&Answer::UserList(auth.user_list().await?))
+            session.printer.print(&Output::UserList(auth.user_list().await?))
         }
         Action::Passwd { name, interactive } => {
             let name = only_name(&name, "passwd")?;
@@ -117,7 +116,7 @@ fn done(
     line: String,
     header: Option<quorate_client::proto::etcdserverpb::ResponseHeader>,
 ) -> Outcome {
-    session.printer.print(&Answer::Done { line, header })
+    session.printer.print(&Output::Done { line, header })
 }
 
 fn only_name(arguments: &[OsString], verb: &str) -> Outcome<String> {
@@ -133,7 +132,7 @@ fn two_names(arguments: &[OsString], missing: &str) -> Outcome<(String, String)>
     Ok((text(first), text(second)))
 }
 
-/// Name and password of a user to be added; no password means that there shall be none.
+/// Returns the new user's name and password, which is `None` with `--no-password`.
 fn new_user(
     argument: &str,
     interactive: bool,
@@ -153,13 +152,13 @@ fn new_user(
     }
 }
 
-/// A new password: asked for twice, or one line of stdin.
+/// Prompts twice for a new password, or reads one line from stdin.
 fn new_password(name: &str, interactive: bool) -> Outcome<String> {
     if !interactive {
         let password = read_password()?;
         if password.is_empty() {
-            // etcd stores it and lets nobody in with it: an account that is lost without a word.
-            return Err(Failure::bad_args("empty password: none came on standard input"));
+            // etcd would store the empty password but never accept it, locking the user out.
+            return Err(Failure::bad_args("empty password: nothing was read from stdin"));
         }
         return Ok(password);
     }
@@ -178,13 +177,13 @@ async fn get(name: &str, detail: bool, session: &Session) -> Outcome {
     let auth = session.client.auth();
     let response = auth.user_get(name).await?;
     if !detail {
-        return session.printer.print(&Answer::UserGet { name: name.to_owned(), response });
+        return session.printer.print(&Output::UserGet { name: name.to_owned(), response });
     }
     print_line(format!("User: {name}"));
     for role in response.roles {
         print_line("");
         let response = auth.role_get(&role).await?;
-        session.printer.print(&Answer::RoleGet { name: role, response })?;
+        session.printer.print(&Output::RoleGet { name: role, response })?;
         if session.printer.format == Format::Protobuf {
             print_line("");
         }

@@ -1,16 +1,16 @@
-//! `watch`: print the changes of keys as they come, or run a command for each.
+//! `watch`: prints key changes as they happen, or runs a command for each.
 //!
-//! Where the words after the flags end and a command begins is told only by `--`, so the raw arguments are looked at
+//! Only `--` separates the keys from the command, so this module inspects the raw arguments
 //! (`etcd:etcdctl/ctlv3/command/watch_command.go`).
 
-use super::key::{Reach, bytes};
+use super::key::{RangeKind, bytes};
 use super::lock::exec_text;
 use super::txn_input::split_words;
 use crate::cli::{CliError, Command, parse_line};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::go::{exit_text, quote};
-use crate::print::Answer;
+use crate::print::Output;
 use crate::terminal::{print_error, read_line};
 use quorate_client::proto::etcdserverpb::WatchResponse;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
@@ -20,34 +20,33 @@ use std::ffi::OsString;
 use std::rc::Rc;
 use tokio::task::LocalSet;
 
-/// Prints the changes of a key, or of the keys from KEY up to (not including) RANGE_END
+/// Watches a key, or the keys in the range [KEY, RANGE_END)
 ///
-/// With `-- COMMAND`, the command is run for each change; it finds ETCD_WATCH_REVISION, ETCD_WATCH_EVENT_TYPE,
-/// ETCD_WATCH_KEY and ETCD_WATCH_VALUE (the last three quoted) in its environment. The key may also come from
-/// ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END. With -i, lines `watch [OPTIONS] KEY [RANGE_END]` and `progress`
-/// are read from stdin.
+/// With `-- COMMAND`, runs COMMAND for each change. Its environment contains ETCD_WATCH_REVISION,
+/// ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY and ETCD_WATCH_VALUE (the last three quoted).
+///
+/// The range can also be set with ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[arg(value_name = "KEY [RANGE_END] [-- COMMAND …]")]
     words: Vec<OsString>,
-    /// Read what to watch from stdin, line by line
+    /// Read `watch [OPTIONS] KEY [RANGE_END]` and `progress` commands from stdin
     #[arg(short, long)]
     interactive: bool,
-    /// All keys that start with KEY
+    /// Watch all keys that start with KEY
     #[arg(long)]
     prefix: bool,
-    /// Start from this revision; 0 for now
+    /// Start at this revision; 0 means now
     #[arg(long, default_value = "0", value_parser = crate::cli::int)]
     rev: i64,
-    /// Print the pair as it was before too
+    /// Also print the previous key-value pair
     #[arg(long)]
     prev_kv: bool,
-    /// Print now and then up to which revision nothing has happened
+    /// Print periodic progress notifications while there are no changes
     #[arg(long)]
     progress_notify: bool,
 }
 
-/// Watches until interrupted.
 pub async fn run(args: Args, session: &Session, arguments: &[OsString]) -> Outcome {
     if let (None, Some(end)) = (variable(KEY_VARIABLES), variable(RANGE_END_VARIABLES)) {
         let end = quote(end.as_encoded_bytes());
@@ -58,18 +57,18 @@ pub async fn run(args: Args, session: &Session, arguments: &[OsString]) -> Outco
         return LocalSet::new().run_until(interactive(session)).await;
     }
     let (options, command) = plan(args, arguments)?;
-    // A watch waits for ever; a login without a quorum must not.
+    // Authenticate first: the watch has no timeout, but a login without quorum must time out.
     session.client.log_in().await?;
     let mut watcher = start(&session.client, options);
     print_all(&mut watcher, session, &command, |_| {}).await
 }
 
 fn start(client: &Client, options: WatchOptions) -> Watcher {
-    // A member that has lost the cluster must not look like one where nothing happens.
+    // Require a leader, or a partitioned member would look like an idle cluster.
     client.with_require_leader().watch().start(options)
 }
 
-/// What to watch and what to run, from the words, the environment and the place of `--`.
+/// Derives the watch options and the command to run from the arguments and the environment.
 fn plan(args: Args, arguments: &[OsString]) -> Outcome<(WatchOptions, Vec<OsString>)> {
     let mut words = args.words;
     let after = arguments.iter().position(|word| word == "--").map(|at| arguments.len() - at - 1);
@@ -90,15 +89,15 @@ fn plan(args: Args, arguments: &[OsString]) -> Outcome<(WatchOptions, Vec<OsStri
         words.extend(variable(RANGE_END_VARIABLES));
     }
     let mut words = words.into_iter();
-    // More words than two are passed over, as etcdctl does.
+    // Like etcdctl, ignore extra arguments.
     let (Some(key), range_end) = (words.next(), words.next()) else {
         return Err(Failure::bad_args(BAD_NUMBER));
     };
     if args.prefix && range_end.is_some() {
         return Err(Failure::bad_args("`range_end` and `--prefix` are mutually exclusive"));
     }
-    let reach = if args.prefix { Reach::Prefix } else { Reach::Key };
-    let (key, range_end) = reach.interval(bytes(key), range_end.map(bytes))?;
+    let kind = if args.prefix { RangeKind::Prefix } else { RangeKind::Key };
+    let (key, range_end) = kind.interval(bytes(key), range_end.map(bytes))?;
     let options = WatchOptions {
         key,
         range_end,
@@ -114,12 +113,12 @@ const BAD_NUMBER: &str = "bad number of arguments";
 const KEY_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "QUORATECTL_WATCH_KEY"];
 const RANGE_END_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_RANGE_END", "QUORATECTL_WATCH_RANGE_END"];
 
-/// The first of these that says something.
+/// The value of the first variable that is set and not empty.
 fn variable(names: [&str; 2]) -> Option<OsString> {
     names.iter().find_map(|name| std::env::var_os(name).filter(|value| !value.is_empty()))
 }
 
-/// Prints message after message; `opened` learns of each new stream's handle for progress requests.
+/// Prints each message. Calls `opened` with the progress-request handle of each new stream.
 async fn print_all(
     watcher: &mut Watcher,
     session: &Session,
@@ -137,7 +136,7 @@ async fn print_all(
         };
         let revision = message.header.unwrap_or_default().revision;
         let events = if command.is_empty() { Vec::new() } else { message.events.clone() };
-        session.printer.print(&Answer::Watch(message))?;
+        session.printer.print(&Output::Watch(message))?;
         for event in events {
             execute(command, revision, &event).await?;
         }
@@ -145,19 +144,19 @@ async fn print_all(
     Ok(())
 }
 
-/// What is printed when the server ends a watch.
+/// Reports a watch that the server canceled.
 fn canceled(watcher: &Watcher, error: &ClientError, session: &Session) -> Failure {
     if !matches!(error, ClientError::Compacted { .. } | ClientError::WatchCanceled { .. }) {
         return Failure::new(exit::INTERRUPTED, error_text(error));
     }
     if let Some(message) = watcher.closing() {
-        // Of a watch that was refused outright, Go's client shows nothing but that.
+        // For a watch rejected at creation, Go's client reports only that it was canceled.
         let message = if message.created {
             WatchResponse { canceled: true, ..Default::default() }
         } else {
             message.clone()
         };
-        if let Err(failure) = session.printer.print(&Answer::Watch(message)) {
+        if let Err(failure) = session.printer.print(&Output::Watch(message)) {
             return failure;
         }
     }
@@ -172,7 +171,7 @@ async fn execute(command: &[OsString], revision: i64, event: &Event) -> Outcome 
     let mut process = std::process::Command::new(program);
     process
         .args(arguments)
-        // The lines of standard input are for us.
+        // `watch -i` reads stdin, so the command must not consume it.
         .stdin(std::process::Stdio::null())
         .env("ETCD_WATCH_REVISION", revision.to_string())
         .env("ETCD_WATCH_EVENT_TYPE", quote(kind.as_bytes()))
@@ -193,10 +192,11 @@ async fn execute(command: &[OsString], revision: i64, event: &Event) -> Outcome 
     }
 }
 
-/// Reads lines until the end of input; each `watch` runs beside the others.
+/// Reads commands until the end of input. The watches run concurrently.
 async fn interactive(session: &Session) -> Outcome {
     let handles: Rc<RefCell<Vec<Progress>>> = Rc::default();
-    // etcdctl reads no line before a watch is there; we ask for its progress as soon as it is.
+    // etcdctl blocks until a watch is created before it reads the next line. To match that, an
+    // early `progress` is deferred until the watch exists.
     let is_wanted: Rc<Cell<bool>> = Rc::default();
     let mut started = 0;
     let mut watches = futures::stream::FuturesUnordered::new();
@@ -251,7 +251,7 @@ async fn interactive(session: &Session) -> Outcome {
     }
 }
 
-/// The plan of an interactive line. A line without sense is only remarked upon; a flag without sense ends the program.
+/// Parses a `watch -i` line. An invalid line is reported and skipped, but an invalid flag is fatal.
 fn line_plan(
     line: &str,
     words: &[OsString],
@@ -264,7 +264,7 @@ fn line_plan(
     match parse_line(session.program, words) {
         Ok(Command::Watch(args)) => match plan(args, words) {
             Ok(plan) => return Ok(Some(plan)),
-            // A number of words without sense is not remarked upon, but the end.
+            // A wrong number of arguments is fatal too.
             Err(failure) if failure.text.starts_with(BAD_NUMBER) && !has_command(words) => {
                 return Err(failure);
             }
@@ -278,15 +278,15 @@ fn line_plan(
     Ok(None)
 }
 
-/// Whether a command to run stands behind `--`.
+/// Whether a command follows `--`.
 fn has_command(words: &[OsString]) -> bool {
     words.iter().position(|word| word == "--").is_some_and(|at| at + 1 < words.len())
 }
 
-/// Lines waiting to be taken: a person types one at a time, a script waits.
+/// How many input lines are buffered before the reader thread blocks.
 const LINE_QUEUE: usize = 16;
 
-/// The lines of stdin, read by a thread of their own; the channel ends with the input.
+/// Reads stdin on a dedicated thread. The channel closes at the end of input.
 fn lines() -> tokio::sync::mpsc::Receiver<String> {
     let (sender, receiver) = tokio::sync::mpsc::channel(LINE_QUEUE);
     std::thread::spawn(move || {

@@ -1,10 +1,10 @@
-//! Go's text form of durations (`1.5s`, `250ms`, `1m0s`), written and read.
+//! Formats and parses Go durations (`1.5s`, `250ms`, `1m0s`).
 
 use super::quote;
 use quorate_input::NotDuration;
 use std::time::Duration;
 
-/// As Go's `Duration.String`: below a second in the largest unit that gives a whole part, otherwise `h`, `m`, `s`.
+/// Like Go's `Duration.String`.
 pub fn format_duration(duration: Duration) -> String {
     let nanos = duration.as_nanos();
     if nanos == 0 {
@@ -38,10 +38,8 @@ fn fraction(value: u128, unit: u128) -> String {
     format!("{whole}.{rest:0width$}").trim_end_matches('0').to_owned()
 }
 
-/// As Go's `time.ParseDuration`. Negative durations become zero, which is what a passed deadline means.
-///
-/// # Errors
-/// Go's text.
+/// Like Go's `time.ParseDuration`, with its error messages. A negative duration becomes zero, which
+/// means an expired deadline.
 pub fn parse_duration(text: &str) -> Result<Duration, String> {
     let nanos = quorate_input::parse_duration(text).map_err(|reason| {
         let quoted = quote(text.as_bytes());
@@ -60,7 +58,6 @@ pub fn parse_duration(text: &str) -> Result<Duration, String> {
 mod tests {
     use super::*;
 
-    /// Every unit is written as Go writes it.
     #[test]
     fn writes_like_go() {
         let cases = [
@@ -77,7 +74,6 @@ mod tests {
         }
     }
 
-    /// Valid texts are read, invalid ones refused with Go's words.
     #[test]
     fn reads_like_go() {
         assert_eq!(parse_duration("1h2m3.5s"), Ok(Duration::from_millis(3_723_500)));

@@ -1,4 +1,4 @@
-//! How Go tells of a program that did not end well.
+//! Formats a child process's exit status the way Go does.
 
 #[cfg(unix)]
 use std::os::unix::process::ExitStatusExt;
@@ -48,9 +48,8 @@ fn signal_name(signal: i32) -> String {
 mod tests {
     use super::*;
 
-    /// Codes and signals read as in Go.
     #[test]
-    fn ends() {
+    fn formats_codes_and_signals_like_go() {
         assert_eq!(exit_text(ExitStatus::from_raw(7 << 8)), "exit status 7");
         assert_eq!(exit_text(ExitStatus::from_raw(9)), "signal: killed");
         assert_eq!(exit_text(ExitStatus::from_raw(6 | 0x80)), "signal: aborted (core dumped)");

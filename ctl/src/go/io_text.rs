@@ -1,4 +1,4 @@
-//! The system's error texts as Go prints them: lower case, no number.
+//! OS error messages as Go prints them: lower case, without the error number.
 
 use std::io;
 

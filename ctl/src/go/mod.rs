@@ -1,7 +1,7 @@
-//! How Go writes and reads small things: quoted strings, durations, numbers, sizes,
-//! the ends of programs.
+//! Go's text formats for quoted strings, durations, numbers, sizes and exit statuses.
 //!
-//! Scripts compare etcdctl's output byte for byte, and Go's own formats are part of it. Nothing here knows of etcd.
+//! Scripts compare etcdctl's output byte for byte, so these must match. Nothing here is specific to
+//! etcd.
 
 mod duration;
 mod exit;

@@ -4,7 +4,7 @@ use super::quote;
 use quorate_input::NotInteger;
 use std::num::IntErrorKind;
 
-/// Reads a signed number in `radix`. With radix 0, the prefix selects the base, as in Go.
+/// Parses a signed number in `radix`. With radix 0, the prefix selects the base, as in Go.
 ///
 /// # Errors
 /// Go's text, for example `strconv.ParseInt: parsing "x": invalid syntax`.
@@ -16,10 +16,7 @@ pub fn parse_int(text: &str, radix: u32) -> Result<i64, String> {
     i64::from_str_radix(text, radix).map_err(|error| number_error("ParseInt", text, error.kind()))
 }
 
-/// Reads an unsigned number in `radix`; a sign is invalid, as in Go.
-///
-/// # Errors
-/// Go's text.
+/// Parses an unsigned number in `radix`. A sign is invalid, as in Go.
 pub fn parse_uint(text: &str, radix: u32) -> Result<u64, String> {
     if radix == 0 {
         return quorate_input::parse_uint(text)
@@ -31,10 +28,7 @@ pub fn parse_uint(text: &str, radix: u32) -> Result<u64, String> {
     u64::from_str_radix(text, radix).map_err(|error| number_error("ParseUint", text, error.kind()))
 }
 
-/// Reads a truth value in one of Go's spellings.
-///
-/// # Errors
-/// Go's text.
+/// Parses a boolean in any of Go's spellings.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
     let invalid = || number_error("ParseBool", text, &IntErrorKind::InvalidDigit);
     quorate_input::parse_bool(text).ok_or_else(invalid)
@@ -60,9 +54,8 @@ fn number_error(function: &str, text: &str, kind: &IntErrorKind) -> String {
 mod tests {
     use super::*;
 
-    /// Texts are Go's.
     #[test]
-    fn refuses_like_go() {
+    fn errors_match_go() {
         let text = "strconv.ParseInt: parsing \"x\": invalid syntax";
         assert_eq!(parse_int("x", 10), Err(text.to_owned()));
         let text = "strconv.ParseInt: parsing \"99999999999999999999\": value out of range";

@@ -1,4 +1,4 @@
-//! Go's `strconv.Quote` and the reading side of `%q`. Works on bytes, because keys need not be UTF-8.
+//! Go's `strconv.Quote` and `%q` scanning. Works on bytes, because keys need not be UTF-8.
 
 /// Quotes as Go does: printable characters stay, the rest is escaped, invalid UTF-8 byte by byte.
 pub fn quote(bytes: &[u8]) -> String {
@@ -32,8 +32,9 @@ fn push_char(out: &mut String, c: char) {
     }
 }
 
-/// Go's `IsPrint` near enough: letters, marks, numbers, punctuation, symbols and the plain space. What Rust's own
-/// debug form escapes is what has no printable form, except for marks that it escapes only when they stand alone.
+/// Approximates Go's `IsPrint`: letters, marks, numbers, punctuation, symbols and the ASCII space.
+/// Relies on Rust's debug escaping. That also escapes a leading combining mark, hence the `a`
+/// prefix.
 fn is_printable(c: char) -> bool {
     if c.is_alphanumeric() || c.is_ascii_graphic() || c == ' ' {
         return true;
@@ -44,8 +45,8 @@ fn is_printable(c: char) -> bool {
     }
 }
 
-/// Reads a quoted string (`"…"` with Go's escapes, or raw between backquotes) at the start of `text`; gives its bytes
-/// and the rest. `None` if there is none.
+/// Parses a Go string literal (`"…"` or backquoted) at the start of `text`. Returns its bytes and
+/// the remaining text.
 pub fn unquote_prefix(text: &str) -> Option<(Vec<u8>, &str)> {
     if let Some(raw) = text.strip_prefix('`') {
         let (inside, rest) = raw.split_once('`')?;
@@ -114,7 +115,6 @@ fn push_scalar(value: u32, out: &mut Vec<u8>) -> Option<()> {
 mod tests {
     use super::*;
 
-    /// Quoting follows strconv.Quote.
     #[test]
     fn quotes_like_go() {
         assert_eq!(quote(b"a\"b\\c\n\x00\x7f\xff"), r#""a\"b\\c\n\x00\x7f\xff""#);
@@ -122,9 +122,8 @@ mod tests {
         assert_eq!(quote("e\u{301}".as_bytes()), "\"e\u{301}\"");
     }
 
-    /// What was quoted is read back, whatever the bytes.
     #[test]
-    fn reads_back() {
+    fn round_trips_all_bytes() {
         let bytes: Vec<u8> = (0..=255).collect();
         let text = quote(&bytes);
         assert_eq!(unquote_prefix(&text), Some((bytes, "")));

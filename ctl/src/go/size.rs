@@ -24,7 +24,6 @@ pub fn format_size(bytes: u64) -> String {
 mod tests {
     use super::*;
 
-    /// The roundings seen in etcdctl's output.
     #[test]
     fn rounds_like_humanize() {
         assert_eq!(format_size(0), "0 B");

@@ -1,6 +1,6 @@
 //! The fields format: one `"Name" : value` per line, strings quoted as Go quotes them.
 
-use super::output::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
+use super::output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 use crate::go::{format_duration, quote};
 use crate::terminal::print_text;
 use quorate_client::proto::authpb::{Permission, permission};
@@ -8,55 +8,55 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{KeyValue, event};
 use std::fmt::{Display, Write};
 
-/// Prints an answer; `None` if it has no such form.
-pub(super) fn print(answer: &Answer, hex: bool) -> Option<()> {
+/// Returns `None` if this format does not support the output.
+pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
     let mut lines = Lines { out: String::new(), hex };
-    match answer {
-        Answer::Get { response, .. } => lines.range(response),
-        Answer::Put(response) => lines.put(response),
-        Answer::Del(response) => lines.delete(response),
-        Answer::Txn(response) => lines.txn(response),
-        Answer::Watch(response) => lines.watch(response),
-        Answer::LeaseGrant(_)
-        | Answer::LeaseKeepAlive(_)
-        | Answer::LeaseTimeToLive { .. }
-        | Answer::LeaseList(_) => lines.lease(answer),
-        Answer::LeaseRevoke { response, .. } => lines.header(response.header.as_ref()),
-        Answer::Alarm(response) => lines.alarm(response),
-        Answer::MemberList(response) => lines.members(response),
-        Answer::Health(list) => list.iter().for_each(|item| lines.health(item)),
-        Answer::Status(list) => list.iter().for_each(|item| lines.status(item)),
-        Answer::HashKv(list) => list.iter().for_each(|item| lines.hash(item)),
-        Answer::Done { header, .. } => lines.header(header.as_ref()),
-        Answer::RoleGet { response, .. } => {
+    match output {
+        Output::Get { response, .. } => lines.range(response),
+        Output::Put(response) => lines.put(response),
+        Output::Del(response) => lines.delete(response),
+        Output::Txn(response) => lines.txn(response),
+        Output::Watch(response) => lines.watch(response),
+        Output::LeaseGrant(_)
+        | Output::LeaseKeepAlive(_)
+        | Output::LeaseTimeToLive { .. }
+        | Output::LeaseList(_) => lines.lease(output),
+        Output::LeaseRevoke { response, .. } => lines.header(response.header.as_ref()),
+        Output::Alarm(response) => lines.alarm(response),
+        Output::MemberList(response) => lines.members(response),
+        Output::Health(list) => list.iter().for_each(|item| lines.health(item)),
+        Output::Status(list) => list.iter().for_each(|item| lines.status(item)),
+        Output::HashKv(list) => list.iter().for_each(|item| lines.hash(item)),
+        Output::Done { header, .. } => lines.header(header.as_ref()),
+        Output::RoleGet { response, .. } => {
             lines.header(response.header.as_ref());
             response.perm.iter().for_each(|item| lines.permission(item));
         }
-        Answer::RoleList(response) => lines.roles(response),
-        Answer::Plain { fields, .. } => {
+        Output::RoleList(response) => lines.roles(response),
+        Output::Plain { fields, .. } => {
             fields.iter().for_each(|(name, value)| lines.add(name, value));
         }
-        Answer::SnapshotStatus(status) => {
+        Output::SnapshotStatus(status) => {
             lines.add("Hash", status.hash);
             lines.add("Revision", status.revision);
             lines.add("Keys", status.live_keys);
             lines.add("Size", status.size);
             lines.add("Version", &status.version);
         }
-        Answer::FileHash(hash) => {
+        Output::FileHash(hash) => {
             lines.add("Hash", hash.hash);
             lines.add("Hash revision", hash.hash_revision);
             lines.add("Compact revision", hash.compact_revision);
         }
-        Answer::MoveLeader { .. }
-        | Answer::MemberAdd(_)
-        | Answer::MemberRemove { .. }
-        | Answer::MemberUpdate { .. }
-        | Answer::MemberPromote { .. }
-        | Answer::Downgrade { .. }
-        | Answer::AuthStatus(_)
-        | Answer::UserGet { .. }
-        | Answer::UserList(_) => return None,
+        Output::MoveLeader { .. }
+        | Output::MemberAdd(_)
+        | Output::MemberRemove { .. }
+        | Output::MemberUpdate { .. }
+        | Output::MemberPromote { .. }
+        | Output::Downgrade { .. }
+        | Output::AuthStatus(_)
+        | Output::UserGet { .. }
+        | Output::UserList(_) => return None,
     }
     print_text(lines.out);
     Some(())
@@ -84,7 +84,7 @@ impl Lines {
         let header = header.copied().unwrap_or_default();
         self.add("ClusterID", self.id(header.cluster_id));
         self.add("MemberID", self.id(header.member_id));
-        // Answers of the Cluster service have none.
+        // Responses of the Cluster service have no revision.
         if header.revision > 0 {
             self.add("Revision", header.revision);
         }
@@ -153,26 +153,26 @@ impl Lines {
         }
     }
 
-    fn lease(&mut self, answer: &Answer) {
-        match answer {
-            Answer::LeaseGrant(response) => {
+    fn lease(&mut self, output: &Output) {
+        match output {
+            Output::LeaseGrant(response) => {
                 self.header(response.header.as_ref());
                 self.lease_id(response.id);
                 self.add("TTL", response.ttl);
             }
-            Answer::LeaseKeepAlive(response) => {
+            Output::LeaseKeepAlive(response) => {
                 self.header(response.header.as_ref());
                 self.lease_id(response.id);
                 self.add("TTL", response.ttl);
             }
-            Answer::LeaseTimeToLive { response, .. } => {
+            Output::LeaseTimeToLive { response, .. } => {
                 self.header(response.header.as_ref());
                 self.lease_id(response.id);
                 self.add("TTL", response.ttl);
                 self.add("GrantedTTL", response.granted_ttl);
                 response.keys.iter().for_each(|key| self.add_quoted("Key", key));
             }
-            Answer::LeaseList(response) => {
+            Output::LeaseList(response) => {
                 self.header(response.header.as_ref());
                 response.leases.iter().for_each(|lease| self.lease_id(lease.id));
             }
@@ -249,7 +249,7 @@ impl Lines {
 
     fn permission(&mut self, item: &Permission) {
         let kind = permission::Type::try_from(item.perm_type).unwrap_or_default();
-        // Two spaces: so etcdctl has it.
+        // etcdctl prints two spaces here.
         self.add("PermType", format!(" {}", kind.as_str_name()));
         self.add_quoted("Key", &item.key);
         self.add_quoted("RangeEnd", &item.range_end);

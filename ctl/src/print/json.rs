@@ -1,84 +1,83 @@
-//! The json format: one line, the messages as Go's struct encoding writes them, not as the gateway does
+//! The JSON format: one line, matching Go's struct encoding rather than the gRPC gateway's
 //! (`etcd:etcdctl/ctlv3/command/printer.go`).
 
-use super::output::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
 use super::json_object::{Object, bytes, list, string};
+use super::output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 use crate::terminal::print_line;
 use quorate_client::proto::authpb::Permission;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{Event, KeyValue};
 
-/// Prints an answer.
-pub(super) fn print(answer: &Answer, hex: bool) -> Option<()> {
-    print_line(encode(answer, hex));
+pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
+    print_line(encode(output, hex));
     Some(())
 }
 
-fn encode(answer: &Answer, hex: bool) -> String {
-    match answer {
-        Answer::Get { response, .. } => range(response),
-        Answer::Put(response) => put(response),
-        Answer::Del(response) => delete(response),
-        Answer::Txn(response) => txn(response),
-        Answer::Watch(response) => watch(response),
-        Answer::LeaseGrant(_)
-        | Answer::LeaseKeepAlive(_)
-        | Answer::LeaseTimeToLive { .. }
-        | Answer::LeaseList(_) => lease(answer),
-        Answer::LeaseRevoke { response, .. } => only_header(response.header.as_ref()),
-        Answer::Alarm(response) => alarm(response),
-        Answer::MemberAdd(response) => {
+fn encode(output: &Output, hex: bool) -> String {
+    match output {
+        Output::Get { response, .. } => range(response),
+        Output::Put(response) => put(response),
+        Output::Del(response) => delete(response),
+        Output::Txn(response) => txn(response),
+        Output::Watch(response) => watch(response),
+        Output::LeaseGrant(_)
+        | Output::LeaseKeepAlive(_)
+        | Output::LeaseTimeToLive { .. }
+        | Output::LeaseList(_) => lease(output),
+        Output::LeaseRevoke { response, .. } => only_header(response.header.as_ref()),
+        Output::Alarm(response) => alarm(response),
+        Output::MemberAdd(response) => {
             let object = headed(response.header.as_ref(), hex);
             let object =
                 object.optional("member", response.member.as_ref().map(|m| member(m, hex)));
             object.list("members", members(&response.members, hex)).finish()
         }
-        Answer::MemberRemove { response, .. } => {
+        Output::MemberRemove { response, .. } => {
             member_change(response.header.as_ref(), &response.members, hex)
         }
-        Answer::MemberUpdate { response, .. } => {
+        Output::MemberUpdate { response, .. } => {
             member_change(response.header.as_ref(), &response.members, hex)
         }
-        Answer::MemberPromote { response, .. } => {
+        Output::MemberPromote { response, .. } => {
             member_change(response.header.as_ref(), &response.members, hex)
         }
-        Answer::MemberList(response) => {
+        Output::MemberList(response) => {
             member_change(response.header.as_ref(), &response.members, hex)
         }
-        Answer::Health(items) => list_or_null(items.iter().map(health)),
-        Answer::Status(items) => list_or_null(items.iter().map(status)),
-        Answer::HashKv(items) => list_or_null(items.iter().map(hash)),
-        Answer::MoveLeader { response, .. } => only_header(response.header.as_ref()),
-        Answer::Downgrade { response, .. } => {
+        Output::Health(items) => list_or_null(items.iter().map(health)),
+        Output::Status(items) => list_or_null(items.iter().map(status)),
+        Output::HashKv(items) => list_or_null(items.iter().map(hash)),
+        Output::MoveLeader { response, .. } => only_header(response.header.as_ref()),
+        Output::Downgrade { response, .. } => {
             headed(response.header.as_ref(), false).text("version", &response.version).finish()
         }
-        Answer::AuthStatus(response) => headed(response.header.as_ref(), false)
+        Output::AuthStatus(response) => headed(response.header.as_ref(), false)
             .flag("enabled", response.enabled)
             .number("authRevision", response.auth_revision)
             .finish(),
-        Answer::Done { header, .. } => only_header(header.as_ref()),
-        Answer::UserGet { response, .. } => {
+        Output::Done { header, .. } => only_header(header.as_ref()),
+        Output::UserGet { response, .. } => {
             names(response.header.as_ref(), "roles", &response.roles)
         }
-        Answer::UserList(response) => names(response.header.as_ref(), "users", &response.users),
-        Answer::RoleList(response) => names(response.header.as_ref(), "roles", &response.roles),
-        Answer::Plain { fields, .. } => {
+        Output::UserList(response) => names(response.header.as_ref(), "users", &response.users),
+        Output::RoleList(response) => names(response.header.as_ref(), "roles", &response.roles),
+        Output::Plain { fields, .. } => {
             let fields = fields.iter().map(|(name, value)| format!("\"{name}\":{value}"));
             format!("{{{}}}", fields.collect::<Vec<_>>().join(","))
         }
-        Answer::SnapshotStatus(status) => Object::new()
+        Output::SnapshotStatus(status) => Object::new()
             .always_plain("hash", status.hash)
             .always_plain("revision", status.revision)
             .always_plain("totalKey", status.live_keys)
             .always_plain("totalSize", status.size)
             .always_text("version", &status.version)
             .finish(),
-        Answer::FileHash(hash) => Object::new()
+        Output::FileHash(hash) => Object::new()
             .always_plain("hash", hash.hash)
             .always_plain("hashRevision", hash.hash_revision)
             .always_plain("compactRevision", hash.compact_revision)
             .finish(),
-        Answer::RoleGet { response, .. } => headed(response.header.as_ref(), false)
+        Output::RoleGet { response, .. } => headed(response.header.as_ref(), false)
             .list("perm", response.perm.iter().map(permission))
             .finish(),
     }
@@ -193,29 +192,29 @@ fn event(event: &Event) -> String {
         .finish()
 }
 
-/// The Go client's lease answers carry the header's fields themselves.
-fn lease(answer: &Answer) -> String {
+/// The Go client's lease responses inline the header fields.
+fn lease(output: &Output) -> String {
     let start = |header: &Option<pb::ResponseHeader>| match header {
         Some(header) => header_fields(header, false),
         None => Object::new(),
     };
-    match answer {
-        Answer::LeaseGrant(response) => start(&response.header)
+    match output {
+        Output::LeaseGrant(response) => start(&response.header)
             .always_plain("ID", response.id)
             .always_plain("TTL", response.ttl)
             .always_text("Error", &response.error)
             .finish(),
-        Answer::LeaseKeepAlive(response) => start(&response.header)
+        Output::LeaseKeepAlive(response) => start(&response.header)
             .always_plain("ID", response.id)
             .always_plain("TTL", response.ttl)
             .finish(),
-        Answer::LeaseTimeToLive { response, .. } => start(&response.header)
+        Output::LeaseTimeToLive { response, .. } => start(&response.header)
             .always_plain("id", response.id)
             .always_plain("ttl", response.ttl)
             .always_plain("granted-ttl", response.granted_ttl)
             .raw("keys", &list_or_null(response.keys.iter().map(|key| bytes(key))))
             .finish(),
-        Answer::LeaseList(response) => {
+        Output::LeaseList(response) => {
             let item =
                 |lease: &pb::LeaseStatus| Object::new().always_plain("id", lease.id).finish();
             start(&response.header).raw("leases", &list(response.leases.iter().map(item))).finish()

@@ -1,26 +1,24 @@
-//! A JSON object as Go's encoder writes it: fields in the order given, no spaces, zero fields left out where the Go
-//! struct says `omitempty`, bytes in base64, `<`, `>` and `&` escaped. Knows nothing of etcd's messages.
+//! Builds JSON objects that match Go's encoder: fields in insertion order, no spaces, `omitempty`
+//! semantics, bytes as base64, and `<`, `>` and `&` escaped.
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use std::fmt::Display;
 
-/// See the file's header. Fields without `always_` are left out when zero.
+/// A JSON object builder. Zero values are omitted, except by `raw` and the `always_` methods.
 pub struct Object(String);
 
 impl Object {
-    /// An empty object.
     pub fn new() -> Object {
         Object(String::from("{"))
     }
 
-    /// The finished text.
     pub fn finish(mut self) -> String {
         self.0.push('}');
         self.0
     }
 
-    /// A value that is JSON already.
+    /// Adds a value that is already encoded.
     pub fn raw(mut self, name: &str, value: &str) -> Object {
         if self.0.len() > 1 {
             self.0.push(',');
@@ -31,7 +29,7 @@ impl Object {
         self
     }
 
-    /// A value that is JSON already, if there is one.
+    /// Adds an already encoded value, if present.
     pub fn optional(self, name: &str, value: Option<String>) -> Object {
         match value {
             Some(value) => self.raw(name, &value),
@@ -39,44 +37,39 @@ impl Object {
         }
     }
 
-    /// A number, left out when zero.
     pub fn number<N: Display + Default + PartialEq>(self, name: &str, value: N) -> Object {
         if value == N::default() { self } else { self.raw(name, &value.to_string()) }
     }
 
-    /// A number or truth value, zero or not.
+    /// Adds a number or boolean, even if it is zero or false.
     pub fn always_plain(self, name: &str, value: impl Display) -> Object {
         self.raw(name, &value.to_string())
     }
 
-    /// A truth value, left out when false.
     pub fn flag(self, name: &str, value: bool) -> Object {
         if value { self.raw(name, "true") } else { self }
     }
 
-    /// A text, left out when empty.
     pub fn text(self, name: &str, value: &str) -> Object {
         if value.is_empty() { self } else { self.always_text(name, value) }
     }
 
-    /// A text, empty or not.
     pub fn always_text(self, name: &str, value: &str) -> Object {
         self.raw(name, &string(value))
     }
 
-    /// Bytes, left out when empty.
     pub fn bytes(self, name: &str, value: &[u8]) -> Object {
         if value.is_empty() { self } else { self.raw(name, &bytes(value)) }
     }
 
-    /// A list of values that are JSON already, left out when empty.
+    /// Adds a list of already encoded values, unless it is empty.
     pub fn list(self, name: &str, items: impl IntoIterator<Item = String>) -> Object {
         let items = list(items);
         if items == "[]" { self } else { self.raw(name, &items) }
     }
 }
 
-/// A JSON list of values that are JSON already.
+/// Joins already encoded values into a JSON array.
 pub fn list(items: impl IntoIterator<Item = String>) -> String {
     let items: Vec<String> = items.into_iter().collect();
     format!("[{}]", items.join(","))
@@ -115,7 +108,7 @@ pub fn string(value: &str) -> String {
 mod tests {
     use super::*;
 
-    /// Zero fields vanish, the order stays, Go's escapes are used.
+    /// Zero fields are omitted, order is preserved, and escapes match Go's.
     #[test]
     fn encodes_like_go() {
         let object = Object::new()

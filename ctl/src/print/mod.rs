@@ -1,17 +1,17 @@
-//! Answers in the five output formats: one file per format, each a match over the same [`Answer`].
+//! The five output formats, one module each. All of them match on [`Output`].
 //!
-//! A printer prints what it is given and decides nothing else. Formats that have no form for an answer say
-//! `… not supported as output format`, as etcdctl does, after the request was done.
+//! As in etcdctl, a format that does not support a result fails with `… not supported as output
+//! format` after the request has already been executed.
 
-mod output;
 mod fields;
 mod json;
 pub mod json_object;
+mod output;
 mod printer;
 mod protobuf;
 mod simple;
 mod table;
 
-pub use output::{Answer, EndpointHash, EndpointHealth, EndpointStatus};
+pub use output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 pub use printer::{Format, Printer};
 pub use simple::interval;

@@ -1,13 +1,12 @@
-//! Everything a command can print, with what the formats need besides the message. No formatting.
+//! The data that commands print, independent of the output format.
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_etcd_files::hash::KvHash;
 use quorate_etcd_files::snapfile::Status;
 use std::time::Duration;
 
-/// See the file's header.
 #[derive(Debug)]
-pub enum Answer {
+pub enum Output {
     Get {
         response: pb::RangeResponse,
         value_only: bool,
@@ -55,7 +54,7 @@ pub enum Answer {
         response: pb::DowngradeResponse,
     },
     AuthStatus(pb::AuthStatusResponse),
-    /// A user or role command that is answered by nothing but a header; `line` is its simple form.
+    /// A user or role command whose response has only a header. `line` is the simple format.
     Done {
         line: String,
         header: Option<pb::ResponseHeader>,
@@ -70,19 +69,17 @@ pub enum Answer {
         response: pb::AuthRoleGetResponse,
     },
     RoleList(pb::AuthRoleListResponse),
-    /// Of a command that prints plain text under the name `etcdctl`, whatever the format: its lines, and what we give
-    /// programs to read under our own name.
+    /// A result that etcdctl prints as plain text in every format. `lines` is that text. `fields`
+    /// is the structured form, available when invoked as `quoratectl`.
     Plain {
         lines: Vec<String>,
         fields: Vec<(&'static str, serde_json::Value)>,
     },
-    /// Of a snapshot file.
     SnapshotStatus(Status),
-    /// Of a snapshot or database file.
+    /// The HashKV of a snapshot or database file.
     FileHash(KvHash),
 }
 
-/// Health of one endpoint.
 #[derive(Debug)]
 pub struct EndpointHealth {
     pub endpoint: String,
@@ -92,14 +89,12 @@ pub struct EndpointHealth {
     pub error: String,
 }
 
-/// Status of one endpoint.
 #[derive(Debug)]
 pub struct EndpointStatus {
     pub endpoint: String,
     pub response: pb::StatusResponse,
 }
 
-/// Hash of one endpoint.
 #[derive(Debug)]
 pub struct EndpointHash {
     pub endpoint: String,

@@ -1,29 +1,23 @@
-//! Chooses the format and sends each answer to its file.
+//! Selects the output format and dispatches to its module.
 
-use super::{Answer, fields, json, protobuf, simple, table};
+use super::{Output, fields, json, protobuf, simple, table};
 use crate::cli::Global;
 use crate::failure::{Failure, Outcome, exit};
 
-/// An output format.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Lines for people.
+    /// Human-readable lines.
     Simple,
     /// One line of JSON, as Go encodes the messages.
     Json,
     /// One `"Name" : value` per line.
     Fields,
-    /// The message as it came from the wire.
+    /// The raw protobuf message.
     Protobuf,
-    /// A drawn table.
     Table,
 }
 
 impl Format {
-    /// The format of this name.
-    ///
-    /// # Errors
-    /// etcdctl's text and code.
     pub fn parse(name: &str) -> Outcome<Format> {
         match name {
             "simple" => Ok(Format::Simple),
@@ -46,45 +40,37 @@ impl Format {
     }
 }
 
-/// Prints answers in one format.
 #[derive(Clone, Copy, Debug)]
 pub struct Printer {
-    /// The format.
     pub format: Format,
-    /// Keys, values and ids in hexadecimal, where the format has that.
+    /// Print keys, values and IDs in hexadecimal, if the format supports it.
     pub hex: bool,
-    /// Called by the name of etcdctl or etcdutl: then plain text stays plain text, as scripts expect.
-    pub is_twin: bool,
+    /// Invoked as etcdctl or etcdutl, so plain-text results stay plain text, as scripts expect.
+    pub is_compat: bool,
 }
 
 impl Printer {
-    /// The printer that the global flags ask for.
-    ///
-    /// # Errors
-    /// An unknown format.
+    /// Fails if `--write-out` names an unknown format.
     pub fn from_flags(flags: &Global, program: &str) -> Outcome<Printer> {
         let format = Format::parse(&flags.write_out)?;
-        Ok(Printer { format, hex: flags.hex, is_twin: program != crate::PROGRAM })
+        Ok(Printer { format, hex: flags.hex, is_compat: program != crate::PROGRAM })
     }
 
-    /// Whether plain text too is printed for programs to read.
+    /// Whether plain-text results are printed in a machine-readable format instead.
     pub fn is_structured(&self) -> bool {
-        matches!(self.format, Format::Json | Format::Fields) && !self.is_twin
+        matches!(self.format, Format::Json | Format::Fields) && !self.is_compat
     }
 
-    /// Prints an answer to stdout.
-    ///
-    /// # Errors
-    /// The format has no form for it.
-    pub fn print(&self, answer: &Answer) -> Outcome {
-        let is_plain = matches!(answer, Answer::Plain { .. });
+    /// Prints to stdout. Fails if the format does not support this result.
+    pub fn print(&self, output: &Output) -> Outcome {
+        let is_plain = matches!(output, Output::Plain { .. });
         let format = if is_plain && !self.is_structured() { Format::Simple } else { self.format };
         let printed = match format {
-            Format::Simple => simple::print(answer, self.hex),
-            Format::Json => json::print(answer, self.hex),
-            Format::Fields => fields::print(answer, self.hex),
-            Format::Protobuf => return protobuf::print(answer),
-            Format::Table => table::print(answer),
+            Format::Simple => simple::print(output, self.hex),
+            Format::Json => json::print(output, self.hex),
+            Format::Fields => fields::print(output, self.hex),
+            Format::Protobuf => return protobuf::print(output),
+            Format::Table => table::print(output),
         };
         printed.ok_or_else(|| unsupported(self.format))
     }

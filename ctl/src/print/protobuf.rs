@@ -1,61 +1,60 @@
 //! The protobuf format: the message's bytes and nothing else.
 
 use super::printer::unsupported;
-use super::{Answer, Format};
+use super::{Format, Output};
 use crate::failure::{Failure, Outcome, exit};
 use crate::terminal::print_bytes;
 use prost::Message;
 use quorate_client::proto::etcdserverpb::ResponseHeader;
 
-/// Prints an answer.
-pub(super) fn print(answer: &Answer) -> Outcome {
+pub(super) fn print(output: &Output) -> Outcome {
     let header = |header: &Option<ResponseHeader>| match header {
         Some(header) => header.encode_to_vec(),
         None => Vec::new(),
     };
-    let bytes = match answer {
-        Answer::Get { response, .. } => response.encode_to_vec(),
-        Answer::Put(response) => response.encode_to_vec(),
-        Answer::Del(response) => response.encode_to_vec(),
-        Answer::Txn(response) => response.encode_to_vec(),
-        Answer::Watch(response) => response.encode_to_vec(),
-        // The Go client's lease answers embed the header, and that is all its encoder finds in them.
-        Answer::LeaseGrant(response) => header(&response.header),
-        Answer::LeaseKeepAlive(response) => header(&response.header),
-        Answer::LeaseTimeToLive { response, .. } => header(&response.header),
-        Answer::LeaseList(response) => header(&response.header),
-        Answer::LeaseRevoke { .. } => {
+    let bytes = match output {
+        Output::Get { response, .. } => response.encode_to_vec(),
+        Output::Put(response) => response.encode_to_vec(),
+        Output::Del(response) => response.encode_to_vec(),
+        Output::Txn(response) => response.encode_to_vec(),
+        Output::Watch(response) => response.encode_to_vec(),
+        // The Go client's lease responses embed the header, and its encoder sees only that.
+        Output::LeaseGrant(response) => header(&response.header),
+        Output::LeaseKeepAlive(response) => header(&response.header),
+        Output::LeaseTimeToLive { response, .. } => header(&response.header),
+        Output::LeaseList(response) => header(&response.header),
+        Output::LeaseRevoke { .. } => {
             let text = "marshal unsupported for type *clientv3.LeaseRevokeResponse";
             return Err(Failure::new(exit::BAD_FEATURE, text));
         }
-        Answer::Alarm(response) => response.encode_to_vec(),
-        Answer::MemberAdd(response) => response.encode_to_vec(),
-        Answer::MemberRemove { response, .. } => response.encode_to_vec(),
-        Answer::MemberUpdate { response, .. } => response.encode_to_vec(),
-        Answer::MemberPromote { response, .. } => response.encode_to_vec(),
-        Answer::MemberList(response) => response.encode_to_vec(),
-        Answer::Health(_)
-        | Answer::Status(_)
-        | Answer::HashKv(_)
-        | Answer::Plain { .. }
-        | Answer::SnapshotStatus(_)
-        | Answer::FileHash(_) => {
+        Output::Alarm(response) => response.encode_to_vec(),
+        Output::MemberAdd(response) => response.encode_to_vec(),
+        Output::MemberRemove { response, .. } => response.encode_to_vec(),
+        Output::MemberUpdate { response, .. } => response.encode_to_vec(),
+        Output::MemberPromote { response, .. } => response.encode_to_vec(),
+        Output::MemberList(response) => response.encode_to_vec(),
+        Output::Health(_)
+        | Output::Status(_)
+        | Output::HashKv(_)
+        | Output::Plain { .. }
+        | Output::SnapshotStatus(_)
+        | Output::FileHash(_) => {
             return Err(unsupported(Format::Protobuf));
         }
-        Answer::MoveLeader { response, .. } => response.encode_to_vec(),
-        Answer::Downgrade { response, .. } => response.encode_to_vec(),
-        Answer::AuthStatus(response) => response.encode_to_vec(),
-        Answer::Done { header, .. } => Headed { header: *header }.encode_to_vec(),
-        Answer::UserGet { response, .. } => response.encode_to_vec(),
-        Answer::UserList(response) => response.encode_to_vec(),
-        Answer::RoleGet { response, .. } => response.encode_to_vec(),
-        Answer::RoleList(response) => response.encode_to_vec(),
+        Output::MoveLeader { response, .. } => response.encode_to_vec(),
+        Output::Downgrade { response, .. } => response.encode_to_vec(),
+        Output::AuthStatus(response) => response.encode_to_vec(),
+        Output::Done { header, .. } => Headed { header: *header }.encode_to_vec(),
+        Output::UserGet { response, .. } => response.encode_to_vec(),
+        Output::UserList(response) => response.encode_to_vec(),
+        Output::RoleGet { response, .. } => response.encode_to_vec(),
+        Output::RoleList(response) => response.encode_to_vec(),
     };
     print_bytes(&bytes);
     Ok(())
 }
 
-/// Any message that has nothing but a header in field 1, as all of those behind [`Answer::Done`].
+/// Any message with only a header in field 1, like the responses in [`Output::Done`].
 #[derive(Clone, PartialEq, Message)]
 struct Headed {
     #[prost(message, optional, tag = "1")]

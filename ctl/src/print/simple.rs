@@ -1,7 +1,7 @@
-//! The simple format: lines for people and for `cut`.
+//! The simple format: plain lines, for reading and for tools such as `cut`.
 
 use super::output::{
-    Answer, EndpointHealth, file_hash_row, hash_rows, member_rows, snapshot_row, status_rows,
+    EndpointHealth, Output, file_hash_row, hash_rows, member_rows, snapshot_row, status_rows,
 };
 use crate::go::format_duration;
 use crate::terminal::{print_bytes, print_error};
@@ -9,58 +9,58 @@ use quorate_client::proto::authpb::{Permission, permission};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{KeyValue, event};
 
-/// Prints an answer; every answer has a simple form.
-pub(super) fn print(answer: &Answer, hex: bool) -> Option<()> {
+/// Always returns `Some`: this format supports every result.
+pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
     let mut lines = Lines { out: Vec::new(), hex };
-    match answer {
-        Answer::Get { response, value_only } => lines.range(response, *value_only),
-        Answer::Put(response) => lines.put(response),
-        Answer::Del(response) => lines.delete(response),
-        Answer::Txn(response) => lines.txn(response),
-        Answer::Watch(response) => lines.watch(response),
-        Answer::LeaseGrant(_)
-        | Answer::LeaseRevoke { .. }
-        | Answer::LeaseKeepAlive(_)
-        | Answer::LeaseTimeToLive { .. }
-        | Answer::LeaseList(_) => lines.lease(answer),
-        Answer::Alarm(response) => response.alarms.iter().for_each(|alarm| lines.alarm(alarm)),
-        Answer::MemberAdd(response) => lines.member_add(response),
-        Answer::MemberRemove { id, response } => {
+    match output {
+        Output::Get { response, value_only } => lines.range(response, *value_only),
+        Output::Put(response) => lines.put(response),
+        Output::Del(response) => lines.delete(response),
+        Output::Txn(response) => lines.txn(response),
+        Output::Watch(response) => lines.watch(response),
+        Output::LeaseGrant(_)
+        | Output::LeaseRevoke { .. }
+        | Output::LeaseKeepAlive(_)
+        | Output::LeaseTimeToLive { .. }
+        | Output::LeaseList(_) => lines.lease(output),
+        Output::Alarm(response) => response.alarms.iter().for_each(|alarm| lines.alarm(alarm)),
+        Output::MemberAdd(response) => lines.member_add(response),
+        Output::MemberRemove { id, response } => {
             lines.member_change(*id, "removed from", response.header.as_ref());
         }
-        Answer::MemberUpdate { id, response } => {
+        Output::MemberUpdate { id, response } => {
             lines.member_change(*id, "updated in", response.header.as_ref());
         }
-        Answer::MemberPromote { id, response } => {
+        Output::MemberPromote { id, response } => {
             lines.member_change(*id, "promoted in", response.header.as_ref());
         }
-        Answer::MemberList(response) => lines.rows(&member_rows(response)),
-        Answer::Health(list) => list.iter().for_each(health),
-        Answer::Status(list) => lines.rows(&status_rows(list)),
-        Answer::HashKv(list) => lines.rows(&hash_rows(list)),
-        Answer::MoveLeader { from, to, .. } => {
+        Output::MemberList(response) => lines.rows(&member_rows(response)),
+        Output::Health(list) => list.iter().for_each(health),
+        Output::Status(list) => lines.rows(&status_rows(list)),
+        Output::HashKv(list) => lines.rows(&hash_rows(list)),
+        Output::MoveLeader { from, to, .. } => {
             lines.line(format!("Leadership transferred from {from:x} to {to:x}"));
         }
-        Answer::Downgrade { verb, response } => {
+        Output::Downgrade { verb, response } => {
             lines.line(format!("Downgrade {verb} success, cluster version {}", response.version))
         }
-        Answer::AuthStatus(response) => {
+        Output::AuthStatus(response) => {
             lines.line(format!("Authentication Status: {}", response.enabled));
             lines.line(format!("AuthRevision: {}", response.auth_revision));
         }
-        Answer::Done { line, .. } => lines.line(line),
-        Answer::UserGet { name, response } => {
+        Output::Done { line, .. } => lines.line(line),
+        Output::UserGet { name, response } => {
             lines.line(format!("User: {name}"));
-            // The list is followed by nothing, preceded by a space for each name.
+            // Each name has a leading space, and there is no trailing one.
             let roles: String = response.roles.iter().map(|role| format!(" {role}")).collect();
             lines.line(format!("Roles:{roles}"));
         }
-        Answer::UserList(response) => response.users.iter().for_each(|user| lines.line(user)),
-        Answer::RoleList(response) => response.roles.iter().for_each(|role| lines.line(role)),
-        Answer::RoleGet { name, response } => lines.role(name, response),
-        Answer::Plain { lines: text, .. } => text.iter().for_each(|line| lines.line(line)),
-        Answer::SnapshotStatus(status) => lines.rows(&[snapshot_row(status)]),
-        Answer::FileHash(hash) => lines.rows(&[file_hash_row(hash)]),
+        Output::UserList(response) => response.users.iter().for_each(|user| lines.line(user)),
+        Output::RoleList(response) => response.roles.iter().for_each(|role| lines.line(role)),
+        Output::RoleGet { name, response } => lines.role(name, response),
+        Output::Plain { lines: text, .. } => text.iter().for_each(|line| lines.line(line)),
+        Output::SnapshotStatus(status) => lines.rows(&[snapshot_row(status)]),
+        Output::FileHash(hash) => lines.rows(&[file_hash_row(hash)]),
     }
     print_bytes(&lines.out);
     Some(())
@@ -142,16 +142,16 @@ impl Lines {
         }
     }
 
-    fn lease(&mut self, answer: &Answer) {
-        match answer {
-            Answer::LeaseGrant(response) => {
+    fn lease(&mut self, output: &Output) {
+        match output {
+            Output::LeaseGrant(response) => {
                 self.line(format!("lease {:016x} granted with TTL({}s)", response.id, response.ttl))
             }
-            Answer::LeaseRevoke { id, .. } => self.line(format!("lease {id:016x} revoked")),
-            Answer::LeaseKeepAlive(response) => self
+            Output::LeaseRevoke { id, .. } => self.line(format!("lease {id:016x} revoked")),
+            Output::LeaseKeepAlive(response) => self
                 .line(format!("lease {:016x} keepalived with TTL({})", response.id, response.ttl)),
-            Answer::LeaseTimeToLive { keys, response } => self.time_to_live(*keys, response),
-            Answer::LeaseList(response) => {
+            Output::LeaseTimeToLive { keys, response } => self.time_to_live(*keys, response),
+            Output::LeaseList(response) => {
                 self.line(format!("found {} leases", response.leases.len()));
                 for lease in &response.leases {
                     self.line(format!("{:016x}", lease.id));
@@ -181,7 +181,8 @@ impl Lines {
 
     fn alarm(&mut self, alarm: &pb::AlarmMember) {
         let kind = pb::AlarmType::try_from(alarm.alarm).unwrap_or_default();
-        // Go's text form of the message: zero fields are left out, each field is followed by a space.
+        // Go's text form of the message: zero fields are left out, each field is followed by a
+        // space.
         let mut text = String::new();
         if alarm.member_id != 0 {
             text.push_str(&format!("memberID:{} ", alarm.member_id));

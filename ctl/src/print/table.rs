@@ -1,21 +1,20 @@
-//! The table format: light lines, headers upper-case and centred, cells to the right. Only lists of members and of
-//! endpoints have it.
+//! The table format: box-drawing borders, centered upper-case headers and right-aligned cells.
 
 use super::output::{
-    Answer, file_hash_row, hash_rows, health_rows, member_rows, snapshot_row, status_rows,
+    Output, file_hash_row, hash_rows, health_rows, member_rows, snapshot_row, status_rows,
 };
 use crate::terminal::print_text;
 use unicode_width::UnicodeWidthStr;
 
-/// Prints an answer; `None` if it has no table form.
-pub(super) fn print(answer: &Answer) -> Option<()> {
-    let text = match answer {
-        Answer::MemberList(response) => draw(&MEMBER_COLUMNS, &member_rows(response)),
-        Answer::Health(list) => draw(&HEALTH_COLUMNS, &health_rows(list)),
-        Answer::Status(list) => draw(&STATUS_COLUMNS, &status_rows(list)),
-        Answer::HashKv(list) => draw(&HASH_COLUMNS, &hash_rows(list)),
-        Answer::SnapshotStatus(status) => draw(&SNAPSHOT_COLUMNS, &[snapshot_row(status)]),
-        Answer::FileHash(hash) => draw(&FILE_HASH_COLUMNS, &[file_hash_row(hash)]),
+/// Returns `None` if this format does not support the output.
+pub(super) fn print(output: &Output) -> Option<()> {
+    let text = match output {
+        Output::MemberList(response) => draw(&MEMBER_COLUMNS, &member_rows(response)),
+        Output::Health(list) => draw(&HEALTH_COLUMNS, &health_rows(list)),
+        Output::Status(list) => draw(&STATUS_COLUMNS, &status_rows(list)),
+        Output::HashKv(list) => draw(&HASH_COLUMNS, &hash_rows(list)),
+        Output::SnapshotStatus(status) => draw(&SNAPSHOT_COLUMNS, &[snapshot_row(status)]),
+        Output::FileHash(hash) => draw(&FILE_HASH_COLUMNS, &[file_hash_row(hash)]),
         _ => return None,
     };
     print_text(text);
@@ -47,7 +46,7 @@ const STATUS_COLUMNS: [&str; 16] = [
     "DOWNGRADE ENABLED",
 ];
 
-/// Draws a table with its final line end.
+/// Renders a table, including the trailing newline.
 pub fn draw(columns: &[&str], rows: &[Vec<String>]) -> String {
     let widths: Vec<usize> = columns
         .iter()
@@ -64,7 +63,7 @@ pub fn draw(columns: &[&str], rows: &[Vec<String>]) -> String {
     let names = columns.iter().zip(&widths).map(|(name, width)| centred(name, *width));
     let mut out = rule('┌', '┬', '┐');
     out.push_str(&line(names));
-    // Without rows the library draws no rule below the header.
+    // etcdctl's table library omits the header rule if there are no rows.
     if !rows.is_empty() {
         out.push_str(&rule('├', '┼', '┤'));
     }
@@ -93,7 +92,7 @@ fn right(text: &str, width: usize) -> String {
 mod tests {
     use super::*;
 
-    /// Borders, centred headers and cells to the right, as etcdctl 3.7.4 draws them.
+    /// The layout matches etcdctl 3.7.4.
     #[test]
     fn draws_like_etcdctl() {
         let rows = [vec!["127.0.0.1:1".to_owned(), "7".to_owned(), "1".to_owned()]];

@@ -1,51 +1,49 @@
-//! Reads flags and arguments by the rules of the v2 etcdctl, which are those of Go's `flag` package: one dash or two, and
-//! `-ttl` is one flag, not three. clap knows no such form.
+//! Parses v2 command lines by the rules of Go's `flag` package: flags take one dash or two, so
+//! `-ttl` is one flag, not three. clap cannot parse this.
 
 use super::command_table::HELP;
-use super::definition::{Flag, Takes};
+use super::definition::{Flag, FlagType};
 use crate::go::{parse_bool, parse_duration, quote};
 use quorate_input::NotInteger;
 use std::borrow::Cow;
 use std::ffi::OsString;
 use std::time::Duration;
 
-/// Where flags may stand.
+/// Where flags may appear.
 #[derive(Clone, Copy, PartialEq)]
 pub enum Order {
-    /// Before the first argument, which begins the rest of the line.
+    /// Only before the first positional argument.
     First,
-    /// Anywhere before `--`. A word with a dash that names no flag is an argument when one stands before it, so that
-    /// `set temperature -5` needs no `--`.
+    /// Anywhere before `--`. After a positional argument, an unknown flag counts as positional too,
+    /// so `set temperature -5` needs no `--`.
     Anywhere,
 }
 
-/// What was given.
 #[derive(Default)]
-pub struct Given {
+pub struct ParsedArgs {
     flags: Vec<(&'static Flag, String)>,
-    /// What is no flag.
+    /// Positional arguments.
     pub words: Vec<OsString>,
-    /// How many words stood before a `--`, where there was one.
+    /// The number of positional arguments before `--`, if it was present.
     pub before_dashes: Option<usize>,
 }
 
-impl Given {
-    /// Whether a switch is on.
+impl ParsedArgs {
     pub fn is_on(&self, name: &str) -> bool {
         self.last(name).is_some_and(|value| parse_bool(value) == Ok(true))
     }
 
-    /// The value of a text, or its default.
+    /// The value of a string flag, or its default.
     pub fn text(&self, name: &str) -> &str {
         self.last(name).unwrap_or_default()
     }
 
-    /// The value of a number; 0 where none was given.
+    /// The value of an integer flag, or 0.
     pub fn number(&self, name: &str) -> i64 {
         self.last(name).and_then(|value| number(value).ok()).unwrap_or_default()
     }
 
-    /// The value of a duration, or its default.
+    /// The value of a duration flag, or its default.
     pub fn duration(&self, name: &str) -> Duration {
         self.last(name).and_then(|value| parse_duration(value).ok()).unwrap_or_default()
     }
@@ -56,7 +54,7 @@ impl Given {
         given.map(|(_, value)| value.as_str()).collect()
     }
 
-    /// An argument as text.
+    /// A positional argument as text.
     pub fn word(&self, at: usize) -> Option<Cow<'_, str>> {
         self.words.get(at).map(|word| word.to_string_lossy())
     }
@@ -66,16 +64,17 @@ impl Given {
     }
 }
 
-/// Reads the words that follow a program or command with these flags.
-///
-/// # Errors
-/// What is wrong, in Go's words.
-pub fn read(flags: &'static [Flag], words: &[OsString], order: Order) -> Result<Given, String> {
-    let defaults = flags.iter().filter_map(|flag| match flag.takes {
-        Takes::Text(default) | Takes::Duration(default) => Some((flag, default.to_owned())),
-        Takes::Nothing | Takes::Number | Takes::Texts => None,
+/// Parses the arguments of a program or command that accepts `flags`. Errors match Go's.
+pub fn read(
+    flags: &'static [Flag],
+    words: &[OsString],
+    order: Order,
+) -> Result<ParsedArgs, String> {
+    let defaults = flags.iter().filter_map(|flag| match flag.kind {
+        FlagType::Text(default) | FlagType::Duration(default) => Some((flag, default.to_owned())),
+        FlagType::Bool | FlagType::Number | FlagType::Texts => None,
     });
-    let mut given = Given { flags: defaults.collect(), ..Given::default() };
+    let mut given = ParsedArgs { flags: defaults.collect(), ..ParsedArgs::default() };
     let mut used: Vec<(&'static Flag, String)> = Vec::new();
     let mut rest = words.iter();
     while let Some(word) = rest.next() {
@@ -107,7 +106,7 @@ pub fn read(flags: &'static [Flag], words: &[OsString], order: Order) -> Result<
     Ok(given)
 }
 
-/// A flag by the name that was used, with what stood behind its `=`.
+/// A flag, the alias that was used for it, and the value after `=`.
 struct Named {
     flag: &'static Flag,
     name: String,
@@ -130,10 +129,10 @@ impl Named {
         Ok(Named { flag, name: name.to_owned(), value })
     }
 
-    /// Its value, which may be the next word, if it is one that the flag takes.
+    /// Validates and returns the flag's value, which may be the next argument.
     fn value(&self, next: impl FnOnce(&Flag) -> Option<String>) -> Result<String, String> {
         let name = &self.name;
-        if self.flag.takes == Takes::Nothing {
+        if self.flag.kind == FlagType::Bool {
             let value = self.value.clone().unwrap_or_else(|| "true".to_owned());
             let shown = quote(value.as_bytes());
             let refused = format!("invalid boolean value {shown} for -{name}: parse error");
@@ -141,10 +140,10 @@ impl Named {
         }
         let value = self.value.clone().or_else(|| next(self.flag));
         let value = value.ok_or_else(|| format!("flag needs an argument: -{name}"))?;
-        let checked = match self.flag.takes {
-            Takes::Number => number(&value).map(drop),
-            Takes::Duration(_) => parse_duration(&value).map(drop).map_err(|_| "parse error"),
-            Takes::Nothing | Takes::Text(_) | Takes::Texts => Ok(()),
+        let checked = match self.flag.kind {
+            FlagType::Number => number(&value).map(drop),
+            FlagType::Duration(_) => parse_duration(&value).map(drop).map_err(|_| "parse error"),
+            FlagType::Bool | FlagType::Text(_) | FlagType::Texts => Ok(()),
         };
         match checked {
             Ok(()) => Ok(value),
@@ -156,7 +155,7 @@ impl Named {
     }
 }
 
-/// A number as Go's literals have it: `10`, `-5`, `0x1f`, `0b1`, `017`, `1_000`.
+/// Parses a Go integer literal: `10`, `-5`, `0x1f`, `0b1`, `017`, `1_000`.
 fn number(text: &str) -> Result<i64, &'static str> {
     quorate_input::parse_int(text).map_err(|error| match error {
         NotInteger::Range => "value out of range",
@@ -164,7 +163,7 @@ fn number(text: &str) -> Result<i64, &'static str> {
     })
 }
 
-/// A flag may be repeated, but by one of its names only.
+/// A flag may be repeated, but not under two different aliases.
 fn one_name_each(used: &[(&'static Flag, String)]) -> Result<(), String> {
     for (flag, _) in used {
         let is_used = |name: &&&str| used.iter().any(|(_, used)| used == **name);
@@ -181,15 +180,15 @@ mod tests {
     use super::super::command_table::{COMMANDS, GLOBAL};
     use super::*;
 
-    fn line(name: &str, text: &str) -> Result<Given, String> {
+    fn line(name: &str, text: &str) -> Result<ParsedArgs, String> {
         let command = COMMANDS.iter().find(|command| command.name == name).unwrap();
         let words: Vec<OsString> = text.split(' ').map(OsString::from).collect();
         read(command.flags, &words, Order::Anywhere)
     }
 
-    /// Flags count before, between and behind the arguments; what is no flag there is an argument.
+    /// Flags may come before, between or after the positional arguments.
     #[test]
-    fn flags_stand_anywhere() {
+    fn flags_may_appear_anywhere() {
         for text in ["--ttl 7 k v", "k -ttl=7 v", "k v --ttl 0x7", "--ttl 9 k --ttl 07 v"] {
             let given = line("set", text).unwrap();
             assert_eq!((given.number("ttl"), given.words), (7, vec!["k".into(), "v".into()]));
@@ -200,9 +199,8 @@ mod tests {
         assert_eq!((given.number("ttl"), given.is_on("in-order")), (5, true));
     }
 
-    /// What is wrong is told as Go tells it.
     #[test]
-    fn errors_are_gos() {
+    fn errors_match_go() {
         let refused = |name, text| line(name, text).err().unwrap();
         assert_eq!(refused("set", "-5 k"), "flag provided but not defined: -5");
         assert_eq!(refused("set", "k v --ttl"), "flag needs an argument: -ttl");
@@ -212,9 +210,9 @@ mod tests {
         assert_eq!(number("99999999999999999999"), Err("value out of range"));
     }
 
-    /// Before the command, the first word that is no flag ends them.
+    /// The first positional argument ends the global flags.
     #[test]
-    fn global_flags_stand_first() {
+    fn global_flags_come_first() {
         let words: Vec<OsString> = ["-o", "json", "ls", "-p"].map(OsString::from).into();
         let given = read(GLOBAL, &words, Order::First).unwrap();
         assert_eq!((given.text("output"), given.words.len()), ("json", 2));

@@ -1,12 +1,11 @@
-//! The client of a v2 cluster: which member is asked, how long, and who is asked next. What is asked is `keys`' and the
-//! commands' business.
+//! The v2 HTTP client: endpoint selection, timeouts and failover.
 //!
-//! A read goes to the next member whenever one fails. A write goes on only where it surely was not sent: what a broken
-//! connection leaves in doubt is told, never done twice.
+//! A failed read is retried on the next member. A write is retried only if it was certainly not
+//! sent, so it is never applied twice.
 
 use super::endpoint::Endpoint;
-use super::error::CallError;
-use super::transport::{Wire, read};
+use super::error::RequestError;
+use super::transport::{Transport, read};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -17,50 +16,47 @@ use serde::Deserialize;
 use std::time::Duration;
 use url::Url;
 
-/// What is asked.
-pub struct Ask {
+pub struct HttpRequest {
     pub method: Method,
-    /// The path in parts, `v2` among them.
+    /// Path segments, including `v2`.
     pub path: Vec<String>,
     /// Form-encoded.
     pub query: String,
     pub body: Option<Body>,
-    /// It waits for something to happen: no time limit applies.
+    /// Watches have no timeout.
     pub is_watch: bool,
 }
 
-/// A body by its type.
 #[derive(Clone)]
 pub enum Body {
     Form(String),
     Json(String),
 }
 
-impl Ask {
+impl HttpRequest {
     /// A request without query and body.
-    pub fn new(method: Method, path: &[&str]) -> Ask {
+    pub fn new(method: Method, path: &[&str]) -> HttpRequest {
         let path = path.iter().map(|part| (*part).to_owned()).collect();
-        Ask { method, path, query: String::new(), body: None, is_watch: false }
+        HttpRequest { method, path, query: String::new(), body: None, is_watch: false }
     }
 
-    /// The same with a body in JSON.
-    pub fn json(self, body: &impl serde::Serialize) -> Ask {
+    /// Adds a JSON body.
+    pub fn json(self, body: &impl serde::Serialize) -> HttpRequest {
         let text = serde_json::to_string(body).unwrap_or_default();
-        Ask { body: Some(Body::Json(text)), ..self }
+        HttpRequest { body: Some(Body::Json(text)), ..self }
     }
 }
 
-/// What was answered.
-pub struct Answer {
+pub struct HttpResponse {
     pub status: StatusCode,
     /// The store's index.
     pub index: u64,
     pub body: Bytes,
-    /// Who answered.
+    /// The endpoint that responded.
     pub endpoint: String,
 }
 
-/// A member as `/v2/members` tells of it.
+/// A member as returned by `/v2/members`.
 #[derive(Clone, Debug, Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub struct Member {
@@ -72,29 +68,27 @@ pub struct Member {
     pub client_urls: Vec<String>,
 }
 
-/// Limits of waiting.
 #[derive(Clone, Copy)]
 pub struct Limits {
-    /// For one member to begin its answer; zero is none.
+    /// Time for one member to send response headers. Zero disables the timeout.
     pub member: Duration,
-    /// For the whole request with all its attempts.
+    /// Time for the whole request, including retries.
     pub total: Duration,
 }
 
-/// See the file's header.
 pub struct Client {
-    wire: Wire,
+    transport: Transport,
     endpoints: Vec<Endpoint>,
-    /// The value of the header, where there is a user.
+    /// The `Authorization` header, if a user was given.
     authorization: Option<String>,
     limits: Limits,
     is_debug: bool,
 }
 
 impl Client {
-    /// Opens no connection yet.
+    /// Does not connect yet.
     pub fn new(
-        wire: Wire,
+        transport: Transport,
         endpoints: Vec<Endpoint>,
         user: Option<(String, String)>,
         limits: Limits,
@@ -102,191 +96,192 @@ impl Client {
     ) -> Client {
         let authorization =
             user.map(|(name, word)| format!("Basic {}", STANDARD.encode(format!("{name}:{word}"))));
-        Client { wire, endpoints, authorization, limits, is_debug }
+        Client { transport, endpoints, authorization, limits, is_debug }
     }
 
-    /// The endpoints in use, comma-separated.
+    /// The endpoints in use, joined by `separator`.
     pub fn endpoints(&self, separator: &str) -> String {
         let texts: Vec<&str> = self.endpoints.iter().map(|one| one.text.as_str()).collect();
         texts.join(separator)
     }
 
-    /// Asks the cluster who its members are, and from then on those.
+    /// Replaces the endpoints with the client URLs that the members advertise.
     ///
     /// # Errors
-    /// No member answers, or none has a client URL.
-    pub async fn sync(&mut self) -> Result<(), CallError> {
+    /// No member responds, or none has a client URL.
+    pub async fn sync(&mut self) -> Result<(), RequestError> {
         let members = self.members().await?;
         let urls = members.iter().flat_map(|member| &member.client_urls);
         let endpoints = urls.map(|url| Endpoint::parse(url, false));
         let endpoints: Vec<Endpoint> =
-            endpoints.collect::<Result<_, _>>().map_err(CallError::Refused)?;
+            endpoints.collect::<Result<_, _>>().map_err(RequestError::Refused)?;
         if endpoints.is_empty() {
-            return Err(CallError::NoEndpoints);
+            return Err(RequestError::NoEndpoints);
         }
         self.endpoints = endpoints;
         Ok(())
     }
 
-    /// The members.
-    ///
-    /// # Errors
-    /// No member answers, or the answer is none.
-    pub async fn members(&mut self) -> Result<Vec<Member>, CallError> {
+    pub async fn members(&mut self) -> Result<Vec<Member>, RequestError> {
         #[derive(Deserialize)]
         struct List {
             members: Option<Vec<Member>>,
         }
-        let answer = self.call(&Ask::new(Method::GET, &["v2", "members"])).await?;
-        let list: List = answer.expect(&[StatusCode::OK])?.json()?;
+        let response = self.call(&HttpRequest::new(Method::GET, &["v2", "members"])).await?;
+        let list: List = response.expect(&[StatusCode::OK])?.json()?;
         Ok(list.members.unwrap_or_default())
     }
 
-    /// Whether the member at a URL calls itself healthy.
-    ///
-    /// # Errors
-    /// It does not answer, or with something else.
-    pub async fn health(&mut self, url: &str) -> Result<bool, CallError> {
+    /// Whether the member at `url` reports itself healthy.
+    pub async fn health(&mut self, url: &str) -> Result<bool, RequestError> {
         #[derive(Deserialize)]
         struct Health {
-            /// A text, or a truth value of early releases.
+            /// A string, or a boolean in early releases.
             health: serde_json::Value,
         }
-        let endpoint = Endpoint::parse(url, false).map_err(CallError::Refused)?;
-        let ask = Ask::new(Method::GET, &["health"]);
-        let shown = format!("Get {:?}: ", endpoint.url(&ask.path, "").as_str());
-        let answer = tokio::time::timeout(self.limits.total, self.exchange(&endpoint, &ask)).await;
-        let answer = answer.unwrap_or(Err(CallError::Deadline));
-        let answer = answer.map_err(|error| CallError::Refused(format!("{shown}{error}")))?;
-        let health = answer.json::<Health>()?.health;
+        let endpoint = Endpoint::parse(url, false).map_err(RequestError::Refused)?;
+        let request = HttpRequest::new(Method::GET, &["health"]);
+        let shown = format!("Get {:?}: ", endpoint.url(&request.path, "").as_str());
+        let response =
+            tokio::time::timeout(self.limits.total, self.exchange(&endpoint, &request)).await;
+        let response = response.unwrap_or(Err(RequestError::Deadline));
+        let response =
+            response.map_err(|error| RequestError::Refused(format!("{shown}{error}")))?;
+        let health = response.json::<Health>()?.health;
         Ok(health == "true" || health == true)
     }
 
-    /// Sends a request to the first member that takes it.
-    ///
-    /// # Errors
-    /// None did, or time ran out.
-    pub async fn call(&mut self, ask: &Ask) -> Result<Answer, CallError> {
-        if ask.is_watch {
-            return self.round(ask).await;
+    /// Tries the members in order until one responds or the total timeout expires.
+    pub async fn call(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
+        if request.is_watch {
+            return self.round(request).await;
         }
         let total = self.limits.total;
         if total.is_zero() {
-            return Err(CallError::Deadline);
+            return Err(RequestError::Deadline);
         }
-        tokio::time::timeout(total, self.round(ask)).await.unwrap_or(Err(CallError::Deadline))
+        tokio::time::timeout(total, self.round(request))
+            .await
+            .unwrap_or(Err(RequestError::Deadline))
     }
 
-    async fn round(&mut self, ask: &Ask) -> Result<Answer, CallError> {
+    async fn round(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
         let mut errors = Vec::new();
         for at in 0..self.endpoints.len() {
             let endpoint = self.endpoints[at].clone();
-            let error = match self.attempt(&endpoint, ask).await {
-                Ok(answer) => {
-                    // The next request begins with who has answered.
+            let error = match self.attempt(&endpoint, request).await {
+                Ok(response) => {
+                    // Try this endpoint first next time.
                     self.endpoints.rotate_left(at);
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Err(error) => error,
             };
-            let may_go_on = ask.method == Method::GET || error.is_unsent();
+            let may_retry = request.method == Method::GET || error.is_unsent();
             errors.push(error);
-            if !may_go_on {
+            if !may_retry {
                 break;
             }
         }
         match errors.is_empty() {
-            true => Err(CallError::NoEndpoints),
-            false => Err(CallError::Everywhere(errors)),
+            true => Err(RequestError::NoEndpoints),
+            false => Err(RequestError::AllFailed(errors)),
         }
     }
 
-    /// One request to one member. Its own failures are errors here, what it says of the request is an answer.
-    async fn attempt(&mut self, endpoint: &Endpoint, ask: &Ask) -> Result<Answer, CallError> {
-        let answer = self.exchange(endpoint, ask).await?;
-        let text = answer.endpoint.clone();
-        match answer.status {
+    /// Sends one request to one member. A 5xx status is an error; any other status is a response.
+    async fn attempt(
+        &mut self,
+        endpoint: &Endpoint,
+        request: &HttpRequest,
+    ) -> Result<HttpResponse, RequestError> {
+        let response = self.exchange(endpoint, request).await?;
+        let text = response.endpoint.clone();
+        match response.status {
             StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE => {
-                Err(CallError::NoLeader(text))
+                Err(RequestError::NoLeader(text))
             }
             status if status.is_server_error() => {
                 let reason = status.canonical_reason().unwrap_or_default();
-                Err(CallError::Failed(text, reason.to_owned()))
+                Err(RequestError::Failed(text, reason.to_owned()))
             }
-            _ => Ok(answer),
+            _ => Ok(response),
         }
     }
 
-    async fn exchange(&mut self, endpoint: &Endpoint, ask: &Ask) -> Result<Answer, CallError> {
-        let url = endpoint.url(&ask.path, &ask.query);
+    async fn exchange(
+        &mut self,
+        endpoint: &Endpoint,
+        request: &HttpRequest,
+    ) -> Result<HttpResponse, RequestError> {
+        let url = endpoint.url(&request.path, &request.query);
         if self.is_debug {
-            show(ask, &url);
+            show(request, &url);
         }
-        let request = self.request(ask, &url)?;
-        let head = self.wire.send(endpoint, request);
+        let message = self.build(request, &url)?;
+        let head = self.transport.send(endpoint, message);
         let head = match self.limits.member {
-            limit if ask.is_watch || limit.is_zero() => head.await?,
+            limit if request.is_watch || limit.is_zero() => head.await?,
             limit => tokio::time::timeout(limit, head)
                 .await
-                .unwrap_or_else(|_| Err(CallError::Silent(endpoint.text.clone())))?,
+                .unwrap_or_else(|_| Err(RequestError::HeaderTimeout(endpoint.text.clone())))?,
         };
         let status = head.status();
         let index = head.headers().get("x-etcd-index").and_then(|value| value.to_str().ok());
         let index = index.and_then(|value| value.parse().ok()).unwrap_or_default();
         let body = read(head.into_body()).await?;
-        Ok(Answer { status, index, body, endpoint: endpoint.text.clone() })
+        Ok(HttpResponse { status, index, body, endpoint: endpoint.text.clone() })
     }
 
-    fn request(&self, ask: &Ask, url: &Url) -> Result<http::Request<Full<Bytes>>, CallError> {
+    fn build(
+        &self,
+        request: &HttpRequest,
+        url: &Url,
+    ) -> Result<http::Request<Full<Bytes>>, RequestError> {
         let target = &url[url::Position::BeforePath..url::Position::AfterQuery];
         let host = &url[url::Position::BeforeHost..url::Position::AfterPort];
-        let mut request = http::Request::builder().method(&ask.method).uri(target);
-        request = request.header(HOST, host);
+        let mut builder = http::Request::builder().method(&request.method).uri(target);
+        builder = builder.header(HOST, host);
         if let Some(value) = &self.authorization {
-            request = request.header(AUTHORIZATION, value);
+            builder = builder.header(AUTHORIZATION, value);
         }
-        let (kind, body) = match &ask.body {
+        let (kind, body) = match &request.body {
             Some(Body::Form(text)) => ("application/x-www-form-urlencoded", text.clone()),
             Some(Body::Json(text)) => ("application/json", text.clone()),
             None => ("", String::new()),
         };
         if !kind.is_empty() {
-            request = request.header(CONTENT_TYPE, kind);
+            builder = builder.header(CONTENT_TYPE, kind);
         }
-        let request = request.body(Full::new(Bytes::from(body)));
-        request.map_err(|error| CallError::Refused(error.to_string()))
+        let message = builder.body(Full::new(Bytes::from(body)));
+        message.map_err(|error| RequestError::Refused(error.to_string()))
     }
 }
 
-/// `--debug`: the request as a line for curl. Passwords are in headers and in the bodies of users, which are not shown.
-fn show(ask: &Ask, url: &Url) {
-    let body = match &ask.body {
+/// For `--debug`, prints the request as a curl command. Omits headers and any body that contains a
+/// password.
+fn show(request: &HttpRequest, url: &Url) {
+    let body = match &request.body {
         Some(Body::Form(text)) => format!(" -d {}", crate::go::quote(text.as_bytes())),
         Some(Body::Json(text)) if text.contains("\"password\"") => " -d <password>".to_owned(),
         Some(Body::Json(text)) => format!(" -d {}", crate::go::quote(text.as_bytes())),
         None => String::new(),
     };
-    crate::terminal::print_error(format!("cURL Command: curl -X {} {url}{body}", ask.method));
+    crate::terminal::print_error(format!("cURL Command: curl -X {} {url}{body}", request.method));
 }
 
-impl Answer {
-    /// The answer, if its status is one of these.
-    ///
-    /// # Errors
-    /// Another status.
-    pub fn expect(self, statuses: &[StatusCode]) -> Result<Answer, CallError> {
+impl HttpResponse {
+    /// Fails unless the status is one of `statuses`.
+    pub fn expect(self, statuses: &[StatusCode]) -> Result<HttpResponse, RequestError> {
         match statuses.contains(&self.status) {
             true => Ok(self),
-            false if self.is_without_v2() => Err(CallError::NoV2(self.endpoint)),
-            false => Err(CallError::Status(self.status.as_u16())),
+            false if self.is_without_v2() => Err(RequestError::NoV2(self.endpoint)),
+            false => Err(RequestError::Status(self.status.as_u16())),
         }
     }
 
-    /// As [`Answer::expect`], with the server's own words for another status.
-    ///
-    /// # Errors
-    /// Another status.
-    pub fn accept(self, statuses: &[StatusCode]) -> Result<Answer, CallError> {
+    /// Like [`HttpResponse::expect`], but the error carries the server's message.
+    pub fn accept(self, statuses: &[StatusCode]) -> Result<HttpResponse, RequestError> {
         #[derive(Deserialize)]
         struct Refusal {
             message: String,
@@ -294,21 +289,20 @@ impl Answer {
         if statuses.contains(&self.status) || self.is_without_v2() {
             return self.expect(statuses);
         }
-        Err(self.json::<Refusal>().map_or_else(|error| error, |no| CallError::Refused(no.message)))
+        Err(self
+            .json::<Refusal>()
+            .map_or_else(|error| error, |no| RequestError::Refused(no.message)))
     }
 
-    /// The body as JSON of this form.
-    ///
-    /// # Errors
-    /// It is something else.
-    pub fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T, CallError> {
+    /// Decodes the body as JSON.
+    pub fn json<T: serde::de::DeserializeOwned>(&self) -> Result<T, RequestError> {
         serde_json::from_slice(&self.body).map_err(|_| match self.is_without_v2() {
-            true => CallError::NoV2(self.endpoint.clone()),
-            false => CallError::NotJson,
+            true => RequestError::NoV2(self.endpoint.clone()),
+            false => RequestError::NotJson,
         })
     }
 
-    /// Whether it is what etcd says of a path that it does not serve, as of all of them without `--enable-v2`.
+    /// Whether this is etcd's generic 404 page, which all v2 paths return without `--enable-v2`.
     fn is_without_v2(&self) -> bool {
         self.status == StatusCode::NOT_FOUND && self.body.starts_with(b"404 page not found")
     }

@@ -1,16 +1,16 @@
-//! The commands and flags of the v2 etcdctl, in its order. No logic.
+//! The commands and flags of the v2 etcdctl, in the same order.
 
-use super::definition::{Command, Does, Flag, Takes};
+use super::definition::{Action, Command, Flag, FlagType};
 
-/// Flags that stand before the command.
+/// Flags that precede the command.
 pub const GLOBAL: &[Flag] = &[
-    switch(&["debug"], "show every request as a line for curl"),
-    switch(&["no-sync"], "ask the endpoints as given, not those that the members advertise"),
-    text(&["output", "o"], "simple", "format of answers: simple, extended or json"),
-    text(&["discovery-srv", "D"], "", "domain whose SRV records name the endpoints"),
-    switch(&["insecure-discovery"], "take members without TLS from SRV records too"),
-    text(&["peers", "C"], "", "another name of --endpoints"),
-    text(&["endpoint"], "", "another name of --endpoints"),
+    switch(&["debug"], "print each request as a curl command"),
+    switch(&["no-sync"], "use the given endpoints instead of the members' advertised URLs"),
+    text(&["output", "o"], "simple", "output format: simple, extended or json"),
+    text(&["discovery-srv", "D"], "", "domain to query for SRV records"),
+    switch(&["insecure-discovery"], "accept SRV records that point to non-TLS endpoints"),
+    text(&["peers", "C"], "", "alias for --endpoints"),
+    text(&["endpoint"], "", "alias for --endpoints"),
     text(
         &["endpoints"],
         "",
@@ -18,18 +18,17 @@ pub const GLOBAL: &[Flag] = &[
     ),
     text(&["cert-file"], "", "client certificate (PEM)"),
     text(&["key-file"], "", "key of the client certificate (PEM)"),
-    text(&["ca-file"], "", "authorities that may sign the servers' certificates (PEM)"),
-    text(&["username", "u"], "", "user name, or name:password; a missing password is asked for"),
-    duration(&["timeout"], "2s", "limit for one member to answer"),
-    duration(&["total-timeout"], "5s", "limit for the command, watches excepted"),
+    text(&["ca-file"], "", "CA bundle for verifying server certificates (PEM)"),
+    text(&["username", "u"], "", "name[:password]; prompts for the password if omitted"),
+    duration(&["timeout"], "2s", "timeout for each member to respond"),
+    duration(&["total-timeout"], "5s", "timeout for the whole command, except watches"),
     HELP,
     switch(&["version", "v"], "show the version"),
 ];
 
-/// Every command has it, and shows it only for groups.
+/// Accepted by every command, but listed only in the help of groups.
 pub const HELP: Flag = switch(&["help", "h"], "show help");
 
-/// The commands.
 pub const COMMANDS: &[Command] = &[
     Command {
         name: "backup",
@@ -37,53 +36,53 @@ pub const COMMANDS: &[Command] = &[
         arguments: "",
         flags: &[
             text(&["data-dir"], "", "data directory of the member"),
-            text(&["wal-dir"], "", "its log, where that lies elsewhere"),
-            text(&["backup-dir"], "", "directory to make"),
-            text(&["backup-wal-dir"], "", "where the copy of the log goes, if elsewhere"),
-            switch(&["with-v3"], "copy the keys of API 3 too"),
+            text(&["wal-dir"], "", "write-ahead log directory, if separate"),
+            text(&["backup-dir"], "", "directory to create for the backup"),
+            text(&["backup-wal-dir"], "", "write-ahead log directory of the backup, if separate"),
+            switch(&["with-v3"], "also copy v3 keys"),
         ],
-        does: Does::Backup,
+        action: Action::Backup,
     },
     Command {
         name: "cluster-health",
-        about: "asks every member whether it is healthy",
+        about: "checks the health of every member",
         arguments: "",
-        flags: &[switch(&["forever", "f"], "ask again every ten seconds until interrupted")],
-        does: Does::ClusterHealth,
+        flags: &[switch(&["forever", "f"], "repeat every 10 seconds until interrupted")],
+        action: Action::ClusterHealth,
     },
     Command {
         name: "mk",
-        about: "makes a key that is not there yet",
+        about: "creates a key; fails if it exists",
         arguments: "<key> <value>",
-        flags: &[switch(&["in-order"], "make a numbered key in the directory <key>"), TTL],
-        does: Does::Make,
+        flags: &[switch(&["in-order"], "create a numbered key in the directory <key>"), TTL],
+        action: Action::Make,
     },
-    directory("mkdir", "makes a directory that is not there yet", Does::MakeDirectory),
+    directory("mkdir", "creates a directory; fails if it exists", Action::MakeDirectory),
     Command {
         name: "rm",
         about: "removes a key or a directory",
         arguments: "<key>",
         flags: &[
-            switch(&["dir"], "remove an empty directory too"),
-            switch(&["recursive", "r"], "remove a directory with all that is in it"),
-            text(&["with-value"], "", "only if this is the value"),
-            number(&["with-index"], "only if this is the modified index"),
+            switch(&["dir"], "also remove an empty directory"),
+            switch(&["recursive", "r"], "remove a directory and its contents"),
+            text(&["with-value"], "", "only if the current value matches"),
+            number(&["with-index"], "only if the modified index matches"),
         ],
-        does: Does::Remove,
+        action: Action::Remove,
     },
     Command {
         name: "rmdir",
         about: "removes an empty directory, or a key",
         arguments: "<key>",
         flags: &[],
-        does: Does::RemoveDirectory,
+        action: Action::RemoveDirectory,
     },
     Command {
         name: "get",
         about: "shows the value of a key",
         arguments: "<key>",
         flags: &[SORT, QUORUM],
-        does: Does::Get,
+        action: Action::Get,
     },
     Command {
         name: "ls",
@@ -91,137 +90,134 @@ pub const COMMANDS: &[Command] = &[
         arguments: "[key]",
         flags: &[
             SORT,
-            switch(&["recursive", "r"], "list what is in its directories too"),
-            switch(&["p"], "end the names of directories with a slash"),
+            switch(&["recursive", "r"], "also list subdirectories"),
+            switch(&["p"], "append a slash to directory names"),
             QUORUM,
         ],
-        does: Does::Ls,
+        action: Action::Ls,
     },
     Command {
         name: "set",
-        about: "sets the value of a key; without <value> it is read from standard input",
+        about: "sets the value of a key; reads stdin if <value> is omitted",
         arguments: "<key> <value>",
         flags: &[
             TTL,
-            text(&["swap-with-value"], "", "only if this was the value"),
-            number(&["swap-with-index"], "only if this was the modified index"),
+            text(&["swap-with-value"], "", "only if the current value matches"),
+            number(&["swap-with-index"], "only if the modified index matches"),
         ],
-        does: Does::Set,
+        action: Action::Set,
     },
-    directory("setdir", "makes a directory, also in the place of a key", Does::SetDirectory),
+    directory("setdir", "creates a directory, replacing any key there", Action::SetDirectory),
     Command {
         name: "update",
-        about: "sets the value of a key that is there",
+        about: "sets the value of an existing key",
         arguments: "<key> <value>",
         flags: &[TTL],
-        does: Does::Update,
+        action: Action::Update,
     },
-    directory("updatedir", "sets the lifetime of a directory", Does::UpdateDirectory),
+    directory("updatedir", "sets the TTL of a directory", Action::UpdateDirectory),
     Command {
         name: "watch",
         about: "waits for a change of a key and shows it",
         arguments: "<key>",
         flags: &[
-            switch(&["forever", "f"], "go on until interrupted"),
+            switch(&["forever", "f"], "keep watching until interrupted"),
             AFTER_INDEX,
-            switch(&["recursive", "r"], "watch all that is in the directory <key> too"),
+            switch(&["recursive", "r"], "also watch all keys under <key>"),
         ],
-        does: Does::Watch,
+        action: Action::Watch,
     },
     Command {
         name: "exec-watch",
         about: "runs a command for every change of a key",
         arguments: "<key> -- <command> [args...]",
-        flags: &[
-            AFTER_INDEX,
-            switch(&["recursive", "r"], "watch all that is in the directory <key> too"),
-        ],
-        does: Does::ExecWatch,
+        flags: &[AFTER_INDEX, switch(&["recursive", "r"], "also watch all keys under <key>")],
+        action: Action::ExecWatch,
     },
     group("member", "lists, adds, removes and changes members", MEMBER),
-    group("user", "users of the v2 API", USER),
-    group("role", "roles of the v2 API", ROLE),
-    group("auth", "switches authentication of the v2 API on and off", AUTH),
+    group("user", "manages v2 users", USER),
+    group("role", "manages v2 roles", ROLE),
+    group("auth", "enables and disables v2 authentication", AUTH),
 ];
 
 const MEMBER: &[Command] = &[
-    plain("list", "lists the members", "", Does::MemberList),
-    plain("add", "adds a member", "<name> <peerURL>", Does::MemberAdd),
-    plain("remove", "removes a member", "<memberID>", Does::MemberRemove),
-    plain("update", "changes a member's peer URLs", "<memberID> <peerURLs>", Does::MemberUpdate),
+    plain("list", "lists the members", "", Action::MemberList),
+    plain("add", "adds a member", "<name> <peerURL>", Action::MemberAdd),
+    plain("remove", "removes a member", "<memberID>", Action::MemberRemove),
+    plain("update", "changes a member's peer URLs", "<memberID> <peerURLs>", Action::MemberUpdate),
 ];
 
 const USER: &[Command] = &[
-    plain("add", "adds a user", "<user>", Does::UserAdd),
-    plain("get", "shows a user's roles", "<user>", Does::UserGet),
-    plain("list", "lists the users", "", Does::UserList),
-    plain("remove", "removes a user", "<user>", Does::UserRemove),
+    plain("add", "adds a user", "<user>", Action::UserAdd),
+    plain("get", "shows a user's roles", "<user>", Action::UserGet),
+    plain("list", "lists the users", "", Action::UserList),
+    plain("remove", "removes a user", "<user>", Action::UserRemove),
     Command {
         name: "grant",
-        about: "gives a user roles",
+        about: "grants roles to a user",
         arguments: "<user>",
         flags: &[ROLES],
-        does: Does::UserGrant,
+        action: Action::UserGrant,
     },
     Command {
         name: "revoke",
-        about: "takes roles from a user",
+        about: "revokes roles from a user",
         arguments: "<user>",
         flags: &[ROLES],
-        does: Does::UserRevoke,
+        action: Action::UserRevoke,
     },
-    plain("passwd", "changes a user's password", "<user>", Does::UserPassword),
+    plain("passwd", "changes a user's password", "<user>", Action::UserPassword),
 ];
 
 const ROLE: &[Command] = &[
-    plain("add", "adds a role", "<role>", Does::RoleAdd),
-    plain("get", "shows what a role may do", "<role>", Does::RoleGet),
-    plain("list", "lists the roles", "", Does::RoleList),
-    plain("remove", "removes a role", "<role>", Does::RoleRemove),
+    plain("add", "adds a role", "<role>", Action::RoleAdd),
+    plain("get", "shows a role's permissions", "<role>", Action::RoleGet),
+    plain("list", "lists the roles", "", Action::RoleList),
+    plain("remove", "removes a role", "<role>", Action::RoleRemove),
     Command {
         name: "grant",
-        about: "lets a role use a path",
+        about: "grants a role access to a path",
         arguments: "<role>",
         flags: RIGHTS,
-        does: Does::RoleGrant,
+        action: Action::RoleGrant,
     },
     Command {
         name: "revoke",
-        about: "takes a path from a role",
+        about: "revokes a role's access to a path",
         arguments: "<role>",
         flags: RIGHTS,
-        does: Does::RoleRevoke,
+        action: Action::RoleRevoke,
     },
 ];
 
 const AUTH: &[Command] = &[
-    plain("enable", "switches authentication on", "", Does::AuthEnable),
-    plain("disable", "switches authentication off", "", Does::AuthDisable),
+    plain("enable", "enables authentication", "", Action::AuthEnable),
+    plain("disable", "disables authentication", "", Action::AuthDisable),
 ];
 
-const TTL: Flag = number(&["ttl"], "lifetime in seconds; 0 is for ever");
+const TTL: Flag = number(&["ttl"], "time to live in seconds; 0 never expires");
 const SORT: Flag = switch(&["sort"], "sort the keys");
-const QUORUM: Flag = switch(&["quorum", "q"], "ask the whole cluster, not only one member");
-const AFTER_INDEX: Flag = number(&["after-index"], "begin behind this index");
+const QUORUM: Flag = switch(&["quorum", "q"], "require a quorum for the read");
+const AFTER_INDEX: Flag = number(&["after-index"], "start watching after this index");
 const ROLES: Flag =
-    Flag { names: &["roles"], takes: Takes::Texts, about: "roles, comma-separated" };
+    Flag { names: &["roles"], kind: FlagType::Texts, about: "roles, comma-separated" };
 const RIGHTS: &[Flag] = &[
-    text(&["path"], "", "path; a * at its end stands for all that begins so"),
-    switch(&["read"], "for reading"),
-    switch(&["write"], "for writing"),
-    switch(&["readwrite", "rw"], "for both"),
+    text(&["path"], "", "key path; a trailing * matches any suffix"),
+    switch(&["read"], "read access"),
+    switch(&["write"], "write access"),
+    switch(&["readwrite", "rw"], "read and write access"),
 ];
 
 const fn switch(names: &'static [&'static str], about: &'static str) -> Flag {
-    Flag { names, takes: Takes::Nothing, about }
+    Flag { names, kind: FlagType::Bool, about }
 }
 
 const fn text(names: &'static [&'static str], default: &'static str, about: &'static str) -> Flag {
-    Flag { names, takes: Takes::Text(default), about }
+    Flag { names, kind: FlagType::Text(default), about }
 }
 
 const fn number(names: &'static [&'static str], about: &'static str) -> Flag {
-    Flag { names, takes: Takes::Number, about }
+    Flag { names, kind: FlagType::Number, about }
 }
 
 const fn duration(
@@ -229,22 +225,22 @@ const fn duration(
     default: &'static str,
     about: &'static str,
 ) -> Flag {
-    Flag { names, takes: Takes::Duration(default), about }
+    Flag { names, kind: FlagType::Duration(default), about }
 }
 
 const fn plain(
     name: &'static str,
     about: &'static str,
     arguments: &'static str,
-    does: Does,
+    action: Action,
 ) -> Command {
-    Command { name, about, arguments, flags: &[], does }
+    Command { name, about, arguments, flags: &[], action }
 }
 
-const fn directory(name: &'static str, about: &'static str, does: Does) -> Command {
-    Command { name, about, arguments: "<key>", flags: &[TTL], does }
+const fn directory(name: &'static str, about: &'static str, action: Action) -> Command {
+    Command { name, about, arguments: "<key>", flags: &[TTL], action }
 }
 
 const fn group(name: &'static str, about: &'static str, members: &'static [Command]) -> Command {
-    Command { name, about, arguments: "[arguments...]", flags: &[], does: Does::Group(members) }
+    Command { name, about, arguments: "[arguments...]", flags: &[], action: Action::Group(members) }
 }

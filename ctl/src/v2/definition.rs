@@ -1,45 +1,44 @@
-//! What a command line may hold, as plain data: the forms that [`super::command_table`] fills, [`super::arguments`] reads by and
-//! [`super::help`] shows.
+//! Types that describe v2 commands and flags. [`super::command_table`] defines them,
+//! [`super::arguments`] parses by them, and [`super::help`] renders them.
 
 /// A command, or a group of commands.
 pub struct Command {
     pub name: &'static str,
-    /// One line for lists.
+    /// One-line description.
     pub about: &'static str,
-    /// Its arguments, as the usage shows them.
+    /// The arguments shown in the usage line.
     pub arguments: &'static str,
     pub flags: &'static [Flag],
-    pub does: Does,
+    pub action: Action,
 }
 
-/// A flag and its other names.
+/// A flag and its aliases.
 pub struct Flag {
     pub names: &'static [&'static str],
-    pub takes: Takes,
+    pub kind: FlagType,
     pub about: &'static str,
 }
 
-/// What may follow a flag, with its default.
+/// A flag's value type and default.
 #[derive(Clone, Copy, PartialEq)]
-pub enum Takes {
-    Nothing,
+pub enum FlagType {
+    Bool,
     Text(&'static str),
     Number,
     Duration(&'static str),
-    /// A text, each time that the flag is given.
+    /// A repeatable string flag.
     Texts,
 }
 
 impl Flag {
-    /// Whether it has this name.
     pub fn is(&self, name: &str) -> bool {
         self.names.contains(&name)
     }
 }
 
-/// What a command does; the word says which, the command's own file how.
-pub enum Does {
-    /// Nothing itself: it holds others.
+/// Identifies the handler of a command.
+pub enum Action {
+    /// A group of subcommands.
     Group(&'static [Command]),
     Backup,
     ClusterHealth,

@@ -1,24 +1,20 @@
-//! An endpoint of the v2 API: a URL taken apart, and the URLs of requests to it.
+//! Parses v2 endpoints and builds request URLs.
 
 use url::Url;
 use url::form_urlencoded::byte_serialize;
 
-/// Where a member listens.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Endpoint {
     /// As it was given or advertised, for messages.
     pub text: String,
-    /// The URL that paths are added to.
+    /// The URL that request paths are appended to.
     base: Url,
-    /// The socket's path, where it is no TCP port.
+    /// The path, for a Unix socket.
     pub socket: Option<String>,
 }
 
 impl Endpoint {
-    /// Takes `text` apart; without a scheme TLS is spoken where `is_secure` says so.
-    ///
-    /// # Errors
-    /// What is wrong with it.
+    /// Parses an endpoint. If it has no scheme, `is_secure` selects TLS.
     pub fn parse(text: &str, is_secure: bool) -> Result<Endpoint, String> {
         let text = quorate_input::tidy(text).value;
         let scheme = if is_secure { "https" } else { "http" };
@@ -26,14 +22,14 @@ impl Endpoint {
             true => text.to_owned(),
             false => format!("{scheme}://{text}"),
         };
-        let bad = |why: &str| format!("endpoint {text:?} cannot be used: {why}");
+        let bad = |why: &str| format!("invalid endpoint {text:?}: {why}");
         let url = Url::parse(&whole).map_err(|error| bad(&error.to_string()))?;
         let socket = match url.scheme() {
             "http" | "https" => None,
             "unix" | "unixs" => {
                 Some(whole.split_once("://").map_or("", |(_, path)| path).to_owned())
             }
-            _ => return Err(bad("its scheme is none of http, https, unix, unixs")),
+            _ => return Err(bad("the scheme must be http, https, unix or unixs")),
         };
         let base = match &socket {
             None => url,
@@ -47,7 +43,6 @@ impl Endpoint {
         Ok(Endpoint { text: text.to_owned(), base, socket })
     }
 
-    /// Whether TLS is spoken.
     pub fn is_secure(&self) -> bool {
         self.base.scheme() == "https"
     }
@@ -58,12 +53,13 @@ impl Endpoint {
         (host.to_owned(), self.base.port_or_known_default().unwrap_or(80))
     }
 
-    /// The URL of a path, given as its parts, with a query.
+    /// Builds a URL from path segments and a query.
     pub fn url(&self, parts: &[String], query: &str) -> Url {
         let mut url = self.base.clone();
         let mut path = url.path().trim_end_matches('/').to_owned();
         for part in parts.iter().filter(|part| !matches!(part.as_str(), "." | "..")) {
-            // Escaped here: a URL drops tabs and line ends without a word, and the key would be another one.
+            // Escape explicitly: `Url` silently drops tabs and newlines, which would change the
+            // key.
             path.push('/');
             path.extend(byte_serialize(part.as_bytes()).map(|piece| piece.replace('+', "%20")));
         }
@@ -82,7 +78,7 @@ mod tests {
         Endpoint::parse(endpoint, false).unwrap().url(&parts, "").to_string()
     }
 
-    /// Whatever a key is made of, it is one part of the path.
+    /// A segment stays one segment, whatever characters it contains.
     #[test]
     fn paths_are_escaped() {
         assert_eq!(
@@ -94,7 +90,7 @@ mod tests {
         assert_eq!(url("unix:///run/etcd.sock", &["v2"]), "http://localhost/v2");
     }
 
-    /// Sockets keep their path, other schemes are refused.
+    /// Unix sockets keep their path, and unknown schemes are rejected.
     #[test]
     fn schemes() {
         let socket = Endpoint::parse("unixs:///run/a.sock", false).unwrap();

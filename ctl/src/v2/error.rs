@@ -1,35 +1,35 @@
-//! What can go wrong between a command and a server, in the words of the v2 client, and how a command ends by it.
+//! Errors and exit codes of the v2 commands, with the v2 client's messages.
 
 use thiserror::Error;
 
 /// The v2 etcdctl's exit codes.
 pub mod exit {
-    /// Wrong arguments, and every error of members, users, roles and authentication.
+    /// Invalid arguments, and any error of the member, user, role and auth commands.
     pub const ARGUMENTS: u8 = 1;
     /// No member could be reached.
     pub const CONNECTION: u8 = 2;
     /// No such command.
     pub const UNKNOWN: u8 = 3;
-    /// The server refused, or failed.
+    /// The server rejected the request or failed.
     pub const SERVER: u8 = 4;
     /// Not every member is healthy.
     pub const UNHEALTHY: u8 = 5;
 }
 
-/// Why a request has no answer, or a bad one.
+/// Why a request failed.
 #[derive(Clone, Debug, Error)]
-pub enum CallError {
+pub enum RequestError {
     /// No connection: nothing was sent.
     #[error("{0}")]
-    Unreached(String),
-    /// A connection that cannot be used: nothing was sent either.
+    Unreachable(String),
+    /// The handshake failed: nothing was sent.
     #[error("{0}")]
     Handshake(String),
-    /// The connection broke; what was sent may have been done.
+    /// The connection broke, so the request may have been applied.
     #[error("{0}")]
     Broken(String),
     #[error("client: endpoint {0} exceeded header timeout")]
-    Silent(String),
+    HeaderTimeout(String),
     #[error("client: etcd member {0} has no leader")]
     NoLeader(String),
     #[error("client: etcd member {0} returns server error [{1}]")]
@@ -39,80 +39,78 @@ pub enum CallError {
     #[error("client: no endpoints available")]
     NoEndpoints,
     #[error("client: etcd cluster is unavailable or misconfigured{}", numbered("; ", .0))]
-    Everywhere(Vec<CallError>),
+    AllFailed(Vec<RequestError>),
     #[error(
         "client: response is invalid json. The endpoint is probably not valid etcd cluster endpoint"
     )]
     NotJson,
     /// A server without the v2 API.
     #[error(
-        "the server at {0} does not serve the v2 API. Start it with --enable-v2=true, or unset ETCDCTL_API to speak API 3"
+        "the server at {0} does not serve the v2 API. Start it with --enable-v2=true, or unset ETCDCTL_API to use the v3 API"
     )]
     NoV2(String),
-    /// The server says no.
+    /// The server rejected the request.
     #[error("{0}")]
     Refused(String),
     #[error("unexpected status code {0}")]
     Status(u16),
 }
 
-impl CallError {
-    /// Whether the request surely did not reach a server, so that another may be asked.
+impl RequestError {
+    /// Whether the request certainly did not reach a server, so it is safe to retry.
     pub fn is_unsent(&self) -> bool {
-        matches!(self, CallError::Unreached(_) | CallError::Handshake(_))
+        matches!(self, RequestError::Unreachable(_) | RequestError::Handshake(_))
     }
 
-    /// Whether there is no way to the servers, or none in time.
+    /// Whether the servers were unreachable or timed out.
     pub fn is_connection(&self) -> bool {
         match self {
-            CallError::Everywhere(errors) => errors.iter().all(CallError::is_connection),
-            CallError::Unreached(_) | CallError::Deadline => true,
+            RequestError::AllFailed(errors) => errors.iter().all(RequestError::is_connection),
+            RequestError::Unreachable(_) | RequestError::Deadline => true,
             _ => false,
         }
     }
 }
 
-/// `error #0: …` and so on, a line each.
-fn numbered(before: &str, errors: &[CallError]) -> String {
+/// Formats one `error #N: …` line per error.
+fn numbered(before: &str, errors: &[RequestError]) -> String {
     let lines = errors.iter().enumerate();
     lines.map(|(number, error)| format!("{before}error #{number}: {error}\n")).collect()
 }
 
-/// How a command ends without success.
+/// A failed command's exit code and message.
 #[derive(Debug)]
-pub struct Ending {
+pub struct Failure {
     pub code: u8,
-    /// For stderr, as it is; empty if all has been said.
+    /// Printed verbatim to stderr. Empty if the error was already reported.
     pub text: String,
 }
 
-impl Ending {
-    /// An end with a text of its own.
-    pub fn new(code: u8, text: impl Into<String>) -> Ending {
-        Ending { code, text: text.into() }
+impl Failure {
+    pub fn new(code: u8, text: impl Into<String>) -> Failure {
+        Failure { code, text: text.into() }
     }
 
-    /// Wrong arguments of a command on keys.
-    pub fn wrong(text: &str) -> Ending {
-        Ending::new(exit::ARGUMENTS, format!("Error:  {text}"))
+    /// Invalid arguments to a key command.
+    pub fn bad_args(text: &str) -> Failure {
+        Failure::new(exit::ARGUMENTS, format!("Error:  {text}"))
     }
 
-    /// A request that failed, as commands on keys tell it: with every endpoint's reason once more.
-    pub fn failed(code: u8, error: &CallError) -> Ending {
+    /// A failed request in the format of the key commands, which repeats each endpoint's error.
+    pub fn failed(code: u8, error: &RequestError) -> Failure {
         let details = match error {
-            CallError::Everywhere(errors) => format!("\n{}", numbered("", errors)),
+            RequestError::AllFailed(errors) => format!("\n{}", numbered("", errors)),
             _ => String::new(),
         };
-        Ending::new(code, format!("Error:  {error}{details}"))
+        Failure::new(code, format!("Error:  {error}{details}"))
     }
 }
 
-/// As the commands on members, users, roles and authentication tell it.
-impl From<CallError> for Ending {
-    fn from(error: CallError) -> Ending {
-        Ending::new(exit::ARGUMENTS, error.to_string())
+/// The error format of the member, user, role and auth commands.
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Failure {
+        Failure::new(exit::ARGUMENTS, error.to_string())
     }
 }
 
-/// What a command gives.
-pub type Outcome<T = ()> = Result<T, Ending>;
+pub type Outcome<T = ()> = Result<T, Failure>;

@@ -1,29 +1,28 @@
-//! Help texts of the v2 commands, made from their definitions, in the layout of the v2 etcdctl.
+//! Renders help for the v2 commands in the v2 etcdctl's layout.
 
 use super::command_table::{COMMANDS, GLOBAL, HELP};
-use super::definition::{Command, Does, Flag, Takes};
+use super::definition::{Action, Command, Flag, FlagType};
 
-/// What `--version` shows, and what this is a twin of.
+/// The emulated etcdctl version, printed by `--version`.
 pub const VERSION: &str = "3.4.23";
 
-const ABOUT: &str = "speaks the v2 API of etcd (ETCDCTL_API=2)";
+const ABOUT: &str = "client for the etcd v2 API (ETCDCTL_API=2)";
 
-/// Help of the program.
-pub fn of_program(program: &str) -> String {
+pub fn program_help(program: &str) -> String {
     let mut text =
         head(program, ABOUT, "[global options] command [command options] [arguments...]");
     let commands =
         COMMANDS.iter().map(|command| (command.name.to_owned(), command.about.to_owned()));
-    let help = ("help, h".to_owned(), "shows the commands, or the help of one".to_owned());
+    let help = ("help, h".to_owned(), "lists commands, or shows help for one".to_owned());
     text.push_str(&list("COMMANDS", commands.chain([help])));
     text.push_str(&list("GLOBAL OPTIONS", GLOBAL.iter().map(row)));
-    text.push_str("\nWithout ETCDCTL_API=2 the commands are those of API 3.\n");
+    text.push_str("\nUnset ETCDCTL_API to use the v3 commands.\n");
     text
 }
 
-/// Help of a command; `path` is the program with the names that led to it.
-pub fn of_command(path: &str, command: &Command) -> String {
-    if let Does::Group(members) = command.does {
+/// `path` is the full command name, such as `etcdctl member add`.
+pub fn command_help(path: &str, command: &Command) -> String {
+    if let Action::Group(members) = command.action {
         let mut text = head(path, command.about, "command [command options] [arguments...]");
         let rows = members.iter().map(|member| (member.name.to_owned(), member.about.to_owned()));
         text.push_str(&list("COMMANDS", rows));
@@ -52,13 +51,13 @@ fn list(title: &str, rows: impl IntoIterator<Item = (String, String)>) -> String
 }
 
 fn row(flag: &Flag) -> (String, String) {
-    let value = if flag.takes == Takes::Nothing { "" } else { " value" };
+    let value = if flag.kind == FlagType::Bool { "" } else { " value" };
     let names = flag.names.iter().map(|name| {
         let dashes = if name.len() == 1 { "-" } else { "--" };
         format!("{dashes}{name}{value}")
     });
-    let about = match flag.takes {
-        Takes::Text(default) | Takes::Duration(default) if !default.is_empty() => {
+    let about = match flag.kind {
+        FlagType::Text(default) | FlagType::Duration(default) if !default.is_empty() => {
             format!("{} (default: {default})", flag.about)
         }
         _ => flag.about.to_owned(),

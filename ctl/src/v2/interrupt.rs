@@ -1,12 +1,12 @@
-//! Ctrl-C where it is the way to end a command, and so no error.
+//! Treats Ctrl-C as success for commands that run until interrupted.
 
 use super::error::Outcome;
 
-/// Runs what goes on for ever until it fails or is interrupted.
+/// Runs `work` until it finishes or the user presses Ctrl-C.
 pub async fn until_interrupted(work: impl Future<Output = Outcome>) -> Outcome {
     tokio::select! {
         outcome = work => outcome,
-        // Without a handler the signal ends the program by itself.
+        // If no handler can be installed, the signal terminates the process.
         Ok(()) = tokio::signal::ctrl_c() => Ok(()),
     }
 }

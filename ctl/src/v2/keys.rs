@@ -1,19 +1,19 @@
-//! The requests of `/v2/keys`, and what is answered. Printing is `print`'s.
+//! Requests and responses of `/v2/keys`.
 
-use super::client::{Answer, Ask, Body, Client};
-use super::error::CallError;
+use super::client::{Body, Client, HttpRequest, HttpResponse};
+use super::error::RequestError;
 use http::{Method, StatusCode};
 use serde::Deserialize;
 use url::form_urlencoded::byte_serialize;
 
-/// An answer: what was done to which node.
+/// The action performed and the affected node.
 #[derive(Debug, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct Response {
     pub action: String,
     pub node: Node,
     pub prev_node: Option<Node>,
-    /// The store's index, from the head of the answer.
+    /// The store's index, from the response headers.
     #[serde(skip)]
     pub index: u64,
 }
@@ -32,7 +32,7 @@ pub struct Node {
     pub ttl: i64,
 }
 
-/// What a write depends on.
+/// Whether a write requires the key to exist.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Presence {
     Any,
@@ -46,13 +46,12 @@ pub struct Write<'a> {
     pub value: Option<&'a [u8]>,
     pub ttl: i64,
     pub presence: Presence,
-    /// Empty is none.
+    /// Empty means no condition.
     pub previous_value: &'a str,
-    /// 0 is none.
+    /// 0 means no condition.
     pub previous_index: i64,
 }
 
-/// The parameters of a read.
 #[derive(Clone, Copy, Default)]
 pub struct Read {
     pub is_recursive: bool,
@@ -60,31 +59,28 @@ pub struct Read {
     pub is_quorum: bool,
 }
 
-/// The parameters of a removal.
 pub struct Removal<'a> {
     pub is_directory: bool,
     pub is_recursive: bool,
-    /// Empty is none.
+    /// Empty means no condition.
     pub previous_value: &'a str,
-    /// 0 is none.
+    /// 0 means no condition.
     pub previous_index: i64,
 }
 
 /// Reads a key or directory.
-///
-/// # Errors
-/// Those of the client, and the server's.
-pub async fn get(client: &mut Client, key: &str, read: Read) -> Result<Response, CallError> {
+pub async fn get(client: &mut Client, key: &str, read: Read) -> Result<Response, RequestError> {
     let Read { is_recursive, is_sorted, is_quorum } = read;
     let query = format!("quorum={is_quorum}&recursive={is_recursive}&sorted={is_sorted}");
-    response(client.call(&Ask { query, ..ask(Method::GET, key) }).await?)
+    response(client.call(&HttpRequest { query, ..key_request(Method::GET, key) }).await?)
 }
 
 /// Writes a key or directory.
-///
-/// # Errors
-/// As [`get`].
-pub async fn put(client: &mut Client, key: &str, write: &Write<'_>) -> Result<Response, CallError> {
+pub async fn put(
+    client: &mut Client,
+    key: &str,
+    write: &Write<'_>,
+) -> Result<Response, RequestError> {
     let mut query = Vec::new();
     if write.value.is_none() {
         query.push("dir=true".to_owned());
@@ -96,34 +92,28 @@ pub async fn put(client: &mut Client, key: &str, write: &Write<'_>) -> Result<Re
     }
     query.extend(condition(write.previous_value, write.previous_index));
     let body = Some(Body::Form(form(write.value, write.ttl)));
-    let ask = Ask { query: query.join("&"), body, ..ask(Method::PUT, key) };
-    let answer = client.call(&ask).await;
+    let request = HttpRequest { query: query.join("&"), body, ..key_request(Method::PUT, key) };
+    let answer = client.call(&request).await;
     response(if write.presence == Presence::Absent { answer.map_err(last)? } else { answer? })
 }
 
-/// Makes a numbered key in a directory.
-///
-/// # Errors
-/// As [`get`].
+/// Creates a numbered key in a directory.
 pub async fn append(
     client: &mut Client,
     directory: &str,
     value: &[u8],
     ttl: i64,
-) -> Result<Response, CallError> {
+) -> Result<Response, RequestError> {
     let body = Some(Body::Form(form(Some(value), ttl)));
-    response(client.call(&Ask { body, ..ask(Method::POST, directory) }).await?)
+    response(client.call(&HttpRequest { body, ..key_request(Method::POST, directory) }).await?)
 }
 
 /// Removes a key or directory.
-///
-/// # Errors
-/// As [`get`].
 pub async fn remove(
     client: &mut Client,
     key: &str,
     removal: &Removal<'_>,
-) -> Result<Response, CallError> {
+) -> Result<Response, RequestError> {
     let mut query = Vec::new();
     if removal.is_directory {
         query.push("dir=true".to_owned());
@@ -132,20 +122,20 @@ pub async fn remove(
     if removal.is_recursive {
         query.push("recursive=true".to_owned());
     }
-    let ask = Ask { query: query.join("&"), ..ask(Method::DELETE, key) };
-    response(client.call(&ask).await.map_err(last)?)
+    let request = HttpRequest { query: query.join("&"), ..key_request(Method::DELETE, key) };
+    response(client.call(&request).await.map_err(last)?)
 }
 
-/// The events of a key, one after the other, none left out.
+/// Yields every event of a key, in order.
 pub struct Watcher {
     key: String,
     is_recursive: bool,
-    /// The first index that is wanted; 0 is the next that comes.
+    /// The first index to return. 0 means the next event.
     from: u64,
 }
 
 impl Watcher {
-    /// Watches a key behind an index; 0 is from now on.
+    /// Watches for events after index `after`, or from now if it is 0.
     pub fn new(key: &str, after: i64, is_recursive: bool) -> Watcher {
         // Go reads a negative number as a very large one.
         let from = if after == 0 { 0 } else { after.cast_unsigned().wrapping_add(1) };
@@ -155,14 +145,15 @@ impl Watcher {
     /// Waits for the next event.
     ///
     /// # Errors
-    /// As [`get`]; the index may have left the server's history.
-    pub async fn next(&mut self, client: &mut Client) -> Result<Response, CallError> {
+    /// The request failed, or the index is no longer in the server's history.
+    pub async fn next(&mut self, client: &mut Client) -> Result<Response, RequestError> {
         loop {
             let query =
                 format!("recursive={}&wait=true&waitIndex={}", self.is_recursive, self.from);
-            let ask = Ask { query, is_watch: true, ..ask(Method::GET, &self.key) };
-            let answer = client.call(&ask).await?;
-            // A proxy or a member that stops ends the answer without an event.
+            let request =
+                HttpRequest { query, is_watch: true, ..key_request(Method::GET, &self.key) };
+            let answer = client.call(&request).await?;
+            // A proxy or a stopping member may end the response without an event.
             if answer.status.is_success() && answer.body.is_empty() {
                 continue;
             }
@@ -173,13 +164,13 @@ impl Watcher {
     }
 }
 
-fn ask(method: Method, key: &str) -> Ask {
-    let mut ask = Ask::new(method, &[]);
-    ask.path = path(key);
-    ask
+fn key_request(method: Method, key: &str) -> HttpRequest {
+    let mut request = HttpRequest::new(method, &[]);
+    request.path = path(key);
+    request
 }
 
-/// The path of a key, without empty parts, `.` and `..`, as the server would redirect to.
+/// The path of a key with empty segments, `.` and `..` resolved, which avoids a redirect.
 fn path(key: &str) -> Vec<String> {
     let mut parts: Vec<String> = Vec::new();
     for part in key.split('/') {
@@ -218,15 +209,15 @@ fn encode(bytes: &[u8]) -> String {
     byte_serialize(bytes).collect()
 }
 
-/// What cannot be done twice is told of by its last attempt only.
-fn last(error: CallError) -> CallError {
+/// For requests that are not idempotent, only the last attempt's error is reported.
+fn last(error: RequestError) -> RequestError {
     match error {
-        CallError::Everywhere(mut errors) => errors.pop().unwrap_or(CallError::NoEndpoints),
+        RequestError::AllFailed(mut errors) => errors.pop().unwrap_or(RequestError::NoEndpoints),
         error => error,
     }
 }
 
-fn response(answer: Answer) -> Result<Response, CallError> {
+fn response(answer: HttpResponse) -> Result<Response, RequestError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
     struct Refusal {
@@ -243,14 +234,14 @@ fn response(answer: Answer) -> Result<Response, CallError> {
         return Ok(response);
     }
     let Refusal { error_code, message, cause, index } = answer.json()?;
-    Err(CallError::Refused(format!("{error_code}: {message} ({cause}) [{index}]")))
+    Err(RequestError::Refused(format!("{error_code}: {message} ({cause}) [{index}]")))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Keys that a server would redirect are sent as they are meant, and none leaves `/v2/keys`.
+    /// Paths are normalized and never escape `/v2/keys`.
     #[test]
     fn paths_are_clean() {
         let join = |key| path(key).join("/");
@@ -262,7 +253,7 @@ mod tests {
         );
     }
 
-    /// Bytes of any kind reach the server.
+    /// Values may contain arbitrary bytes.
     #[test]
     fn values_are_encoded() {
         assert_eq!(form(Some(b"a b&c=\xff\n"), 5), "ttl=5&value=a+b%26c%3D%FF%0A");

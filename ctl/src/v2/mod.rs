@@ -1,13 +1,12 @@
-//! The v2 etcdctl: `ETCDCTL_API=2`, whose measure is that of etcd 3.4.23.
+//! The v2 etcdctl, selected by `ETCDCTL_API=2` and compatible with etcdctl 3.4.23.
 //!
-//! ```text
-//! run → arguments (Go's flag rules) → commands, definition (what there is) → help
-//!  └→ command (one file per command or group) → session (flags and variables) → client → wire → tls
-//!                                             └→ keys (requests and answers) → print
-//! successor (what API 3 has instead, for whoever types a v2 command there)
-//! ```
-//! It shares with the rest of the program the terminal, the password prompt, DNS and Go's formats. Its errors and exit
-//! codes are its own.
+//! - `run` parses the command line with `arguments`, according to `command_table`.
+//! - `command` has one module per command or group. These use `keys` and `print`.
+//! - `session` builds a `client`, which sends requests through `transport` and `tls`.
+//! - `v3_hint` suggests the v3 equivalent when a v2 command is typed in v3 mode.
+//!
+//! It shares terminal I/O, the password prompt, DNS and Go's formats with the v3 commands, but has
+//! separate errors and exit codes.
 
 mod arguments;
 mod client;
@@ -22,9 +21,9 @@ mod keys;
 mod print;
 mod run;
 mod session;
-mod v3_hint;
 mod tls;
 mod transport;
+mod v3_hint;
 
-pub use run::{is_asked_for, run};
+pub use run::{is_selected, run};
 pub use v3_hint::in_v3;

@@ -1,10 +1,9 @@
-//! Answers about keys in the three formats of the v2 etcdctl.
+//! Prints key responses in the v2 formats: simple, extended and json.
 
 use super::keys::{Node, Response};
 use crate::print::json_object::{Object, list};
 use crate::terminal::{print_error, print_line};
 
-/// Prints what was done to a key.
 pub fn response(response: &Response, format: &str) {
     match format {
         "simple" => simple(response),
@@ -36,7 +35,7 @@ fn extended(response: &Response) {
     print_line(lines.join("\n"));
 }
 
-/// The order of the fields is the client's, not the server's.
+/// Fields are in the Go client's order, not the server's.
 fn json(response: &Response) -> String {
     let previous = response.prev_node.as_ref().map_or_else(|| "null".to_owned(), json_node);
     Object::new()

@@ -1,51 +1,42 @@
-//! From the global flags and their variables to a client. The only place of the v2 commands that reads the environment.
+//! Builds a v2 client from the global flags and their environment variables.
 
-use super::arguments::Given;
+use super::arguments::ParsedArgs;
 use super::client::{Client, Limits};
 use super::endpoint::Endpoint;
-use super::error::{CallError, Ending, Outcome, exit};
+use super::error::{Failure, Outcome, RequestError, exit};
 use super::tls::{Files, Tls};
-use super::transport::Wire;
+use super::transport::Transport;
 use crate::terminal::print_error;
 use std::time::Duration;
 
 /// Where members listen by default; 4001 was etcd's port before 2.0.
 const ENDPOINTS: &str = "http://127.0.0.1:2379,http://127.0.0.1:4001";
 
-/// Longest wait for a connection.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// What every command gets.
 pub struct Session {
-    /// The name we were called by.
+    /// The name that the binary was invoked as.
     pub program: &'static str,
-    pub global: Given,
+    pub global: ParsedArgs,
     /// The command's own flags and arguments.
-    pub given: Given,
+    pub given: ParsedArgs,
 }
 
 impl Session {
-    /// The format of answers.
     pub fn format(&self) -> &str {
         self.global.text("output")
     }
 
-    /// The arguments as text, if there are as many as the command takes.
-    ///
-    /// # Errors
-    /// There are more or fewer; `usage` says what is wanted.
+    /// Returns the positional arguments, or fails with `usage` unless there are exactly `count`.
     pub fn expect_words(&self, count: usize, usage: &str) -> Outcome<Vec<String>> {
         let words = &self.given.words;
         match words.len() == count {
             true => Ok(words.iter().map(|word| word.to_string_lossy().into_owned()).collect()),
-            false => Err(Ending::new(exit::ARGUMENTS, usage)),
+            false => Err(Failure::new(exit::ARGUMENTS, usage)),
         }
     }
 
-    /// A client that has asked the cluster for its members, unless it must not.
-    ///
-    /// # Errors
-    /// Flags that cannot be used, or no way to a member.
+    /// Creates a client and, unless `--no-sync` is set, syncs its endpoints with the member list.
     pub async fn client(&self) -> Outcome<Client> {
         let mut client = self.client_as_given().await?;
         let is_debug = self.global.is_on("debug");
@@ -55,19 +46,19 @@ impl Session {
                 print_error(format!("start to sync cluster using endpoints({endpoints})"));
             }
             match client.sync().await {
-                Err(error @ CallError::NoEndpoints) => {
+                Err(error @ RequestError::NoEndpoints) => {
                     let hint = format!(
                         "etcd cluster has no published client endpoints.\nTry '--no-sync' if you want to access \
                          non-published client endpoints({}).",
                         client.endpoints(",")
                     );
                     print_error(hint);
-                    return Err(Ending::failed(exit::SERVER, &error));
+                    return Err(Failure::failed(exit::SERVER, &error));
                 }
                 Err(error) if error.is_connection() => {
-                    return Err(Ending::failed(exit::CONNECTION, &error));
+                    return Err(Failure::failed(exit::CONNECTION, &error));
                 }
-                // A member that does not tell may still serve the command.
+                // A member that fails to list members may still serve the command.
                 Ok(()) | Err(_) => {}
             }
             if is_debug {
@@ -80,10 +71,7 @@ impl Session {
         Ok(client)
     }
 
-    /// A client of the endpoints as they were given.
-    ///
-    /// # Errors
-    /// Flags that cannot be used.
+    /// Creates a client without syncing its endpoints.
     pub async fn client_as_given(&self) -> Outcome<Client> {
         let global = &self.global;
         let domain = self.setting("discovery-srv");
@@ -99,27 +87,27 @@ impl Session {
             let service = variable("discovery-srv-name").unwrap_or_default();
             texts = crate::discovery::look_up(&domain, &service, takes_insecure)
                 .await
-                .map_err(|failure| Ending::new(exit::ARGUMENTS, failure.text))?;
+                .map_err(|failure| Failure::new(exit::ARGUMENTS, failure.text))?;
         }
         if texts.is_empty() {
             texts = quorate_input::tidy_list(&self.endpoints()).map(str::to_owned).collect();
         }
         let endpoints = texts.iter().map(|text| Endpoint::parse(text, tls.is_wanted()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
-        let endpoints = endpoints.map_err(|reason| Ending::new(exit::ARGUMENTS, reason))?;
+        let endpoints = endpoints.map_err(|reason| Failure::new(exit::ARGUMENTS, reason))?;
         if endpoints.is_empty() {
-            return Err(Ending::new(exit::ARGUMENTS, "--endpoints names no member"));
+            return Err(Failure::new(exit::ARGUMENTS, "--endpoints is empty"));
         }
-        // Who does not trust DNS wants a certificate of the domain, whatever host a record names.
+        // With secure discovery, the certificate must name the domain, not the host in the record.
         let server_name = Some(domain).filter(|domain| !domain.is_empty() && !takes_insecure);
         let total = global.duration("total-timeout");
         let dial = if total.is_zero() { DIAL_TIMEOUT } else { total.min(DIAL_TIMEOUT) };
         let limits = Limits { member: global.duration("timeout"), total };
-        let wire = Wire::new(tls, server_name, dial);
-        Ok(Client::new(wire, endpoints, self.user()?, limits, global.is_on("debug")))
+        let transport = Transport::new(tls, server_name, dial);
+        Ok(Client::new(transport, endpoints, self.user()?, limits, global.is_on("debug")))
     }
 
-    /// The endpoints by whichever flag or variable names them.
+    /// The value of `--endpoints`, of one of its aliases, or of their variables.
     fn endpoints(&self) -> String {
         let names = ["endpoints", "endpoint", "peers"];
         let given = names.iter().map(|name| self.setting(name)).find(|value| !value.is_empty());
@@ -138,7 +126,7 @@ impl Session {
         }
     }
 
-    /// A global flag, else its variable, else nothing.
+    /// A global flag's value, falling back to its variable and then to the empty string.
     fn setting(&self, flag: &str) -> String {
         match self.global.text(flag) {
             "" => variable(flag).unwrap_or_default(),
@@ -147,15 +135,12 @@ impl Session {
     }
 }
 
-/// Asks for a password without showing it.
-///
-/// # Errors
-/// Nobody can be asked, or the prompt was interrupted.
+/// Prompts for a password without echo. Fails if the prompt is interrupted or cannot be read.
 pub fn ask_password(prompt: &str) -> Outcome<String> {
-    crate::password::ask(prompt).map_err(|failure| Ending::new(failure.code, failure.text))
+    crate::password::ask(prompt).map_err(|failure| Failure::new(failure.code, failure.text))
 }
 
-/// The variable of a flag, if it is set to something.
+/// The value of a flag's environment variable, unless it is unset or empty.
 fn variable(flag: &str) -> Option<String> {
     let value = crate::cli::variable_of(flag)?;
     Some(value.to_string_lossy().trim_end_matches(['\r', '\n']).to_owned())

@@ -1,6 +1,6 @@
-//! TLS of the v2 commands, from the files that their flags name.
+//! TLS configuration for the v2 commands.
 
-use super::error::{Ending, Outcome, exit};
+use super::error::{Failure, Outcome, exit};
 use quorate_host::{Authorities, ServerTrust};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
@@ -8,25 +8,22 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use std::cell::OnceCell;
 use std::sync::Arc;
 
-/// The files; an empty name is none.
+/// File paths. An empty path means unset.
 pub struct Files {
     pub ca: String,
     pub cert: String,
     pub key: String,
 }
 
-/// What connections to `https://` endpoints go by. The system's authorities are read when the first such connection is
-/// made: they are many, and most calls go to `http://`.
+/// TLS settings for `https://` endpoints. The system's CAs are slow to load and rarely needed, so
+/// they are loaded on the first TLS connection.
 pub struct Tls {
     files: Files,
     made: OnceCell<Arc<ClientConfig>>,
 }
 
 impl Tls {
-    /// Reads the files that are named.
-    ///
-    /// # Errors
-    /// A file is missing or holds something else.
+    /// Loads the given files. Fails if one is missing or invalid.
     pub fn new(files: Files) -> Outcome<Tls> {
         let is_named = !files.ca.is_empty() || !files.cert.is_empty() || !files.key.is_empty();
         let tls = Tls { files, made: OnceCell::new() };
@@ -36,15 +33,12 @@ impl Tls {
         Ok(tls)
     }
 
-    /// Whether a file is named, by which an endpoint without a scheme is one with TLS.
+    /// Whether any TLS file was given, which makes endpoints without a scheme use TLS.
     pub fn is_wanted(&self) -> bool {
         self.made.get().is_some()
     }
 
-    /// The configuration.
-    ///
-    /// # Errors
-    /// As [`Tls::new`].
+    /// Returns the configuration, building it on first use.
     pub fn config(&self) -> Outcome<Arc<ClientConfig>> {
         if let Some(made) = self.made.get() {
             return Ok(made.clone());
@@ -69,7 +63,7 @@ fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
         "" => Authorities::of_the_system(),
         path => Authorities::new(certificates(path)?).map_err(|error| unusable(path, &error))?,
     };
-    let cannot = |error: &dyn std::fmt::Display| refused(format!("TLS cannot be set up: {error}"));
+    let cannot = |error: &dyn std::fmt::Display| refused(format!("cannot set up TLS: {error}"));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let trust = ServerTrust::in_those(authorities, provider.clone()).map_err(|e| cannot(&e))?;
     let builder = ClientConfig::builder_with_provider(provider)
@@ -91,10 +85,10 @@ fn certificates(path: &str) -> Outcome<Vec<CertificateDer<'static>>> {
     quorate_host::certificates(&text).map_err(|cause| unusable(path, &cause))
 }
 
-fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Ending {
-    refused(format!("{path} cannot be used: {cause}"))
+fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Failure {
+    refused(format!("cannot use {path}: {cause}"))
 }
 
-fn refused(text: String) -> Ending {
-    Ending::new(exit::ARGUMENTS, text)
+fn refused(text: String) -> Failure {
+    Failure::new(exit::ARGUMENTS, text)
 }

@@ -1,7 +1,7 @@
-//! One request over HTTP/1.1: connect, TLS, send, read. Which member is asked, and what an answer means, is decided above.
+//! The HTTP/1.1 transport: connects, negotiates TLS and sends one request at a time.
 
 use super::endpoint::Endpoint;
-use super::error::CallError;
+use super::error::RequestError;
 use super::tls::Tls;
 use crate::go::io_text;
 use bytes::Bytes;
@@ -17,43 +17,39 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tokio_rustls::TlsConnector;
 
-/// How connections are made.
-pub struct Wire {
+pub struct Transport {
     tls: Tls,
-    /// The name that a certificate has to bear, where it is not the host's.
+    /// The name that the server certificate must have, if not the host name.
     server_name: Option<String>,
     dial_timeout: Duration,
-    /// The last connection, for the next request to the same endpoint.
+    /// The last connection, reused for the next request to the same endpoint.
     kept: Option<Open>,
 }
 
 struct Open {
     endpoint: Endpoint,
     sender: SendRequest<Full<Bytes>>,
-    // Moves the bytes; ends with this value.
+    // Drives the connection, and is aborted on drop.
     _driver: JoinSet<()>,
 }
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 
-impl Wire {
-    /// Opens no connection yet.
-    pub fn new(tls: Tls, server_name: Option<String>, dial_timeout: Duration) -> Wire {
-        Wire { tls, server_name, dial_timeout, kept: None }
+impl Transport {
+    /// Does not connect yet.
+    pub fn new(tls: Tls, server_name: Option<String>, dial_timeout: Duration) -> Transport {
+        Transport { tls, server_name, dial_timeout, kept: None }
     }
 
-    /// Sends a request and gives the head of its answer, with the body still to come.
-    ///
-    /// # Errors
-    /// No connection, or a broken one.
+    /// Sends a request and returns once the response headers arrive.
     pub async fn send(
         &mut self,
         endpoint: &Endpoint,
         request: Request<Full<Bytes>>,
-    ) -> Result<Response<Incoming>, CallError> {
+    ) -> Result<Response<Incoming>, RequestError> {
         let mut kept = self.kept.take().filter(|open| open.endpoint == *endpoint);
-        // The server may have closed it, which shows only when it is used.
+        // The server may have closed it, which is detected only on use.
         if let Some(open) = &mut kept
             && open.sender.ready().await.is_err()
         {
@@ -63,34 +59,38 @@ impl Wire {
             Some(open) => open,
             None => self.open(endpoint).await?,
         };
-        let answer = open.sender.send_request(request).await.map_err(broken)?;
+        let response = open.sender.send_request(request).await.map_err(broken)?;
         self.kept = Some(open);
-        Ok(answer)
+        Ok(response)
     }
 
-    async fn open(&self, endpoint: &Endpoint) -> Result<Open, CallError> {
+    async fn open(&self, endpoint: &Endpoint) -> Result<Open, RequestError> {
         let stream = self.dial(endpoint).await?;
         let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
-            // A broken connection is told to whoever waits for an answer on it.
+            // The pending request reports any connection error.
             let _ = driver.await;
         });
         Ok(Open { endpoint: endpoint.clone(), sender, _driver: tasks })
     }
 
-    async fn dial(&self, endpoint: &Endpoint) -> Result<Box<dyn Stream>, CallError> {
+    async fn dial(&self, endpoint: &Endpoint) -> Result<Box<dyn Stream>, RequestError> {
         let (host, port) = endpoint.address();
         let stream: Box<dyn Stream> = match &endpoint.socket {
             Some(path) => {
                 let refused = |error: io::Error| {
-                    CallError::Unreached(format!("dial unix {path}: connect: {}", io_text(&error)))
+                    RequestError::Unreachable(format!(
+                        "dial unix {path}: connect: {}",
+                        io_text(&error)
+                    ))
                 };
                 socket_file(path).await.map_err(refused)?
             }
             None => {
                 let attempt = connect(&host, port);
-                let late = |_| CallError::Unreached(format!("dial tcp {host}:{port}: i/o timeout"));
+                let late =
+                    |_| RequestError::Unreachable(format!("dial tcp {host}:{port}: i/o timeout"));
                 Box::new(tokio::time::timeout(self.dial_timeout, attempt).await.map_err(late)??)
             }
         };
@@ -98,20 +98,21 @@ impl Wire {
             return Ok(stream);
         }
         let name = self.server_name.clone().unwrap_or(host);
-        let name = ServerName::try_from(name)
-            .map_err(|error| CallError::Handshake(format!("TLS needs a name: {error}")))?;
-        let config = self.tls.config().map_err(|ending| CallError::Handshake(ending.text))?;
+        let name = ServerName::try_from(name).map_err(|error| {
+            RequestError::Handshake(format!("invalid TLS server name: {error}"))
+        })?;
+        let config = self.tls.config().map_err(|failure| RequestError::Handshake(failure.text))?;
         let connector = TlsConnector::from(config);
         let secured = connector.connect(name, stream).await;
         let refused =
-            |error: io::Error| CallError::Handshake(format!("TLS handshake failed: {error}"));
+            |error: io::Error| RequestError::Handshake(format!("TLS handshake failed: {error}"));
         Ok(Box::new(secured.map_err(refused)?))
     }
 }
 
-/// Connects to the first address of a host that answers; the error is that of the first.
-async fn connect(host: &str, port: u16) -> Result<TcpStream, CallError> {
-    let nowhere = || CallError::Unreached(format!("dial tcp: lookup {host}: no such host"));
+/// Tries each address of the host. If all fail, returns the first error.
+async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
+    let nowhere = || RequestError::Unreachable(format!("dial tcp: lookup {host}: no such host"));
     let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| nowhere())?;
     let mut first = None;
     for address in addresses {
@@ -119,7 +120,7 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, CallError> {
             Ok(stream) => return Ok(stream),
             Err(error) => {
                 let text = format!("dial tcp {address}: connect: {}", io_text(&error));
-                first.get_or_insert(CallError::Unreached(text));
+                first.get_or_insert(RequestError::Unreachable(text));
             }
         }
     }
@@ -133,19 +134,16 @@ async fn socket_file(path: &str) -> io::Result<Box<dyn Stream>> {
 
 #[cfg(windows)]
 async fn socket_file(_path: &str) -> io::Result<Box<dyn Stream>> {
-    Err(io::Error::other("socket files are not for Windows: use http://"))
+    Err(io::Error::other("Unix sockets are not supported on Windows: use http://"))
 }
 
-/// The whole body.
-///
-/// # Errors
-/// The connection broke before its end.
-pub async fn read(body: Incoming) -> Result<Bytes, CallError> {
+/// Reads the whole response body.
+pub async fn read(body: Incoming) -> Result<Bytes, RequestError> {
     Ok(body.collect().await.map_err(broken)?.to_bytes())
 }
 
-fn broken(error: hyper::Error) -> CallError {
-    // Go's word for a server that closes instead of answering.
+fn broken(error: hyper::Error) -> RequestError {
+    // Go reports "EOF" when the server closes the connection without responding.
     let text = if error.is_incomplete_message() { "EOF".to_owned() } else { error.to_string() };
-    CallError::Broken(text)
+    RequestError::Broken(text)
 }

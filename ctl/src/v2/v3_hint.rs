@@ -1,16 +1,14 @@
-//! What became of the commands of API 2: for whoever types one without `ETCDCTL_API=2`, the line of API 3 that does the
-//! same, made of the words that were typed, to be pasted.
+//! Suggests a ready-to-paste v3 equivalent when a v2 command is typed without `ETCDCTL_API=2`.
 
-use super::arguments::{Given, Order, read};
+use super::arguments::{Order, ParsedArgs, read};
 use super::command_table::COMMANDS;
 use crate::go::quote;
 use std::ffi::OsString;
 
-/// Flags whose values must not be repeated on a screen.
+/// Flags whose values must never be echoed.
 const SECRETS: [&str; 3] = ["--user", "--password", "--auth-jwt-token"];
 
-/// How API 3 does what `words` ask for, `at` being where the command stands. `None` where API 2 has no such command
-/// either.
+/// Returns the hint for the command at `words[at]`, or `None` if it is not a v2 command.
 pub fn in_v3(program: &str, words: &[OsString], at: usize) -> Option<String> {
     let name = words.get(at)?.to_string_lossy();
     let command = COMMANDS.iter().find(|command| command.name == name)?;
@@ -19,11 +17,11 @@ pub fn in_v3(program: &str, words: &[OsString], at: usize) -> Option<String> {
     let given = read(command.flags, &words[at + 1..], Order::Anywhere).unwrap_or_default();
     let advice = Advice { line, given }.on(&name);
     Some(format!(
-        "`{name}` is a command of API 2. {advice}\nTo speak API 2 to a server that has it, set ETCDCTL_API=2."
+        "`{name}` is a v2 command. {advice}\nTo use the v2 API, if the server supports it, set ETCDCTL_API=2."
     ))
 }
 
-/// Words to repeat: none of them where a secret is among them.
+/// The arguments to echo in the hint: none at all if any of them is a secret.
 fn shown(words: &[OsString]) -> Vec<String> {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let is_secret = |word: &String| SECRETS.iter().any(|flag| word.starts_with(flag));
@@ -33,7 +31,7 @@ fn shown(words: &[OsString]) -> Vec<String> {
 struct Advice {
     /// The program and its global flags.
     line: Vec<String>,
-    given: Given,
+    given: ParsedArgs,
 }
 
 impl Advice {
@@ -54,7 +52,7 @@ impl Advice {
                 let ttl = given.number("ttl").to_string();
                 let lease = self.show(&["lease", "grant", &ttl]);
                 let put = self.show(&["put", &key, &value, "--lease=ID"]);
-                format!("API 3 has leases for that, whose ID the first line tells:\n\t{lease}\n\t{put}")
+                format!("In v3, grant a lease and pass its ID to put:\n\t{lease}\n\t{put}")
             }
             "set" => self.instead("put", &[&key, &value], &[]),
             "rm" if given.is_on("recursive") => self.instead("del", &[&below], &["--prefix"]),
@@ -73,9 +71,9 @@ impl Advice {
                 let running = self.show(&["snapshot", "save", "FILE"]);
                 let stopped =
                     self.show(&["snapshot", "export", directory.unwrap_or("DATA_DIR"), "FILE"]);
-                format!("In API 3 a running member is saved by the first line, a stopped one by the second:\n\t{running}\n\t{stopped}")
+                format!("In v3, use save for a running member or export for a stopped one:\n\t{running}\n\t{stopped}")
             }
-            _ => "API 3 has no directories: a key such as a/b needs none, and `get a/ --prefix` lists what begins so."
+            _ => "v3 has no directories. Write a key such as a/b directly, and list keys with `get a/ --prefix`."
                 .to_owned(),
         }
     }
@@ -84,7 +82,7 @@ impl Advice {
         self.given.word(at).map_or_else(|| placeholder.to_owned(), String::from)
     }
 
-    /// What has to be true before the change, as a transaction writes it; empty if nothing.
+    /// The command's precondition as a txn comparison, or empty if it has none.
     fn condition(&self, key: &str) -> String {
         let text = |name: &str| self.given.text(name).to_owned();
         let value = [text("swap-with-value"), text("with-value")].concat();
@@ -96,7 +94,7 @@ impl Advice {
         }
     }
 
-    /// A command with its own arguments and flags, and whatever else was typed behind them.
+    /// Suggests `command` with these arguments and flags, followed by the user's remaining ones.
     fn instead(&self, command: &str, words: &[&str], flags: &[&str]) -> String {
         let more = shown(self.given.words.get(words.len()..).unwrap_or_default());
         let more: Vec<&str> = more.iter().map(String::as_str).collect();
@@ -104,12 +102,15 @@ impl Advice {
             true => [&[command], flags, &["--"], words].concat(),
             false => [&[command], words, flags, &more].concat(),
         };
-        format!("In API 3 it is\n\t{}", self.show(&line))
+        format!("The v3 equivalent is:\n\t{}", self.show(&line))
     }
 
     fn transaction(&self, condition: &str, request: &str) -> String {
         let lines = [condition, "", request, "", ""].map(shell).join(" ");
-        format!("In API 3 it is a transaction:\n\tprintf '%s\\n' {lines} | {}", self.show(&["txn"]))
+        format!(
+            "The v3 equivalent is a transaction:\n\tprintf '%s\\n' {lines} | {}",
+            self.show(&["txn"])
+        )
     }
 
     fn show(&self, words: &[&str]) -> String {
@@ -118,7 +119,7 @@ impl Advice {
     }
 }
 
-/// A word as a shell reads it back. It fails only for a zero byte, which no argument has.
+/// Shell-quotes a word. Quoting fails only on a NUL byte, which arguments cannot contain.
 fn shell(word: &str) -> String {
     shlex::try_quote(word).unwrap_or_default().into_owned()
 }
@@ -134,7 +135,7 @@ mod tests {
         in_v3("quoratectl", &words, at.unwrap()).unwrap()
     }
 
-    /// The line can be pasted, whatever the words are made of, and keeps the global flags but no secret.
+    /// Hints are shell-quoted and keep the global flags, but never contain secrets.
     #[test]
     fn lines_can_be_pasted() {
         for (typed, wanted) in [

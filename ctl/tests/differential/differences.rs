@@ -1,10 +1,11 @@
-//! Where quoratectl differs from etcdctl on purpose. One rule each, with its reason; the rest must be equal.
+//! The intentional differences between quoratectl and etcdctl, each with its reason. All other
+//! output must match.
 
 use crate::script::{Invocation, Run};
 
-/// Applies the rules to a run of either side, so that what may differ is equal.
+/// Normalizes a run of either side by removing the intentional differences.
 pub fn apply(invocation: &Invocation, mut run: Run) -> Run {
-    // etcdctl logs this one and says nothing else; we say it as any other error, with advice.
+    // etcdctl only logs this conflict. quoratectl reports it as a normal error, with a hint.
     if run.stderr.contains(CONFLICT) {
         run.stderr = "Error: <conflict>".to_owned();
     }
@@ -24,10 +25,11 @@ pub fn apply(invocation: &Invocation, mut run: Run) -> Run {
 const CONFLICT: &str =
     "conflicting environment variable is shadowed by corresponding command-line flag";
 
-/// etcdctl switches the terminal's echo off even where there is no terminal; we look first.
+/// etcdctl runs `stty` even without a terminal. quoratectl checks for one first.
 const STTY: &str = "stty: 'standard input': Inappropriate ioctl for device\n";
 
-/// Where etcdctl itself panics (a compare with an unknown operator, every compare of a lease), any answer is better.
+/// Where etcdctl panics (an unknown comparison operator, any lease comparison), any result is
+/// accepted.
 pub fn is_crash(theirs: &Run) -> bool {
     theirs.code == Some(2) && theirs.stderr.starts_with("panic: ")
 }
@@ -35,7 +37,7 @@ pub fn is_crash(theirs: &Run) -> bool {
 /// The rules for etcdutl.
 pub fn apply_utl(invocation: &Invocation, run: Run) -> Run {
     let mut run = apply(invocation, run);
-    // It logs in another form, with a time at the start of the line, and repeats an error about arguments.
+    // etcdutl's log lines start with a timestamp, and it repeats argument errors.
     const FRAMES: [&str; 5] = ["\t", "go.etcd.io/", "github.com/", "main.main", "runtime.main"];
     let is_log =
         |line: &str| line.contains("Z\t") || FRAMES.iter().any(|start| line.starts_with(start));
@@ -44,23 +46,23 @@ pub fn apply_utl(invocation: &Invocation, run: Run) -> Run {
     if let Some(at) = run.stderr.find("\nRun 'etcdutl") {
         run.stderr.truncate(at);
     }
-    // Opened by etcdutl, which writes to every database that it opens, a file keeps free pages; ours are compact.
+    // etcdutl writes to every database that it opens, which leaves free pages. Ours are compact.
     if invocation.line.starts_with("snapshot status") && invocation.line.contains("member/snap") {
         run.stdout = without_size(&String::from_utf8_lossy(&run.stdout)).into_bytes();
     }
-    // A restored database names the voters of the new cluster in `meta`; etcdutl leaves those of the old one there,
-    // so the hash over all rows differs. HashKV, which is what the keys are judged by, must be equal.
+    // Our restore records the new cluster's voters in `meta`, while etcdutl keeps the old ones, so
+    // the whole-file hash differs. HashKV, which covers the keys, must still match.
     if invocation.line.starts_with("snapshot status $DIR/r") {
         run.stdout = without_hash(&String::from_utf8_lossy(&run.stdout)).into_bytes();
     }
-    // A digest that is wrong or missing, we tell with the place and with advice behind etcd's words.
+    // For a wrong or missing digest, quoratectl appends the offset and a hint to etcd's message.
     for (words, more) in [("expected sha256 [", ", digest at"), ("snapshot missing hash", ", /")] {
         if let (true, Some(at)) = (run.stderr.contains(words), run.stderr.find(more)) {
             run.stderr.truncate(at);
             run.stderr.push('\n');
         }
     }
-    // What is wrong with a file, we say with its offset and with advice.
+    // For a damaged file, quoratectl reports the offset and a hint.
     for named in ["invalid database", "is damaged at offset", "is no database", ": not a "] {
         if run.stderr.contains(named) {
             run.stderr = "Error: <damaged>".to_owned();
@@ -90,14 +92,14 @@ fn without_size(status: &str) -> String {
     cells.join(", ")
 }
 
-/// Log lines of libraries (JSON, `{"level":…`). etcdctl logs every failed attempt with addresses of its memory; we
-/// log only what an operator can use, in the same form and on the same stream.
+/// Drops JSON log lines (`{"level":…`). etcdctl logs every failed attempt, with memory addresses.
+/// quoratectl uses the same format and stream but logs only what helps an operator.
 fn without_log_lines(stderr: &str) -> String {
     let lines = stderr.lines().filter(|line| !line.starts_with("{\""));
     lines.map(|line| format!("{line}\n")).collect()
 }
 
-/// The usage shown below an error. Its text is ours: the layout is clap's and the words are written to teach.
+/// Drops the usage shown below an error, because quoratectl has its own help text and layout.
 fn without_usage(stderr: &str) -> String {
     match stderr.find("Usage:") {
         Some(at) => stderr[..at].trim_end_matches('\n').to_owned() + "\n",
@@ -105,14 +107,14 @@ fn without_usage(stderr: &str) -> String {
     }
 }
 
-/// Help that was asked for: the same reason as for usage.
+/// Whether the output is a help page, which differs for the same reason.
 fn is_help(invocation: &Invocation, run: &Run) -> bool {
     let text = String::from_utf8_lossy(&run.stdout);
     run.code == Some(0)
         && (invocation.has("options") || text.contains("Usage:") || text.contains("Unknown help"))
 }
 
-/// etcdctl dumps a Go structure, pointers included, when it cannot encode an answer.
+/// etcdctl dumps a Go struct, pointers included, when it cannot encode a response.
 fn without_dump(stderr: &str) -> String {
     match (stderr.find("marshal unsupported for type"), stderr.find(" (&{")) {
         (Some(_), Some(at)) => format!("{}\n", &stderr[..at]),

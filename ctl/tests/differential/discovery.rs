@@ -1,15 +1,15 @@
-//! `--discovery-srv`: both clients find their server in a DNS server on loopback, which each sees as its system's own. That takes a
-//! mount namespace, and so root.
+//! `--discovery-srv`: both clients find their server through a DNS server on loopback. Making that
+//! the system resolver needs a mount namespace, so these tests require root.
 
 use crate::script::{self, Invocation, Run};
 use crate::side::{Security, Server, Site, program, quorate_server, run_all, v2_program};
-use crate::{Link, Rules, differences, must_agree, told, v2};
+use crate::{Link, Rules, differences, must_agree, report_differences, v2};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use testbed::{Dns, Service};
 
-/// A program that runs `inner` with the DNS server as the system's.
+/// Writes a wrapper script that runs `inner` with `dns` as the system resolver.
 fn within(dns: &Dns, inner: &Path, path: PathBuf) -> PathBuf {
     let words: Vec<String> = dns.arguments(inner).iter().map(|word| format!("'{word}'")).collect();
     let text = format!("#!/bin/sh\nexec unshare {} \"$@\"\n", words.join(" "));
@@ -18,7 +18,7 @@ fn within(dns: &Dns, inner: &Path, path: PathBuf) -> PathBuf {
     path
 }
 
-/// Runs the script with one client, against a fresh server that DNS knows.
+/// Runs the script with one client against a fresh server that is registered in DNS.
 fn run_with(
     client: &Path,
     (server, site): (&Path, Site),
@@ -45,7 +45,7 @@ fn compare_on(server: &Path, text: &str, security: Option<&Arc<Security>>) {
     compare([server, &theirs], &script::parse(text), security, differences::apply);
 }
 
-/// Compares real etcdctl with ours, both on a server of the same kind.
+/// Compares etcdctl with quoratectl, both on the same kind of server.
 fn compare(
     [server, theirs]: [&Path; 2],
     invocations: &[Invocation],
@@ -56,11 +56,11 @@ fn compare(
     let run = |client: &Path| run_with(client, (server, site), invocations, security.cloned());
     must_agree(|| {
         let runs = [run(theirs), run(&link.path("etcdctl"))];
-        told(invocations, ["etcdctl", "quoratectl"], runs, rules)
+        report_differences(invocations, ["etcdctl", "quoratectl"], runs, rules)
     });
 }
 
-/// In plain text, with servers of both kinds.
+/// Without TLS, against both etcd and Quorate.
 #[test]
 fn endpoints_come_from_dns() {
     for server in [program("etcd"), quorate_server()] {
@@ -68,7 +68,6 @@ fn endpoints_come_from_dns() {
     }
 }
 
-/// With TLS.
 #[test]
 fn endpoints_come_from_dns_with_tls() {
     let security = Arc::new(Security::make());
@@ -77,7 +76,7 @@ fn endpoints_come_from_dns_with_tls() {
     }
 }
 
-/// The same for API 2, whose flags are others.
+/// The v2 commands have different discovery flags.
 #[test]
 fn endpoints_of_api_2_come_from_dns() {
     let invocations = v2::parse(include_str!("scripts/v2_discovery.txt"));

@@ -1,5 +1,5 @@
-//! The same for etcdutl: what needs no member. Each side works on its own copies of files that real etcd 3.4.23, 3.5.1
-//! and 3.7.4 and Quorate wrote: snapshots that real etcdctl saved, and the data directories that the servers left.
+//! Compares the offline commands with etcdutl. Each side gets its own copy of the snapshots and
+//! data directories written by etcd 3.4.23, 3.5.1 and 3.7.4 and by Quorate.
 
 use crate::script::{self, Invocation, Run};
 use crate::side::{Server, Site, program, quorate_server, run_all};
@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use testbed::{Version, reference};
 
-/// Runs what has been prepared, saves `<name>.db`, stops the server and keeps its data directory as `<name>`.
+/// Runs the setup script, saves `<name>.db`, stops the server and keeps its data directory as
+/// `<name>`.
 fn prepare(name: &str, server: &Path, into: &Path) {
     let server = Server::start(server, Site::choose(), 0, None);
     let setup = script::parse(&include_str!("scripts/utl_setup.txt").replace("$NAME", name));
@@ -24,7 +25,7 @@ fn copy(from: &Path, to: &Path) {
     assert!(done.success());
 }
 
-/// Every side works in a directory of the same name, so that paths in outputs are equal.
+/// Both sides use the same directory, so that paths in the output match.
 fn run_side(invocations: &[Invocation], utl: &Path, prepared: &Path, work: &Path) -> Vec<Run> {
     let _ = std::fs::remove_dir_all(work);
     copy(prepared, work);
@@ -40,7 +41,7 @@ fn run_side(invocations: &[Invocation], utl: &Path, prepared: &Path, work: &Path
 
 /// Snapshot files and data directories: status, HashKV, restore, defrag, migrate.
 #[test]
-fn utl_is_etcdutls() {
+fn offline_commands_match_etcdutl() {
     let folder = tempfile::tempdir().unwrap();
     let prepared = folder.path().join("prepared");
     std::fs::create_dir(&prepared).unwrap();

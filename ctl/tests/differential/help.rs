@@ -1,5 +1,5 @@
-//! Every command and every flag that the help of etcdctl and etcdutl lists is there. What they do is compared by the
-//! scripts; this finds what no script names.
+//! Checks that every command and flag in the help of etcdctl and etcdutl exists. The scripts
+//! compare behaviour; this catches what no script uses.
 
 use crate::Link;
 use crate::side::program;
@@ -20,7 +20,7 @@ fn flags(help: &str) -> BTreeSet<String> {
     names.filter_map(|word| word.split(['[', '=']).next()).map(str::to_owned).collect()
 }
 
-/// The commands below one: lines of a name and its description.
+/// The subcommands listed in a help page.
 fn commands(help: &str) -> BTreeSet<String> {
     let is_command = |line: &str| {
         let mut words = line.split_whitespace();
@@ -34,11 +34,11 @@ fn commands(help: &str) -> BTreeSet<String> {
     help.lines().filter(|line| line.starts_with("  ")).filter_map(is_command).collect()
 }
 
-/// Compares one command and all below it; returns how many there were.
+/// Compares a command and its subcommands. Returns the number of commands visited.
 fn walk(theirs: &Path, ours: &Path, path: &[String], missing: &mut Vec<String>) -> usize {
     let (their_help, our_help) = (help(theirs, path), help(ours, path));
     let known = flags(&our_help);
-    // Flags of every command are hidden in our help; `options` has them.
+    // Global flags are hidden in our help and listed by `options`.
     let mut everywhere = flags(&help(ours, &["options".to_owned()]));
     everywhere.extend(flags(their_help.split("Global Flags").nth(1).unwrap_or_default()));
     let own = their_help.split("Global Flags").next().unwrap_or_default();
@@ -56,9 +56,8 @@ fn walk(theirs: &Path, ours: &Path, path: &[String], missing: &mut Vec<String>) 
     count
 }
 
-/// See the file's header.
 #[test]
-fn all_commands_and_flags_are_there() {
+fn all_commands_and_flags_exist() {
     let link = Link::make();
     for (name, least) in [("etcdctl", 55), ("etcdutl", 8)] {
         let mut missing = Vec::new();

@@ -1,9 +1,10 @@
-//! The differential suite: every invocation in `scripts/` is run by the real etcdctl 3.7.4 and by quoratectl, each
-//! against a fresh server of its own with the same ports (and so the same ids). Standard output, standard error and
-//! exit code must be equal but for times and lease ids (`mask.rs`) and for what `differences.rs` lists with its reason.
+//! The differential suite: runs every invocation in `scripts/` with etcdctl 3.7.4 and with
+//! quoratectl, each against its own fresh server with the same ports and therefore the same IDs.
+//! Stdout, stderr and the exit code must match, except for nondeterministic values (`mask.rs`) and
+//! intentional differences (`differences.rs`).
 //!
-//! It does so twice: with etcd 3.7.4 as the servers, and for most scripts with Quorate as the servers. The files that
-//! etcdutl works on are in `files.rs`, endpoints by DNS in `discovery.rs`.
+//! Scripts run against etcd 3.7.4, and most also against Quorate. `files.rs` covers etcdutl, and
+//! `discovery.rs` covers DNS discovery.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -21,10 +22,10 @@ use side::{Security, Side, Site, program, quorate_server};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// How often a script is run where a side runs out of time: the machine may be busy with other tests.
+/// Attempts per script if one side times out, because other tests may be loading the host.
 const ATTEMPTS_MAX: usize = 3;
 
-/// What of a run counts: where the two programs differ on purpose, it makes them equal.
+/// Normalizes a run by removing the intentional differences.
 type Rules = fn(&Invocation, Run) -> Run;
 
 /// Runs a script on two sides at the same time and compares invocation by invocation.
@@ -36,24 +37,23 @@ fn compare_with(invocations: &[Invocation], sides: [Side; 2], rules: Rules) {
     must_agree(|| differing(invocations, &sides, rules));
 }
 
-/// Runs a comparison, and once more where time ran out on one side only.
+/// Runs a comparison, and retries if the only differences are one-sided timeouts.
 fn must_agree(compare: impl Fn() -> Difference) {
     for attempt in 1.. {
         let report = compare();
         if report.text.is_empty() {
             return;
         }
-        let is_last = attempt == ATTEMPTS_MAX || !report.was_starved;
+        let is_last = attempt == ATTEMPTS_MAX || !report.only_timeouts;
         assert!(!is_last, "outputs differ:\n{}", report.text);
-        println!("once more, since time ran out on one side only:\n{}", report.text);
+        println!("retrying, because only one side timed out:\n{}", report.text);
     }
 }
 
-/// What differs between two sides.
 struct Difference {
     text: String,
-    /// In every difference one side's time had run out: only another run can tell.
-    was_starved: bool,
+    /// Every difference is a timeout on one side, so the result is inconclusive.
+    only_timeouts: bool,
 }
 
 fn differing(invocations: &[Invocation], [theirs, ours]: &[Side; 2], rules: Rules) -> Difference {
@@ -63,23 +63,23 @@ fn differing(invocations: &[Invocation], [theirs, ours]: &[Side; 2], rules: Rule
         let second = ours.run(invocations, site, 1);
         (first.join().unwrap(), second)
     });
-    told(invocations, [theirs.name, ours.name], [their_runs, our_runs], rules)
+    report_differences(invocations, [theirs.name, ours.name], [their_runs, our_runs], rules)
 }
 
-/// What differs between the answers of two programs of these names.
-fn told(
+/// Reports the differences between the runs of two programs.
+fn report_differences(
     invocations: &[Invocation],
     names: [&str; 2],
     runs: [Vec<Run>; 2],
     rules: Rules,
 ) -> Difference {
     let [their_runs, our_runs] = runs;
-    let mut report = Difference { text: String::new(), was_starved: true };
+    let mut report = Difference { text: String::new(), only_timeouts: true };
     for ((invocation, theirs_run), ours_run) in invocations.iter().zip(their_runs).zip(our_runs) {
         let apply = |run: Run| rules(invocation, mask::apply(&run));
         let (theirs_run, ours_run) = (apply(theirs_run), apply(ours_run));
         if theirs_run != ours_run && !differences::is_crash(&theirs_run) {
-            report.was_starved &= theirs_run.ran_out_of_time() != ours_run.ran_out_of_time();
+            report.only_timeouts &= theirs_run.timed_out() != ours_run.timed_out();
             let shown = (theirs_run.show(), ours_run.show());
             report.text.push_str(&format!(
                 "\n$ {}\n--- {}\n{}--- {}\n{}",
@@ -90,7 +90,7 @@ fn told(
     report
 }
 
-/// Both clients on servers of one kind.
+/// Runs both clients against the same kind of server.
 fn compare_on(server: PathBuf, script: &str, security: Option<Arc<Security>>) {
     let link = Link::make();
     let side =
@@ -107,8 +107,8 @@ fn on_quorate(script: &str) {
     compare_on(quorate_server(), script, None);
 }
 
-/// Both programs ours against both of etcd's.
-fn both_ours(script: &str) {
+/// Compares quoratectl on Quorate with etcdctl on etcd.
+fn end_to_end(script: &str) {
     let link = Link::make();
     let (etcd, etcdctl) = (program("etcd"), program("etcdctl"));
     let theirs = Side { name: "etcdctl on etcd", program: etcdctl, server: etcd, security: None };
@@ -125,7 +125,7 @@ fn on_quorate_with_tls(script: &str) {
     compare_on(quorate_server(), script, Some(Arc::new(Security::make())));
 }
 
-/// quoratectl under the names `etcdctl` and `etcdutl`, by which it speaks as they do.
+/// Symlinks to quoratectl named `etcdctl` and `etcdutl`, which make it behave like those.
 struct Link {
     folder: tempfile::TempDir,
 }
@@ -151,15 +151,13 @@ macro_rules! scripts {
         $(mod $name {
             const SCRIPT: &str = include_str!(concat!("scripts/", stringify!($name), ".txt"));
 
-            /// See the list of scripts.
             #[test]
             fn $servers() {
                 crate::$servers(SCRIPT);
             }
 
-            /// The same on other servers.
             #[test]
-            #[ignore = "in full runs: each has the script once"]
+            #[ignore = "full runs only: the script already runs against another server"]
             fn $full() {
                 crate::$full(SCRIPT);
             }
@@ -169,7 +167,7 @@ macro_rules! scripts {
             }
         })*
 
-        /// The suite stays as large as it was promised to be.
+        /// Guards against accidentally shrinking the suite.
         #[test]
         fn suite_is_large_enough() {
             let total: usize = [$($name::count()),*].iter().sum();
@@ -178,7 +176,7 @@ macro_rules! scripts {
     };
 }
 
-// In each run / in full runs.
+// Script: test in every run / additional test in full runs.
 scripts! {
     // get, put, del, compaction in every format, with their errors.
     kv: on_etcd / on_quorate;
@@ -193,11 +191,11 @@ scripts! {
     // Watches: events, history, progress, commands, interactive lines.
     watch: on_etcd / on_quorate;
     // Users, roles, authentication.
-    auth: both_ours / on_etcd;
+    auth: end_to_end / on_etcd;
     // Locks and elections.
     election: on_etcd / on_quorate;
-    // Flags, environment, unknown commands, endpoints that do not answer.
+    // Flags, environment, unknown commands, unreachable endpoints.
     flags: on_etcd / on_quorate;
-    // TLS with client certificates, and users besides.
+    // TLS with client certificates, combined with users.
     secure: on_etcd_with_tls / on_quorate_with_tls;
 }

@@ -1,9 +1,9 @@
-//! What no two runs have in common, made equal: durations, lease ids, ids made from the clock, sizes and log
-//! positions of the server.
+//! Masks values that differ between runs: durations, lease IDs, time-based member IDs, sizes and
+//! log positions.
 
 use crate::script::Run;
 
-/// Masks a run's texts. Output that is not text (protobuf) keeps its length only where ids are in it.
+/// Masks stdout and stderr. Stdout that is not UTF-8 (protobuf) is left unchanged.
 pub fn apply(run: &Run) -> Run {
     let stdout = match std::str::from_utf8(&run.stdout) {
         Ok(text) => text_mask(text).into_bytes(),
@@ -14,7 +14,7 @@ pub fn apply(run: &Run) -> Run {
 
 fn text_mask(text: &str) -> String {
     let mut lines: Vec<String> = text.split('\n').map(line_mask).collect();
-    // Members are listed by their ids, and those of members added at run time come from the clock.
+    // Members are sorted by ID, and the IDs of members added at run time depend on the clock.
     let is_row = |line: &String| line.contains("<id>, ") || line.contains("│<id>│");
     let rows: Vec<usize> = (0..lines.len()).filter(|at| is_row(&lines[*at])).collect();
     let mut sorted: Vec<String> = rows.iter().map(|at| lines[*at].clone()).collect();
@@ -27,7 +27,7 @@ fn text_mask(text: &str) -> String {
 
 fn line_mask(line: &str) -> String {
     let mut line = line.to_owned();
-    // Values between a marker and the next of some characters.
+    // Each value runs from its marker to its terminator.
     let markers = [
         ("took = ", "\n"),
         ("\"took\":\"", "\""),
@@ -73,7 +73,7 @@ fn line_mask(line: &str) -> String {
     if is_status { status_mask(&line) } else { line }
 }
 
-/// Replaces what stands between `marker` and `end`.
+/// Masks the text between `marker` and `end`.
 fn mask_after(line: &str, marker: &str, end: &str) -> String {
     let Some(at) = line.find(marker) else { return line.to_owned() };
     let start = at + marker.len();
@@ -83,8 +83,8 @@ fn mask_after(line: &str, marker: &str, end: &str) -> String {
     format!("{}<x>{tail}", &line[..start])
 }
 
-/// Lease ids and ids of members added at run time: up to sixteen hex digits or twenty
-/// decimal ones, seldom much fewer.
+/// Masks lease IDs and the IDs of added members: up to 16 hex or 20 decimal digits, rarely much
+/// fewer.
 fn long_numbers(line: &str) -> String {
     let mut out = String::new();
     let mut word = String::new();
@@ -109,7 +109,7 @@ fn long_numbers(line: &str) -> String {
     out
 }
 
-/// Cells of a row of the status table, with those outside its borders, and which of them are log positions.
+/// Cells in a status table row, counting the two outside its borders, and the log position cells.
 const STATUS_CELLS: usize = 18;
 const STATUS_POSITIONS: [usize; 2] = [12, 13];
 
@@ -117,14 +117,14 @@ fn is_number(cell: &str) -> bool {
     !cell.is_empty() && cell.chars().all(|c| c.is_ascii_digit())
 }
 
-/// Tables with a duration or a size in them have columns of varying width; the drawing itself has its own test.
+/// Column widths vary with durations and sizes. The table layout has its own test.
 fn table_mask(line: &str) -> String {
     let cells: Vec<String> = line
         .split('│')
         .map(|cell| {
             let cell = cell.trim();
             let is_duration = cell.ends_with("ms") || cell.ends_with("µs");
-            // What is in use is counted when it is written, which one of two servers may have done already.
+            // The size in use is updated on flush, which only one server may have done yet.
             let is_size = cell.ends_with(" kB") || cell.ends_with(" B") || cell.ends_with('%');
             if is_duration || is_size { "<x>".to_owned() } else { cell.to_owned() }
         })

@@ -1,10 +1,15 @@
-//! The scripts: one invocation per line, `#` for comments.
+//! Parses and runs the scripts: one invocation per line, `#` for comments.
 //!
-//! `[&] [~ | @MS] [NAME=VALUE …] WORDS [<<< INPUT]`: `~` interrupts when output has come and no more follows, `@700`
-//! after 700 ms, where there is no output to wait for; neighbours that begin with `&` change nothing and run beside each
-//! other; `INPUT` is standard input with `\n` and `\r` for line ends. Words may stand in double quotes, in which `\n` is a line
-//! end. `$CA`, `$CERT` and `$KEY` are the client's TLS files, `$EP` is the endpoint, `$PEER` the peer URL, `$DIR` a temporary directory, `$1` the first lease granted by the
-//! script, `$ID` the last learner added.
+//! A line is `[&] [~ | @MS] [NAME=VALUE …] WORDS [<<< INPUT]`:
+//!
+//! - `&`: the line changes nothing and runs concurrently with adjacent `&` lines.
+//! - `~`: interrupt once output has started and then gone quiet.
+//! - `@700`: interrupt after 700 ms, for commands that print nothing.
+//! - `WORDS` may be double-quoted, with `\n` for a newline.
+//! - `INPUT` is stdin, with `\n` and `\r` escapes.
+//!
+//! Variables: `$CA`, `$CERT` and `$KEY` (client TLS files), `$EP` (endpoint), `$PEER` (peer URL),
+//! `$DIR` (temporary directory), `$1` (first lease granted), `$ID` (last learner added).
 
 use crate::side::Server;
 use std::io::{Read, Write};
@@ -14,7 +19,7 @@ use std::sync::{Arc, Mutex};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-/// Longest run of one invocation.
+/// Timeout of one invocation.
 const LIMIT: Duration = Duration::from_secs(8);
 
 /// One line of a script.
@@ -22,9 +27,9 @@ const LIMIT: Duration = Duration::from_secs(8);
 pub struct Invocation {
     /// As written.
     pub line: String,
-    /// It may run beside its neighbours of which the same is said.
-    pub is_beside: bool,
-    /// It speaks API 2, with other flags for the endpoint.
+    /// May run concurrently with adjacent lines that also have this set.
+    pub is_concurrent: bool,
+    /// Uses the v2 API, which has different endpoint flags.
     is_v2: bool,
     interrupt: Option<Interrupt>,
     environment: Vec<(String, String)>,
@@ -32,19 +37,19 @@ pub struct Invocation {
     input: String,
 }
 
-/// When a program that would run on is interrupted.
+/// When to interrupt a long-running command.
 #[derive(Clone, Copy)]
 enum Interrupt {
-    /// When output has come and no more follows.
+    /// Once output has started and then gone quiet.
     Quiet,
     /// After this time.
     After(Duration),
 }
 
-/// Output counts as complete when nothing has followed for so long.
+/// Output counts as complete after this much silence.
 const QUIET: Duration = Duration::from_millis(700);
 
-/// What a program answered.
+/// A program's output and exit code.
 #[derive(Clone, PartialEq, Eq)]
 pub struct Run {
     pub stdout: Vec<u8>,
@@ -53,7 +58,7 @@ pub struct Run {
 }
 
 impl Run {
-    /// The same with some texts replaced, longest first.
+    /// Applies the replacements in order, so pass the longest first.
     pub fn replace(self, texts: &[(&str, &str)]) -> Run {
         let apply = |bytes: &[u8]| {
             texts.iter().fold(bytes.to_vec(), |bytes, (from, to)| replace(&bytes, from, to))
@@ -63,8 +68,8 @@ impl Run {
         Run { stdout, stderr, code: self.code }
     }
 
-    /// Whether it ended because a time limit did, its own or the suite's.
-    pub fn ran_out_of_time(&self) -> bool {
+    /// Whether the run hit its own timeout or the suite's.
+    pub fn timed_out(&self) -> bool {
         self.code.is_none() || self.stderr.contains("context deadline exceeded")
     }
 
@@ -94,7 +99,6 @@ fn replace(bytes: &[u8], from: &str, to: &str) -> Vec<u8> {
     out
 }
 
-/// Reads a script.
 pub fn parse(script: &str) -> Vec<Invocation> {
     let lines = script.lines().map(str::trim);
     lines.filter(|line| !line.is_empty() && !line.starts_with('#')).map(parse_line).collect()
@@ -105,7 +109,7 @@ fn parse_line(line: &str) -> Invocation {
     let mut words = split(command);
     let mut invocation = Invocation {
         line: line.to_owned(),
-        is_beside: false,
+        is_concurrent: false,
         is_v2: false,
         interrupt: None,
         environment: Vec::new(),
@@ -114,7 +118,7 @@ fn parse_line(line: &str) -> Invocation {
     };
     while let Some(word) = words.first() {
         if word == "&" {
-            invocation.is_beside = true;
+            invocation.is_concurrent = true;
         } else if word == "~" {
             invocation.interrupt = Some(Interrupt::Quiet);
         } else if let Some(millis) = word.strip_prefix('@') {
@@ -152,7 +156,7 @@ fn split(text: &str) -> Vec<String> {
 }
 
 impl Invocation {
-    /// Runs the line; notes a lease or learner it makes.
+    /// Runs the line, and records in `made` any lease or learner that it creates.
     pub fn run(
         &self,
         program: &Path,
@@ -196,7 +200,7 @@ impl Invocation {
         run
     }
 
-    /// Runs the line with a program that works on files; `$DIR` is where they are.
+    /// Runs the line with an offline tool. `$DIR` expands to `folder`.
     pub fn run_on_files(&self, program: &Path, folder: &Path) -> Run {
         let mut command = interruptible(program);
         let folder = folder.display().to_string();
@@ -204,7 +208,7 @@ impl Invocation {
         execute(command, &self.input, self.interrupt)
     }
 
-    /// The same line for API 2.
+    /// Switches the line to the v2 API.
     pub fn in_v2(mut self) -> Invocation {
         self.environment.push(("ETCDCTL_API".to_owned(), "2".to_owned()));
         self.is_v2 = true;
@@ -227,7 +231,7 @@ impl Invocation {
     }
 }
 
-/// A background job of a shell ignores SIGINT, and so would everything it starts; `env` mends that.
+/// A shell's background jobs ignore SIGINT, and their children inherit that. `env` resets it.
 fn interruptible(program: &Path) -> Command {
     let mut command = Command::new("env");
     command.arg("--default-signal=INT").arg(program);
@@ -260,7 +264,7 @@ fn execute(mut command: Command, input: &str, interrupt: Option<Interrupt>) -> R
             let pid = child.id().to_string();
             let _ = Command::new("kill").args(["-INT", &pid]).stderr(Stdio::null()).status();
         }
-        // Where one side would wait for ever, the comparison says so instead of waiting too.
+        // Kill a hung command so that it shows up as a difference.
         if start.elapsed() >= LIMIT {
             let _ = child.kill();
         }
@@ -271,7 +275,7 @@ fn execute(mut command: Command, input: &str, interrupt: Option<Interrupt>) -> R
     Run { stdout: stdout.finish(), stderr, code }
 }
 
-/// Reads a pipe to its end beside the program.
+/// Drains a pipe on a separate thread.
 struct Collector {
     seen: Arc<Mutex<(Vec<u8>, Instant)>>,
     reader: JoinHandle<()>,

@@ -1,5 +1,5 @@
-//! One side of a comparison: a client program and a fresh server of its own, on a loopback address of its own but with
-//! the ports and the peer URL of the other sides, so that ids are equal.
+//! One side of a comparison: a client and a fresh server. Each side has its own loopback address
+//! but the same ports and peer URL, so that IDs match.
 
 use crate::script::{Invocation, Run};
 use std::net::TcpListener;
@@ -9,23 +9,23 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use testbed::{Leaf, Pki, Process, Version, reference};
 
-/// Longest wait for a server to serve; the machine may be busy with other tests.
+/// Generous, because other tests may be loading the host.
 const START_LIMIT: Duration = Duration::from_secs(60);
 
-/// How many sides can run beside each other: `127.0.0.1` to `127.0.0.4`.
+/// Maximum number of concurrent sides: `127.0.0.1` to `127.0.0.4`.
 const SIDES_MAX: usize = 4;
 
-/// The real program of the version that quoratectl equals.
+/// An etcd binary of the version that quoratectl emulates.
 pub fn program(name: &str) -> PathBuf {
     reference(Version::V3_7_4, name)
 }
 
-/// The real program of the last release whose etcdctl speaks API 2.
+/// An etcd binary of the last release whose etcdctl supports the v2 API.
 pub fn v2_program(name: &str) -> PathBuf {
     reference(Version::V3_4_23, name)
 }
 
-/// quorate-server, which the workspace builds beside quoratectl.
+/// The quorate-server binary, built next to quoratectl.
 pub fn quorate_server() -> PathBuf {
     let path = Path::new(env!("CARGO_BIN_EXE_quoratectl")).with_file_name("quorate-server");
     assert!(
@@ -66,7 +66,7 @@ fn address(number: usize) -> String {
     format!("127.0.0.{}", number + 1)
 }
 
-/// TLS with client certificates: one authority for both sides, the client's certificate says `alice`.
+/// Mutual TLS with one CA for both sides. The client certificate's name is `alice`.
 pub struct Security {
     server_flags: Vec<String>,
     /// `--cacert`, `--cert`, `--key`.
@@ -75,7 +75,6 @@ pub struct Security {
 }
 
 impl Security {
-    /// Makes the certificates.
     pub fn make() -> Security {
         let folder = tempfile::tempdir().unwrap();
         let pki = Pki::new(folder.path()).unwrap();
@@ -100,14 +99,12 @@ impl Security {
     }
 }
 
-/// A running server.
 pub struct Server {
     process: Process,
     /// `127.0.0.x:port`.
     pub endpoint: String,
-    /// The peer URL.
     pub peer_url: String,
-    /// How clients have to speak to it.
+    /// TLS settings, if enabled.
     pub security: Option<Arc<Security>>,
     is_v2: bool,
     data_dir: PathBuf,
@@ -127,7 +124,7 @@ impl Server {
         let scheme = if security.is_some() { "https" } else { "http" };
         let client = format!("{scheme}://{endpoint}");
         let listen = format!("http://{}:{}", address(number), site.peer_port);
-        // Ids come from what is advertised; a single member never calls itself.
+        // IDs derive from the advertised URL, which a single member never dials.
         let peer = format!("http://{}:{}", address(0), site.peer_port);
         let data_dir = folder.path().join("data");
         let flags = [
@@ -143,7 +140,7 @@ impl Server {
         ];
         let mut flags: Vec<String> =
             flags.iter().map(|(name, value)| format!("--{name}={value}")).collect();
-        // 3.4 does not know the one, and 3.7 no longer the other.
+        // Each flag is supported by only one of 3.4 and 3.7.
         let is_v2 = server == v2_program("etcd");
         let own = if is_v2 { "--enable-v2=true" } else { "--unsafe-no-fsync" };
         flags.push(own.to_owned());
@@ -156,7 +153,7 @@ impl Server {
         server
     }
 
-    /// The endpoint with its scheme, which API 2 wants.
+    /// The endpoint with its scheme, which the v2 API requires.
     pub fn url(&self) -> String {
         let scheme = if self.security.is_some() { "https" } else { "http" };
         format!("{scheme}://{}", self.endpoint)
@@ -169,7 +166,7 @@ impl Server {
         command
     }
 
-    /// Waits until a write succeeds, which says more than any log line and works with every release.
+    /// Waits until `endpoint health` succeeds, which works on every release, unlike log matching.
     fn wait_until_it_writes(&mut self) {
         let deadline = Instant::now() + START_LIMIT;
         loop {
@@ -184,8 +181,8 @@ impl Server {
         }
     }
 
-    /// Waits until a server has decided its versions: of 3.6 and newer a status shows it, of 3.4 the index that the
-    /// decision takes.
+    /// Waits until the server has set its cluster version. From 3.6 on, the status shows it. In
+    /// 3.4, the v2 store index does.
     pub fn wait_until_decided(&self) {
         let deadline = Instant::now() + START_LIMIT;
         let sign = if self.is_v2 { "\nIndex: 3\n" } else { "\"storageVersion\":\"3.7.0\"" };
@@ -218,14 +215,14 @@ impl Server {
         command
     }
 
-    /// Stops the server; its data directory lies in the folder that is returned.
+    /// Stops the server. Returns its data directory and the temporary directory that contains it.
     pub fn stop(mut self) -> (PathBuf, tempfile::TempDir) {
         self.process.stop(START_LIMIT).unwrap();
         (self.data_dir, self.folder)
     }
 }
 
-/// A client program with a server of its own.
+/// A client with its own server.
 pub struct Side {
     /// For the report.
     pub name: &'static str,
@@ -233,12 +230,12 @@ pub struct Side {
     pub program: PathBuf,
     /// The server to start.
     pub server: PathBuf,
-    /// How they speak.
+    /// TLS settings, if enabled.
     pub security: Option<Arc<Security>>,
 }
 
 impl Side {
-    /// Runs a script; `number` tells the sides apart that run at the same time.
+    /// Runs a script. `number` distinguishes concurrent sides.
     pub fn run(&self, invocations: &[Invocation], site: Site, number: usize) -> Vec<Run> {
         let server = Server::start(&self.server, site, number, self.security.clone());
         server.wait_until_decided();
@@ -254,7 +251,7 @@ impl Side {
     }
 }
 
-/// Runs invocations one after the other, but for neighbours that may run beside each other.
+/// Runs invocations in order, and adjacent `&` lines concurrently.
 pub fn run_all(
     invocations: &[Invocation],
     program: &Path,
@@ -263,7 +260,7 @@ pub fn run_all(
 ) -> Vec<Run> {
     let mut made = Vec::new();
     let mut runs = Vec::new();
-    for group in invocations.chunk_by(|a, b| a.is_beside && b.is_beside) {
+    for group in invocations.chunk_by(|a, b| a.is_concurrent && b.is_concurrent) {
         if let [one] = group {
             runs.push(one.run(program, server, folder, &mut made));
             continue;

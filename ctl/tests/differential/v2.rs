@@ -1,4 +1,4 @@
-//! The same for API 2: `ETCDCTL_API=2` with the etcdctl of 3.4.23, the last that was built for it, on its own server.
+//! Compares the v2 commands with etcdctl 3.4.23, the last release built with them, on etcd 3.4.23.
 
 use crate::script::{self, Invocation, Run};
 use crate::side::{Security, Side, v2_program};
@@ -6,7 +6,7 @@ use crate::{Link, compare_with};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-/// A script whose lines are for API 2.
+/// Parses a script of v2 commands.
 pub fn parse(text: &str) -> Vec<Invocation> {
     script::parse(text).into_iter().map(Invocation::in_v2).collect()
 }
@@ -24,22 +24,22 @@ fn compare(text: &str, security: Option<Arc<Security>>) {
     compare_with(&invocations, sides, apply);
 }
 
-/// Where quoratectl differs on purpose; what it reads more kindly is in `ctl/tests/own/v2.rs`.
+/// Removes the intentional differences. `ctl/tests/own/v2.rs` covers the more lenient parsing.
 pub fn apply(_: &Invocation, mut run: Run) -> Run {
     let stdout = String::from_utf8_lossy(&run.stdout).into_owned();
     run.stdout = match stdout.find("NAME:\n") {
-        // The texts of help are our own; commands, flags and arguments are not.
+        // Help texts differ, but commands, flags and arguments must match.
         Some(at) => format!("{}{}", &stdout[..at], outline(&stdout[at..])),
         None => in_order(&stdout),
     }
     .into_bytes();
-    // etcdctl names a page of etcd's documentation that is gone, and asks a terminal that is none.
+    // etcdctl links to a dead documentation page, and runs `stty` without a terminal.
     let is_noise = |line: &&str| line.starts_with("For more details") || line.starts_with("stty: ");
     let lines: Vec<&str> = run.stderr.lines().filter(|line| !is_noise(line)).collect();
     run.stderr = match lines.first() {
-        // Behind it we say where the command is.
+        // quoratectl appends a hint that names the API with this command.
         Some(first) if first.starts_with("No help topic") => (*first).to_owned(),
-        // etcdctl asks its endpoints in an order of chance.
+        // etcdctl tries its endpoints in random order.
         _ if run.stderr.contains("; error #1") => {
             let reasons = lines.iter().filter_map(|line| line.split_once("error #"));
             let reasons: BTreeSet<&str> =
@@ -51,7 +51,7 @@ pub fn apply(_: &Invocation, mut run: Run) -> Run {
     run
 }
 
-/// Members are told in the order of their ids, and those of added ones come from the clock.
+/// Members are sorted by ID, and the IDs of added members depend on the clock.
 fn in_order(text: &str) -> String {
     let mut lines: Vec<&str> = text.lines().collect();
     if lines.iter().any(|line| line.contains("<id>")) {
@@ -60,7 +60,7 @@ fn in_order(text: &str) -> String {
     lines.join("\n")
 }
 
-/// Of a help text what scripts and fingers go by: the usage, the names of commands and flags.
+/// Reduces a help page to its usage line and its command and flag names.
 fn outline(help: &str) -> String {
     let mut section = "";
     let mut kept = Vec::new();
@@ -108,7 +108,7 @@ fn members_and_users() {
     compare(include_str!("scripts/v2_auth.txt"), None);
 }
 
-/// Flags, variables, help, endpoints that do not answer.
+/// Flags, variables, help, unreachable endpoints.
 #[test]
 fn flags() {
     compare(include_str!("scripts/v2_flags.txt"), None);

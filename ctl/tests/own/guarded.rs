@@ -1,12 +1,12 @@
-//! Guarded plans against a real cluster of three: shown, made, refused.
+//! `--dry-run` and `--guarded` against a real three-member cluster.
 
-use super::{ctl, json, says, start};
+use super::{ctl, ctl_ok, json, start};
 use std::time::{Duration, Instant};
 
-/// A dry run shows the plan and changes nothing; the guarded run makes it, the leader last; with a member dead it is
-/// refused before anything is done.
+/// A dry run prints the plan and changes nothing. A guarded run defragments the leader last, and is
+/// rejected up front if a member is down.
 #[test]
-fn defragmentation_goes_by_plan() {
+fn guarded_defragmentation() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = start(folder.path(), 3);
     let urls = cluster.client_urls().join(",");
@@ -16,24 +16,27 @@ fn defragmentation_goes_by_plan() {
     assert_eq!(plan["blocked"], false, "{plan}");
     assert_eq!(plan["steps"].as_array().unwrap().len(), 3);
     assert!(plan["steps"][2]["what"].as_str().unwrap().contains("(leader)"), "{plan}");
-    let shown = says(&with(&["defrag", "--cluster", "--dry-run"]));
+    let shown = ctl_ok(&with(&["defrag", "--cluster", "--dry-run"]));
     assert!(shown.contains("Nothing was changed."), "{shown}");
-    let done = says(&with(&["defrag", "--cluster", "--guarded"]));
+    let done = ctl_ok(&with(&["defrag", "--cluster", "--guarded"]));
     assert_eq!(done.lines().filter(|line| line.starts_with("Done: defragment")).count(), 3);
 
     cluster.members[0].process.kill().unwrap();
     let refused = ctl(&with(&["defrag", "--cluster", "--guarded"]));
     let text = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1));
-    assert!(text.contains("not healthy: m1") && text.contains("Nothing was changed"), "{text}");
+    assert!(
+        text.contains("unhealthy members: m1") && text.contains("Nothing was changed"),
+        "{text}"
+    );
     let shown = ctl(&with(&["defrag", "--cluster", "--dry-run"]));
-    assert_eq!(shown.status.code(), Some(1), "a blocked plan is no success");
+    assert_eq!(shown.status.code(), Some(1), "a blocked plan must fail");
     assert!(String::from_utf8_lossy(&shown.stdout).contains("BLOCKED"));
 }
 
-/// Members: a learner is planned, added and removed again; beside a dead member nobody is added.
+/// A learner is planned, added and removed. No member can be added while another is down.
 #[test]
-fn members_change_by_plan() {
+fn guarded_membership_changes() {
     let folder = tempfile::tempdir().unwrap();
     let mut cluster = start(folder.path(), 3);
     let urls = cluster.client_urls().join(",");
@@ -50,21 +53,21 @@ fn members_change_by_plan() {
     // One change at a time: the learner has not started yet.
     let second = ["member", "add", "n5", "--peer-urls=http://127.0.0.1:2", "--guarded"];
     let refused = ctl(&[&base[..], &second].concat());
-    assert!(String::from_utf8_lossy(&refused.stderr).contains("never started"));
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("has not started yet"));
     let id = added.split_whitespace().nth(1).unwrap();
-    let removed = says(&[&base[..], &["member", "remove", id, "--guarded"]].concat());
+    let removed = ctl_ok(&[&base[..], &["member", "remove", id, "--guarded"]].concat());
     assert!(removed.contains("removed from cluster"), "{removed}");
 
     cluster.members[2].process.kill().unwrap();
     let refused = ctl(&[&base[..], &add, &["--guarded"]].concat());
     let text = String::from_utf8_lossy(&refused.stderr);
-    assert!(text.contains("remove the dead member first"), "{text}");
+    assert!(text.contains("remove them before adding a member"), "{text}");
     assert_eq!(list(&base)["members"].as_array().unwrap().len(), 3);
 }
 
-/// Where nobody answers, no plan is shown: nothing in it would be true.
+/// Without a response from any member, a plan would be guesswork.
 #[test]
-fn nothing_is_planned_in_the_dark() {
+fn no_plan_for_an_unreachable_cluster() {
     for flag in ["--dry-run", "--guarded"] {
         let add = ["member", "add", "n4", "--peer-urls=http://127.0.0.1:1", flag];
         let base = ["--endpoints", "127.0.0.1:1", "--command-timeout", "2s"];
@@ -72,11 +75,12 @@ fn nothing_is_planned_in_the_dark() {
         let text = String::from_utf8_lossy(&refused.stderr);
         assert_eq!(refused.status.code(), Some(1));
         assert!(refused.stdout.is_empty());
-        assert!(text.contains("nothing is planned (127.0.0.1:1: "), "{text}");
+        assert!(text.contains("failed to fetch the member list (127.0.0.1:1: "), "{text}");
     }
 }
 
-/// A cluster takes no member before all have been connected for five seconds (`etcdserver: unhealthy cluster`).
+/// A cluster rejects new members until all have been connected for five seconds (`etcdserver:
+/// unhealthy cluster`).
 fn add_when_ready(words: &[&str]) -> String {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
@@ -90,9 +94,9 @@ fn add_when_ready(words: &[&str]) -> String {
     }
 }
 
-/// Leadership moves to the member named, whichever endpoints were given.
+/// Works even if the leader is not among the endpoints.
 #[test]
-fn leadership_moves_by_plan() {
+fn guarded_leadership_transfer() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 3);
     let url = cluster.client_urls()[0].clone();
@@ -102,6 +106,6 @@ fn leadership_moves_by_plan() {
     let ids = status.as_array().unwrap().iter();
     let mut ids = ids.map(|item| item["Status"]["header"]["member_id"].as_u64().unwrap());
     let target = format!("{:x}", ids.find(|id| *id != leader).unwrap());
-    let moved = says(&[&base[..], &["move-leader", &target, "--guarded"]].concat());
+    let moved = ctl_ok(&[&base[..], &["move-leader", &target, "--guarded"]].concat());
     assert_eq!(moved, format!("Leadership transferred from {leader:x} to {target}\n"));
 }

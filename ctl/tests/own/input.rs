@@ -1,7 +1,7 @@
-//! Commands and files as people type and save them: the same result as of clean ones, or the cause. What etcdctl does alike is
-//! in the differential suite.
+//! Messy real-world input must either behave like clean input or fail with a clear cause. The
+//! differential suite covers the cases that etcdctl handles the same way.
 
-use super::{ctl, says, start};
+use super::{ctl, ctl_ok, start};
 use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 
@@ -15,22 +15,22 @@ fn run(words: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Output {
         .stderr(Stdio::piped())
         .spawn()
         .unwrap();
-    // Who refuses the arguments does not read on.
+    // A command that rejects its arguments exits without reading stdin.
     let _ = child.stdin.take().unwrap().write_all(input);
     child.wait_with_output().unwrap()
 }
 
-fn told(output: &Output) -> String {
+fn output_of(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
-/// Variables from environment files with Windows line ends, quotes and spaces, and URLs with a login, name the same members.
+/// Endpoints may have Windows line endings, quotes, spaces or embedded credentials.
 #[test]
-fn endpoints_of_all_kinds() {
+fn messy_endpoints_are_accepted() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    says(&["--endpoints", &url, "put", "a", "1"]);
+    ctl_ok(&["--endpoints", &url, "put", "a", "1"]);
     let address = url.trim_start_matches("http://");
     for text in [
         format!("{address}\r"),
@@ -40,16 +40,17 @@ fn endpoints_of_all_kinds() {
         format!("HTTP://me:secret@{address}/"),
     ] {
         let output = run(&["get", "a"], &[("ETCDCTL_ENDPOINTS", &text)], b"");
-        assert_eq!(told(&output), "a\n1\n", "{text:?}");
+        assert_eq!(output_of(&output), "a\n1\n", "{text:?}");
     }
     let format =
         run(&["--endpoints", &url, "get", "a"], &[("ETCDCTL_WRITE_OUT", "'simple'\r")], b"");
-    assert_eq!(told(&format), "a\n1\n");
+    assert_eq!(output_of(&format), "a\n1\n");
 }
 
-/// A transaction has one meaning, however its file was saved; what is no UTF-8 text is refused and changes nothing.
+/// A byte order mark and CRLF are accepted. Input that is not UTF-8 is rejected and changes
+/// nothing.
 #[test]
-fn transactions_of_all_editors() {
+fn txn_input_encodings() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1);
     let url = cluster.client_urls()[0].clone();
@@ -60,41 +61,41 @@ fn transactions_of_all_editors() {
     for (bytes, cause) in [(utf16, "UTF-16"), (latin1, "not UTF-8")] {
         let output = run(&["--endpoints", &url, "txn"], &[], &bytes);
         assert_eq!(output.status.code(), Some(3));
-        assert!(told(&output).contains(cause), "{}", told(&output));
+        assert!(output_of(&output).contains(cause), "{}", output_of(&output));
     }
-    assert_eq!(says(&["--endpoints", &url, "get", "", "--prefix"]), "");
+    assert_eq!(ctl_ok(&["--endpoints", &url, "get", "", "--prefix"]), "");
     for bytes in [marked.clone().into_bytes(), marked.replace('\n', "\r\n").into_bytes()] {
         let output = run(&["--endpoints", &url, "txn"], &[], &bytes);
-        assert!(told(&output).starts_with("SUCCESS"), "{}", told(&output));
-        assert_eq!(says(&["--endpoints", &url, "get", "größe"]), "größe\nä b\n");
-        says(&["--endpoints", &url, "del", "größe"]);
+        assert!(output_of(&output).starts_with("SUCCESS"), "{}", output_of(&output));
+        assert_eq!(ctl_ok(&["--endpoints", &url, "get", "größe"]), "größe\nä b\n");
+        ctl_ok(&["--endpoints", &url, "del", "größe"]);
     }
     let cut = run(&["--endpoints", &url, "txn"], &[], b"\n\nput a 1\n");
-    assert!(told(&cut).contains("ends with an empty line"), "{}", told(&cut));
+    assert!(output_of(&cut).contains("ends with an empty line"), "{}", output_of(&cut));
 }
 
-/// Nothing is stored by accident: not the end of a failed pipe, and words that the shell took apart are named.
+/// An empty pipe stores nothing, and extra arguments split off by the shell are reported.
 #[test]
-fn values_that_were_not_meant() {
+fn unintended_values_are_caught() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    says(&["--endpoints", &url, "put", "cfg", "kept"]);
+    ctl_ok(&["--endpoints", &url, "put", "cfg", "kept"]);
     let empty = run(&["--endpoints", &url, "put", "cfg"], &[], b"");
     assert_eq!(empty.status.code(), Some(128));
-    assert!(told(&empty).contains("nothing is stored"), "{}", told(&empty));
-    assert_eq!(says(&["--endpoints", &url, "get", "cfg", "--print-value-only"]), "kept\n");
+    assert!(output_of(&empty).contains("nothing was stored"), "{}", output_of(&empty));
+    assert_eq!(ctl_ok(&["--endpoints", &url, "get", "cfg", "--print-value-only"]), "kept\n");
     let apart = ctl(&["--endpoints", &url, "put", "json", "{a:", "1}"]);
-    assert!(told(&apart).contains("not-stored\":\"1}"), "{}", told(&apart));
+    assert!(output_of(&apart).contains("not-stored\":\"1}"), "{}", output_of(&apart));
     let unclosed = run(&["--endpoints", &url, "txn"], &[], b"\nput cfg \"two words\n\n\n");
     assert_eq!(unclosed.status.code(), Some(3));
-    assert!(told(&unclosed).contains("a quote is not closed"), "{}", told(&unclosed));
-    assert_eq!(says(&["--endpoints", &url, "get", "cfg", "--print-value-only"]), "kept\n");
+    assert!(output_of(&unclosed).contains("unclosed quote"), "{}", output_of(&unclosed));
+    assert_eq!(ctl_ok(&["--endpoints", &url, "get", "cfg", "--print-value-only"]), "kept\n");
     let unknown = run(&["--endpoints", &url, "txn"], &[], b"mod(\"a\") ~ \"1\"\n\n\n\n");
     assert_eq!(unknown.status.code(), Some(2));
 }
 
-/// A password has no line end where a program writes it, and one where an editor did; an empty pipe locks nobody out.
+/// A piped password may or may not end with a newline, and an empty pipe cannot lock a user out.
 #[test]
 fn piped_passwords() {
     let folder = tempfile::tempdir().unwrap();
@@ -104,23 +105,27 @@ fn piped_passwords() {
         run(&[&["--endpoints", &url][..], words].concat(), &[], input)
     };
     assert!(with(&["user", "add", "root", "--interactive=false"], b"first").status.success());
-    says(&["--endpoints", &url, "user", "grant-role", "root", "root"]);
+    ctl_ok(&["--endpoints", &url, "user", "grant-role", "root", "root"]);
     let passwd = ["user", "passwd", "root", "--interactive=false"];
     assert!(with(&passwd, "s\u{fc}cret\r\n".as_bytes()).status.success());
     for (input, cause) in
         [(&b""[..], "empty password"), (b"\n", "empty password"), (b"\xfc\n", "not UTF-8")]
     {
         let refused = with(&passwd, input);
-        assert!(!refused.status.success() && told(&refused).contains(cause), "{}", told(&refused));
+        assert!(
+            !refused.status.success() && output_of(&refused).contains(cause),
+            "{}",
+            output_of(&refused)
+        );
     }
-    says(&["--endpoints", &url, "auth", "enable"]);
+    ctl_ok(&["--endpoints", &url, "auth", "enable"]);
     let list = with(&["--user", "root", "user", "list"], "s\u{fc}cret".as_bytes());
-    assert!(told(&list).ends_with("root\n"), "{}", told(&list));
+    assert!(output_of(&list).ends_with("root\n"), "{}", output_of(&list));
 }
 
-/// What has no form in a format ends as with etcdctl: the leadership moves, and the answer cannot be shown.
+/// As in etcdctl, leadership is transferred and only printing the result fails.
 #[test]
-fn an_answer_without_a_form() {
+fn unsupported_output_format_fails_like_etcdctl() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 3);
     let endpoints = cluster.client_urls().join(",");
@@ -133,6 +138,10 @@ fn an_answer_without_a_form() {
         statuses.as_array().unwrap().iter().map(status).find(|(own, leader)| own != leader);
     let follower = format!("{:x}", follower.unwrap().0);
     let moved = ctl(&["--endpoints", &endpoints, "move-leader", &follower, "-w", "fields"]);
-    assert_eq!(moved.status.code(), Some(4), "{}", told(&moved));
-    assert!(told(&moved).contains("fields not supported as output format"), "{}", told(&moved));
+    assert_eq!(moved.status.code(), Some(4), "{}", output_of(&moved));
+    assert!(
+        output_of(&moved).contains("fields not supported as output format"),
+        "{}",
+        output_of(&moved)
+    );
 }

@@ -1,21 +1,21 @@
-//! What quoratectl has beyond etcdctl and etcdutl: stopped members' directories, guarded plans, output for programs,
-//! refreshing status, man pages. What it has in common with them is compared in the differential suite.
+//! Tests of quoratectl's extensions to etcdctl and etcdutl: offline commands, guarded changes,
+//! structured output, `--watch` and man pages. The differential suite covers the shared features.
 
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-mod termination;
 mod guarded;
+mod input;
 mod output;
 mod pages;
 mod stopped;
-mod input;
+mod termination;
 mod v2;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use testbed::{Cluster, Plan};
 
-/// quorate-server, which the workspace builds beside quoratectl.
+/// The quorate-server binary, built next to quoratectl.
 fn quorate_server() -> PathBuf {
     let path = Path::new(env!("CARGO_BIN_EXE_quoratectl")).with_file_name("quorate-server");
     assert!(path.is_file(), "{} is missing. Run `cargo build -p quorate-server`.", path.display());
@@ -39,18 +39,18 @@ fn ctl(arguments: &[&str]) -> Output {
         .unwrap()
 }
 
-/// What a successful run prints.
-fn says(arguments: &[&str]) -> String {
+/// Runs quoratectl, asserts success and returns stdout.
+fn ctl_ok(arguments: &[&str]) -> String {
     let output = ctl(arguments);
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {errors}");
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// What a successful run prints as JSON.
+/// Like [`ctl_ok`], with the output parsed as JSON.
 fn json(arguments: &[&str]) -> serde_json::Value {
     let mut all = vec!["--output", "json"];
     all.extend_from_slice(arguments);
-    let text = says(&all);
+    let text = ctl_ok(&all);
     serde_json::from_str(&text).unwrap_or_else(|error| panic!("{arguments:?}: {error}: {text}"))
 }

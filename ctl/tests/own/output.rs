@@ -1,6 +1,6 @@
-//! Output for programs under our own name, refreshing status, files for packages.
+//! Structured output, `--watch`, progress bars, and generated man pages and completions.
 
-use super::{ctl, json, says, start};
+use super::{ctl, ctl_ok, json, start};
 use prost::Message as _;
 use quorate_etcd_files::bbolt::write_file;
 use quorate_etcd_files::rows::{Revision, bucket};
@@ -9,17 +9,17 @@ use std::io::{BufRead, BufReader, Read};
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-/// Rows of a kilobyte in a snapshot that takes some seconds to restore with a debug build.
+/// Enough 1 kB rows that a debug build takes a few seconds to restore them.
 const LARGE_ROWS: i64 = 60_000;
 
-/// Where etcdctl prints plain text whatever the format, we print JSON with these names; under its name we do as it does.
+/// Commands that are always plain text in etcdctl support JSON when invoked as quoratectl.
 #[test]
 fn plain_commands_have_json() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    says(&["--endpoints", &url, "put", "a", "1"]);
-    says(&["--endpoints", &url, "put", "a", "2"]);
+    ctl_ok(&["--endpoints", &url, "put", "a", "1"]);
+    ctl_ok(&["--endpoints", &url, "put", "a", "2"]);
     let compacted = json(&["--endpoints", &url, "compaction", "2"]);
     assert_eq!(compacted, serde_json::json!({ "compactedRevision": 2, "physical": false }));
     let defragmented = json(&["--endpoints", &url, "defrag"]);
@@ -32,7 +32,7 @@ fn plain_commands_have_json() {
     assert_eq!(json(&["version"])["apiVersion"], "3.7");
 }
 
-/// `--watch` asks again and again: a second status comes without a second command.
+/// `--watch` keeps printing the status.
 #[test]
 fn status_is_refreshed() {
     let folder = tempfile::tempdir().unwrap();
@@ -50,11 +50,10 @@ fn status_is_refreshed() {
     assert!(seen.iter().all(|line| line.starts_with(&url)), "{seen:?}");
 }
 
-/// Every command has its man page, and every shell its script, from the definitions that the parser uses.
 #[test]
 fn pages_and_scripts_are_generated() {
     let folder = tempfile::tempdir().unwrap();
-    says(&["generate", folder.path().to_str().unwrap()]);
+    ctl_ok(&["generate", folder.path().to_str().unwrap()]);
     for page in [
         "quoratectl.1",
         "quoratectl-get.1",
@@ -69,12 +68,12 @@ fn pages_and_scripts_are_generated() {
         let path = folder.path().join("completions").join(script);
         assert!(path.is_file(), "{script} is missing");
     }
-    assert!(!says(&["--help"]).contains("generate"));
+    assert!(!ctl_ok(&["--help"]).contains("generate"));
 }
 
-/// Output that cannot be written is an error: who keeps it in a file has to hear of a full disk.
+/// A script that redirects output to a file must notice a full disk.
 #[test]
-fn a_full_disk_is_told() {
+fn a_full_disk_is_reported() {
     let full = std::fs::OpenOptions::new().write(true).open("/dev/full").unwrap();
     let output =
         Command::new(env!("CARGO_BIN_EXE_quoratectl")).arg("version").stdout(full).output();
@@ -83,7 +82,6 @@ fn a_full_disk_is_told() {
     assert!(String::from_utf8_lossy(&output.stderr).contains("No space left"), "{output:?}");
 }
 
-/// Nothing of a progress bar reaches a pipe.
 #[test]
 fn pipes_see_no_progress() {
     let folder = tempfile::tempdir().unwrap();
@@ -95,7 +93,8 @@ fn pipes_see_no_progress() {
     assert!(!output.stderr.contains(&b'\r'), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// What quoratectl shows on a terminal, up to its end or until it has shown `awaited`. Escape sequences are in it.
+/// Runs quoratectl on a terminal until it exits or prints `awaited`. The result includes escape
+/// sequences.
 fn on_terminal(arguments: &[&str], awaited: &str) -> String {
     let words = [&[env!("CARGO_BIN_EXE_quoratectl")], arguments].concat();
     let line: Vec<String> = words.iter().map(|word| format!("'{word}'")).collect();
@@ -113,13 +112,13 @@ fn on_terminal(arguments: &[&str], awaited: &str) -> String {
             n => shown.extend_from_slice(&buffer[..n]),
         }
     }
-    // The program goes with its terminal.
+    // Closing the terminal stops the program.
     script.kill().unwrap();
     script.wait().unwrap();
     String::from_utf8_lossy(&shown).into_owned()
 }
 
-/// A snapshot file that takes more than a moment to restore.
+/// Writes a snapshot that is slow enough to restore for progress to be drawn.
 fn large_snapshot(path: &Path) {
     let file = std::fs::File::create(path).unwrap();
     write_file(&file, path, |image| {
@@ -138,7 +137,7 @@ fn large_snapshot(path: &Path) {
     .unwrap();
 }
 
-/// `--version` is taken under our own name; etcdctl refuses it.
+/// quoratectl accepts `--version`, unlike etcdctl.
 #[test]
 fn version_is_a_flag_too() {
     let [flag, command] = ["--version", "version"].map(|word| ctl(&[word]));
@@ -146,13 +145,13 @@ fn version_is_a_flag_too() {
     assert_eq!(flag.stdout, command.stdout);
 }
 
-/// On a terminal every long transfer has its line: what, how much, how fast, and a bar where the whole is known.
+/// Every long transfer shows its amount and rate, and a bar if the total is known.
 #[test]
 fn terminals_see_progress() {
     let folder = tempfile::tempdir().unwrap();
     let clusters = ["from", "to"].map(|name| start(&folder.path().join(name), 1));
     let [from, to] = clusters.each_ref().map(|cluster| cluster.client_urls()[0].clone());
-    says(&["--endpoints", &from, "put", "key", &"v".repeat(100_000)]);
+    ctl_ok(&["--endpoints", &from, "put", "key", &"v".repeat(100_000)]);
     let file = |name: &str| folder.path().join(name).display().to_string();
 
     let shown = on_terminal(&["--endpoints", &from, "snapshot", "save", &file("s.db")], "saved at");

@@ -1,6 +1,6 @@
-//! The commands of the README and of the runbook, typed in as they stand there, on one member and on three, with real
-//! `etcdctl` beside our tools. Each page has a machine of its own: a network and mounts that end with the test, so that
-//! ports, `/tmp` and `/etc/quorate` are free for it.
+//! Runs the commands in the README and the manuals verbatim, on one member and on three, with the
+//! real `etcdctl` available. Each page runs in private network and mount namespaces, so it has the
+//! ports, `/tmp` and `/etc/quorate` to itself.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +10,7 @@ const README: &str = include_str!("../../../README.md");
 const RUNBOOK: &str = include_str!("../../../docs/operations.md");
 const BACKUPS: &str = include_str!("../../../docs/backup.md");
 
-/// A page that waits for something that never comes ends, and is shown as far as it came.
+/// Timeout for one page. A page that hangs fails with its output so far.
 const PATIENCE_SECONDS: &str = "200";
 
 /// The commands of a section: fenced or indented blocks, in their order.
@@ -36,12 +36,12 @@ fn blocks(page: &str, title: &str) -> Vec<String> {
     blocks
 }
 
-/// A comment in a block begins like a title, but never with a word after one `#` of a heading's level.
+/// Shell comments start with a single `#`, so only `##` and `###` count as headings.
 fn is_fenced_or_no_title(line: &str) -> bool {
     !line.starts_with("## ") && !line.starts_with("### ")
 }
 
-/// Runs a script on a machine of its own, with our programs and etcd's on its path.
+/// Runs a script in private namespaces, with the Quorate and etcd binaries on its path.
 fn on_a_machine(script: &str) -> String {
     let built = Path::new(env!("CARGO_BIN_EXE_quoratectl")).parent().unwrap();
     let etcd = reference(Version::V3_7_4, "etcdctl");
@@ -70,7 +70,7 @@ fn on_a_machine(script: &str) -> String {
     said
 }
 
-/// The first screen of the README works for whoever types it in, on one member and on three.
+/// The README's quick start works on one member and on three.
 #[test]
 fn the_readme_works() {
     let one = blocks(README, "One member").concat();
@@ -84,7 +84,7 @@ fn the_readme_works() {
     assert!(said.contains("wal"), "{said}");
 }
 
-/// The runbook, from the certificates to the last survivor. Packages have tests of their own.
+/// The runbook, from certificates to recovery from one survivor. Packages are tested separately.
 #[test]
 fn the_runbook_works() {
     let section = |title: &str| blocks(RUNBOOK, title);

@@ -1,17 +1,16 @@
-//! How commands end that are interrupted, lose their session, or run other programs: as with real etcdctl 3.7.4, which is run
-//! beside ours, and with nothing left behind.
+//! Commands that are interrupted, lose their session or run other programs must exit like etcdctl
+//! 3.7.4 and leave nothing behind.
 
-use super::{ctl, says, start};
+use super::{ctl, ctl_ok, start};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
 use std::time::{Duration, Instant};
 use testbed::{Version, reference};
 
-/// Longest that anything may take here.
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// etcdctl, and ours under its name.
+/// etcdctl, and quoratectl under that name.
 fn programs(folder: &Path) -> [PathBuf; 2] {
     let link = folder.join("etcdctl");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quoratectl"), &link).unwrap();
@@ -30,30 +29,28 @@ fn interrupt(child: &Child) {
     assert!(sent.success());
 }
 
-/// Waits until something is so.
-fn until(what: &str, mut is_so: impl FnMut() -> bool) {
+fn until(what: &str, mut is_done: impl FnMut() -> bool) {
     let deadline = Instant::now() + LIMIT;
-    while !is_so() {
-        assert!(Instant::now() < deadline, "{what} takes too long");
+    while !is_done() {
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
         std::thread::sleep(Duration::from_millis(30));
     }
 }
 
-/// Waits for a child's end.
 fn end(mut child: Child) -> Output {
-    until("an end", || child.try_wait().unwrap().is_some());
+    until("the child to exit", || child.try_wait().unwrap().is_some());
     child.wait_with_output().unwrap()
 }
 
 /// Exit code, standard output and standard error.
-fn told(output: &Output) -> (Option<i32>, String, String) {
+fn output_of(output: &Output) -> (Option<i32>, String, String) {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     (output.status.code(), text(&output.stdout), text(&output.stderr))
 }
 
 fn n_keys(url: &str, prefix: &str) -> usize {
     let words = ["--endpoints", url, "-w", "fields", "get", "--prefix", "--count-only", prefix];
-    let fields = says(&words);
+    let fields = ctl_ok(&words);
     let count = fields.lines().find_map(|line| line.strip_prefix("\"Count\" : "));
     count.unwrap_or_else(|| panic!("no count: {fields}")).parse().unwrap()
 }
@@ -65,15 +62,15 @@ fn first_line(child: &mut Child) -> (String, BufReader<ChildStdout>) {
     (line.trim_end().to_owned(), reader)
 }
 
-/// Ctrl-C at a password prompt ends the program with 255, and what is typed next is seen again.
+/// Ctrl-C at a password prompt exits with 255 and restores echo.
 #[test]
-fn ctrl_c_at_a_prompt_leaves_the_terminal_as_it_was() {
+fn ctrl_c_at_a_prompt_restores_the_terminal() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
     for program in programs(folder.path()) {
         let name = program.display();
-        // The shell outlives the signal that etcdctl's terminal sends to both.
+        // The shell must survive the SIGINT that the terminal sends to it and to etcdctl.
         let line = format!(
             "trap : INT; '{name}' --endpoints {url} user add somebody; echo \"code=$?\"; stty -a; echo is over"
         );
@@ -104,10 +101,9 @@ fn ctrl_c_at_a_prompt_leaves_the_terminal_as_it_was() {
         assert!(text.split_whitespace().any(|word| word == "echo"), "{name}: {text}");
         assert!(!text.contains("abc"), "{name} shows the password: {text}");
     }
-    assert_eq!(says(&["--endpoints", url, "user", "list"]).trim(), "");
+    assert_eq!(ctl_ok(&["--endpoints", url, "user", "list"]).trim(), "");
 }
 
-/// Who gives up waiting for a lock leaves no key for others to wait for.
 #[test]
 fn an_interrupted_wait_for_a_lock_leaves_no_key() {
     let folder = tempfile::tempdir().unwrap();
@@ -120,8 +116,8 @@ fn an_interrupted_wait_for_a_lock_leaves_no_key() {
         let waiter = command(program, url, &["lock", "L"]).spawn().unwrap();
         until("the waiter's key", || n_keys(url, "L/") == 2);
         interrupt(&waiter);
-        let ended = told(&end(waiter));
-        until("its going", || n_keys(url, "L/") == 1);
+        let ended = output_of(&end(waiter));
+        until("the key's deletion", || n_keys(url, "L/") == 1);
         ended
     });
     assert_eq!(ends[1], (Some(1), String::new(), "Error: context canceled\n".to_owned()));
@@ -131,9 +127,9 @@ fn an_interrupted_wait_for_a_lock_leaves_no_key() {
     assert_eq!(n_keys(url, "L/"), 0);
 }
 
-/// A lock whose lease somebody else revokes protects nothing any more, and says so.
+/// If another client revokes the lease, the lock no longer protects anything.
 #[test]
-fn a_lock_without_its_lease_ends() {
+fn lock_exits_when_its_lease_is_revoked() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
@@ -141,17 +137,17 @@ fn a_lock_without_its_lease_ends() {
         let mut child = command(&program, url, &["lock", "R", "--ttl", "9"]).spawn().unwrap();
         let (key, _reader) = first_line(&mut child);
         let lease = key.strip_prefix("R/").unwrap();
-        says(&["--endpoints", url, "lease", "revoke", lease]);
-        told(&end(child))
+        ctl_ok(&["--endpoints", url, "lease", "revoke", lease]);
+        output_of(&end(child))
     });
     assert_eq!(ends[1].0, Some(1));
     assert_eq!(ends[1].2, "Error: session expired\n");
     assert_eq!(ends[0], ends[1]);
 }
 
-/// A command whose lock is lost is told of at once, and ends with its own code.
+/// The warning is immediate, and the command's exit code is preserved.
 #[test]
-fn a_command_that_loses_its_lock_is_told_of() {
+fn losing_the_lock_during_a_command_logs_a_warning() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
@@ -160,14 +156,14 @@ fn a_command_that_loses_its_lock_is_told_of() {
         ["lock", "W", "--ttl", "3", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; sleep 3; exit 5"];
     let mut child = command(&ours, url, &words).spawn().unwrap();
     let (key, _reader) = first_line(&mut child);
-    says(&["--endpoints", url, "lease", "revoke", key.strip_prefix("W/").unwrap()]);
-    let (code, _, errors) = told(&end(child));
-    assert!(code == Some(5) && errors.contains("the lock is lost"), "{code:?} {errors}");
+    ctl_ok(&["--endpoints", url, "lease", "revoke", key.strip_prefix("W/").unwrap()]);
+    let (code, _, errors) = output_of(&end(child));
+    assert!(code == Some(5) && errors.contains("lost the lock"), "{code:?} {errors}");
 }
 
-/// A command under a lock: how it ended is told, a signal by its name, and it does not read what is meant for others.
+/// The exit status or signal name is reported, and the command does not inherit stdin.
 #[test]
-fn commands_under_a_lock_end_as_with_etcdctl() {
+fn commands_under_a_lock_exit_like_etcdctl() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
@@ -182,22 +178,21 @@ fn commands_under_a_lock_end_as_with_etcdctl() {
         let [theirs, ours] = [&theirs, &ours].map(|program| {
             let mut command = command(program, url, words);
             let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
-            // Whoever does not read it may be gone already.
+            // The process may have exited without reading it.
             let _ = child.stdin.take().unwrap().write_all(b"not for the command\n");
-            told(&end(child))
+            output_of(&end(child))
         });
         assert_eq!(theirs, ours, "{words:?}");
         assert_eq!(n_keys(url, "C/"), 0, "{words:?}");
     }
-    let killed = told(
+    let killed = output_of(
         &command(&ours, url, &["lock", "C", "--", "sh", "-c", "kill -9 $$"]).output().unwrap(),
     );
     assert_eq!(killed, (Some(255), String::new(), "Error: signal: killed\n".to_owned()));
 }
 
-/// Lines of an interactive watch that are none.
 #[test]
-fn lines_of_an_interactive_watch() {
+fn invalid_interactive_watch_lines_match_etcdctl() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
@@ -207,15 +202,14 @@ fn lines_of_an_interactive_watch() {
             let mut command = command(program, url, &["watch", "-i"]);
             let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
             let _ = child.stdin.take().unwrap().write_all(format!("{line}\n").as_bytes());
-            told(&end(child))
+            output_of(&end(child))
         });
         assert_eq!(theirs, ours, "{line:?}");
     }
 }
 
-/// An interrupted check deletes what it has put.
 #[test]
-fn an_interrupted_check_leaves_nothing() {
+fn an_interrupted_check_deletes_its_keys() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
@@ -223,22 +217,22 @@ fn an_interrupted_check_leaves_nothing() {
         let child = command(&program, url, &["check", "perf", "--prefix", "/P/"]).spawn().unwrap();
         until("the first keys", || n_keys(url, "/P/") > 20);
         interrupt(&child);
-        let ended = told(&end(child));
+        let ended = output_of(&end(child));
         assert_eq!(n_keys(url, "/P/"), 0, "{}: {ended:?}", program.display());
     }
 }
 
-/// A snapshot with a row that no server can read is refused by status, hash and restore, with etcdutl's exit code.
+/// `status`, `hashkv` and `restore` all fail, with etcdutl's exit code.
 #[test]
-fn a_snapshot_with_a_damaged_row_is_refused() {
+fn a_snapshot_with_a_damaged_row_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(&folder.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
     for n in 0..20 {
-        says(&["--endpoints", url, "put", &format!("key{n}"), "a value of its own"]);
+        ctl_ok(&["--endpoints", url, "put", &format!("key{n}"), "a value of its own"]);
     }
     let (file, bare) = (folder.path().join("snapshot"), folder.path().join("bare"));
-    says(&["--endpoints", url, "snapshot", "save", file.to_str().unwrap()]);
+    ctl_ok(&["--endpoints", url, "snapshot", "save", file.to_str().unwrap()]);
     let mut bytes = std::fs::read(&file).unwrap();
     // A copied database has no digest.
     bytes.truncate(bytes.len() - 32);
@@ -255,7 +249,7 @@ fn a_snapshot_with_a_damaged_row_is_refused() {
         let text = String::from_utf8_lossy(&ours.stderr);
         // Revision 15, the fourteenth key.
         assert!(text.contains("row 000000000000000f5f0000000000000000 of bucket key"), "{text}");
-        assert!(text.contains("its value is no key-value pair"), "{text}");
+        assert!(text.contains("its value is not a key-value pair"), "{text}");
     }
     let data = folder.path().join("restored");
     let words = ["snapshot", "restore", bare, "--skip-hash-check", "--data-dir"];
@@ -263,20 +257,20 @@ fn a_snapshot_with_a_damaged_row_is_refused() {
     let text = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{text}");
     assert!(text.contains("of bucket key"), "{text}");
-    assert!(!data.exists(), "nothing is left of it");
+    assert!(!data.exists(), "a failed restore must leave nothing behind");
 }
 
-/// A copy of everything into the cluster that it is read from would be a change to copy in its turn.
+/// Mirroring a cluster into itself would copy every copy again.
 #[test]
-fn a_mirror_into_itself_is_refused() {
+fn a_mirror_into_itself_is_rejected() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    says(&["--endpoints", &url, "put", "/a", "1"]);
+    ctl_ok(&["--endpoints", &url, "put", "/a", "1"]);
     let here = url.trim_start_matches("http://");
     let refused = ctl(&["--endpoints", &url, "make-mirror", here, "--dest-prefix", "/copy"]);
     let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains("copied again without end"), "{said}");
-    assert_eq!(says(&["--endpoints", &url, "get", "--prefix", "/", "--keys-only"]), "/a\n\n");
-    assert_eq!(says(&["--endpoints", &url, "lease", "list"]), "found 0 leases\n");
+    assert!(!refused.status.success() && said.contains("copied in an endless loop"), "{said}");
+    assert_eq!(ctl_ok(&["--endpoints", &url, "get", "--prefix", "/", "--keys-only"]), "/a\n\n");
+    assert_eq!(ctl_ok(&["--endpoints", &url, "lease", "list"]), "found 0 leases\n");
 }

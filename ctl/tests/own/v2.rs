@@ -1,7 +1,7 @@
-//! `ETCDCTL_API=2` where it is more than the v2 etcdctl, with which the differential suite compares the rest: backups that
-//! etcd starts on, forms that it misreads, watches of what happens now, and the way to API 3.
+//! v2 behaviour that the differential suite cannot cover: bootable backups, arguments that etcdctl
+//! misparses, live watches, and hints for the v3 API.
 
-use super::{ctl, says, start};
+use super::{ctl, ctl_ok, start};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
 use std::time::{Duration, Instant};
@@ -9,7 +9,7 @@ use testbed::{Cluster, Plan, Version, reference};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
-/// The last etcd with a v2 etcdctl of its own, with more flags.
+/// Starts etcd 3.4.23, the last release with a v2 etcdctl, with extra flags.
 fn etcd(folder: &Path, extra: &[&str]) -> Cluster {
     let program = reference(Version::V3_4_23, "etcd");
     let extra: Vec<String> =
@@ -30,42 +30,42 @@ fn v2(url: &str, words: &[&str]) -> Output {
     command(&[&["--endpoints", url], words].concat()).output().unwrap()
 }
 
-/// Both outputs.
-fn told(output: &Output) -> String {
+/// Stdout followed by stderr.
+fn output_of(output: &Output) -> String {
     String::from_utf8_lossy(&[&output.stdout[..], &output.stderr[..]].concat()).into_owned()
 }
 
-/// What a run prints that must succeed.
-fn does(url: &str, words: &[&str]) -> String {
+/// Runs a v2 command, asserts success and returns stdout.
+fn v2_ok(url: &str, words: &[&str]) -> String {
     let output = v2(url, words);
-    assert!(output.status.success(), "{words:?}: {}", told(&output));
+    assert!(output.status.success(), "{words:?}: {}", output_of(&output));
     String::from_utf8(output.stdout).unwrap()
 }
 
-/// What etcdctl silently takes for something else does what it says.
+/// etcdctl silently misparses these command lines.
 #[test]
-fn lines_mean_what_they_say() {
+fn arguments_that_etcdctl_misparses() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = etcd(folder.path(), &[V2]);
     let url = cluster.client_urls()[0].clone();
     let address = url.trim_start_matches("http://");
-    // It stores the value `--ttl`.
-    assert_eq!(does(&url, &["mk", "--in-order", "q", "job", "--ttl", "100"]), "job\n");
-    assert!(does(&url, &["-o", "json", "ls", "q"]).contains("\"ttl\":"));
-    // It sorts nothing, as the switch stands behind an argument.
+    // etcdctl stores the value `--ttl`.
+    assert_eq!(v2_ok(&url, &["mk", "--in-order", "q", "job", "--ttl", "100"]), "job\n");
+    assert!(v2_ok(&url, &["-o", "json", "ls", "q"]).contains("\"ttl\":"));
+    // etcdctl does not sort, because the flag follows an argument.
     for key in ["b", "a", "c"] {
-        does(address, &["set", &format!("s/{key}"), "1"]);
+        v2_ok(address, &["set", &format!("s/{key}"), "1"]);
     }
-    assert_eq!(does(address, &["ls", "-r", "s", "--sort"]), "/s/a\n/s/b\n/s/c\n");
-    // It gives the user a role of the name `r1,r2`, and can then no longer show the user.
+    assert_eq!(v2_ok(address, &["ls", "-r", "s", "--sort"]), "/s/a\n/s/b\n/s/c\n");
+    // etcdctl grants one role named `r1,r2`, and then fails to show the user.
     for words in [["user", "add", "u:pw"], ["role", "add", "r1"], ["role", "add", "r2"]] {
-        does(&url, &words);
+        v2_ok(&url, &words);
     }
-    does(&url, &["user", "grant", "u", "--roles", "r1,r2"]);
-    assert_eq!(does(&url, &["user", "get", "u"]), "User: u\nRoles:   r1 r2\n");
+    v2_ok(&url, &["user", "grant", "u", "--roles", "r1,r2"]);
+    assert_eq!(v2_ok(&url, &["user", "get", "u"]), "User: u\nRoles:   r1 r2\n");
 }
 
-/// A watch that runs before anything happens; returns once the server has it.
+/// Starts a watch and returns once the server has registered it.
 fn watch(url: &str, words: &[&str]) -> Child {
     let mut watch = command(&[&["--endpoints", url], words].concat());
     let child = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
@@ -84,46 +84,46 @@ fn until_watched(url: &str) {
         if statistics["watchers"] == 1 {
             return;
         }
-        assert!(Instant::now() < deadline, "nobody watches: {statistics}");
+        assert!(Instant::now() < deadline, "no watcher registered: {statistics}");
         std::thread::sleep(Duration::from_millis(20));
     }
 }
 
-/// A watch ends with the first event of its key. A command is run for it with `KEY -- COMMAND`, which the etcdctl of some
-/// distributions reads backwards.
+/// `watch` exits after the first event. `exec-watch` takes `KEY -- COMMAND`, which the etcdctl of
+/// some distributions parses in reverse.
 #[test]
-fn watches_see_what_happens() {
+fn watches_receive_live_events() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = etcd(folder.path(), &[V2]);
     let url = cluster.client_urls()[0].clone();
     let waiting = watch(&url, &["watch", "-r", "w"]);
-    does(&url, &["set", "elsewhere", "1"]);
-    does(&url, &["set", "w/a", "now"]);
+    v2_ok(&url, &["set", "elsewhere", "1"]);
+    v2_ok(&url, &["set", "w/a", "now"]);
     let output = waiting.wait_with_output().unwrap();
-    assert_eq!((told(&output).as_str(), output.status.code()), ("[set] /w/a\nnow\n", Some(0)));
+    assert_eq!((output_of(&output).as_str(), output.status.code()), ("[set] /w/a\nnow\n", Some(0)));
 
     let line =
         ["exec-watch", "w/a", "--", "sh", "-c", "echo $ETCD_WATCH_VALUE$ETCDCTL_API; kill $PPID"];
     let waiting = watch(&url, &line);
-    does(&url, &["set", "w/a", "then"]);
-    assert_eq!(told(&waiting.wait_with_output().unwrap()), "then\n");
+    v2_ok(&url, &["set", "w/a", "then"]);
+    assert_eq!(output_of(&waiting.wait_with_output().unwrap()), "then\n");
 }
 
-/// A copy of a running member holds the keys of API 2, one of a stopped member all; etcd starts on both. Nothing is ever
-/// overwritten.
+/// A running member's backup has the v2 keys, and a stopped member's has all keys. etcd starts on
+/// both. An existing backup is never overwritten.
 #[test]
 fn etcd_starts_on_a_backup() {
     let folder = tempfile::tempdir().unwrap();
     let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
-    // So few entries between snapshots that the backup begins with one.
+    // A low snapshot count makes the backup start from a snapshot.
     let mut cluster = etcd(folder.path(), &[V2, "--snapshot-count=20"]);
     let url = cluster.client_urls()[0].clone();
     for n in 0..30 {
-        does(&url, &["set", &format!("dir/k{n}"), &n.to_string()]);
-        says(&["--endpoints", &url, "put", &format!("new{n}"), &n.to_string()]);
+        v2_ok(&url, &["set", &format!("dir/k{n}"), &n.to_string()]);
+        ctl_ok(&["--endpoints", &url, "put", &format!("new{n}"), &n.to_string()]);
     }
-    does(&url, &["rm", "dir/k3"]);
-    let listed = does(&url, &["ls", "-r", "--sort"]);
+    v2_ok(&url, &["rm", "dir/k3"]);
+    let listed = v2_ok(&url, &["ls", "-r", "--sort"]);
     let (source, live, whole) = (path("m1"), path("live"), path("whole"));
     let backup = |to: &str, more: &[&str]| {
         command(&[&["backup", "--data-dir", &source, "--backup-dir", to], more].concat())
@@ -131,33 +131,41 @@ fn etcd_starts_on_a_backup() {
             .unwrap()
     };
     let output = backup(&live, &[]);
-    assert!(output.status.success(), "{}", told(&output));
+    assert!(output.status.success(), "{}", output_of(&output));
     let again = backup(&live, &[]);
     assert_eq!(again.status.code(), Some(1));
-    assert!(told(&again).contains("nothing is overwritten"), "{}", told(&again));
+    assert!(output_of(&again).contains("refusing to overwrite"), "{}", output_of(&again));
     cluster.members[0].process.stop(LIMIT).unwrap();
     let output = backup(&whole, &["--with-v3"]);
-    assert!(output.status.success(), "{}", told(&output));
+    assert!(output.status.success(), "{}", output_of(&output));
 
     for (name, count) in [("live", "0"), ("whole", "30")] {
-        // The member finds the copy where its data directory is.
+        // Move the copy to where the member expects its data directory.
         let place = folder.path().join(format!("on-{name}"));
         std::fs::create_dir(&place).unwrap();
         std::fs::rename(folder.path().join(name), place.join("m1")).unwrap();
         let cluster = etcd(&place, &[V2, "--force-new-cluster"]);
         let url = cluster.client_urls()[0].clone();
-        assert_eq!(does(&url, &["ls", "-r", "--sort"]), listed, "{name}");
-        assert_eq!(does(&url, &["get", "dir/k29"]), "29\n");
-        assert!(does(&url, &["member", "list"]).contains("name=m1"));
-        let found =
-            says(&["--endpoints", &url, "get", "new", "--prefix", "--count-only", "-w", "fields"]);
+        assert_eq!(v2_ok(&url, &["ls", "-r", "--sort"]), listed, "{name}");
+        assert_eq!(v2_ok(&url, &["get", "dir/k29"]), "29\n");
+        assert!(v2_ok(&url, &["member", "list"]).contains("name=m1"));
+        let found = ctl_ok(&[
+            "--endpoints",
+            &url,
+            "get",
+            "new",
+            "--prefix",
+            "--count-only",
+            "-w",
+            "fields",
+        ]);
         assert!(found.contains(&format!("\"Count\" : {count}\n")), "{name}: {found}");
-        does(&url, &["set", "goes", "on"]);
-        says(&["--endpoints", &url, "put", "goes", "on"]);
+        v2_ok(&url, &["set", "goes", "on"]);
+        ctl_ok(&["--endpoints", &url, "put", "goes", "on"]);
     }
 }
 
-/// Of Quorate's own directories `backup` says what saves them; nothing is made.
+/// For a Quorate directory, `backup` creates nothing and suggests the snapshot commands.
 #[test]
 fn backups_of_quorate_are_snapshots() {
     let folder = tempfile::tempdir().unwrap();
@@ -166,7 +174,7 @@ fn backups_of_quorate_are_snapshots() {
     let target = folder.path().join("copy");
     let words = ["backup", "--data-dir", &source, "--backup-dir", target.to_str().unwrap()];
     let output = command(&words).output().unwrap();
-    let text = told(&output);
+    let text = output_of(&output);
     assert_eq!(output.status.code(), Some(1));
     assert!(text.contains("quoratectl snapshot save FILE") && !target.exists(), "{text}");
     cluster.members[0].process.stop(LIMIT).unwrap();
@@ -174,12 +182,11 @@ fn backups_of_quorate_are_snapshots() {
     let file = folder.path().join("saved.db").to_str().unwrap().to_owned();
     let words: Vec<String> =
         line.split_whitespace().skip(2).map(|word| word.replace("FILE", &file)).collect();
-    says(&words.iter().map(String::as_str).collect::<Vec<_>>());
+    ctl_ok(&words.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
-/// A server without the v2 API is named as one, with what to do.
 #[test]
-fn servers_without_v2_are_told() {
+fn a_server_without_v2_yields_a_hint() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = etcd(folder.path(), &[]);
     let url = cluster.client_urls()[0].clone();
@@ -188,15 +195,19 @@ fn servers_without_v2_are_told() {
     {
         let output = v2(&url, words);
         assert_eq!(output.status.code(), Some(code));
-        assert!(told(&output).contains("--enable-v2=true"), "{words:?}: {}", told(&output));
+        assert!(
+            output_of(&output).contains("--enable-v2=true"),
+            "{words:?}: {}",
+            output_of(&output)
+        );
     }
 }
 
-/// Each API names the other for a command that only the other has.
+/// A command that exists only in the other API yields a hint.
 #[test]
 fn commands_of_the_other_api() {
     let output = ctl(&["set", "foo", "it's"]);
-    let text = told(&output);
+    let text = output_of(&output);
     assert_eq!(output.status.code(), Some(1));
     assert!(text.starts_with("Error: unknown command \"set\" for \"quoratectl\"\n"), "{text}");
     assert!(
@@ -204,32 +215,35 @@ fn commands_of_the_other_api() {
         "{text}"
     );
     let output = command(&["put", "foo", "bar"]).output().unwrap();
-    let text = told(&output);
+    let text = output_of(&output);
     assert_eq!(output.status.code(), Some(3));
-    assert!(text.starts_with("No help topic for 'put'\n") && text.contains("API 3"), "{text}");
+    assert!(
+        text.starts_with("No help topic for 'put'\n") && text.contains("is a v3 command"),
+        "{text}"
+    );
 }
 
-/// The lines that API 3 is explained with can be pasted, and do what the v2 command did.
+/// The suggested v3 commands can be pasted into a shell, and do what the v2 command would.
 #[test]
-fn advice_can_be_pasted() {
+fn hints_can_be_pasted() {
     let folder = tempfile::tempdir().unwrap();
     let cluster = start(folder.path(), 1);
     let url = cluster.client_urls()[0].clone();
     let paste = |words: &[&str]| {
-        let text = told(&ctl(&[&["--endpoints", &url], words].concat()));
+        let text = output_of(&ctl(&[&["--endpoints", &url], words].concat()));
         let lines: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix('\t')).collect();
         assert!(!lines.is_empty(), "{text}");
         let program = Path::new(env!("CARGO_BIN_EXE_quoratectl")).parent().unwrap();
         let path = format!("{}:{}", program.display(), std::env::var("PATH").unwrap());
         let mut shell = Command::new("sh");
-        told(&shell.env("PATH", path).args(["-c", &lines.join("\n")]).output().unwrap())
+        output_of(&shell.env("PATH", path).args(["-c", &lines.join("\n")]).output().unwrap())
     };
     assert_eq!(paste(&["set", "a/b", "it's $HOME"]), "OK\n");
     assert_eq!(paste(&["ls", "a"]), "a/b\n\n");
     assert!(paste(&["mk", "a/b", "x"]).starts_with("FAILURE"));
     assert!(paste(&["update", "a/b", "two words"]).starts_with("SUCCESS"));
     assert!(paste(&["set", "a/b", "x", "--swap-with-value", "else"]).starts_with("FAILURE"));
-    assert_eq!(says(&["--endpoints", &url, "get", "a/b", "--print-value-only"]), "two words\n");
+    assert_eq!(ctl_ok(&["--endpoints", &url, "get", "a/b", "--print-value-only"]), "two words\n");
     assert!(paste(&["cluster-health"]).contains("is healthy"));
     assert_eq!(paste(&["rm", "-r", "a"]), "1\n");
 }

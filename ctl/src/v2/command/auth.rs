@@ -1,18 +1,17 @@
-//! `auth enable|disable` of the v2 API, whose users and roles are not those of API 3.
+//! `auth enable|disable` of the v2 API, whose users and roles are separate from v3's.
 
 use crate::terminal::print_line;
-use crate::v2::client::Ask;
+use crate::v2::client::HttpRequest;
 use crate::v2::error::Outcome;
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
 
-/// Switches authentication on or off.
 pub async fn run(session: &Session, is_on: bool) -> Outcome {
     session.expect_words(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let method = if is_on { Method::PUT } else { Method::DELETE };
-    let answer = client.call(&Ask::new(method, &["v2", "auth", "enable"])).await?;
-    answer.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    let response = client.call(&HttpRequest::new(method, &["v2", "auth", "enable"])).await?;
+    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(if is_on { "Authentication Enabled" } else { "Authentication Disabled" });
     Ok(())
 }

@@ -1,18 +1,18 @@
-//! `backup`: copies the data directory of an etcd member, running or not, so that a new cluster can be started with it
-//! (`--force-new-cluster`). It holds the keys of the v2 API, and with `--with-v3` those of API 3.
+//! `backup`: copies the data directory of a running or stopped etcd member, for starting a new
+//! cluster with `--force-new-cluster`. It includes v2 keys, and v3 keys with `--with-v3`.
 //!
-//! Who was a member is left out: the copy has ids of its own, so that it never takes part in the old cluster. The copy
-//! appears whole or not at all, and never in the place of something else.
+//! The copy drops the membership and gets new IDs, so it can never join the old cluster. It is
+//! created atomically and never overwrites anything.
 
 use crate::offline::{files_failure, stopped_failure};
 use crate::terminal::{log, print_error};
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::session::Session;
 use bytes::Bytes;
 use prost::Message;
 use quorate_client::proto::{etcdserverpb, raftpb, walpb};
 use quorate_etcd_files::bbolt::{BucketPlan, Changes, Database, RewritePlan, rewrite, write_file};
-use quorate_etcd_files::datadir::{Access, Claim, DataDir};
+use quorate_etcd_files::datadir::{Access, DataDir, FileLock};
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::wal::{EntryReader, Options, Reader, Replay, SEGMENT_BYTES, Writer};
@@ -23,10 +23,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-/// What the copy is called while it is built.
+/// Name of the copy while it is being built.
 const UNFINISHED: &str = "member.tmp";
 
-/// Copies.
 pub fn run(session: &Session) -> Outcome {
     let given = &session.given;
     let directory = |root: &str, wal: &str| {
@@ -34,25 +33,25 @@ pub fn run(session: &Session) -> Outcome {
         DataDir::new(Path::new(root), Some(Path::new(wal)).filter(|_| !wal.is_empty()))
     };
     if given.text("data-dir").is_empty() || given.text("backup-dir").is_empty() {
-        return Err(refused("--data-dir and --backup-dir are needed: what to copy, and where to"));
+        return Err(refused("--data-dir and --backup-dir are required"));
     }
     let source = directory("data-dir", "wal-dir");
     let target = directory("backup-dir", "backup-wal-dir");
-    refuse_quorate(&source, session.program)?;
+    reject_quorate(&source, session.program)?;
     let name = target.root().display();
     if !target.is_empty() {
-        let text = format!("{name} is not empty, and nothing is overwritten. Name a new directory");
+        let text = format!("refusing to overwrite {name}: not empty. Choose a new --backup-dir");
         return Err(refused(text));
     }
     if target.wal().exists() {
         let name = target.wal().display().to_string();
-        return Err(refused(format!("{name} exists, and nothing is overwritten. Name another")));
+        return Err(refused(format!("refusing to overwrite {name}. Choose a new directory")));
     }
     let is_new = !target.root().exists();
     let building = target.root().join(UNFINISHED);
     let copied = copy(&source, &target, &building, given.is_on("with-v3"));
     if copied.is_err() {
-        // Best effort: the first error is the one to tell.
+        // Best effort: report the original error.
         let _ = fs::remove_dir_all(&building);
         if is_new {
             let _ = fs::remove_dir(target.root());
@@ -65,12 +64,12 @@ pub fn run(session: &Session) -> Outcome {
     Ok(())
 }
 
-fn refused(text: impl Into<String>) -> Ending {
-    Ending::new(exit::ARGUMENTS, text)
+fn refused(text: impl Into<String>) -> Failure {
+    Failure::new(exit::ARGUMENTS, text)
 }
 
-/// Quorate's directories hold no such files; there are commands that save all of their state.
-fn refuse_quorate(source: &DataDir, program: &str) -> Outcome {
+/// Rejects a Quorate data directory, which has a different format, and suggests alternatives.
+fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
     let root = source.root();
     let owner = StoppedMember::new(root, None, Some(Duration::ZERO)).owner();
     match owner.map_err(|error| refused(stopped_failure(error).text))? {
@@ -78,8 +77,8 @@ fn refuse_quorate(source: &DataDir, program: &str) -> Outcome {
         Owner::Quorate(_) => {
             let quoted = shlex::try_quote(&root.to_string_lossy()).unwrap_or_default().into_owned();
             Err(refused(format!(
-                "{} is a directory of Quorate, of which `backup` can copy nothing. While the member runs, save its state with\n\
-                 \tETCDCTL_API=3 {program} snapshot save FILE\nand when it has stopped with\n\
+                "{} is a Quorate data directory, which `backup` does not support. If the member is running, use\n\
+                 \tETCDCTL_API=3 {program} snapshot save FILE\nIf it is stopped, use\n\
                  \tETCDCTL_API=3 {program} snapshot export {quoted} FILE",
                 root.display()
             )))
@@ -87,14 +86,14 @@ fn refuse_quorate(source: &DataDir, program: &str) -> Outcome {
     }
 }
 
-/// Builds the copy and gives it its name; returns how many entries its log has.
+/// Builds the copy and renames it into place. Returns the number of log entries.
 fn copy(
     source: &DataDir,
     target: &DataDir,
     building: &Path,
     with_v3: bool,
 ) -> Result<usize, Error> {
-    // With the database its server is out, so that log and database belong together.
+    // Copying the database requires a stopped server, so that log and database are consistent.
     let _claim = with_v3.then(|| claim(&source.database())).transpose()?;
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut reader = Reader::open(&disk, &source.wal())?;
@@ -134,16 +133,16 @@ fn sync(path: &Path) -> Result<(), Error> {
     quorate_files::sync_folder(path).map_err(Error::io("sync", path))
 }
 
-/// Waits until no server has the database open, and says so.
-fn claim(database: &Path) -> Result<Claim, Error> {
-    if let Some(claim) = Claim::try_take(database, Access::Shared)? {
+/// Locks the database, printing a notice if it has to wait for a server.
+fn claim(database: &Path) -> Result<FileLock, Error> {
+    if let Some(claim) = FileLock::try_take(database, Access::Shared)? {
         return Ok(claim);
     }
     print_error(format!("waiting to acquire lock on {}: stop the member", database.display()));
-    Claim::take(database, Access::Shared, None)
+    FileLock::take(database, Access::Shared, None)
 }
 
-/// The newest `.snap` file that is whole and that the log knows of, with its index.
+/// The index and path of the newest intact `.snap` file that the log references.
 fn newest_snapshot(folder: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>, Error> {
     let is_known = |index: u64| replay.snapshots.iter().any(|record| record.index() == index);
     let mut files = snap::list(folder)?.into_iter();
@@ -153,23 +152,24 @@ fn newest_snapshot(folder: &Path, replay: &Replay) -> Result<Option<(u64, PathBu
     if found.is_none() && replay.first_index > 1 {
         let first = replay.first_index;
         let text =
-            format!("the log begins with entry {first}, and no .snap file holds what was before");
+            format!("the log starts at entry {first}, but no .snap file covers earlier entries");
         return Err(Error::Refused(text));
     }
     Ok(found)
 }
 
-/// The log of the copy, in memory: what etcd keeps behind a snapshot, 100,000 entries by default.
+/// The copy's log, held in memory: the entries after the last snapshot, up to 100,000 by default.
 struct Log {
     start: walpb::Snapshot,
     hard_state: raftpb::HardState,
     entries: Vec<raftpb::Entry>,
-    /// The index that each entry had.
+    /// The original index of each entry.
     before: Vec<u64>,
 }
 
 impl Log {
-    /// Reads the entries behind the snapshot and leaves out what the copy must not repeat; the others move up.
+    /// Reads the entries after the snapshot, drops those that [`is_kept`] rejects, and renumbers
+    /// the rest.
     fn read(
         disk: &Arc<dyn Disk>,
         source: &DataDir,
@@ -206,7 +206,7 @@ impl Log {
         Ok(log)
     }
 
-    /// The index in the copy up to which it holds what the source held up to `index`.
+    /// Maps an index of the source log to the corresponding index of the copy.
     fn moved(&self, index: u64) -> u64 {
         let start = self.start.index();
         let kept = self.before.partition_point(|before| *before <= index) as u64;
@@ -230,7 +230,7 @@ impl Log {
         Ok(())
     }
 
-    /// A database without keys, which only says that no entry so far means it.
+    /// Writes an empty database whose consistent index marks all committed entries as applied.
     fn write_database(&self, path: &Path) -> Result<(), Error> {
         let file = File::create_new(path).map_err(Error::io("create", path))?;
         let index = self.hard_state.commit().to_be_bytes();
@@ -243,7 +243,7 @@ impl Log {
         file.sync_all().map_err(Error::io("sync", path))
     }
 
-    /// The database of the source without its members, and with its place in the copy's log.
+    /// Copies the source database without its membership, and remaps its consistent index.
     fn copy_database(&self, source: &Database, path: &Path) -> Result<(), Error> {
         let known = source.bucket(bucket::META)?.map(|rows| rows.get(meta::CONSISTENT_INDEX));
         let known: Option<Bytes> = known.transpose()?.flatten();
@@ -261,7 +261,7 @@ impl Log {
     }
 }
 
-/// The fields of a request of the v2 API that tell what it is about.
+/// The fields that identify a v2 request.
 #[derive(Clone, PartialEq, Message)]
 struct Request {
     #[prost(string, tag = "2")]
@@ -270,17 +270,18 @@ struct Request {
     path: String,
 }
 
-/// Whether an entry belongs into the copy: not who is a member and by what name, nor, unless wanted, a change of API 3.
+/// Whether to copy an entry. Membership changes and member attributes are dropped, and so are v3
+/// requests unless `with_v3` is set.
 fn is_kept(entry: &raftpb::Entry, with_v3: bool) -> Result<bool, String> {
     if entry.r#type() != raftpb::EntryType::EntryNormal {
         return Ok(false);
     }
-    // A request of the v2 API is none of API 3: its path would be a message there.
+    // A v2 request fails to decode as v3, where the tag of its path field holds a message.
     if let Ok(request) = etcdserverpb::InternalRaftRequest::decode(entry.data()) {
         return Ok(with_v3 || request.header.is_none());
     }
     let request = Request::decode(entry.data())
-        .map_err(|error| format!("entry {} is no request: {error}", entry.index()))?;
+        .map_err(|error| format!("entry {} is not a valid request: {error}", entry.index()))?;
     let is_about_member =
         request.path.starts_with("/0/members/") && request.path.ends_with("/attributes");
     Ok(request.method != "PUT" || !is_about_member)

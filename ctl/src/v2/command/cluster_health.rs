@@ -1,31 +1,30 @@
-//! `cluster-health`: asks every member at the URLs that it advertises.
+//! `cluster-health`: checks every member at its advertised URLs.
 
 use crate::terminal::{print_line, print_text};
 use crate::v2::client::{Client, Member};
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::session::Session;
 use std::time::Duration;
 
-/// The pause of `--forever`.
+/// Interval between checks with `--forever`.
 const PAUSE: Duration = Duration::from_secs(10);
 
-/// Looks once, or until interrupted.
 pub async fn run(session: &Session) -> Outcome {
     let mut client = session.client_as_given().await?;
     let members = client.members().await.map_err(|error| {
         print_line("cluster may be unhealthy: failed to list members");
-        Ending::failed(exit::SERVER, &error)
+        Failure::failed(exit::SERVER, &error)
     })?;
     if !session.given.is_on("forever") {
-        return match look(&mut client, &members).await {
+        return match check_all(&mut client, &members).await {
             true => Ok(()),
-            false => Err(Ending::new(exit::UNHEALTHY, "")),
+            false => Err(Failure::new(exit::UNHEALTHY, "")),
         };
     }
     let watch = async {
         loop {
-            look(&mut client, &members).await;
+            check_all(&mut client, &members).await;
             print_text("\nnext check after 10 second...\n\n");
             tokio::time::sleep(PAUSE).await;
         }
@@ -33,8 +32,8 @@ pub async fn run(session: &Session) -> Outcome {
     until_interrupted(watch).await
 }
 
-/// Tells of every member and of the whole; true if all are healthy.
-async fn look(client: &mut Client, members: &[Member]) -> bool {
+/// Prints the health of each member and of the cluster. Returns whether all are healthy.
+async fn check_all(client: &mut Client, members: &[Member]) -> bool {
     let mut healthy = 0;
     for member in members {
         healthy += usize::from(is_healthy(client, member).await);
@@ -47,7 +46,7 @@ async fn look(client: &mut Client, members: &[Member]) -> bool {
     healthy == members.len()
 }
 
-/// What a member says at the first of its URLs that answers.
+/// Uses the first of the member's URLs that responds.
 async fn is_healthy(client: &mut Client, member: &Member) -> bool {
     let id = &member.id;
     if member.client_urls.is_empty() {

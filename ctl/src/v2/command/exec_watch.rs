@@ -1,7 +1,7 @@
 //! `exec-watch`: runs a command for every change of a key.
 
 use crate::terminal::print_error;
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::{Response, Watcher};
 use crate::v2::session::Session;
@@ -10,19 +10,19 @@ use std::process::Stdio;
 use tokio::process::{Child, Command};
 use tokio::task::JoinSet;
 
-/// Watches until interrupted, which is no error. Commands run beside each other, as their events come.
+/// Watches until interrupted, which is not an error. Commands run concurrently.
 pub async fn run(session: &Session) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
     let (key, command) = key_and_command(&given.words, given.before_dashes)
-        .ok_or_else(|| Ending::wrong("key and command to exec required"))?;
+        .ok_or_else(|| Failure::bad_args("key and command to exec required"))?;
     let mut watcher =
         Watcher::new(&key.to_string_lossy(), given.number("after-index"), given.is_on("recursive"));
     let watch = async {
         let mut running = JoinSet::new();
         loop {
             let event = watcher.next(&mut client).await;
-            let event = event.map_err(|error| Ending::failed(exit::SERVER, &error))?;
+            let event = event.map_err(|error| Failure::failed(exit::SERVER, &error))?;
             if event.node.dir {
                 print_error(format!("Ignored dir {} change", event.node.key));
                 continue;
@@ -35,7 +35,7 @@ pub async fn run(session: &Session) -> Outcome {
     until_interrupted(watch).await
 }
 
-/// `KEY -- COMMAND …`, or with no `--` behind the key `COMMAND … KEY`.
+/// Splits `KEY -- COMMAND …`, or `COMMAND … KEY` if no `--` follows the key.
 fn key_and_command(
     words: &[OsString],
     before_dashes: Option<usize>,
@@ -49,29 +49,29 @@ fn key_and_command(
 
 fn start(words: &[OsString], event: &Response) -> Outcome<Child> {
     let Some((program, arguments)) = words.split_first() else {
-        return Err(Ending::wrong("key and command to exec required"));
+        return Err(Failure::bad_args("key and command to exec required"));
     };
     let mut command = Command::new(program);
     command
         .args(arguments)
         .stdin(Stdio::null())
-        // As with etcdctl: what the command itself calls chooses its API anew.
+        // As in etcdctl, the command does not inherit the API version.
         .env_remove("ETCDCTL_API")
         .env_remove("QUORATECTL_API")
         .env("ETCD_WATCH_ACTION", &event.action)
         .env("ETCD_WATCH_MODIFIED_INDEX", event.node.modified_index.to_string())
         .env("ETCD_WATCH_KEY", &event.node.key)
         .env("ETCD_WATCH_VALUE", &event.node.value);
-    let told =
-        |error| Ending::new(exit::ARGUMENTS, crate::command::lock::exec_text(program, &error));
-    command.spawn().map_err(told)
+    let failed =
+        |error| Failure::new(exit::ARGUMENTS, crate::command::lock::exec_text(program, &error));
+    command.spawn().map_err(failed)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The key stands before `--`, or last.
+    /// The key comes either before `--` or last.
     #[test]
     fn both_orders() {
         let words = |text: &str| text.split(' ').map(OsString::from).collect::<Vec<_>>();

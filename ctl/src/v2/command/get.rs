@@ -1,25 +1,24 @@
 //! `get`: the value of a key.
 
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::keys::{self, Read};
 use crate::v2::print;
 use crate::v2::session::Session;
 
-/// Reads and prints.
 pub async fn run(session: &Session) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Ending::wrong("key required"))?;
+    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let read = Read {
         is_recursive: false,
         is_sorted: given.is_on("sort"),
         is_quorum: given.is_on("quorum"),
     };
     let response = keys::get(&mut client, &key, read).await;
-    let response = response.map_err(|error| Ending::failed(exit::SERVER, &error))?;
+    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
     if response.node.dir {
         let text = format!("{}: is a directory", response.node.key);
-        return Err(Ending::new(exit::ARGUMENTS, text));
+        return Err(Failure::new(exit::ARGUMENTS, text));
     }
     print::response(&response, session.format());
     Ok(())

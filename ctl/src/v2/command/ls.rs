@@ -1,12 +1,11 @@
-//! `ls`: what is in a directory.
+//! `ls`: lists the contents of a directory.
 
 use crate::terminal::print_text;
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::keys::{self, Node, Read};
 use crate::v2::print;
 use crate::v2::session::Session;
 
-/// Reads and prints.
 pub async fn run(session: &Session) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
@@ -17,7 +16,7 @@ pub async fn run(session: &Session) -> Outcome {
         is_quorum: given.is_on("quorum"),
     };
     let response = keys::get(&mut client, &key, read).await;
-    let response = response.map_err(|error| Ending::failed(exit::SERVER, &error))?;
+    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
     if session.format() != "simple" {
         print::response(&response, session.format());
         return Ok(());
@@ -33,7 +32,7 @@ pub async fn run(session: &Session) -> Outcome {
     Ok(())
 }
 
-/// The names of all nodes below one, a line each.
+/// Appends the keys of all descendants, one per line.
 fn list(node: &Node, has_slashes: bool, text: &mut String) {
     for child in node.nodes.iter().flatten() {
         let slash = if child.dir && has_slashes { "/" } else { "" };

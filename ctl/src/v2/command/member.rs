@@ -2,8 +2,8 @@
 
 use crate::go::quote;
 use crate::terminal::{print_error, print_line};
-use crate::v2::client::{Ask, Member};
-use crate::v2::error::{CallError, Ending, Outcome, exit};
+use crate::v2::client::{HttpRequest, Member};
+use crate::v2::error::{Failure, Outcome, RequestError, exit};
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
 use serde::Serialize;
@@ -14,18 +14,19 @@ struct PeerUrls {
     peer_urls: Vec<String>,
 }
 
-/// Lists the members and says which leads.
 pub async fn list(session: &Session) -> Outcome {
     session.expect_words(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let members = client.members().await?;
-    let ask = Ask::new(Method::GET, &["v2", "members", "leader"]);
-    let leader = match client.call(&ask).await.and_then(|answer| answer.expect(&[StatusCode::OK])) {
-        Ok(answer) => answer.json::<Member>(),
-        Err(error) => Err(error),
-    };
-    let leader = leader
-        .map_err(|error| Ending::new(exit::ARGUMENTS, format!("Failed to get leader:  {error}")))?;
+    let request = HttpRequest::new(Method::GET, &["v2", "members", "leader"]);
+    let leader =
+        match client.call(&request).await.and_then(|response| response.expect(&[StatusCode::OK])) {
+            Ok(response) => response.json::<Member>(),
+            Err(error) => Err(error),
+        };
+    let leader = leader.map_err(|error| {
+        Failure::new(exit::ARGUMENTS, format!("Failed to get leader:  {error}"))
+    })?;
     for member in members {
         let (id, peers) = (&member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
@@ -41,18 +42,19 @@ pub async fn list(session: &Session) -> Outcome {
     Ok(())
 }
 
-/// Adds a member and prints what it has to be started with.
+/// Adds a member and prints the settings to start it with.
 pub async fn add(session: &Session) -> Outcome {
     let words = session.expect_words(2, "Provide a name and a single member peerURL")?;
     let mut client = session.client().await?;
     let (name, urls) = (&words[0], peer_urls(&words[1..])?);
-    let ask = Ask::new(Method::POST, &["v2", "members"]).json(&PeerUrls { peer_urls: urls });
-    let answer = client.call(&ask).await?;
-    let answer = match answer.status {
-        StatusCode::CONFLICT => answer.accept(&[StatusCode::CREATED])?,
-        _ => answer.expect(&[StatusCode::CREATED])?,
+    let request =
+        HttpRequest::new(Method::POST, &["v2", "members"]).json(&PeerUrls { peer_urls: urls });
+    let response = client.call(&request).await?;
+    let response = match response.status {
+        StatusCode::CONFLICT => response.accept(&[StatusCode::CREATED])?,
+        _ => response.expect(&[StatusCode::CREATED])?,
     };
-    let added: Member = answer.json()?;
+    let added: Member = response.json()?;
     print_line(format!("Added member named {name} with ID {} to cluster", added.id));
     let mut cluster = Vec::new();
     for member in client.members().await? {
@@ -65,14 +67,13 @@ pub async fn add(session: &Session) -> Outcome {
     Ok(())
 }
 
-/// Removes a member, named by its id.
 pub async fn remove(session: &Session) -> Outcome {
     let words = session.expect_words(1, "Provide a single member ID")?;
     let mut client = session.client().await?;
     let id = words[0].as_str();
     let members = client.members().await.map_err(|error| {
         let text = format!("Error while verifying ID against known members: {error}");
-        Ending::new(exit::ARGUMENTS, text)
+        Failure::new(exit::ARGUMENTS, text)
     })?;
     for member in members.iter().filter(|member| member.name == id) {
         print_error(format!(
@@ -82,20 +83,19 @@ pub async fn remove(session: &Session) -> Outcome {
     }
     if !members.iter().any(|member| member.id == id) {
         let text = format!("Couldn't find a member in the cluster with an ID of {id}.");
-        return Err(Ending::new(exit::ARGUMENTS, text));
+        return Err(Failure::new(exit::ARGUMENTS, text));
     }
-    let ask = Ask::new(Method::DELETE, &["v2", "members", id]);
+    let request = HttpRequest::new(Method::DELETE, &["v2", "members", id]);
     let done = [StatusCode::NO_CONTENT, StatusCode::GONE];
-    let outcome = client.call(&ask).await.and_then(|answer| answer.expect(&done));
+    let outcome = client.call(&request).await.and_then(|response| response.expect(&done));
     outcome.map_err(|error| {
         let text = format!("Received an error trying to remove member {id}: {error}");
-        Ending::new(exit::ARGUMENTS, text)
+        Failure::new(exit::ARGUMENTS, text)
     })?;
     print_line(format!("Removed member {id} from cluster"));
     Ok(())
 }
 
-/// Changes the peer URLs of a member.
 pub async fn update(session: &Session) -> Outcome {
     let usage = "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)";
     let words = session.expect_words(2, usage)?;
@@ -103,21 +103,24 @@ pub async fn update(session: &Session) -> Outcome {
     let id = words[0].as_str();
     let urls: Vec<String> = words[1].split(',').map(str::to_owned).collect();
     let body = PeerUrls { peer_urls: peer_urls(&urls)? };
-    let answer = client.call(&Ask::new(Method::PUT, &["v2", "members", id]).json(&body)).await?;
-    match answer.status {
-        StatusCode::NOT_FOUND | StatusCode::CONFLICT => answer.accept(&[StatusCode::NO_CONTENT])?,
-        _ => answer.expect(&[StatusCode::NO_CONTENT])?,
+    let response =
+        client.call(&HttpRequest::new(Method::PUT, &["v2", "members", id]).json(&body)).await?;
+    match response.status {
+        StatusCode::NOT_FOUND | StatusCode::CONFLICT => {
+            response.accept(&[StatusCode::NO_CONTENT])?
+        }
+        _ => response.expect(&[StatusCode::NO_CONTENT])?,
     };
     print_line(format!("Updated member with ID {id} in cluster"));
     Ok(())
 }
 
-/// Peer URLs as members take them, sorted, or what is wrong with one.
+/// Validates and sorts peer URLs.
 fn peer_urls(texts: &[String]) -> Outcome<Vec<String>> {
     let mut urls = Vec::new();
     for text in texts {
         let text = text.trim();
-        let refused = |why: &str| Err(CallError::Refused(format!("{why}: {text}")).into());
+        let refused = |why: &str| Err(RequestError::Refused(format!("{why}: {text}")).into());
         let Some((scheme, rest)) = text.split_once("://") else {
             return refused("URL scheme must be http, https, unix, or unixs");
         };
@@ -142,10 +145,9 @@ fn peer_urls(texts: &[String]) -> Outcome<Vec<String>> {
 mod tests {
     use super::*;
 
-    /// What no member would take is refused before it is sent.
     #[test]
     fn peer_urls_are_checked() {
-        let check = |text: &str| peer_urls(&[text.to_owned()]).map_err(|ending| ending.text);
+        let check = |text: &str| peer_urls(&[text.to_owned()]).map_err(|failure| failure.text);
         assert_eq!(check(" http://a:1 "), Ok(vec!["http://a:1".to_owned()]));
         assert!(check("http://a").unwrap_err().contains("\"host:port\": http://a"));
         assert!(check("http://[::1]").unwrap_err().contains("host:port"));

@@ -1,4 +1,4 @@
-//! The v2 commands, one file per command or group: its arguments, its requests, what it says.
+//! The v2 commands, one module per command or command group.
 
 pub mod auth;
 pub mod backup;

@@ -1,15 +1,15 @@
 //! `rm` and `rmdir`: removes keys and directories.
 
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::keys::{self, Removal};
 use crate::v2::print;
 use crate::v2::session::Session;
 
-/// Removes; `takes_directories` is what `rmdir` is beside `rm`.
+/// `takes_directories` is set for `rmdir`.
 pub async fn run(session: &Session, takes_directories: bool) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Ending::wrong("key required"))?;
+    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let removal = Removal {
         is_directory: takes_directories || given.is_on("dir"),
         is_recursive: given.is_on("recursive"),
@@ -17,7 +17,7 @@ pub async fn run(session: &Session, takes_directories: bool) -> Outcome {
         previous_index: given.number("with-index"),
     };
     let response = keys::remove(&mut client, &key, &removal).await;
-    let response = response.map_err(|error| Ending::failed(exit::SERVER, &error))?;
+    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
     if !response.node.dir || session.format() != "simple" {
         print::response(&response, session.format());
     }

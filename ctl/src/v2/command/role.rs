@@ -1,13 +1,13 @@
 //! `role add|get|list|remove|grant|revoke` of the v2 API.
 
 use crate::terminal::{print_line, print_text};
-use crate::v2::client::{Ask, Client};
-use crate::v2::error::{CallError, Ending, Outcome, exit};
+use crate::v2::client::{Client, HttpRequest};
+use crate::v2::error::{Failure, Outcome, RequestError, exit};
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
-/// A role as it is sent and told.
+/// A role in requests and responses.
 #[derive(Debug, Default, Deserialize, PartialEq, Serialize)]
 #[serde(default)]
 pub struct Role {
@@ -33,7 +33,6 @@ struct Paths {
     write: Option<Vec<String>>,
 }
 
-/// Lists the names.
 pub async fn list(session: &Session) -> Outcome {
     #[derive(Deserialize)]
     struct List {
@@ -41,26 +40,24 @@ pub async fn list(session: &Session) -> Outcome {
     }
     session.expect_words(0, "No arguments accepted")?;
     let mut client = session.client().await?;
-    let answer = client.call(&Ask::new(Method::GET, &["v2", "auth", "roles"])).await?;
-    let list: List = answer.expect(&[StatusCode::OK])?.json()?;
+    let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "roles"])).await?;
+    let list: List = response.expect(&[StatusCode::OK])?.json()?;
     list.roles.iter().flatten().for_each(|role| print_line(&role.role));
     Ok(())
 }
 
-/// Adds a role that may do nothing yet.
 pub async fn add(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
     if read(&mut client, &name).await.is_ok() {
-        return Err(Ending::new(exit::ARGUMENTS, format!("Role {name} already exists")));
+        return Err(Failure::new(exit::ARGUMENTS, format!("Role {name} already exists")));
     }
     let role = Role { role: name.clone(), ..Role::default() };
-    let answer = client.call(&ask(Method::PUT, &name).json(&role)).await?;
-    answer.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
+    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("Role {name} created"));
     Ok(())
 }
 
-/// Shows what a role may read and write.
 pub async fn get(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
     let role = read(&mut client, &name).await?;
@@ -74,16 +71,15 @@ pub async fn get(session: &Session) -> Outcome {
     Ok(())
 }
 
-/// Removes a role.
 pub async fn remove(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
-    let answer = client.call(&ask(Method::DELETE, &name)).await?;
-    answer.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    let response = client.call(&request(Method::DELETE, &name)).await?;
+    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("Role {name} removed"));
     Ok(())
 }
 
-/// Lets a role use a path, or takes it.
+/// Grants or revokes access to a path.
 pub async fn change(session: &Session, is_grant: bool) -> Outcome {
     let given = &session.given;
     let paths = Some(vec![canonical_path(given.text("path"))?]);
@@ -93,7 +89,7 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
         [false, false, true] => Paths { read: paths.clone(), write: paths },
         _ => {
             let text = "Please specify exactly one of --read, --write or --readwrite";
-            return Err(Ending::new(exit::ARGUMENTS, text));
+            return Err(Failure::new(exit::ARGUMENTS, text));
         }
     };
     let (mut client, name) = begin(session).await?;
@@ -104,8 +100,8 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
         true => role.grant = permissions,
         false => role.revoke = permissions,
     }
-    let answer = client.call(&ask(Method::PUT, &name).json(&role)).await?;
-    let after: Role = answer.accept(&[StatusCode::OK])?.json()?;
+    let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
+    let after: Role = response.accept(&[StatusCode::OK])?.json()?;
     if after == before {
         let done = if is_grant { "granted" } else { "revoked" };
         print_text(format!("Role unchanged; already {done}"));
@@ -114,11 +110,11 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
     Ok(())
 }
 
-/// The path, if it is the form that the server compares with.
+/// Rejects a path that is not canonical, because the server compares paths literally.
 fn canonical_path(path: &str) -> Outcome<String> {
     if path.is_empty() {
         let text = "No path specified; please use `--path`";
-        return Err(Ending::new(exit::ARGUMENTS, text));
+        return Err(Failure::new(exit::ARGUMENTS, text));
     }
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
@@ -132,13 +128,13 @@ fn canonical_path(path: &str) -> Outcome<String> {
     let canonical = format!("/{}{end}", parts.join("/"));
     if canonical != path {
         let text = format!("Not canonical path; please use `--path={canonical}`");
-        return Err(Ending::new(exit::ARGUMENTS, text));
+        return Err(Failure::new(exit::ARGUMENTS, text));
     }
     Ok(canonical)
 }
 
-async fn read(client: &mut Client, name: &str) -> Result<Role, CallError> {
-    client.call(&ask(Method::GET, name)).await?.accept(&[StatusCode::OK])?.json()
+async fn read(client: &mut Client, name: &str) -> Result<Role, RequestError> {
+    client.call(&request(Method::GET, name)).await?.accept(&[StatusCode::OK])?.json()
 }
 
 async fn begin(session: &Session) -> Outcome<(Client, String)> {
@@ -146,6 +142,6 @@ async fn begin(session: &Session) -> Outcome<(Client, String)> {
     Ok((session.client().await?, words.remove(0)))
 }
 
-fn ask(method: Method, name: &str) -> Ask {
-    Ask::new(method, &["v2", "auth", "roles", name])
+fn request(method: Method, name: &str) -> HttpRequest {
+    HttpRequest::new(method, &["v2", "auth", "roles", name])
 }

@@ -1,22 +1,21 @@
-//! `set`, `mk` and `update`: values of keys, whether they are there or not.
+//! `set`, `mk` and `update`: write the value of a key.
 
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::keys::{self, Presence, Write};
 use crate::v2::print;
 use crate::v2::session::Session;
 
-/// Writes a value and prints what the server says.
 pub async fn run(session: &Session, presence: Presence) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Ending::wrong("key required"))?;
+    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let value = match given.words.get(1) {
         Some(value) => value.as_encoded_bytes().to_vec(),
-        // Kept whole, its last line end too.
+        // Keep a trailing newline as part of the value.
         None => crate::terminal::read_all().unwrap_or_default(),
     };
     if value.is_empty() && given.words.len() < 2 {
-        return Err(Ending::wrong("value required"));
+        return Err(Failure::bad_args("value required"));
     }
     let ttl = given.number("ttl");
     let response = match given.is_on("in-order") {
@@ -32,7 +31,7 @@ pub async fn run(session: &Session, presence: Presence) -> Outcome {
             keys::put(&mut client, &key, &write).await
         }
     };
-    let response = response.map_err(|error| Ending::failed(exit::SERVER, &error))?;
+    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
     print::response(&response, session.format());
     Ok(())
 }

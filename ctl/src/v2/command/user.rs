@@ -2,13 +2,13 @@
 
 use super::role::Role;
 use crate::terminal::print_line;
-use crate::v2::client::{Ask, Client};
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::client::{Client, HttpRequest};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::session::{Session, ask_password};
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
-/// What is sent about a user.
+/// The request body for changing a user.
 #[derive(Default, Serialize)]
 struct Change<'a> {
     user: &'a str,
@@ -21,7 +21,7 @@ struct Change<'a> {
     revoke: &'a [&'a str],
 }
 
-/// What is told of a user.
+/// A user in a response.
 #[derive(Deserialize)]
 struct User {
     user: String,
@@ -29,7 +29,6 @@ struct User {
     roles: Option<Vec<Role>>,
 }
 
-/// Lists the names.
 pub async fn list(session: &Session) -> Outcome {
     #[derive(Deserialize)]
     struct List {
@@ -37,8 +36,8 @@ pub async fn list(session: &Session) -> Outcome {
     }
     session.expect_words(0, "No arguments accepted")?;
     let mut client = session.client().await?;
-    let answer = client.call(&Ask::new(Method::GET, &["v2", "auth", "users"])).await?;
-    let list: List = answer.accept(&[StatusCode::OK])?.json()?;
+    let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "users"])).await?;
+    let list: List = response.accept(&[StatusCode::OK])?.json()?;
     list.users.iter().flatten().for_each(|user| print_line(&user.user));
     Ok(())
 }
@@ -51,58 +50,55 @@ pub async fn add(session: &Session) -> Outcome {
         None => (word.as_str(), ask_password("New password: ")?),
     };
     let change = Change { user: name, password: &password, ..Change::default() };
-    let answer = client.call(&ask(Method::PUT, name).json(&change)).await?;
-    answer.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    let response = client.call(&request(Method::PUT, name).json(&change)).await?;
+    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("User {name} created"));
     Ok(())
 }
 
-/// Shows a user with the names of its roles.
 pub async fn get(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
-    let answer = client.call(&ask(Method::GET, &name)).await?;
-    let user: User = answer.accept(&[StatusCode::OK])?.json()?;
+    let response = client.call(&request(Method::GET, &name)).await?;
+    let user: User = response.accept(&[StatusCode::OK])?.json()?;
     print_line(format!("User: {}", user.user));
     let roles: Vec<String> = user.roles.into_iter().flatten().map(|role| role.role).collect();
-    // etcdctl prints a space more for each role, and scripts cut by columns.
+    // etcdctl prints one extra space per role, and scripts cut by column.
     print_line(format!("Roles: {}{}", " ".repeat(roles.len()), roles.join(" ")));
     Ok(())
 }
 
-/// Removes a user.
 pub async fn remove(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
-    let answer = client.call(&ask(Method::DELETE, &name)).await?;
-    answer.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    let response = client.call(&request(Method::DELETE, &name)).await?;
+    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("User {name} removed"));
     Ok(())
 }
 
-/// Gives a user roles, or takes them.
+/// Grants or revokes roles.
 pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
-    // etcdctl takes `a,b` for one name, which leaves a user that can no longer be shown.
+    // etcdctl treats `a,b` as one role name, which breaks `user get` for that user.
     let roles = session.given.texts("roles");
     let roles: Vec<&str> = roles.iter().flat_map(|text| quorate_input::tidy_list(text)).collect();
     if roles.is_empty() {
         let text = "No roles specified; please use `--roles`";
-        return Err(Ending::new(exit::ARGUMENTS, text));
+        return Err(Failure::new(exit::ARGUMENTS, text));
     }
     let (mut client, name) = begin(session).await?;
     let change = match is_grant {
         true => Change { user: &name, grant: &roles, ..Change::default() },
         false => Change { user: &name, revoke: &roles, ..Change::default() },
     };
-    client.call(&ask(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
+    client.call(&request(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
     print_line(format!("User {name} updated"));
     Ok(())
 }
 
-/// Asks for a new password.
 pub async fn change_password(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
     let password = ask_password("New password: ")?;
     let change = Change { user: &name, password: &password, ..Change::default() };
-    client.call(&ask(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
+    client.call(&request(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
     print_line("Password updated");
     Ok(())
 }
@@ -112,6 +108,6 @@ async fn begin(session: &Session) -> Outcome<(Client, String)> {
     Ok((session.client().await?, words.remove(0)))
 }
 
-fn ask(method: Method, name: &str) -> Ask {
-    Ask::new(method, &["v2", "auth", "users", name])
+fn request(method: Method, name: &str) -> HttpRequest {
+    HttpRequest::new(method, &["v2", "auth", "users", name])
 }

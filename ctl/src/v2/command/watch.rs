@@ -1,23 +1,23 @@
-//! `watch`: the next change of a key, or all to come.
+//! `watch`: prints the next change of a key, or every change with `--forever`.
 
 use crate::terminal::print_line;
-use crate::v2::error::{Ending, Outcome, exit};
+use crate::v2::error::{Failure, Outcome, exit};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::Watcher;
 use crate::v2::print;
 use crate::v2::session::Session;
 
-/// Watches until there was an event, or until interrupted, which is no error.
+/// Returns after the first event, or on an interrupt, which is not an error.
 pub async fn run(session: &Session) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
-    let key = given.word(0).ok_or_else(|| Ending::wrong("key required"))?;
+    let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let is_recursive = given.is_on("recursive");
     let mut watcher = Watcher::new(&key, given.number("after-index"), is_recursive);
     let watch = async {
         loop {
             let event = watcher.next(&mut client).await;
-            let event = event.map_err(|error| Ending::failed(exit::SERVER, &error))?;
+            let event = event.map_err(|error| Failure::failed(exit::SERVER, &error))?;
             if event.node.dir {
                 continue;
             }

@@ -1,6 +1,6 @@
 # shellcheck shell=bash
-# The machine on which a page's commands are typed in: its own network, its own /tmp, our programs and etcd's. The variables
-# BUILT and ETCD name the folders they are in. Everything ends with the shell that reads this.
+# Sets up the sandbox for a page's commands: a private network and /tmp, and the Quorate and etcd
+# binaries from the directories BUILT and ETCD. Everything stops when the shell exits.
 
 ip link set lo up
 mkdir -p /run/quorate-pages
@@ -12,15 +12,15 @@ mount -t tmpfs tmpfs /tmp
 BIN=/run/quorate-pages/bin
 export HOME=/tmp
 
-# A command that only people or a whole system can run, as a script of these lines.
+# Replaces a command that needs a user or a full system with a stub script.
 stand_in() {
     printf '#!/usr/bin/env bash\n%s\n' "$2" > "$BIN/$1"
     chmod +x "$BIN/$1"
 }
-# The dashboard draws one picture and ends: nobody is here to press q.
+# The dashboard draws one frame and exits, because nobody can press q.
 stand_in quorate-tui 'exec /run/quorate-pages/built/quorate-tui --once "$@"'
 
-# Waits until members on loopback take requests, for the reader of a page would look before he types on.
+# Waits until the members on loopback serve requests, as a reader would before continuing.
 serving() {
     local endpoints=127.0.0.1:2379
     [ "$1" = 1 ] || endpoints=127.0.0.1:12379,127.0.0.1:22379,127.0.0.1:32379
@@ -45,7 +45,7 @@ as_a_clone() {
     export PATH=$BIN:/run/quorate-pages/etcd:$PATH
 }
 
-# Three machines with the packages installed, each with a network of its own, under this one roof.
+# Three hosts with the packages installed, each in its own network namespace.
 as_three_machines() {
     local n
     mkdir -p /run/netns
@@ -88,7 +88,7 @@ WAIT
     chmod +x /tmp/start /tmp/wait
 }
 
-# /etc/default/quorate-server of the first machine, from standard input; the others differ in name and addresses.
+# Reads the first host's /etc/default/quorate-server from stdin, and derives the other two.
 settings() {
     cat > /tmp/settings.m1
     local n
@@ -111,7 +111,7 @@ put_some() {
     for n in $(seq 20); do quoratectl put "some$n" "$n" > /dev/null; done
 }
 
-# The machine of a replaced member: an empty directory, and the cluster exists.
+# Starts a replacement member with an empty data directory, joining the existing cluster.
 start_added() {
     rm -r "/var/lib/quorate/$1"
     sed -i 's/STATE=new/STATE=existing/' "/tmp/settings.$1"
