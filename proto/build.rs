@@ -1,4 +1,4 @@
-//! Compiles the `.proto` files without a `protoc` on the machine.
+//! Compiles the `.proto` files without needing `protoc`.
 
 use prost::Message;
 use prost_types::FileDescriptorSet;
@@ -17,7 +17,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         "peer.proto",
         "v2.proto",
     ];
-    // Not the folder: it is new in every clone, and a new file is imported by a changed one.
+    // Watch the files, not the directory, whose mtime changes in every clone. A new file is always imported by a changed one.
     for file in std::fs::read_dir("proto")? {
         println!("cargo:rerun-if-changed={}", file?.path().display());
     }
@@ -31,7 +31,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     build
         // A decoded key or value is a slice of its message.
         .bytes(".")
-        // Passwords, hashes and tokens must not print; `src/secrets.rs` says what does.
+        // Passwords, hashes and tokens must not be printed. `src/secrets.rs` implements `Debug` for these.
         .skip_debug([
             ".authpb.User",
             ".etcdserverpb.AuthenticateRequest",
@@ -44,8 +44,8 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-/// Commands that are rare in a log. Each request would have room for all of them, and a member that has much to apply
-/// has thousands of requests in memory.
+/// Rare commands are boxed. Otherwise every request would reserve space for all of them, and a member with an apply backlog holds
+/// thousands of requests in memory.
 const RARE_COMMANDS: [&str; 15] = [
     "v2",
     "range",
@@ -64,7 +64,7 @@ const RARE_COMMANDS: [&str; 15] = [
     "cluster_member_attr_set",
 ];
 
-/// The answers of the KV service that hold pairs, at any depth.
+/// The KV responses that contain key-value pairs, at any depth.
 const WITH_PAIRS: [&str; 6] = [
     "RangeResponse",
     "RangeStreamResponse",
@@ -74,7 +74,7 @@ const WITH_PAIRS: [&str; 6] = [
     "TxnResponse",
 ];
 
-/// Compiles the KV service once more, with bytes for each pair: the module `stored`.
+/// Generates the `stored` module: the KV service with each key-value pair as raw bytes.
 fn compile_stored(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn std::error::Error>> {
     let folder = format!("{}/stored", std::env::var("OUT_DIR")?);
     std::fs::create_dir_all(&folder)?;
@@ -100,8 +100,7 @@ fn compile_stored(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn std:
     Ok(build.compile_fds(descriptors)?)
 }
 
-/// Puts the descriptors beside the generated code, without the comments, for those who must know the messages at run
-/// time.
+/// Writes the descriptors, without comments, for reflection at run time.
 fn write_descriptors(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn std::error::Error>> {
     for file in &mut descriptors.file {
         file.source_code_info = None;

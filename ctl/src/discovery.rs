@@ -36,7 +36,7 @@ pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
 /// # Errors
 /// Both SRV lookups failed.
 pub async fn look_up(domain: &str, name: &str, takes_insecure: bool) -> Outcome<Vec<String>> {
-    let dns = Dns::of_the_system().map_err(|error| {
+    let dns = Dns::from_system().map_err(|error| {
         let text = format!("cannot read the DNS configuration: {error}. Check /etc/resolv.conf.");
         Failure::new(exit::ERROR, text)
     })?;

@@ -98,7 +98,7 @@ errors! {
 }
 
 impl EtcdError {
-    /// The code that etcd really sends: two errors of the table are mapped to a value without a status.
+    /// The code that etcd actually sends. It differs for two errors, which etcd returns without a gRPC status.
     pub const fn wire_code(self) -> Code {
         match self {
             EtcdError::TooManyRequests | EtcdError::MemberNotEnoughStarted => Code::Unknown,
@@ -111,7 +111,7 @@ impl EtcdError {
         Self::ALL.iter().copied().find(|error| error.text() == text)
     }
 
-    /// The same for the texts of etcd's auth store, which the maintenance calls of etcd up to 3.5 hand out as they are.
+    /// Also recognises the texts of etcd's auth store, which the maintenance RPCs of etcd up to 3.5 return unconverted.
     pub fn from_auth_store_text(text: &str) -> Option<EtcdError> {
         match text.strip_prefix("auth: ")? {
             "revision in header is old" => Some(EtcdError::RevisionOfAuthStoreIsOld),
@@ -138,7 +138,7 @@ impl From<EtcdError> for Status {
 mod tests {
     use super::*;
 
-    /// Every text finds its own error again, so no two rows can share one.
+    /// This also shows that no two errors share a text.
     #[test]
     fn texts_are_unique() {
         for error in EtcdError::ALL {
@@ -146,7 +146,6 @@ mod tests {
         }
     }
 
-    /// A refusal is known by either of its texts.
     #[test]
     fn texts_of_the_auth_store_are_known() {
         let known = |text| EtcdError::from_auth_store_text(text);

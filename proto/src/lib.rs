@@ -1,14 +1,14 @@
 //! Wire messages of etcd v3.7.4 and of Quorate's own peer traffic, and the table of client-visible errors.
 //!
-//! Generated from `proto/*.proto`, whose package names, field numbers and types are etcd's. No logic lives here
-//! beyond what both server and tools must agree on: [`errors`].
+//! The messages are generated from `proto/*.proto`, with etcd's package names, field numbers and types. The only logic here is
+//! [`errors`], on which the server and the tools must agree.
 
 #![warn(missing_docs)]
 
 pub mod errors;
 mod secrets;
 
-/// All messages and services as an encoded `google.protobuf.FileDescriptorSet`: what the JSON gateway is driven by.
+/// All messages and services as an encoded `google.protobuf.FileDescriptorSet`. The JSON gateway uses it.
 pub const DESCRIPTORS: &[u8] = include_bytes!(concat!(env!("OUT_DIR"), "/descriptors.bin"));
 
 /// Includes one generated package; its items are documented in the `.proto` files.
@@ -34,8 +34,8 @@ package!(walpb, "walpb");
 package!(snappb, "snappb");
 package!(quoratepb, "quoratepb");
 package!(
-    /// The KV service as a member serves it: each pair in an answer is an encoded `mvccpb.KeyValue`, which is what a row
-    /// holds, and empty where there is none. Protobuf writes a message in a field as it writes bytes, so clients read the
+    /// The KV service as the server implements it. Each key-value pair in a response is an encoded `mvccpb.KeyValue`, exactly as
+    /// stored, or empty if absent. Protobuf encodes a message field like a bytes field, so clients decode these responses as the
     /// messages of [`etcdserverpb`](crate::etcdserverpb).
     stored,
     "stored/etcdserverpb"

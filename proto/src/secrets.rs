@@ -1,7 +1,6 @@
-//! Debug output of the messages that carry passwords, their hashes or tokens: it says that there is one, never which.
+//! `Debug` implementations that redact passwords, password hashes and tokens.
 //!
-//! `build.rs` keeps the derived output away from these messages, so none of them prints by accident, alone or inside
-//! another message.
+//! `build.rs` disables the derived `Debug` for these messages, so a secret cannot be printed by accident, even in a nested message.
 
 use std::fmt::{Debug, Formatter, Result};
 
@@ -80,7 +79,6 @@ impl Debug for pb::InternalAuthenticateRequest {
 mod tests {
     use super::*;
 
-    /// No secret shows in an entry's debug output, however deep it stands.
     #[test]
     fn debug_output_has_no_secrets() {
         let s = || "hunter2".to_owned();

@@ -2,7 +2,7 @@
 
 use crate::config::Tls;
 use crate::error::{ClientError, Result};
-use quorate_host::{Authorities, Facts, ServerTrust};
+use quorate_host::{CertificateInfo, ServerTrust, TrustedCas};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -56,14 +56,14 @@ fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
         .with_safe_default_protocol_versions()
         .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?;
     let trust = match &tls.ca {
-        _ if tls.skip_verify => ServerTrust::in_anyone(provider),
+        _ if tls.skip_verify => ServerTrust::insecure(provider),
         ca => {
             let authorities = match ca {
-                Some(path) => Authorities::new(certificates(path)?)
+                Some(path) => TrustedCas::new(certificates(path)?)
                     .map_err(|error| unreadable("CA", path, &error.to_string()))?,
-                None => Authorities::of_the_system(),
+                None => TrustedCas::from_system(),
             };
-            ServerTrust::in_those(authorities, provider)
+            ServerTrust::verifying(authorities, provider)
                 .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?
         }
     };
@@ -73,7 +73,7 @@ fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
             let chain = certificates(cert)?;
             let text = std::fs::read(key);
             let text = text.map_err(|error| unreadable("key", key, &error.to_string()))?;
-            let key = PrivateKeyDer::from_pem_slice(quorate_host::without_mark(&text))
+            let key = PrivateKeyDer::from_pem_slice(quorate_host::strip_bom(&text))
                 .map_err(|error| unreadable("key", key, &error.to_string()))?;
             builder.with_client_auth_cert(chain, key).map_err(|error| {
                 ClientError::Config(format!("invalid client certificate: {error}"))
@@ -104,7 +104,7 @@ pub(crate) fn ends(path: &Path) -> Option<i64> {
 
 /// Expiry of a certificate, in Unix seconds.
 pub(crate) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
-    Facts::read(certificate).ok().map(|facts| facts.not_after)
+    CertificateInfo::read(certificate).ok().map(|facts| facts.not_after)
 }
 
 fn unreadable(what: &str, path: &Path, cause: &str) -> ClientError {

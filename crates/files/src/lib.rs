@@ -1,6 +1,6 @@
-//! What systems do differently with files: who may read a new one, reading and writing at a place, and names that outlast a power cut.
+//! Portable file operations: owner-only permissions, positioned I/O and directory syncs.
 //!
-//! The tools run on Linux, macOS and Windows; nothing else in them asks which.
+//! The tools run on Linux, macOS and Windows. This crate hides the differences from them.
 
 #[cfg(unix)]
 mod unix;
@@ -17,24 +17,18 @@ use unix as system;
 #[cfg(windows)]
 use windows as system;
 
-/// Makes what is created readable by nobody but its owner. On Windows that is up to the folder: a user's own are private.
+/// Creates files and directories that only their owner can read. On Windows this does nothing: files inherit their directory's ACL,
+/// and a user's own directories are private.
 pub trait OwnerOnly {
-    /// The same options, for the owner alone.
     fn owner_only(&mut self) -> &mut Self;
 }
 
-/// Takes a file that is there already from all others than its owner.
-///
-/// # Errors
-/// It belongs to somebody else.
+/// Restricts an existing file to its owner. Fails if another user owns it.
 pub fn protect(file: &File) -> io::Result<()> {
     system::protect(file)
 }
 
-/// Fills `buffer` from `offset` on.
-///
-/// # Errors
-/// `UnexpectedEof` where the file is shorter.
+/// Fails with `UnexpectedEof` if the file is too short.
 pub fn read_exact_at(file: &File, buffer: &mut [u8], offset: u64) -> io::Result<()> {
     system::read_exact_at(file, buffer, offset)
 }
@@ -67,26 +61,17 @@ pub fn skip_access_times(file: &File) {
     let _ = file;
 }
 
-/// Writes all of `data` at `offset`, growing the file where needed.
-///
-/// # Errors
-/// The system does not take it.
+/// Extends the file if needed.
 pub fn write_all_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
     system::write_all_at(file, data, offset)
 }
 
-/// The bytes that hold data, in order. All others read as zeros and take no room. Where the system does not tell, that is the whole file.
-///
-/// # Errors
-/// The file cannot be measured.
+/// The byte ranges of a sparse file that hold data, in order. If the OS cannot report holes, returns the whole file.
 pub fn data_ranges(file: &File) -> io::Result<Vec<Range<u64>>> {
     system::data_ranges(file)
 }
 
-/// Makes the names in a folder durable. An empty path, which the parent of a bare name is, means the present folder.
-///
-/// # Errors
-/// It is no folder, or the disk fails.
+/// Makes a directory's entries durable. An empty path, which is the parent of a bare file name, means the current directory.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     system::sync_folder(if path.as_os_str().is_empty() { Path::new(".") } else { path })
 }
@@ -95,9 +80,8 @@ pub fn sync_folder(path: &Path) -> io::Result<()> {
 mod tests {
     use super::*;
 
-    /// What is written at a place is read there, beyond the end is an error, and a hole is no data.
     #[test]
-    fn places_are_kept() {
+    fn positioned_writes_are_read_back() {
         let folder = tempfile::tempdir().unwrap();
         let mut options = std::fs::OpenOptions::new();
         options.read(true).write(true).create_new(true).owner_only();
@@ -113,7 +97,7 @@ mod tests {
         assert_eq!(ranges.last().unwrap().end, (1 << 20) + 5);
     }
 
-    /// The parent of `f` is an empty path, which means the folder that the process is in.
+    /// The parent of `f` is the empty path.
     #[test]
     fn the_parent_of_a_bare_name_is_synced() {
         sync_folder(Path::new("f").parent().unwrap()).unwrap();
@@ -121,7 +105,7 @@ mod tests {
 
     #[cfg(unix)]
     #[test]
-    fn others_read_nothing() {
+    fn only_the_owner_has_access() {
         use std::os::unix::fs::PermissionsExt;
         let folder = tempfile::tempdir().unwrap();
         let inner = folder.path().join("inner");

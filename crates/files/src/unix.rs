@@ -1,4 +1,4 @@
-//! Files on Linux and macOS, which have modes, places and holes of their own; Windows has `windows.rs`.
+//! The implementation for Linux and macOS.
 
 use std::fs::{DirBuilder, File, OpenOptions, Permissions};
 use std::io;
@@ -39,7 +39,7 @@ pub fn data_ranges(file: &File) -> io::Result<Vec<Range<u64>>> {
     let (length, mut ranges, mut at) = (file.metadata()?.len(), Vec::new(), 0);
     while at < length {
         match (seek(file, SeekFrom::Data(at)), seek(file, SeekFrom::Hole(at))) {
-            // Nothing but a hole is left.
+            // The rest of the file is a hole.
             (Err(Errno::NXIO), _) => break,
             (Ok(start), Ok(end)) if start == at => {
                 ranges.push(start..end);

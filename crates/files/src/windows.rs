@@ -1,4 +1,4 @@
-//! Files on Windows, where a folder says who may read what is in it; all others have `unix.rs`.
+//! The implementation for Windows, where files inherit their directory's permissions.
 
 use std::fs::{DirBuilder, File, OpenOptions};
 use std::io;
@@ -53,7 +53,7 @@ pub fn data_ranges(file: &File) -> io::Result<Vec<Range<u64>>> {
     Ok(std::iter::once(whole).filter(|range| !range.is_empty()).collect())
 }
 
-/// NTFS keeps a journal of names, and opens no folder to be flushed.
+/// NTFS journals directory changes, and a directory cannot be opened for flushing.
 pub fn sync_folder(path: &Path) -> io::Result<()> {
     path.metadata().map(drop)
 }

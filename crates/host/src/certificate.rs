@@ -1,4 +1,4 @@
-//! What a certificate says about its owner. Whether to believe it is decided elsewhere.
+//! Parses X.509 certificates. Verification is in `trust`.
 
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject;
@@ -6,42 +6,38 @@ use std::net::IpAddr;
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-/// The parts of a certificate that etcd's rules ask for.
+/// The certificate fields that etcd's checks use.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Facts {
-    /// CommonName; empty where there is none. The last one where there are several, as in Go.
+pub struct CertificateInfo {
+    /// Empty if absent. If there are several, the last one, as in Go.
     pub common_name: String,
-    /// Alternative names: hosts, `*.` wildcards among them.
+    /// DNS SANs, including `*.` wildcards.
     pub hosts: Vec<String>,
-    /// Alternative names: addresses.
+    /// IP SANs.
     pub addresses: Vec<IpAddr>,
     /// Serial number, without leading zeros.
     pub serial: Vec<u8>,
-    /// When it begins to be valid, in seconds since 1970.
+    /// Unix time in seconds.
     pub not_before: i64,
-    /// When it ends, in seconds since 1970.
+    /// Unix time in seconds.
     pub not_after: i64,
-    /// What it may be used for; `None` where it does not say.
+    /// `None` if the certificate has no extended key usage.
     pub usage: Option<Usage>,
 }
 
 /// Extended key usage.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Usage {
-    /// Its owner may be a server.
+    /// `serverAuth`.
     pub serves: bool,
-    /// Its owner may be a client.
+    /// `clientAuth`.
     pub calls: bool,
 }
 
-impl Facts {
-    /// Reads a certificate.
-    ///
-    /// # Errors
-    /// Why it is none.
-    pub fn read(der: &CertificateDer<'_>) -> Result<Facts, String> {
+impl CertificateInfo {
+    pub fn read(der: &CertificateDer<'_>) -> Result<CertificateInfo, String> {
         let (_, certificate) = X509Certificate::from_der(der).map_err(|error| error.to_string())?;
-        let mut facts = Facts {
+        let mut facts = CertificateInfo {
             common_name: certificate
                 .subject()
                 .iter_common_name()
@@ -49,10 +45,10 @@ impl Facts {
                 .and_then(|name| name.as_str().ok())
                 .unwrap_or_default()
                 .to_owned(),
-            serial: without_zeros(certificate.raw_serial()).to_vec(),
+            serial: strip_leading_zeros(certificate.raw_serial()).to_vec(),
             not_before: certificate.validity().not_before.timestamp(),
             not_after: certificate.validity().not_after.timestamp(),
-            ..Facts::default()
+            ..CertificateInfo::default()
         };
         if let Ok(Some(names)) = certificate.subject_alternative_name() {
             for name in &names.value.general_names {
@@ -73,36 +69,33 @@ impl Facts {
         Ok(facts)
     }
 
-    /// Go's `VerifyHostname`: an address must be among the addresses, a name must equal a host or fit its wildcard.
+    /// Like Go's `VerifyHostname`: an IP address must match an IP SAN, and a name must match a DNS SAN.
     pub fn is_valid_for(&self, host: &str) -> bool {
         let bare = host.trim_start_matches('[').trim_end_matches(']');
         match bare.parse::<IpAddr>() {
             Ok(address) => self.addresses.contains(&address),
-            Err(_) => self.hosts.iter().any(|pattern| fits(pattern, host)),
+            Err(_) => self.hosts.iter().any(|pattern| matches_host(pattern, host)),
         }
     }
 }
 
-/// All certificates of a PEM file's text.
-///
-/// # Errors
-/// Why there are none.
+/// Parses all certificates in a PEM file. Fails if there are none.
 pub fn certificates(pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, String> {
-    let list: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(without_mark(pem)).collect();
+    let list: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(strip_bom(pem)).collect();
     let list = list.map_err(|error| error.to_string())?;
     if list.is_empty() {
-        return Err("there is no PEM certificate in it".to_owned());
+        return Err("no PEM certificate found".to_owned());
     }
     Ok(list)
 }
 
-/// A PEM file's text without the byte-order mark that some editors put before it.
-pub fn without_mark(pem: &[u8]) -> &[u8] {
+/// Strips the byte-order mark that some editors add.
+pub fn strip_bom(pem: &[u8]) -> &[u8] {
     pem.strip_prefix(b"\xef\xbb\xbf").unwrap_or(pem)
 }
 
-/// A DER integer may begin with a zero that only says "not negative".
-pub fn without_zeros(serial: &[u8]) -> &[u8] {
+/// A DER integer may have a leading zero that only marks it as non-negative.
+pub fn strip_leading_zeros(serial: &[u8]) -> &[u8] {
     let zeros = serial.iter().take_while(|byte| **byte == 0).count();
     &serial[zeros..]
 }
@@ -115,8 +108,8 @@ fn address(bytes: &[u8]) -> Option<IpAddr> {
     }
 }
 
-/// A wildcard stands for the whole first label and for nothing else.
-fn fits(pattern: &str, host: &str) -> bool {
+/// A wildcard matches exactly one label, the first.
+fn matches_host(pattern: &str, host: &str) -> bool {
     let (pattern, host) = (pattern.trim_end_matches('.'), host.trim_end_matches('.'));
     if pattern.is_empty() || host.is_empty() {
         return false;
@@ -135,12 +128,12 @@ mod unit {
 
     /// Names are compared as Go compares them.
     #[test]
-    fn wildcards_stand_for_one_label() {
-        assert!(fits("*.example.com", "a.example.com"));
-        assert!(fits("A.example.com", "a.EXAMPLE.com."));
-        assert!(!fits("*.example.com", "a.b.example.com"));
-        assert!(!fits("*.example.com", ".example.com"));
-        assert!(!fits("*.example.com", "example.com"));
-        assert!(!fits("", ""));
+    fn wildcards_match_one_label() {
+        assert!(matches_host("*.example.com", "a.example.com"));
+        assert!(matches_host("A.example.com", "a.EXAMPLE.com."));
+        assert!(!matches_host("*.example.com", "a.b.example.com"));
+        assert!(!matches_host("*.example.com", ".example.com"));
+        assert!(!matches_host("*.example.com", "example.com"));
+        assert!(!matches_host("", ""));
     }
 }

@@ -1,4 +1,4 @@
-//! SRV records, which the system's own resolver calls cannot ask for. Which server is asked is its configuration.
+//! SRV lookups, which `getaddrinfo` cannot do. The name servers come from the system's configuration.
 
 use std::net::IpAddr;
 
@@ -6,47 +6,36 @@ use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
 use hickory_resolver::system_conf::read_system_conf;
 
-/// Why a name could not be looked up.
 pub use hickory_resolver::net::NetError as DnsError;
 
-/// The server that is asked first.
 pub fn first_name_server() -> Option<IpAddr> {
     let (config, _) = read_system_conf().ok()?;
     config.name_servers().first().map(|server| server.ip)
 }
 
-/// One record: where a service is.
+/// The target of an SRV record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Target {
-    /// As the record has it, with the dot at its end.
+    /// Includes the trailing dot.
     pub host: String,
-    /// The port of the service there.
     pub port: u16,
 }
 
-/// Asks DNS.
 pub struct Dns {
     resolver: TokioResolver,
 }
 
 impl Dns {
-    /// By the system's configuration.
-    ///
-    /// # Errors
-    /// `/etc/resolv.conf` cannot be read.
-    pub fn of_the_system() -> Result<Dns, DnsError> {
+    /// Fails if `/etc/resolv.conf` cannot be read.
+    pub fn from_system() -> Result<Dns, DnsError> {
         Ok(Dns::new(TokioResolver::builder_tokio()?.build()?))
     }
 
-    /// By a configuration of one's own.
     pub fn new(resolver: TokioResolver) -> Dns {
         Dns { resolver }
     }
 
-    /// Where a service is, the best priority first.
-    ///
-    /// # Errors
-    /// DNS does not answer or has no such records.
+    /// Looks up the SRV records of `name`, sorted by priority. Fails if there are none.
     pub async fn targets(&self, name: &str) -> Result<Vec<Target>, DnsError> {
         let answer = self.resolver.srv_lookup(name).await?;
         let mut found = Vec::new();
@@ -54,15 +43,12 @@ impl Dns {
             let RData::SRV(srv) = &record.data else { continue };
             found.push((srv.priority, srv.weight, srv.target.to_utf8(), srv.port));
         }
-        // Go draws by weight among equals. Here the heavier comes first: every member and every run has the same order.
+        // Go picks randomly by weight within a priority. Sorting by weight gives every member and every run the same order.
         found.sort_by(|a, b| (a.0, b.1, &a.2, a.3).cmp(&(b.0, a.1, &b.2, b.3)));
         Ok(found.into_iter().map(|(_, _, host, port)| Target { host, port }).collect())
     }
 
-    /// The addresses of a host; an address is its own.
-    ///
-    /// # Errors
-    /// DNS does not answer or does not know it.
+    /// Resolves `host`. An IP address is returned without a lookup.
     pub async fn addresses(&self, host: &str) -> Result<Vec<IpAddr>, DnsError> {
         match host.parse() {
             Ok(address) => Ok(vec![address]),

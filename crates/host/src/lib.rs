@@ -1,5 +1,4 @@
-//! What a program asks of the machine it runs on: which names DNS has for a cluster, whose certificates are believed, and the
-//! service manager that started it. Each is answered here once, so that all programs go by the same rules.
+//! Host services that all binaries share, so that they behave alike: DNS, certificate trust and systemd notifications.
 
 mod certificate;
 #[cfg(feature = "dns")]
@@ -11,12 +10,12 @@ mod service_manager;
 mod trust;
 mod urls;
 
-pub use certificate::{Facts, Usage, certificates, without_mark, without_zeros};
+pub use certificate::{CertificateInfo, Usage, certificates, strip_bom, strip_leading_zeros};
 #[cfg(feature = "dns")]
 pub use dns::{Dns, DnsError, Target, first_name_server};
 #[cfg(feature = "dns")]
 pub use lookup::{lookup_address, lookup_host};
 #[cfg(unix)]
 pub use service_manager::ServiceManager;
-pub use trust::{Authorities, ServerTrust};
+pub use trust::{ServerTrust, TrustedCas};
 pub use urls::{same_urls, urls_as_listed};

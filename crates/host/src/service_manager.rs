@@ -1,32 +1,29 @@
-//! Talks to systemd, or whatever started this program and named a socket for it (`sd_notify`, section "Notes").
-//! The crate `sd-notify` knows no abstract sockets, which container runtimes name.
+//! The `sd_notify` protocol of systemd and compatible service managers.
+//!
+//! The `sd-notify` crate is not used because it lacks abstract sockets, which container runtimes use.
 
 use std::io;
 use std::os::unix::net::{SocketAddr, UnixDatagram};
 use std::time::Duration;
 
-/// The service manager, if there is one. Without one nothing happens, and that is no error.
+/// Without a service manager, all notifications succeed and do nothing.
 #[derive(Clone, Debug, Default)]
 pub struct ServiceManager {
     socket: Option<String>,
 }
 
 impl ServiceManager {
-    /// The one that `NOTIFY_SOCKET` names.
+    /// Uses the socket in `NOTIFY_SOCKET`.
     pub fn of_the_environment() -> ServiceManager {
         let socket = std::env::var("NOTIFY_SOCKET").ok().filter(|name| !name.is_empty());
         ServiceManager { socket }
     }
 
-    /// Whether anybody listens.
     pub fn is_there(&self) -> bool {
         self.socket.is_some()
     }
 
-    /// The program does its work; `status` is what `systemctl status` shows.
-    ///
-    /// # Errors
-    /// The socket does not take it.
+    /// Reports that startup is complete. `systemctl status` shows `status`.
     pub fn ready(&self, status: &str) -> io::Result<()> {
         match status {
             "" => self.send("READY=1"),
@@ -34,25 +31,22 @@ impl ServiceManager {
         }
     }
 
-    /// What the program does now.
+    /// Updates the text that `systemctl status` shows.
     pub fn status(&self, status: &str) {
-        self.mention(&format!("STATUS={}", one_line(status)));
+        self.send_best_effort(&format!("STATUS={}", one_line(status)));
     }
 
-    /// The program ends by itself, so that a slow end is no fault.
+    /// Reports that shutdown has begun, so that a slow exit is not treated as a failure.
     pub fn stopping(&self) {
-        self.mention("STOPPING=1");
+        self.send_best_effort("STOPPING=1");
     }
 
-    /// A sign of life; see [`ServiceManager::watchdog_time`].
-    ///
-    /// # Errors
-    /// The socket does not take it.
+    /// Pings the watchdog. See [`ServiceManager::watchdog_time`].
     pub fn alive(&self) -> io::Result<()> {
         self.send("WATCHDOG=1")
     }
 
-    /// Time within which a sign of life is wanted from this very process, if any is.
+    /// The interval within which this process must ping the watchdog, if one is enabled.
     pub fn watchdog_time(&self) -> Option<Duration> {
         let variable = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let is_ours =
@@ -61,8 +55,8 @@ impl ServiceManager {
         time.filter(|_| self.is_there()).map(Duration::from_micros)
     }
 
-    /// Sends what the program goes on without.
-    fn mention(&self, message: &str) {
+    /// Sends a message whose loss is harmless.
+    fn send_best_effort(&self, message: &str) {
         if let Err(error) = self.send(message) {
             tracing::debug!(%error, "failed to notify init daemon");
         }
@@ -74,7 +68,7 @@ impl ServiceManager {
     }
 }
 
-/// A path, or behind `@` a name that no file has: those are Linux's.
+/// A path, or on Linux an abstract socket name after `@`.
 fn address(name: &str) -> io::Result<SocketAddr> {
     #[cfg(target_os = "linux")]
     if let Some(abstract_name) = name.strip_prefix('@') {
@@ -85,7 +79,7 @@ fn address(name: &str) -> io::Result<SocketAddr> {
     SocketAddr::from_pathname(name)
 }
 
-/// A second line would be a message of its own.
+/// A newline would start another assignment in the protocol.
 fn one_line(status: &str) -> String {
     status.replace(['\n', '\r'], " ")
 }
@@ -95,9 +89,8 @@ mod tests {
     use super::*;
     use std::os::linux::net::SocketAddrExt;
 
-    /// The manager's socket gets the lines it expects, whether it has a path or only a name.
     #[test]
-    fn the_manager_is_told() {
+    fn notifies_path_and_abstract_sockets() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("notify");
         let named = format!("quorate-test-{}", std::process::id());

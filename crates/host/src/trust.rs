@@ -1,5 +1,6 @@
-//! Whose certificates are believed: those whose chain leads to an authority, and those that stand in the list of authorities
-//! themselves. The second is Go's way, and etcd's `--auto-tls` makes such certificates; webpki takes no authority for a server.
+//! Decides which certificates are trusted: those that chain to a CA, and those that are themselves in the CA list.
+//!
+//! The second case follows Go, and etcd's `--auto-tls` relies on it. webpki alone rejects a CA certificate as an end entity.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -11,59 +12,53 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 
-use crate::certificate::Facts;
+use crate::certificate::CertificateInfo;
 
-/// A list of authorities.
+/// A set of trusted CA certificates.
 #[derive(Clone, Debug)]
-pub struct Authorities {
-    /// As rustls wants them.
+pub struct TrustedCas {
     pub roots: Arc<RootCertStore>,
-    as_they_are: Arc<HashSet<Vec<u8>>>,
+    certificates: Arc<HashSet<Vec<u8>>>,
 }
 
-impl Authorities {
-    /// Those of a user's file.
-    ///
-    /// # Errors
-    /// One of them is no certificate.
-    pub fn new(list: Vec<CertificateDer<'static>>) -> Result<Authorities, Error> {
-        let as_they_are = list.iter().map(|certificate| certificate.to_vec()).collect();
+impl TrustedCas {
+    /// Fails if a certificate cannot be parsed.
+    pub fn new(list: Vec<CertificateDer<'static>>) -> Result<TrustedCas, Error> {
+        let certificates = list.iter().map(|certificate| certificate.to_vec()).collect();
         let mut roots = RootCertStore::empty();
         for certificate in list {
             roots.add(certificate)?;
         }
-        Ok(Authorities { roots: Arc::new(roots), as_they_are: Arc::new(as_they_are) })
+        Ok(TrustedCas { roots: Arc::new(roots), certificates: Arc::new(certificates) })
     }
 
-    /// Those that the system has.
-    pub fn of_the_system() -> Authorities {
+    pub fn from_system() -> TrustedCas {
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
-        Authorities { roots: Arc::new(roots), as_they_are: Arc::default() }
+        TrustedCas { roots: Arc::new(roots), certificates: Arc::default() }
     }
 
-    /// None: no chain leads anywhere.
-    pub fn none() -> Authorities {
-        Authorities { roots: Arc::new(RootCertStore::empty()), as_they_are: Arc::default() }
+    /// Trusts nothing.
+    pub fn none() -> TrustedCas {
+        TrustedCas { roots: Arc::new(RootCertStore::empty()), certificates: Arc::default() }
     }
 
-    /// Dates and purpose of a certificate that stands in the list itself; `None` when it does not. `calls` says that its owner is
-    /// the one who calls.
-    pub fn judge_own(
+    /// If the certificate is itself in the CA list, checks its validity period and key usage. Otherwise returns `None`.
+    pub fn verify_if_listed(
         &self,
         certificate: &CertificateDer<'_>,
         now: UnixTime,
-        calls: bool,
+        is_client: bool,
     ) -> Option<Result<(), CertificateError>> {
-        if !self.as_they_are.contains(certificate.as_ref()) {
+        if !self.certificates.contains(certificate.as_ref()) {
             return None;
         }
-        let Ok(facts) = Facts::read(certificate) else {
+        let Ok(facts) = CertificateInfo::read(certificate) else {
             return Some(Err(CertificateError::BadEncoding));
         };
         let now = now.as_secs().cast_signed();
         let is_purpose =
-            facts.usage.is_none_or(|usage| if calls { usage.calls } else { usage.serves });
+            facts.usage.is_none_or(|usage| if is_client { usage.calls } else { usage.serves });
         Some(if now > facts.not_after {
             Err(CertificateError::Expired)
         } else if now < facts.not_before {
@@ -76,36 +71,32 @@ impl Authorities {
     }
 }
 
-/// Looks at the certificate of a server that is called.
+/// Verifies server certificates.
 #[derive(Debug)]
 pub struct ServerTrust {
     provider: Arc<CryptoProvider>,
-    /// `None` believes anyone.
-    believed: Option<(Arc<WebPkiServerVerifier>, Authorities)>,
+    /// `None` disables verification.
+    verifier: Option<(Arc<WebPkiServerVerifier>, TrustedCas)>,
 }
 
 impl ServerTrust {
-    /// Believes whom the authorities vouch for.
-    ///
-    /// # Errors
-    /// There is no authority.
-    pub fn in_those(
-        authorities: Authorities,
+    /// Fails if `authorities` is empty.
+    pub fn verifying(
+        authorities: TrustedCas,
         provider: Arc<CryptoProvider>,
     ) -> Result<ServerTrust, VerifierBuilderError> {
         let roots = Arc::clone(&authorities.roots);
         let builder = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-        Ok(ServerTrust { provider, believed: Some((builder.build()?, authorities)) })
+        Ok(ServerTrust { provider, verifier: Some((builder.build()?, authorities)) })
     }
 
-    /// Believes anyone who holds the key of the certificate shown.
-    pub fn in_anyone(provider: Arc<CryptoProvider>) -> ServerTrust {
-        ServerTrust { provider, believed: None }
+    /// Accepts any certificate. The server must still prove that it holds the certificate's key.
+    pub fn insecure(provider: Arc<CryptoProvider>) -> ServerTrust {
+        ServerTrust { provider, verifier: None }
     }
 
-    /// Whether anyone is believed.
-    pub fn is_in_anyone(&self) -> bool {
-        self.believed.is_none()
+    pub fn is_insecure(&self) -> bool {
+        self.verifier.is_none()
     }
 }
 
@@ -118,10 +109,10 @@ impl ServerCertVerifier for ServerTrust {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some((chain, authorities)) = &self.believed else {
+        let Some((chain, authorities)) = &self.verifier else {
             return Ok(ServerCertVerified::assertion());
         };
-        match authorities.judge_own(end_entity, now, false) {
+        match authorities.verify_if_listed(end_entity, now, false) {
             Some(outcome) => {
                 outcome.map_err(Error::InvalidCertificate)?;
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;

@@ -1,10 +1,10 @@
-//! Bodies of calls, from a socket or made here, and of answers: a page, or a stream whose end is counted by its code.
+//! Request and response bodies, with message metrics and memory accounting.
 
-use super::answer_budget::{Share, Shares};
 use super::call_counters::{CallCounters, CountedCall, MessageMeter};
 use super::leaderless::Leaderless;
 use super::request_budget::{CALL_BYTES, RequestBudget, Reservation};
-use super::request_rest::{AfterRequest, RequestRest, TrackedBody};
+use super::request_drain::{AfterRequest, TrackedBody, UnreadBody};
+use super::response_budget::{Share, Shares};
 use super::service::IncomingBody;
 use bytes::Bytes;
 use http::HeaderMap;
@@ -15,7 +15,6 @@ use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 use tonic::{Code, Status};
 
-/// Where the bytes of a call come from.
 #[derive(Debug)]
 enum Source {
     Incoming(IncomingBody),
@@ -23,35 +22,33 @@ enum Source {
     Made(tonic::body::Body),
 }
 
-/// The body of a call, whose messages are counted once it is known which call it is.
+/// A request body. Its messages are counted once the method is known.
 #[derive(Debug)]
 pub struct RequestBody {
     source: Source,
     meter: Option<(MessageMeter, Arc<CallCounters>)>,
-    /// What has come and is not a whole request yet, once it has to wait for the rest.
+    /// Memory for a partly received request. Reserved only once the body has to wait.
     held: Option<Reservation>,
-    /// Bytes that the reader keeps of a body that has no meter.
+    /// Bytes that the reader has buffered, for a body without a meter.
     kept: usize,
 }
 
 impl RequestBody {
-    /// A body as it comes from the client.
     pub fn incoming(body: IncomingBody) -> RequestBody {
         RequestBody { source: Source::Incoming(body), meter: None, held: None, kept: 0 }
     }
 
-    /// A body as it comes, whose rest is for the answer.
-    pub fn tracked(body: IncomingBody) -> (RequestBody, RequestRest) {
+    /// Also returns a handle through which the response can drain any unread part.
+    pub fn tracked(body: IncomingBody) -> (RequestBody, UnreadBody) {
         let (body, rest) = TrackedBody::new(body);
         (RequestBody { source: Source::Tracked(body), meter: None, held: None, kept: 0 }, rest)
     }
 
-    /// A body that is all there.
     pub fn full(bytes: Bytes) -> RequestBody {
         RequestBody::made(Full::new(bytes))
     }
 
-    /// Any other body.
+    /// A body generated in this process.
     pub fn made<B>(body: B) -> RequestBody
     where
         B: Body<Data = Bytes> + Send + 'static,
@@ -61,22 +58,22 @@ impl RequestBody {
         RequestBody { source, meter: None, held: None, kept: 0 }
     }
 
-    /// The same body, its messages counted.
+    /// Counts the body's messages in `counters`.
     pub fn metered(self, counters: Arc<CallCounters>) -> RequestBody {
         RequestBody { meter: Some((MessageMeter::default(), counters)), ..self }
     }
 
-    /// The same body, what its reader keeps of it counted.
+    /// Charges the bytes that the reader buffers to the budget. See [`RequestBody::keep`].
     pub fn kept_in(self, request_budget: Arc<RequestBudget>) -> RequestBody {
         RequestBody { held: Some(Reservation::new(request_budget)), ..self }
     }
 
-    /// Says how many bytes the reader keeps while it waits for more.
+    /// Records how many bytes the reader has buffered while it waits for more.
     pub fn keep(&mut self, bytes: usize) {
         self.kept = bytes;
     }
 
-    /// Waits for more of a request, as long as there is room for what has come of it.
+    /// Reserves memory for the bytes received so far. Ready with a status if the request must be rejected.
     fn wait(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         let bytes = match (&self.meter, &self.source) {
             (None, _) => self.kept,
@@ -91,7 +88,7 @@ impl RequestBody {
                 }
                 bytes
             }
-            // What it is made of is counted where it is made.
+            // The source of a generated body is already counted.
             (Some(_), Source::Made(_)) => return Poll::Pending,
         };
         match &mut self.held {
@@ -145,57 +142,52 @@ impl Body for RequestBody {
     }
 }
 
-/// The body of any answer of the client port.
 #[derive(Debug)]
 pub enum ResponseBody {
-    /// All at once.
+    /// A complete body in memory.
     Page(Full<Bytes>),
-    /// In pieces, from its part of the budget.
+    /// A complete body, sent in pieces from its share of the response budget.
     Kept(Kept),
-    /// A gRPC answer that was counted already.
+    /// A gRPC response that needs no counting.
     Plain(tonic::body::Body),
-    /// A gRPC answer that is counted when it ends, or as cancelled when nobody reads it to its end.
+    /// A gRPC response that is counted when it ends, or as cancelled if it is dropped early.
     Counted(Counted),
-    /// Any of these, once its request has been read.
+    /// Another body, sent after the rest of the request has been drained.
     AfterRequest(Box<AfterRequest>),
 }
 
-/// What a body says when it is asked for more.
 type Polled = Option<Result<Frame<Bytes>, Status>>;
 
-/// A gRPC answer and where it is counted.
+/// A gRPC response body that updates the RPC's metrics.
 #[derive(Debug)]
 pub struct Counted {
     body: tonic::body::Body,
     call: CountedCall,
     meter: MessageMeter,
-    /// Ends a stream whose caller wants a leader.
+    /// Ends the stream if the client requires a leader and there is none.
     leaderless: Option<Leaderless>,
-    /// Hands large answers out in pieces, from their parts of the budget.
     paced: Option<Box<Paced>>,
-    /// What came when the answer was asked for before its client wanted it.
+    /// A frame that was polled before the client asked for it.
     ahead: Option<Box<Polled>>,
 }
 
-/// Large answers on their way: in pieces, so that what the client has not taken yet is still known to wait here, and can
-/// be dropped.
+/// Sends large responses in pieces, so that the unread part stays in its share, where it is counted and can be dropped.
 #[derive(Debug)]
 pub struct Paced {
     coming: Shares,
-    /// The first holds the bytes; the others are those of messages that came in the same frame.
+    /// The first share holds the bytes. The others belong to further messages in the same frame.
     current: Vec<Share>,
 }
 
-/// Bytes of a piece: what a frame takes. A connection buffers one or two of them.
+/// The payload of one HTTP/2 frame. A connection buffers one or two pieces.
 pub(crate) const PIECE_BYTES: usize = 16 * 1024;
 
 impl Paced {
-    /// Answers whose shares come by this way.
     pub fn new(coming: Shares) -> Paced {
         Paced { coming, current: Vec::new() }
     }
 
-    /// Keeps the bytes of a frame, where they have a share.
+    /// Moves a frame's bytes into their share. Returns the frame if it has none.
     fn stow(&mut self, frame: Frame<Bytes>) -> Option<Frame<Bytes>> {
         self.current = self.coming.take();
         let Some(share) = self.current.first() else { return Some(frame) };
@@ -213,7 +205,7 @@ impl Paced {
     }
 }
 
-/// A page whose bytes are counted.
+/// A complete body that is held in a share of the response budget.
 #[derive(Debug)]
 pub struct Kept {
     share: Share,
@@ -221,12 +213,10 @@ pub struct Kept {
 }
 
 impl ResponseBody {
-    /// A page.
     pub fn page(bytes: Bytes) -> ResponseBody {
         ResponseBody::Page(Full::new(bytes))
     }
 
-    /// A page that may be large and has this share of the budget.
     pub fn kept(bytes: Bytes, share: Option<Share>) -> ResponseBody {
         let Some(share) = share else { return ResponseBody::page(bytes) };
         let left = bytes.len() as u64;
@@ -234,23 +224,21 @@ impl ResponseBody {
         ResponseBody::Kept(Kept { share, left })
     }
 
-    /// The share that the bytes of this answer have.
+    /// The share that holds the bytes currently being sent.
     pub(super) fn share(&self) -> Option<Share> {
         match self {
             ResponseBody::Counted(Counted { paced: Some(paced), .. }) => {
                 paced.current.first().cloned()
             }
-            ResponseBody::AfterRequest(answer) => answer.answer().share(),
+            ResponseBody::AfterRequest(response) => response.response().share(),
             _ => None,
         }
     }
 
-    /// A gRPC answer as it is.
     pub fn plain(body: tonic::body::Body) -> ResponseBody {
         ResponseBody::Plain(body)
     }
 
-    /// The answer of a call whose end is to be counted.
     pub fn counted(
         body: tonic::body::Body,
         call: CountedCall,
@@ -262,14 +250,14 @@ impl ResponseBody {
         ResponseBody::Counted(Counted { body, call, meter, leaderless, paced, ahead })
     }
 
-    /// An answer of one message that has this share, which keeps it from now on: encoded here and not where the client
-    /// wants it, because a client that wants nothing must not keep it from giving way.
+    /// Encodes a single-message response into `share` right away. If encoding waited for the client, a client that never reads
+    /// could keep the response from being dropped.
     pub fn with_share(self, share: Share) -> ResponseBody {
         let ResponseBody::Counted(mut counted) = self else { return self };
         let coming = Shares::default();
         coming.push(share);
         let mut paced = Paced::new(coming);
-        counted.ahead = match counted.answer(&mut Context::from_waker(Waker::noop())) {
+        counted.ahead = match counted.response(&mut Context::from_waker(Waker::noop())) {
             Poll::Pending => None,
             Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
                 paced.stow(frame).map(|frame| Box::new(Some(Ok(frame))))
@@ -284,7 +272,7 @@ impl ResponseBody {
 /// The trailers that end a stream with a status.
 fn trailers(status: &Status) -> HeaderMap {
     let mut trailers = HeaderMap::new();
-    // A status of ours has nothing that a header cannot carry.
+    // The server's statuses are always valid header values.
     let _ = status.add_header(&mut trailers);
     trailers
 }
@@ -301,7 +289,7 @@ impl Body for ResponseBody {
             ResponseBody::Kept(kept) => Poll::Ready(kept.piece()),
             ResponseBody::Plain(body) => Pin::new(body).poll_frame(cx),
             ResponseBody::Counted(counted) => counted.poll_frame(cx),
-            ResponseBody::AfterRequest(answer) => answer.poll_frame(cx),
+            ResponseBody::AfterRequest(response) => response.poll_frame(cx),
         }
     }
 
@@ -311,7 +299,7 @@ impl Body for ResponseBody {
             ResponseBody::Kept(kept) => kept.left == 0,
             ResponseBody::Plain(body) => body.is_end_stream(),
             ResponseBody::Counted(counted) => counted.is_end(),
-            ResponseBody::AfterRequest(answer) => answer.is_end(),
+            ResponseBody::AfterRequest(response) => response.is_end(),
         }
     }
 
@@ -321,7 +309,7 @@ impl Body for ResponseBody {
             ResponseBody::Kept(kept) => SizeHint::with_exact(kept.left),
             ResponseBody::Plain(body) => body.size_hint(),
             ResponseBody::Counted(counted) => counted.body.size_hint(),
-            ResponseBody::AfterRequest(answer) => answer.size(),
+            ResponseBody::AfterRequest(response) => response.size(),
         }
     }
 }
@@ -355,7 +343,7 @@ impl Counted {
         if self.call.is_finished() {
             return Poll::Ready(None);
         }
-        match (self.answer(cx), &mut self.paced) {
+        match (self.response(cx), &mut self.paced) {
             (Poll::Ready(Some(Ok(frame))), Some(paced)) if frame.is_data() => {
                 let whole = paced.stow(frame).map(Ok);
                 Poll::Ready(whole.or_else(|| paced.piece()))
@@ -364,8 +352,8 @@ impl Counted {
         }
     }
 
-    /// What comes next of the answer, counted.
-    fn answer(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
+    /// Polls the inner body and updates the metrics.
+    fn response(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
         let mut polled = Pin::new(&mut self.body).poll_frame(cx);
         if polled.is_pending()
             && let Some(leaderless) = &mut self.leaderless

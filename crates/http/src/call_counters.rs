@@ -1,4 +1,4 @@
-//! Counters of one method, looked up once, and what tells messages apart in a stream of bytes.
+//! Per-method RPC metrics, and a parser that counts the gRPC messages in a byte stream.
 
 use super::grpc_headers::Deadline;
 use super::methods::{Method, Shape};
@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 use tonic::Code;
 
-/// grpc-go's names of codes, by number, as its interceptors write them into labels.
+/// grpc-go's names for status codes, indexed by code, as used in metric labels.
 const CODES: [&str; 17] = [
     "OK",
     "Canceled",
@@ -35,7 +35,7 @@ pub fn code_name(code: Code) -> &'static str {
     CODES[code as usize]
 }
 
-/// Counters of one method.
+/// The metrics of one method, looked up once at startup.
 #[derive(Debug)]
 pub struct CallCounters {
     path: &'static str,
@@ -76,7 +76,6 @@ impl CallCounters {
         }
     }
 
-    /// The method's path.
     pub fn path(&self) -> &'static str {
         self.path
     }
@@ -86,17 +85,16 @@ impl CallCounters {
         self.shape != Shape::Unary
     }
 
-    /// Whether the client sends one message and no more.
+    /// Whether the client sends exactly one message.
     pub fn takes_one(&self) -> bool {
         self.shape != Shape::BidiStream
     }
 
-    /// Where requests that are still coming are counted.
     pub fn request_budget(&self) -> Arc<RequestBudget> {
         self.request_budget.clone()
     }
 
-    /// Counts a call that begins. The result counts its end.
+    /// Counts the start of an RPC. The returned value counts its end.
     pub fn start(self: &Arc<Self>, deadline: Option<Deadline>) -> CountedCall {
         self.started.inc();
         CountedCall {
@@ -107,24 +105,20 @@ impl CallCounters {
         }
     }
 
-    /// Counts messages of the client.
     pub fn receive(&self, seen: Seen) {
         self.received.inc_by(seen.messages);
         self.received_bytes.inc_by(seen.bytes);
     }
 
-    /// Counts messages to the client.
     pub fn send(&self, seen: Seen) {
         self.sent.inc_by(seen.messages);
         self.sent_bytes.inc_by(seen.bytes);
     }
 
-    /// Counts a message of the client that has come in one piece.
     pub fn receive_one(&self, bytes: usize) {
         self.receive(Seen { messages: 1, bytes: bytes as u64 });
     }
 
-    /// Counts a message to the client that goes out in one piece.
     pub fn send_one(&self, bytes: usize) {
         self.send(Seen { messages: 1, bytes: bytes as u64 });
     }
@@ -140,12 +134,10 @@ pub struct CountedCall {
 }
 
 impl CountedCall {
-    /// The counters of its method.
     pub fn counters(&self) -> &CallCounters {
         &self.counters
     }
 
-    /// Time since it began.
     pub fn elapsed(&self) -> Duration {
         self.started.elapsed()
     }
@@ -154,7 +146,7 @@ impl CountedCall {
         self.is_finished
     }
 
-    /// Counts its end, unless that has been counted already.
+    /// Counts the end of the RPC. Later calls do nothing.
     pub fn finish(&mut self, code: Code) {
         if std::mem::replace(&mut self.is_finished, true) {
             return;
@@ -175,16 +167,16 @@ impl Drop for CountedCall {
     }
 }
 
-/// What was in some bytes of a stream.
+/// The messages found in a chunk of a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Seen {
-    /// Messages that began.
+    /// Messages that started in the chunk.
     pub messages: u64,
     /// Bytes of messages, without gRPC's prefixes.
     pub bytes: u64,
 }
 
-/// Follows gRPC's framing: five bytes before each message, of which four are its length.
+/// Tracks gRPC's framing: each message has a five-byte prefix that ends with its length.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MessageMeter {
     prefix: [u8; 5],
@@ -194,7 +186,6 @@ pub struct MessageMeter {
 }
 
 impl MessageMeter {
-    /// Looks at the next bytes.
     pub fn see(&mut self, mut bytes: &[u8]) -> Seen {
         let mut seen = Seen::default();
         while !bytes.is_empty() {
@@ -220,12 +211,12 @@ impl MessageMeter {
         seen
     }
 
-    /// Bytes that have come of the last message, whole or not.
+    /// The bytes received of the latest message, complete or not.
     pub fn last(&self) -> usize {
         self.whole - self.left
     }
 
-    /// Bytes that have come of a message that is not whole.
+    /// The bytes received of an incomplete message, including its prefix.
     pub fn unfinished(&self) -> usize {
         if self.left > 0 { self.last() + self.prefix.len() } else { self.n_prefix }
     }
@@ -235,9 +226,8 @@ impl MessageMeter {
 mod tests {
     use super::*;
 
-    /// Messages are counted wherever the bytes are torn.
     #[test]
-    fn messages_are_told_apart() {
+    fn messages_are_counted_across_any_split() {
         let bytes = b"\0\0\0\0\x03abc\0\0\0\0\0\0\0\0\0\x01x";
         for size in 1..=bytes.len() {
             let mut meter = MessageMeter::default();
@@ -252,9 +242,8 @@ mod tests {
         }
     }
 
-    /// What has come of a message is known at each of its bytes.
     #[test]
-    fn unfinished_messages_are_known() {
+    fn partial_message_size_is_tracked() {
         let mut meter = MessageMeter::default();
         let came: Vec<usize> = b"\0\0\0\0\x03abc\0"
             .iter()
@@ -266,7 +255,6 @@ mod tests {
         assert_eq!(came, [1, 2, 3, 4, 5, 6, 7, 0, 1]);
     }
 
-    /// Codes have grpc-go's names by their numbers.
     #[test]
     fn codes_have_names() {
         assert_eq!(CODES[Code::Unauthenticated as usize], "Unauthenticated");

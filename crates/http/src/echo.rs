@@ -1,11 +1,11 @@
-//! Who answers in tests of this crate and in the fuzzer: what it is asked, with what it is asked.
+//! An echo service for this crate's tests and for the fuzzer.
 
 use crate::body::{RequestBody, ResponseBody};
 use crate::grpc_headers::Deadline;
 use crate::http2::RequestHead;
 use crate::identity::CertificateName;
 use crate::request_budget::RequestBudget;
-use crate::service::{Answering, ClientService, IncomingBody, Reply, Replying, Serves};
+use crate::service::{ClientService, IncomingBody, Reply, ReplyFuture, ResponseFuture, Serves};
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::BodyExt;
@@ -16,13 +16,12 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// Answers `/echo` with the body of the request, `/large` with as many bytes as the body says, `/later` after a
-/// moment, and everything else with its path.
-/// Calls of `/test.Test/Echo` are answered with their own message, those of `/test.Test/Never` never.
+/// `/echo` returns the request body, `/large` returns as many bytes as the body specifies, `/later` responds after a short delay,
+/// and any other path returns itself. The RPC `/test.Test/Echo` returns its request, and `/test.Test/Never` never responds.
 #[derive(Clone)]
 pub struct Echo(Arc<RequestBudget>);
 
-/// Never ready, and wakes its task when it is dropped, as wakes that cross a reset do.
+/// Never ready. Wakes its task on drop, like a wakeup that races with a stream reset.
 struct LateWake(Option<Waker>);
 
 impl Future for LateWake {
@@ -40,11 +39,10 @@ impl Drop for LateWake {
     }
 }
 
-/// Longest message.
 pub const MESSAGE_MAX: usize = 4 << 20;
 
 impl Echo {
-    /// One with room for so many bytes of requests that are still coming.
+    /// `bytes_max` is the size of the request budget.
     pub fn new(bytes_max: usize) -> Echo {
         Echo(RequestBudget::new(bytes_max))
     }
@@ -55,15 +53,15 @@ impl ClientService for Echo {
         self
     }
 
-    fn call(&self, request: Request<IncomingBody>) -> Answering {
+    fn call(&self, request: Request<IncomingBody>) -> ResponseFuture {
         Box::pin(async move {
             let path = request.uri().path().to_owned();
             if path.starts_with("/test.Test/") {
-                let status = Status::new(Code::Unimplemented, "not for a message like this");
+                let status = Status::new(Code::Unimplemented, "not a single complete message");
                 return status.into_http().map(|()| ResponseBody::page(Bytes::new()));
             }
             let body = RequestBody::incoming(request.into_body());
-            let answer = match path.as_str() {
+            let response = match path.as_str() {
                 "/echo" => match body.collect().await {
                     Ok(body) => body.to_bytes(),
                     Err(error) => error.to_string().into(),
@@ -80,7 +78,7 @@ impl ClientService for Echo {
                 }
                 path => path.to_owned().into(),
             };
-            Response::new(ResponseBody::page(answer))
+            Response::new(ResponseBody::page(response))
         })
     }
 
@@ -88,7 +86,7 @@ impl ClientService for Echo {
         head.path().starts_with("/test.Test/").then_some(MESSAGE_MAX)
     }
 
-    fn reply(&self, head: &RequestHead, message: Bytes, _: Option<Deadline>) -> Replying {
+    fn reply(&self, head: &RequestHead, message: Bytes, _: Option<Deadline>) -> ReplyFuture {
         let is_echo = head.path() == "/test.Test/Echo";
         Box::pin(async move {
             if !is_echo {

@@ -1,7 +1,7 @@
-//! The pseudo-headers of every request on standard error, for who sets `GODEBUG=http2debug=1` (or 2) as with etcd.
+//! Prints each request's pseudo-headers to stderr if `GODEBUG=http2debug=1` (or 2) is set, as etcd does.
 //!
-//! It is how people find out which `:authority` a client sends through their proxies. The lines read as those of Go's
-//! HTTP/2 server; other headers, among them tokens, are never shown.
+//! Operators use this to see which `:authority` a client sends through a proxy. The format is that of Go's HTTP/2 server. Other
+//! headers, which may contain tokens, are never printed.
 
 use crate::http2::RequestHead;
 use std::fmt::Write as _;
@@ -11,15 +11,13 @@ use std::sync::LazyLock;
 static IS_ON: LazyLock<bool> =
     LazyLock::new(|| std::env::var("GODEBUG").is_ok_and(|settings| asks(&settings)));
 
-/// Whether Go's debug settings ask for it.
 fn asks(settings: &str) -> bool {
     settings.split(',').any(|setting| matches!(setting.trim(), "http2debug=1" | "http2debug=2"))
 }
 
-/// Shows a request that has come.
 pub(crate) fn show(head: &RequestHead) {
     if *IS_ON {
-        // Nobody may be reading it any more.
+        // stderr may be closed.
         let _ = std::io::stderr().write_all(lines(head.pseudo_headers()).as_bytes());
     }
 }
@@ -29,7 +27,7 @@ fn lines(fields: [(&str, &str); 4]) -> String {
     for (name, value) in fields {
         let written =
             writeln!(text, "http2: decoded hpack field header field {name:?} = {value:?}");
-        written.expect("a text takes everything");
+        written.expect("writing to a String cannot fail");
     }
     text
 }
@@ -38,16 +36,14 @@ fn lines(fields: [(&str, &str); 4]) -> String {
 mod tests {
     use super::*;
 
-    /// One setting among others turns it on.
     #[test]
-    fn settings() {
+    fn godebug_is_parsed() {
         assert!(asks("http2debug=2") && asks("madvdontneed=1,http2debug=1"));
         assert!(!asks("http2debug=0") && !asks("") && !asks("xhttp2debug=2"));
     }
 
-    /// Lines read as those of Go.
     #[test]
-    fn lines_are_gos() {
+    fn output_matches_go() {
         let text =
             lines([(":method", "POST"), (":scheme", "http"), (":path", "/"), (":authority", "a")]);
         let authority = r#"http2: decoded hpack field header field ":authority" = "a""#;

@@ -1,8 +1,7 @@
-//! What a TLS connection proves about its client, carried to the handlers in a request's extensions.
+//! The client identity from TLS, passed to handlers in the request's extensions.
 
 use std::sync::Arc;
 
-/// CommonName of the client's certificate: that of the first verified chain. Present only where `--client-cert-auth`
-/// demands a certificate.
+/// The CommonName of the verified client certificate. Present only with `--client-cert-auth`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CertificateName(pub Arc<str>);

@@ -1,5 +1,5 @@
-//! Ends streams whose caller asked for a leader (`hasleader` metadata) when this member has known none for three
-//! elections. Calls that begin without one are refused by the router.
+//! Ends streams that require a leader (`hasleader` metadata) after three election timeouts without one. The router rejects
+//! such RPCs if there is no leader when they start.
 //!
 //! Source: `etcd:server/etcdserver/api/v3rpc/interceptor.go` (`monitorLeader`).
 
@@ -9,10 +9,10 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior, interval_at};
 use tonic::Status;
 
-/// Elections without a leader, one after the other, that a stream outlives (`maxNoLeaderCnt`).
+/// Consecutive election timeouts without a leader after which a stream ends (`maxNoLeaderCnt`).
 const ELECTIONS_MAX: u32 = 3;
 
-/// Looks once in an election timeout whether there is a leader.
+/// Checks for a leader once per election timeout.
 pub struct Leaderless {
     is_led: Box<dyn Fn() -> bool + Send + Sync>,
     ticks: Interval,
@@ -26,8 +26,7 @@ impl std::fmt::Debug for Leaderless {
 }
 
 impl Leaderless {
-    /// A stream that begins now. `is_led` says whether there is a leader, and is asked once in each `period`: the time of an
-    /// election.
+    /// `period` is the election timeout, and `is_led` returns whether there is a leader.
     pub fn new(period: Duration, is_led: impl Fn() -> bool + Send + Sync + 'static) -> Leaderless {
         let mut ticks = interval_at(Instant::now() + period, period);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);

@@ -1,14 +1,13 @@
-//! HTTP/1.1 and HTTP/2 of a member's client port: listeners and connections, what clients may do on them, bodies and the
-//! memory that they may take together, and the JSON gateway. What a call means is not known here.
+//! The HTTP/1.1 and HTTP/2 layer of the client port: listeners, connection limits, bodies, memory budgets and the JSON gateway.
+//! The RPC handlers are in the server crate.
 
-mod answer_budget;
 mod body;
 mod call_counters;
 #[cfg(any(test, feature = "fuzz"))]
 mod echo;
 pub mod gateway;
 mod grpc_headers;
-// The fuzzer has no use for all of it.
+// The fuzzer uses only part of this module.
 #[cfg_attr(not(feature = "listeners"), allow(dead_code, unused_imports))]
 mod http2;
 mod http2_debug;
@@ -20,25 +19,30 @@ mod methods;
 #[cfg(feature = "listeners")]
 mod protocols;
 mod request_budget;
-mod request_rest;
+mod request_drain;
+mod response_budget;
 #[cfg(feature = "listeners")]
 mod serve;
 mod service;
 mod status;
 
-pub use answer_budget::{AnswerBudget, BudgetFull, Pulse, Reading, Share, Shares, attach};
 pub use body::{Paced, RequestBody, ResponseBody};
 pub use call_counters::{CallCounters, CountedCall, code_name};
 pub use grpc_headers::{Deadline, is_grpc, validate_rpc};
 pub use http2::RequestHead;
 #[cfg(feature = "fuzz")]
-pub use http2::nonsense;
+pub use http2::fuzzing;
 pub use identity::CertificateName;
 pub use leaderless::Leaderless;
 #[cfg(feature = "listeners")]
 pub use listener::{Address, Bound, Listener};
 pub use methods::{METHODS, Method, Shape};
 pub use request_budget::{RequestBudget, Reservation};
+pub use response_budget::{
+    BudgetFull, LastRead, ReadPermit, ResponseBudget, Share, Shares, attach,
+};
 #[cfg(feature = "listeners")]
-pub use serve::{Opening, ServeOptions, Shards};
-pub use service::{Answering, ClientService, IncomingBody, PREFIX_BYTES, Reply, Replying, Serves};
+pub use serve::{ListenerConfig, ServeOptions, ServingThreads};
+pub use service::{
+    ClientService, IncomingBody, PREFIX_BYTES, Reply, ReplyFuture, ResponseFuture, Serves,
+};

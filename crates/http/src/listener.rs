@@ -1,37 +1,32 @@
-//! Sockets that clients connect to, TCP and unix alike. Who serves a connection, and how, is not decided here.
+//! Binds and accepts on TCP and Unix sockets. Connections are served in `serve`.
 
 use quorate_tls::{Acceptor, Admitted, Peek, Socket};
 use std::io;
 use std::net::SocketAddr;
 use tokio::net::{TcpListener, TcpSocket, TcpStream, UnixListener, UnixStream};
 
-/// Connections that wait for a serving thread to take them.
+/// The listen backlog, and the length of each serving thread's queue.
 pub(super) const ACCEPT_QUEUE: usize = 1024;
 
 /// Where to listen.
 #[derive(Clone, Copy, Debug)]
 pub enum Address<'a> {
-    /// Host and port. `localhost` is its IPv4 address, as with etcd, and no host is every address.
+    /// Host and port. As in etcd, `localhost` means 127.0.0.1 and an empty host means all addresses.
     Tcp(&'a str, &'a str),
-    /// A socket file.
     Unix(&'a str),
 }
 
-/// A socket that has its address and does not listen yet: members that start together are refused by each other at once,
-/// instead of waiting for each other.
+/// A socket that is bound but not yet listening. Members that start together then get "connection refused" at once, instead of
+/// waiting for each other.
 #[derive(Debug)]
 pub enum Bound {
-    /// TCP.
     Tcp(TcpSocket),
-    /// A socket file; there is no such state for it.
+    /// A Unix socket listens as soon as it is bound.
     Unix(Listener),
 }
 
 impl Bound {
-    /// Begins to listen.
-    ///
-    /// # Errors
-    /// Another process was faster.
+    /// Fails if another process started listening on the address first.
     pub fn listen(self) -> io::Result<Listener> {
         match self {
             Bound::Tcp(socket) => Ok(Listener::Tcp(socket.listen(ACCEPT_QUEUE as u32)?)),
@@ -40,12 +35,10 @@ impl Bound {
     }
 }
 
-/// Sockets that listen and are not served yet.
 #[derive(Debug)]
 pub enum Listener {
-    /// TCP.
     Tcp(TcpListener),
-    /// A socket file, removed again when the listener goes.
+    /// The socket file is removed on drop.
     Unix(UnixListener, std::path::PathBuf),
 }
 
@@ -56,10 +49,6 @@ pub(super) enum Connection {
 }
 
 impl Listener {
-    /// Takes an address.
-    ///
-    /// # Errors
-    /// The address is in use or not of this machine.
     pub fn bind(address: Address<'_>, reuse_port: bool) -> io::Result<Bound> {
         match address {
             Address::Unix(path) => Listener::bind_unix(path).map(Bound::Unix),
@@ -91,10 +80,7 @@ impl Listener {
         Ok(Bound::Tcp(socket))
     }
 
-    /// Accepts a connection whose kind does not matter to the caller, who admits it with what comes back.
-    ///
-    /// # Errors
-    /// The system has no descriptors left, most likely.
+    /// Accepts a TCP or Unix connection, which the caller must pass to [`Incoming::admit`].
     pub async fn accept_any(&self) -> io::Result<Incoming> {
         self.accept().await.map(Incoming)
     }
@@ -111,11 +97,11 @@ impl Listener {
     }
 }
 
-/// A connection that has not been admitted.
+/// A connection before its TLS handshake.
 pub struct Incoming(Connection);
 
 impl Incoming {
-    /// Does what an [`Acceptor`] does, and says whether TLS was spoken.
+    /// Performs the handshake, if any. Returns `None` if the connection is rejected.
     pub async fn admit(self, acceptor: &Acceptor) -> Option<Socket> {
         async fn socket<S: Peek + 'static>(
             stream: S,
@@ -140,13 +126,13 @@ impl Incoming {
 impl Drop for Listener {
     fn drop(&mut self) {
         if let Listener::Unix(_, path) = self {
-            // The file is of no use without its listener; that it is gone already is fine.
+            // The file may already be gone.
             let _ = std::fs::remove_file(path);
         }
     }
 }
 
-/// A connection between two runtimes belongs to neither.
+/// A connection detached from its runtime, so that it can move to another.
 pub(super) enum ConnectionParts {
     Tcp(std::net::TcpStream),
     Unix(std::os::unix::net::UnixStream),

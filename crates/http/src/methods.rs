@@ -1,18 +1,14 @@
-//! Every gRPC method that the client port knows, with what the router must know about it before the handler runs.
+//! The table of gRPC methods on the client port, with the properties that the router needs.
 
-/// Shape of a call, in the words of the `grpc_type` label.
+/// The RPC type, as in the `grpc_type` label.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Shape {
-    /// One request, one answer.
     Unary,
-    /// One request, a stream of answers.
     ServerStream,
-    /// Streams both ways.
     BidiStream,
 }
 
 impl Shape {
-    /// The label.
     pub const fn label(self) -> &'static str {
         match self {
             Shape::Unary => "unary",
@@ -22,14 +18,12 @@ impl Shape {
     }
 }
 
-/// One method.
 #[derive(Debug)]
 pub struct Method {
     /// `/package.Service/Method`.
     pub path: &'static str,
-    /// Shape of the call.
     pub shape: Shape,
-    /// Served on a learner; `Range` is, when serializable, which its handler decides.
+    /// Whether learners serve it. The `Range` handler further restricts this to serializable reads.
     pub on_learner: bool,
 }
 
@@ -108,7 +102,7 @@ pub const METHODS: &[Method] = &[
         on_learner: false,
     },
     unary("/v3electionpb.Election/Resign"),
-    // etcd's interceptor makes no exception for health: a learner does not tell.
+    // etcd's interceptor makes no exception for health checks, so learners reject them.
     unary("/grpc.health.v1.Health/Check"),
     Method { path: "/grpc.health.v1.Health/Watch", shape: Shape::ServerStream, on_learner: false },
 ];

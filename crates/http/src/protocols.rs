@@ -1,4 +1,4 @@
-//! Which HTTP a connection speaks: HTTP/2 is ours ([`http2`](super::http2)), HTTP/1.1 is `hyper`'s.
+//! Detects a connection's protocol. HTTP/2 is served by [`http2`](super::http2), and HTTP/1.1 by `hyper`.
 
 use super::http2::{Connection, Limits, PREFACE};
 use super::serve::{ServeOptions, stopped};
@@ -17,16 +17,15 @@ use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, ReadBuf};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
-/// Streams on one connection where the flag allows more: its default, 2^32 - 1, is no limit at all.
+/// Caps `--max-concurrent-streams`, whose default of 2^32 - 1 is effectively unlimited.
 const STREAMS_MAX: u32 = 100_000;
-/// Time that calls under way have to end once no more are taken: longer than the member waits for their outcomes.
+/// How long running RPCs get to finish at shutdown. It is longer than the member waits for their results.
 const DRAIN_TIME: Duration = Duration::from_millis(1500);
 /// grpc-go raises a shorter keepalive interval to this.
 const KEEPALIVE_INTERVAL_MIN: Duration = Duration::from_secs(1);
-/// Time for the last words of a connection.
-const PART_TIME: Duration = Duration::from_secs(1);
+/// How long a closing connection gets to flush its final frames.
+const CLOSE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// HTTP/1.1 and HTTP/2 within their limits.
 #[derive(Clone, Debug)]
 pub(super) struct Protocols {
     http1: http1::Builder,
@@ -46,7 +45,7 @@ impl Protocols {
         Protocols { http1, http2 }
     }
 
-    /// Serves a connection to its end. Where only gRPC is taken, whoever speaks HTTP/1.1 is left.
+    /// Serves a connection until it closes. A gRPC-only listener drops HTTP/1.1 connections.
     pub(super) async fn serve<T, S>(
         &self,
         mut socket: T,
@@ -71,8 +70,8 @@ impl Protocols {
                 self.serve_http2(socket, service, has_ping_policy, stop).await;
             }
             Ok(read) if serves != Serves::Grpc && read > 0 => {
-                let socket = Begun { first, at: 0, end: read, socket };
-                // Boxed: what is rare must not make all connections larger.
+                let socket = Rewound { first, at: 0, end: read, socket };
+                // Boxed, so that this rare case does not enlarge every connection's future.
                 Box::pin(self.serve_http1(socket, service, stop)).await;
             }
             _ => {}
@@ -97,12 +96,12 @@ impl Protocols {
             () = stopped(&mut stop) => true,
         };
         if is_stopped {
-            connection.leave();
-            // Clients that hold streams open do not keep a stopping member up.
+            connection.begin_shutdown();
+            // Open streams must not delay shutdown indefinitely.
             let _ = timeout(DRAIN_TIME, poll_fn(|cx| connection.poll(cx))).await;
         }
-        // Who does not listen to the last words has none.
-        let _ = timeout(PART_TIME, connection.part()).await;
+        // The client may have stopped reading.
+        let _ = timeout(CLOSE_TIMEOUT, connection.close()).await;
     }
 
     async fn serve_http1<T, S>(&self, socket: T, service: S, mut stop: watch::Receiver<bool>)
@@ -130,7 +129,7 @@ impl Protocols {
     }
 }
 
-/// Reads what tells HTTP/2 from everything else, and no more: up to the first byte that is another.
+/// Reads until the HTTP/2 preface is complete or a byte differs from it.
 async fn read_preface<T: AsyncRead + Unpin>(
     socket: &mut T,
     first: &mut [u8; PREFACE.len()],
@@ -145,16 +144,16 @@ async fn read_preface<T: AsyncRead + Unpin>(
     Ok(read)
 }
 
-/// A connection of which something has been read already.
+/// Replays the bytes consumed by protocol detection, then reads from the socket.
 #[derive(Debug)]
-struct Begun<T> {
+struct Rewound<T> {
     first: [u8; PREFACE.len()],
     at: usize,
     end: usize,
     socket: T,
 }
 
-impl<T: AsyncRead + Unpin> AsyncRead for Begun<T> {
+impl<T: AsyncRead + Unpin> AsyncRead for Rewound<T> {
     fn poll_read(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -172,7 +171,7 @@ impl<T: AsyncRead + Unpin> AsyncRead for Begun<T> {
     }
 }
 
-impl<T: AsyncWrite + Unpin> AsyncWrite for Begun<T> {
+impl<T: AsyncWrite + Unpin> AsyncWrite for Rewound<T> {
     fn poll_write(
         self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -208,9 +207,9 @@ mod tests {
     use crate::echo::Echo;
     use tokio::io::AsyncWriteExt;
 
-    /// A request whose head does not come to its end in time is cut; on a connection that has been served before, too.
+    /// This also applies to later requests on a keep-alive connection.
     #[tokio::test]
-    async fn slow_heads_are_cut() {
+    async fn slow_request_headers_time_out() {
         let options = ServeOptions {
             threads: 1,
             concurrent_streams_max: 1,

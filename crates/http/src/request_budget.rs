@@ -1,9 +1,10 @@
-//! How much memory requests that are still coming may take together, on all listeners. One that comes in one piece is never
-//! counted, so what is counted here never touches an ordinary call; what the handlers do with a request is not this
-//! file's business, but for large writes, which stay counted until they are answered.
+//! Limits the total memory of partly received requests, across all listeners.
+//!
+//! A request that arrives in one piece is not counted, so ordinary RPCs are unaffected. The exception is large writes, which stay
+//! counted until they complete.
 
 use super::status;
-use quorate_budget::{Budget, Part};
+use quorate_threads::{Budget, Part};
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -12,21 +13,20 @@ use std::time::Duration;
 use tokio::time::{Instant, Sleep};
 use tonic::Status;
 
-/// What a call is counted for while its request is missing, beside the bytes that have come: its stream and its headers.
+/// The fixed charge for the stream and headers of an RPC whose request is incomplete.
 pub const CALL_BYTES: usize = 8 * 1024;
-/// Writes from this size on are counted until they are answered.
+/// Writes of at least this size are counted until they complete.
 const LARGE_WRITE_BYTES: usize = 64 * 1024;
-/// While more than half of the budget is taken, a request of which not so much has come in this time is cut. Otherwise
-/// requests may take all the time they want, as with etcd.
+/// While the budget is more than half full, a request must deliver `PROGRESS_BYTES` within this time or be aborted. Otherwise
+/// requests have no time limit, as in etcd.
 const STALL_TIME: Duration = Duration::from_secs(10);
 const PROGRESS_BYTES: usize = 16 * 1024;
-/// A request that finds no room and has sent no more than this may still send the rest, for so long, while no more than so
-/// many do: an ordinary call whose bytes come a moment after its headers is served, however full the budget is.
+/// When the budget is full, up to `LATE_MAX` requests of at most this size get `LATE_TIME` to complete. An ordinary RPC whose
+/// body arrives just after its headers is therefore still served.
 const LATE_BYTES: usize = CALL_BYTES + 16 * 1024;
 const LATE_TIME: Duration = Duration::from_secs(1);
 const LATE_MAX: usize = 1024;
 
-/// The budget.
 #[derive(Debug)]
 pub struct RequestBudget {
     memory: Budget,
@@ -37,7 +37,6 @@ pub struct RequestBudget {
 }
 
 impl RequestBudget {
-    /// A budget of so many bytes.
     pub fn new(bytes_max: usize) -> Arc<RequestBudget> {
         RequestBudget::with_stall_time(bytes_max, STALL_TIME)
     }
@@ -48,17 +47,17 @@ impl RequestBudget {
         Arc::new(RequestBudget { memory, stall_time, late, refused, stalled })
     }
 
-    /// Bytes that are taken now.
+    /// The bytes currently reserved.
     pub fn taken(&self) -> usize {
         self.memory.taken()
     }
 
-    /// Requests that found no room.
+    /// How many requests were rejected because the budget was full.
     pub fn refused(&self) -> u64 {
         self.refused.load(Ordering::Relaxed)
     }
 
-    /// Requests that were cut because they did not go on.
+    /// How many requests were aborted because they stalled.
     pub fn stalled(&self) -> u64 {
         self.stalled.load(Ordering::Relaxed)
     }
@@ -68,10 +67,7 @@ impl RequestBudget {
         status::too_many_requests()
     }
 
-    /// Counts a write of this size until it is answered; small ones are not counted.
-    ///
-    /// # Errors
-    /// There is no room.
+    /// Reserves memory for a write. Returns `None` for a small one, and fails if the budget is full.
     pub fn reserve_write(self: &Arc<Self>, bytes: usize) -> Result<Option<Reservation>, Status> {
         if bytes < LARGE_WRITE_BYTES {
             return Ok(None);
@@ -79,10 +75,7 @@ impl RequestBudget {
         self.reserve(bytes).map(Some)
     }
 
-    /// Counts so many bytes until they are let go.
-    ///
-    /// # Errors
-    /// There is no room.
+    /// Fails if the budget is full.
     pub fn reserve(self: &Arc<Self>, bytes: usize) -> Result<Reservation, Status> {
         let mut held = Reservation::new(self.clone());
         held.resize(bytes)?;
@@ -90,19 +83,19 @@ impl RequestBudget {
     }
 }
 
-/// A part of the budget; it goes back when this is dropped.
+/// A part of the budget, released on drop.
 #[derive(Debug)]
 pub struct Reservation {
     budget: Arc<RequestBudget>,
-    /// None as long as it holds nothing.
+    /// `None` until something is reserved.
     part: Option<Part>,
-    /// When the request is cut, unless it has more than so many bytes by then.
+    /// The stall timer, and the request's size when the timer was last reset.
     due: Option<(Pin<Box<Sleep>>, usize)>,
-    /// Set while it waits without having found room.
+    /// Set during the grace period of a request that did not fit.
     late: Option<Late>,
 }
 
-/// One of few requests that may wait for a moment without room.
+/// One of the limited grace periods for requests that did not fit.
 #[derive(Debug)]
 struct Late {
     budget: Arc<RequestBudget>,
@@ -125,15 +118,11 @@ impl Drop for Late {
 }
 
 impl Reservation {
-    /// Nothing yet.
     pub fn new(budget: Arc<RequestBudget>) -> Reservation {
         Reservation { budget, part: None, due: None, late: None }
     }
 
-    /// Holds so many bytes from now on.
-    ///
-    /// # Errors
-    /// There is no room; what was held stays so.
+    /// Fails, and keeps the current size, if the budget is full.
     pub fn resize(&mut self, bytes: usize) -> Result<(), Status> {
         if self.fits(bytes) { Ok(()) } else { Err(self.budget.refuse()) }
     }
@@ -157,7 +146,7 @@ impl Reservation {
         true
     }
 
-    /// Waits without room. Ready with a refusal when that must have an end.
+    /// Waits out the grace period, if the request gets one. Then returns the rejection.
     fn poll_late(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<Status> {
         if self.late.is_none() && bytes <= LATE_BYTES {
             self.late = Late::begin(&self.budget);
@@ -170,14 +159,13 @@ impl Reservation {
         Poll::Ready(self.budget.refuse())
     }
 
-    /// Holds so many bytes of a request that waits for more of them. Ready with the reason when it must not wait any
-    /// longer.
+    /// Reserves `bytes` for a request that is waiting for more data. Ready with a status if the request must be aborted.
     pub fn poll_wait(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<Status> {
         if !self.fits(bytes) {
             return self.poll_late(bytes, cx);
         }
-        // A stream of requests may be silent between them for as long as it wants.
-        if bytes == 0 || !self.budget.memory.is_pressed() {
+        // A stream may be idle between messages indefinitely.
+        if bytes == 0 || !self.budget.memory.is_over_half() {
             self.due = None;
             return Poll::Pending;
         }
@@ -202,7 +190,6 @@ mod tests {
     use super::*;
     use std::future::poll_fn;
 
-    /// What does not fit is refused, and what is let go fits again.
     #[test]
     fn requests_share_the_budget() {
         let budget = RequestBudget::new(100_000);
@@ -217,10 +204,9 @@ mod tests {
         assert_eq!((budget.taken(), budget.refused()), (0, 2));
     }
 
-    /// A request that has hardly begun may wait for a moment without room, and gets room that becomes free; one of which
-    /// more has come may not, nor one too many.
+    /// A request in its grace period takes memory that becomes free. Larger requests, and those beyond the limit, get no grace period.
     #[tokio::test]
-    async fn requests_that_have_just_begun_may_be_late() {
+    async fn small_requests_get_a_grace_period() {
         let budget = RequestBudget::new(100_000);
         let others = budget.reserve(100_000).unwrap();
         let mut all: Vec<Reservation> =
@@ -237,13 +223,12 @@ mod tests {
         assert!(waits(&mut all[1], CALL_BYTES).await && all[1].late.is_none());
         let _others = budget.reserve(100_000 - CALL_BYTES).unwrap();
         all[2].late.as_mut().unwrap().end.as_mut().reset(Instant::now());
-        // It ends only with its time.
+        // Only the timer ends this wait.
         poll_fn(|cx| all[2].poll_wait(CALL_BYTES, cx)).await;
         drop(all);
         assert_eq!((budget.late.load(Ordering::Relaxed), budget.refused()), (0, 3));
     }
 
-    /// With room to spare a request may take its time; without, one that stops is cut.
     #[tokio::test]
     async fn stalled_requests_are_cut_under_pressure() {
         let budget = RequestBudget::with_stall_time(1 << 20, Duration::from_millis(1));
@@ -255,13 +240,12 @@ mod tests {
         let _others = budget.reserve(600_000).unwrap();
         assert!(cut(10, Duration::from_secs(60)).await);
         assert_eq!(budget.stalled(), 1);
-        // Nothing is under way in a silent stream, whatever there was before.
+        // An idle stream is never aborted, even if it stalled before.
         assert!(!cut(0, Duration::from_millis(50)).await);
     }
 
-    /// The time begins anew with every so many bytes, and not with fewer.
     #[tokio::test]
-    async fn requests_that_go_on_have_their_time_anew() {
+    async fn enough_progress_resets_the_stall_timer() {
         let budget = RequestBudget::with_stall_time(1 << 20, Duration::from_secs(3600));
         let _others = budget.reserve(600_000).unwrap();
         let mut held = Reservation::new(budget.clone());

@@ -1,8 +1,7 @@
-//! Connections: a few threads, each with a runtime of its own, share them. What TLS does before the first
-//! request is `tls`' business.
+//! Distributes client connections over a few threads, each with its own runtime.
 //!
-//! One runtime per thread instead of one for all: a connection's tasks never migrate, and serving a call costs about a
-//! third less than on a work-stealing runtime, measured with calls that only echo.
+//! With one runtime per thread, a connection's tasks never migrate. Measured with echo RPCs, this takes about a third less CPU
+//! time than a work-stealing runtime.
 
 use super::identity::CertificateName;
 use super::listener::{ACCEPT_QUEUE, Connection, ConnectionParts, Listener};
@@ -16,33 +15,32 @@ use std::time::Duration;
 use tokio::net::{TcpStream, UnixStream};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 
-/// tokio wakes its own thread, by two calls to the system, whenever a timer is set that ends before all others, as the deadline of
-/// a lone call would. With one that is never further off than this, none does.
+/// tokio wakes its own thread, with two syscalls, whenever a new timer is the earliest one, as a single RPC's deadline would be.
+/// Keeping a timer pending at most this far ahead avoids that.
 const NEAREST_TIMER: Duration = Duration::from_secs(1);
 
-/// How connections are served.
 #[derive(Clone, Debug)]
 pub struct ServeOptions {
-    /// Threads that serve; at least one.
+    /// The number of serving threads, at least one.
     pub threads: usize,
     /// `--max-concurrent-streams`.
     pub concurrent_streams_max: u32,
-    /// Shortest time between a client's pings.
+    /// The minimum interval between a client's pings.
     pub ping_min: Duration,
     /// Time between server pings; `None` for no pings.
     pub keepalive_interval: Option<Duration>,
-    /// Time to wait for a ping's answer.
+    /// How long to wait for a ping's acknowledgement.
     pub keepalive_timeout: Duration,
     /// `--socket-reuse-port`.
     pub reuse_port: bool,
-    /// Client connections at a time.
+    /// The maximum number of concurrent client connections.
     pub connections_max: usize,
-    /// Time for the head of an HTTP/1.1 request.
+    /// The timeout for the headers of an HTTP/1.1 request.
     pub head_time: Duration,
 }
 
-/// The threads that serve connections. Dropping it ends them after the connections have been drained.
-pub struct Shards<S> {
+/// The serving threads. After a drop, they exit once their connections are drained.
+pub struct ServingThreads<S> {
     connections: Arc<Semaphore>,
     queues: Vec<mpsc::Sender<Accepted<S>>>,
     threads: Vec<std::thread::JoinHandle<()>>,
@@ -50,19 +48,16 @@ pub struct Shards<S> {
 
 struct Accepted<S> {
     connection: ConnectionParts,
-    opening: Opening<S>,
-    /// Given back when the connection ends.
+    opening: ListenerConfig<S>,
+    /// Released when the connection closes.
     permit: OwnedSemaphorePermit,
 }
 
-/// What is behind a listener.
+/// How one listener's connections are served.
 #[derive(Clone)]
-pub struct Opening<S> {
-    /// Who answers.
+pub struct ListenerConfig<S> {
     pub service: S,
-    /// Plain, TLS or both.
     pub acceptor: Acceptor,
-    /// What is answered.
     pub serves: Serves,
 }
 
@@ -72,14 +67,14 @@ impl<S> std::fmt::Debug for Accepted<S> {
     }
 }
 
-impl<S: ClientService> Shards<S> {
-    /// Starts the threads. They take no more calls when `stop` turns true, and end when their connections are drained.
-    ///
-    /// # Errors
-    /// The system gives no thread or no event queue.
-    pub fn start(options: &ServeOptions, stop: &watch::Receiver<bool>) -> io::Result<Shards<S>> {
+impl<S: ClientService> ServingThreads<S> {
+    /// Starts the threads. When `stop` becomes true, they accept no more RPCs and exit once their connections are drained.
+    pub fn start(
+        options: &ServeOptions,
+        stop: &watch::Receiver<bool>,
+    ) -> io::Result<ServingThreads<S>> {
         let connections = Arc::new(Semaphore::new(options.connections_max));
-        let mut shards = Shards { connections, queues: Vec::new(), threads: Vec::new() };
+        let mut shards = ServingThreads { connections, queues: Vec::new(), threads: Vec::new() };
         for number in 0..options.threads.max(1) {
             let (sender, receiver) = mpsc::channel(ACCEPT_QUEUE);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -93,16 +88,16 @@ impl<S: ClientService> Shards<S> {
         Ok(shards)
     }
 
-    /// Accepts connections on a listener until `stop` turns true, and hands them to the threads in turn.
+    /// Accepts connections until `stop` becomes true, and assigns them to the threads round-robin.
     pub async fn accept(
         &self,
         listener: Listener,
-        opening: Opening<S>,
+        opening: ListenerConfig<S>,
         mut stop: watch::Receiver<bool>,
     ) {
         let mut next = 0;
         loop {
-            // Whoever comes when all places are taken waits in the system's queue, as with etcd.
+            // At the connection limit, new clients wait in the listen backlog, as in etcd.
             let (permit, connection) = tokio::select! {
                 accepted = self.accept_one(&listener) => accepted,
                 () = stopped(&mut stop) => return,
@@ -118,7 +113,7 @@ impl<S: ClientService> Shards<S> {
                 }
                 Err(error) => {
                     tracing::warn!(%error, "failed to accept a client connection");
-                    // Out of descriptors, most likely: give some time to free them.
+                    // Probably out of file descriptors, so back off.
                     tokio::time::sleep(Duration::from_millis(50)).await;
                 }
             }
@@ -193,10 +188,10 @@ async fn admit<T: Peek + 'static, S: ClientService>(
     protocols: &Protocols,
     stream: T,
     remote: Option<SocketAddr>,
-    opening: Opening<S>,
+    opening: ListenerConfig<S>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let Opening { service, acceptor, serves } = opening;
+    let ListenerConfig { service, acceptor, serves } = opening;
     let admitted = tokio::select! {
         admitted = acceptor.admit(stream, remote) => admitted,
         () = stopped(&mut stop) => return,

@@ -1,11 +1,11 @@
-//! What a connection asks of those who know what requests mean.
+//! The interface between connections and the server's request handlers.
 
-use crate::answer_budget::Share;
 use crate::body::ResponseBody;
 use crate::grpc_headers::Deadline;
 use crate::http2::{RequestHead, StreamBody};
 use crate::identity::CertificateName;
 use crate::request_budget::RequestBudget;
+use crate::response_budget::Share;
 use bytes::{BufMut, Bytes};
 use http::{Request, Response};
 use hyper::body::{Body, Frame, SizeHint};
@@ -16,30 +16,29 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use tonic::Status;
 
-/// Bytes before a message of gRPC: whether it is compressed, and its length.
+/// The length of a gRPC message's prefix: a compression flag and the message length.
 pub const PREFIX_BYTES: usize = 5;
 
-/// An answer that is being made.
-pub type Answering = Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>;
+pub type ResponseFuture = Pin<Box<dyn Future<Output = Response<ResponseBody>> + Send>>;
 
-/// The one message of an answer that is being made.
-pub type Replying = Pin<Box<dyn Future<Output = Result<Reply, Status>> + Send>>;
+/// The future of a unary RPC on the fast path.
+pub type ReplyFuture = Pin<Box<dyn Future<Output = Result<Reply, Status>> + Send>>;
 
-/// What a listener answers.
+/// The kinds of traffic that a listener serves.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Serves {
-    /// gRPC and pages: a client URL.
+    /// gRPC and HTTP: `--listen-client-urls`.
     All,
-    /// gRPC alone: a client URL beside `--listen-client-http-urls`.
+    /// Only gRPC: `--listen-client-urls` when `--listen-client-http-urls` is also set.
     Grpc,
-    /// Pages alone: `--listen-client-http-urls`.
+    /// Only HTTP: `--listen-client-http-urls`.
     Http,
-    /// Metrics and health alone: `--listen-metrics-urls`.
+    /// Only metrics and health: `--listen-metrics-urls`.
     Metrics,
 }
 
 impl Serves {
-    /// The word in etcd's log line.
+    /// The value of `traffic` in etcd's log line.
     pub fn traffic(self) -> &'static str {
         match self {
             Serves::All => "grpc+http",
@@ -49,15 +48,15 @@ impl Serves {
         }
     }
 
-    /// Whether gRPC calls are answered.
+    /// Whether gRPC is served.
     pub fn takes_calls(self) -> bool {
         matches!(self, Serves::All | Serves::Grpc)
     }
 }
 
-/// What answers the requests of all connections: each gets a clone that knows its connection.
+/// Handles requests. Each connection gets a clone.
 pub trait ClientService: Clone + Send + 'static {
-    /// The same as one connection sees it, with what TLS proved of the client.
+    /// Binds the service to a connection and its client identity.
     fn on_connection(
         self,
         serves: Serves,
@@ -65,35 +64,33 @@ pub trait ClientService: Clone + Send + 'static {
         certificate_name: Option<CertificateName>,
     ) -> Self;
 
-    /// The same for a client at this address; `None` on a Unix socket.
+    /// Sets the client's address, which is `None` on a Unix socket.
     fn with_remote(self, _remote: Option<std::net::SocketAddr>) -> Self {
         self
     }
 
-    /// Answers any request.
-    fn call(&self, request: Request<IncomingBody>) -> Answering;
+    /// Handles any request.
+    fn call(&self, request: Request<IncomingBody>) -> ResponseFuture;
 
-    /// How long the message of this request may be, if it is a call of one message that [`ClientService::reply`] answers.
+    /// The maximum message size, if this is a unary RPC that [`ClientService::reply`] handles.
     fn message_max(&self, head: &RequestHead) -> Option<usize>;
 
-    /// Answers a call of one message by one message. It comes with its prefix, in a buffer that nobody else has a part of.
-    fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> Replying;
+    /// The fast path for unary RPCs. `message` includes its prefix, and is the only reference to its buffer.
+    fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> ReplyFuture;
 
-    /// Where messages that are not whole yet are counted.
     fn request_budget(&self) -> &Arc<RequestBudget>;
 }
 
-/// The answer of a call of one message.
+/// The encoded response of a unary RPC.
 #[derive(Debug)]
 pub struct Reply {
-    /// The message with its prefix, as it goes onto the wire.
+    /// Includes the prefix.
     pub(crate) message: Bytes,
-    /// Its share of the budget, where it needs one.
+    /// Its share of the response budget, if it needs one.
     pub(crate) share: Option<Share>,
 }
 
 impl Reply {
-    /// Encodes an answer.
     pub fn new(message: &impl Message, share: Option<Share>) -> Reply {
         let length = message.encoded_len();
         let mut bytes = Vec::with_capacity(PREFIX_BYTES + length);
@@ -103,7 +100,7 @@ impl Reply {
         Reply { message: bytes.into(), share }
     }
 
-    /// Bytes of the message alone.
+    /// The size without the prefix.
     pub fn message_bytes(&self) -> usize {
         self.message.len() - PREFIX_BYTES
     }
@@ -112,9 +109,7 @@ impl Reply {
 /// The body of a request as it comes from a socket.
 #[derive(Debug)]
 pub enum IncomingBody {
-    /// Over HTTP/1.1.
     Http1(hyper::body::Incoming),
-    /// Over HTTP/2.
     Http2(StreamBody),
 }
 

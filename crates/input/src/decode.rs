@@ -1,34 +1,30 @@
-//! Bytes of a file to text: UTF-8, or what a byte-order mark or its zeros show to be UTF-16.
+//! Decodes a text file as UTF-8 or UTF-16.
 
-/// Why a file is no text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NotText {
-    /// Probably a code page of Windows, of which nothing in the file says which.
-    #[error("line {line} holds a byte (0x{byte:02x}) that is not UTF-8. Save the file as UTF-8.")]
+    /// Probably a Windows code page, but the file does not say which.
+    #[error("line {line} contains invalid UTF-8 (byte 0x{byte:02x}). Save the file as UTF-8.")]
     OtherEncoding {
-        /// Counted from 1.
+        /// 1-based.
         line: usize,
-        /// The first byte that does not fit.
+        /// The first invalid byte.
         byte: u8,
     },
-    /// It begins as UTF-16 does and breaks off or goes wrong.
-    #[error("it begins as UTF-16, but is damaged. Save the file as UTF-8.")]
+    #[error("the file starts as UTF-16 but is truncated or invalid. Save the file as UTF-8.")]
     BrokenUtf16,
-    /// Marked as UTF-32, which no editor writes unasked.
-    #[error("it is UTF-32. Save the file as UTF-8.")]
+    #[error("UTF-32 is not supported. Save the file as UTF-8.")]
     Utf32,
 }
 
-/// The text of a file, without a byte-order mark. Line ends stay as they are.
+/// Strips the byte-order mark and keeps line endings.
 ///
-/// # Errors
-/// What is neither UTF-8 nor UTF-16 is refused: a guess at a code page would change names and passwords in silence.
+/// Rejects anything but UTF-8 and UTF-16, because guessing a code page could silently change names and passwords.
 pub fn decode(bytes: &[u8]) -> Result<String, NotText> {
     match bytes {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err(NotText::Utf32),
         [0xff, 0xfe, rest @ ..] => utf16(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => utf16(rest, u16::from_be_bytes),
-        // Without a mark, the zeros beside an ASCII letter tell.
+        // Without a byte-order mark, the zero byte next to an ASCII character reveals UTF-16.
         [first, 0, ..] if *first != 0 => utf16(bytes, u16::from_le_bytes),
         [0, second, ..] if *second != 0 => utf16(bytes, u16::from_be_bytes),
         [0xef, 0xbb, 0xbf, rest @ ..] => utf8(rest),
@@ -59,9 +55,8 @@ mod tests {
         text.encode_utf16().flat_map(bytes).collect()
     }
 
-    /// What editors and shells write for the same text is the same text.
     #[test]
-    fn every_way_to_save_it() {
+    fn utf8_and_utf16_decode_with_and_without_bom() {
         let text = "name: größe\r\ndata-dir: /x\n";
         let marked = format!("\u{feff}{text}");
         for bytes in [
@@ -77,9 +72,8 @@ mod tests {
         assert_eq!(decode(b"").as_deref(), Ok(""));
     }
 
-    /// What cannot be known is refused with its place.
     #[test]
-    fn refusals() {
+    fn other_encodings_are_rejected() {
         let latin1 = decode(b"a: b\nname: gr\xf6\xdfe\n");
         assert_eq!(latin1, Err(NotText::OtherEncoding { line: 2, byte: 0xf6 }));
         assert_eq!(decode(b"\xff\xfea\0b"), Err(NotText::BrokenUtf16));

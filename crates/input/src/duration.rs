@@ -1,20 +1,15 @@
-//! Durations as Go writes them: `1h0m0s`, `100ms`, `-1.5s`, `1µs`. A bare `0` is one, other bare numbers are none.
+//! Parses Go durations such as `1h0m0s`, `100ms`, `-1.5s` and `1µs`. Only `0` may omit the unit.
 
-/// Why a text is no duration. Who knows whose text it is says so in a sentence.
+/// Callers turn this into a message that names the setting.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NotDuration<'a> {
-    /// It has another form, or is longer than Go can hold: 292 years.
+    /// Invalid syntax, or above Go's limit of 292 years.
     Malformed,
-    /// A number stands alone.
     MissingUnit,
-    /// No unit is called this.
     UnknownUnit(&'a str),
 }
 
-/// The nanoseconds of a duration, as Go's `time.ParseDuration` reads it.
-///
-/// # Errors
-/// The text is none.
+/// Returns nanoseconds, like Go's `time.ParseDuration`.
 pub fn parse_duration(text: &str) -> Result<i64, NotDuration<'_>> {
     let mut rest = text.strip_prefix(['-', '+']).unwrap_or(text);
     if rest == "0" {
@@ -74,9 +69,8 @@ fn unit_nanos(unit: &str) -> Result<i128, NotDuration<'_>> {
 mod tests {
     use super::*;
 
-    /// Signs, parts and both letters of a millionth are understood; what Go refuses is refused for its reason.
     #[test]
-    fn durations_are_gos() {
+    fn durations_parse_as_in_go() {
         assert_eq!(parse_duration("1h0m0.5s"), Ok(3_600_500_000_000));
         assert_eq!(parse_duration("-1.5ms"), Ok(-1_500_000));
         assert_eq!(parse_duration("+2\u{b5}s3ns"), Ok(2_003));

@@ -1,8 +1,8 @@
-//! Text as people type and save it, read as what they meant: files from editors on any system, variables from
-//! environment files with Windows line ends, lists with spaces after their commas.
+//! Tolerant parsing of user input: files from any editor, environment files with Windows line endings, and lists with spaces
+//! after the commas.
 //!
-//! Every program reads its files with [`decode`] and its settings with [`tidy`], so a form that one of them takes, all
-//! take. What could mean two things is an error that names the cause. No I/O.
+//! All binaries read files with [`decode`] and settings with [`tidy`], so they accept the same forms. Ambiguous input is an
+//! error. This crate does no I/O.
 
 mod decode;
 mod duration;

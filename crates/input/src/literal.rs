@@ -55,7 +55,7 @@ mod tests {
 
     /// Prefixes, underscores, signs and limits follow `strconv`.
     #[test]
-    fn integers_are_gos() {
+    fn integers_parse_as_in_go() {
         for text in ["15", "1_5", "0xf", "0X_F", "0o17", "017", "0_17", "0b11_11", "+15"] {
             assert_eq!(parse_int(text), Ok(15), "{text}");
         }

@@ -1,34 +1,34 @@
-//! The value of one setting, without what came along with it from an environment file, a shell or a copied line.
+//! Strips the stray whitespace and quotes that a setting picks up from an environment file, a shell or copy and paste.
 
 use std::fmt;
 
-/// What a value had around it.
+/// What was stripped from a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Slip {
-    /// The file has Windows line ends.
+    /// The file has Windows line endings.
     CarriageReturn,
-    /// Spaces, tabs, line ends, or a byte-order mark.
+    /// Spaces, tabs, line endings, or a byte-order mark.
     Space,
-    /// A pair of quotes that no shell took away, as `docker --env-file` leaves them.
+    /// Literal quotes, such as `docker --env-file` leaves in place.
     Quotes,
 }
 
 impl fmt::Display for Slip {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Slip::CarriageReturn => "a carriage return at its end (a file with Windows line ends?)",
+            Slip::CarriageReturn => {
+                "a carriage return at its end (a file with Windows line endings?)"
+            }
             Slip::Space => "spaces around it",
             Slip::Quotes => "quotes around it",
         })
     }
 }
 
-/// A value and what was taken off it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Tidied<'a> {
-    /// The value that was meant.
     pub value: &'a str,
-    /// The most telling thing that was around it.
+    /// If several things were stripped, the one most useful to report.
     pub slip: Option<Slip>,
 }
 
@@ -36,7 +36,7 @@ fn is_padding(c: char) -> bool {
     c.is_whitespace() || c == '\u{feff}'
 }
 
-/// A value without padding and without one pair of quotes around all of it.
+/// Strips surrounding whitespace and one pair of enclosing quotes.
 pub fn tidy(text: &str) -> Tidied<'_> {
     let bare = text.trim_matches(is_padding);
     let unquoted = ['"', '\''].into_iter().find_map(|quote| {
@@ -53,7 +53,7 @@ pub fn tidy(text: &str) -> Tidied<'_> {
     Tidied { value: unquoted.unwrap_or(bare), slip }
 }
 
-/// The values between commas, each without padding and quotes, empty ones left out.
+/// Splits at commas, tidies each item and skips empty ones.
 pub fn tidy_list(text: &str) -> impl Iterator<Item = &str> {
     tidy(text).value.split(',').map(|part| tidy(part).value).filter(|part| !part.is_empty())
 }
@@ -62,9 +62,8 @@ pub fn tidy_list(text: &str) -> impl Iterator<Item = &str> {
 mod tests {
     use super::*;
 
-    /// What a value had around it goes, and is told.
     #[test]
-    fn values() {
+    fn padding_and_quotes_are_stripped_and_reported() {
         for (text, value, slip) in [
             ("/data", "/data", None),
             ("/data\r", "/data", Some(Slip::CarriageReturn)),
@@ -80,9 +79,8 @@ mod tests {
         }
     }
 
-    /// Lists keep their parts, however they are spaced and quoted.
     #[test]
-    fn lists() {
+    fn lists_tolerate_spaces_and_quotes() {
         for text in ["a:1,b:2", "a:1, b:2", "'a:1,b:2'", "\"a:1\",\"b:2\"", " a:1 ,, b:2,\r\n"] {
             assert_eq!(tidy_list(text).collect::<Vec<_>>(), ["a:1", "b:2"], "{text:?}");
         }

@@ -1,4 +1,4 @@
-//! Makes metrics and registers them on the way. A name that stands twice is a defect that every start would show.
+//! Creates and registers metrics. A duplicate or invalid name is a bug that panics at every start.
 
 use prometheus::core::Collector;
 use prometheus::{
@@ -16,14 +16,13 @@ impl Doubling {
     }
 }
 
-/// From a tenth of a millisecond: work in memory.
+/// From 0.1 ms, for in-memory work.
 pub(super) const FAST: Doubling = Doubling(0.0001, 20);
-/// From a millisecond: one look at the disk or the network.
+/// From 1 ms, for a single disk or network operation.
 pub(super) const DISK: Doubling = Doubling(0.001, 14);
-/// From a tenth of a second: whole snapshots.
+/// From 100 ms, for whole snapshots.
 pub(super) const TRANSFER: Doubling = Doubling(0.1, 10);
 
-/// Where metrics are registered.
 pub(super) struct Builder<'a>(pub &'a Registry);
 
 impl Builder<'_> {

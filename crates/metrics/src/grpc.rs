@@ -1,18 +1,17 @@
-//! Calls of clients, by method and code, as grpc-go's interceptor counts them.
+//! Client RPCs by method and status code, counted like grpc-go's interceptor does.
 
 use super::builder::Builder;
 use arc_swap::ArcSwap;
 use prometheus::{HistogramVec, IntCounter, IntCounterVec};
 use std::sync::{Arc, OnceLock};
 
-/// Versions that get a series of their own; a client cannot make more by inventing some.
+/// Limits label cardinality, because clients choose the version string.
 const VERSIONS_MAX: usize = 32;
-/// Longest version that gets a series of its own, in bytes.
+/// Longer version strings are counted as `unknown`.
 const VERSION_BYTES_MAX: usize = 32;
 
 /// `grpc_server_*`. Labels: type, service, method, and code where there is one.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The help texts below say what each one is.
 pub struct GrpcMetrics {
     pub started: IntCounterVec,
     pub handled: IntCounterVec,
@@ -29,11 +28,15 @@ impl GrpcMetrics {
         let coded = ["grpc_type", "grpc_service", "grpc_method", "grpc_code"];
         let times = || {
             let buckets = prometheus::DEFAULT_BUCKETS.to_vec();
-            b.histograms("grpc_server_handling_seconds", "Times of calls.", &call, buckets)
+            b.histograms("grpc_server_handling_seconds", "Latency of RPCs.", &call, buckets)
         };
         GrpcMetrics {
-            started: b.counters("grpc_server_started_total", "Calls started.", &call),
-            handled: b.counters("grpc_server_handled_total", "Calls completed.", &coded),
+            started: b.counters("grpc_server_started_total", "RPCs started.", &call),
+            handled: b.counters(
+                "grpc_server_handled_total",
+                "RPCs completed, by status code.",
+                &coded,
+            ),
             received: b.counters("grpc_server_msg_received_total", "Messages received.", &call),
             sent: b.counters("grpc_server_msg_sent_total", "Messages sent.", &call),
             times: is_extensive.then(times),
@@ -42,7 +45,7 @@ impl GrpcMetrics {
     }
 }
 
-/// `etcd_server_client_requests_total`: calls by the version that clients say they speak.
+/// `etcd_server_client_requests_total`: RPCs by the API version that the client reports.
 #[derive(Clone, Debug)]
 pub struct ClientVersions {
     vec: IntCounterVec,
@@ -50,20 +53,19 @@ pub struct ClientVersions {
     known: Arc<ArcSwap<Vec<Version>>>,
 }
 
-/// What a client said, and its counters by shape of call.
+/// A version string, with its unary and stream counters.
 type Version = (Box<[u8]>, [IntCounter; 2]);
 
 impl ClientVersions {
     fn new(b: &Builder<'_>) -> ClientVersions {
         let vec = b.counters(
             "etcd_server_client_requests_total",
-            "Calls by shape and by the client's version.",
+            "Client requests by type (unary or stream) and client API version.",
             &["type", "client_api_version"],
         );
         ClientVersions { vec, unknown: Arc::default(), known: Arc::default() }
     }
 
-    /// Counts a call. `version` is what the client says, if it says anything.
     pub fn count(&self, is_stream: bool, version: Option<&[u8]>) {
         let shape = usize::from(is_stream);
         let Some(version) = version else { return self.count_unknown(shape) };

@@ -1,11 +1,9 @@
-//! The HTTP side: health checks, scrapes, and the memory of what comes in and goes out.
+//! HTTP metrics: health checks, scrapes, and the memory held by requests and responses.
 
 use super::builder::Builder;
 use prometheus::{IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-/// Health checks, scrapes, and budgets of memory.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The names are etcd's; the help texts below say what each one is.
 pub struct HttpMetrics {
     pub health_successes: IntCounter,
     pub health_failures: IntCounter,
@@ -30,39 +28,39 @@ impl HttpMetrics {
             scrapes.with_label_values(&[code]);
         }
         HttpMetrics {
-            health_successes: b.counter("etcd_server_health_success", "Good health checks."),
-            health_failures: b.counter("etcd_server_health_failures", "Bad health checks."),
+            health_successes: b.counter("etcd_server_health_success", "Successful health checks."),
+            health_failures: b.counter("etcd_server_health_failures", "Failed health checks."),
             check: b.gauges(
                 "etcd_server_healthcheck",
-                "Last result of each check: 1 for good.",
+                "Last result of each health check: 1 for success, 0 for failure.",
                 &["type", "name"],
             ),
             checks: b.counters(
                 "etcd_server_healthchecks_total",
-                "Checks by result.",
+                "Health checks by result.",
                 &["type", "name", "status"],
             ),
             scrapes,
             request_bytes: b.gauge(
                 "quorate_request_bytes_in_flight",
-                "Bytes of requests that are still coming and of large writes without an answer.",
+                "Bytes held by partly received requests and by large writes in progress.",
             ),
             requests_refused: b.counters(
                 "quorate_requests_refused_total",
-                "Requests that found no room in memory (full) or stopped while others needed it (stalled).",
+                "Requests rejected because request memory was exhausted (full), or because they stalled while it was scarce (stalled).",
                 &["reason"],
             ),
             answer_bytes: b.gauge(
                 "quorate_answer_bytes_in_flight",
-                "Bytes of answers that wait for their clients.",
+                "Bytes held by responses that clients have not read yet.",
             ),
             answers_dropped: b.counter(
                 "quorate_answers_dropped_total",
-                "Answers that nobody took while others needed their room.",
+                "Responses dropped because the client did not read them while response memory was scarce.",
             ),
             scrapes_in_flight: b.gauge(
                 "promhttp_metric_handler_requests_in_flight",
-                "Scrapes that are being answered.",
+                "Scrapes in progress.",
             ),
         }
     }

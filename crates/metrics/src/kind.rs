@@ -1,4 +1,4 @@
-//! Kinds of requests, by etcd's names for them, and times that are kept for each kind without looking a label up.
+//! Request types under etcd's names, and per-type latency histograms that avoid label lookups.
 
 use super::builder::{Builder, Doubling};
 use prometheus::{Histogram, HistogramVec};
@@ -6,9 +6,8 @@ use quorate_proto::etcdserverpb::InternalRaftRequest;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-/// Which request it is. Names: `etcd:server/etcdserver/v3_server.go`, getRequestType.
+/// The names follow `getRequestType` in `etcd:server/etcdserver/v3_server.go`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[allow(missing_docs)] // Each is the request of its name.
 pub enum RequestKind {
     Range,
     ReadonlyTxn,
@@ -44,11 +43,9 @@ pub enum RequestKind {
     Unknown,
 }
 
-/// How many kinds there are.
 const KINDS: usize = RequestKind::Unknown as usize + 1;
 
 impl RequestKind {
-    /// The kind of a proposal.
     pub fn of(request: &InternalRaftRequest) -> RequestKind {
         let kinds = [
             (request.put.is_some(), RequestKind::Put),
@@ -86,11 +83,11 @@ impl RequestKind {
     }
 }
 
-/// Times by kind and success. A series comes into being with its first value, as in etcd.
+/// Latencies by request type and success. As in etcd, a series appears with its first observation.
 #[derive(Clone, Debug)]
 pub struct KindTimes {
     vec: HistogramVec,
-    /// Values of labels that come before the kind.
+    /// The values of the labels that precede the request type.
     before: &'static [&'static str],
     cells: Arc<[[OnceLock<Histogram>; 2]; KINDS]>,
 }
@@ -109,7 +106,6 @@ impl KindTimes {
         KindTimes { vec, before, cells: Arc::new(cells) }
     }
 
-    /// Notes how long one took.
     pub fn observe(&self, kind: RequestKind, is_success: bool, took: Duration) {
         let cell = &self.cells[kind as usize][usize::from(is_success)];
         let histogram = cell.get_or_init(|| {

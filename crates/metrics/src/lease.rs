@@ -1,11 +1,9 @@
-//! What is counted of leases: grants, revocations, renewals and their times to live. Who counts is `tasks` and `api`.
+//! Lease metrics: grants, revocations, renewals and TTLs.
 
 use super::builder::{Builder, Doubling};
 use prometheus::{Histogram, IntCounter};
 
-/// Lease metrics.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The names are etcd's; the help texts below say what each one is.
 pub struct LeaseMetrics {
     pub granted: IntCounter,
     pub revoked: IntCounter,

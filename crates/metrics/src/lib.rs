@@ -1,8 +1,7 @@
-//! What a member counts, under etcd's names. Others get handles and never look a name up on a hot path.
+//! The server's Prometheus metrics. Callers hold handles, so hot paths never look up a name.
 //!
-//! Values that live elsewhere (sizes, indexes, leader) are written in just before a scrape, so they cost nothing in
-//! between. Names, types, labels and buckets are those of etcd's `metrics.go` files; what is missing of them, and why:
-//! `docs/metrics.md`.
+//! Values kept elsewhere, such as sizes, indexes and the leader, are copied in just before each scrape. Names, types, labels and
+//! buckets follow etcd's `metrics.go` files. `docs/metrics.md` lists the metrics that are missing, and why.
 
 mod builder;
 mod disk;

@@ -1,11 +1,10 @@
-//! The network: clients' bytes, and the traffic with each peer.
+//! Network metrics: traffic with clients and with each peer.
 
 use super::builder::{Builder, Doubling, TRANSFER};
 use prometheus::{HistogramVec, IntCounter, IntCounterVec, IntGaugeVec};
 
-/// Snapshots on the wire, in one direction.
+/// Snapshot transfers in one direction.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The help texts below say what each one is.
 pub struct SnapshotMetrics {
     pub successes: IntCounterVec,
     pub failures: IntCounterVec,
@@ -17,12 +16,16 @@ impl SnapshotMetrics {
     fn new(b: &Builder<'_>, direction: &str, peer: &str) -> SnapshotMetrics {
         let name = |what: &str| format!("etcd_network_snapshot_{direction}_{what}");
         SnapshotMetrics {
-            successes: b.counters(&name("success"), "Snapshots that arrived.", &[peer]),
-            failures: b.counters(&name("failures"), "Snapshots that did not arrive.", &[peer]),
-            in_flight: b.gauges(&name("inflights_total"), "Snapshots under way.", &[peer]),
+            successes: b.counters(&name("success"), "Successful snapshot transfers.", &[peer]),
+            failures: b.counters(&name("failures"), "Failed snapshot transfers.", &[peer]),
+            in_flight: b.gauges(
+                &name("inflights_total"),
+                "Snapshot transfers in progress.",
+                &[peer],
+            ),
             times: b.doubling(
                 &name("total_duration_seconds"),
-                "Times of snapshots on the wire.",
+                "Duration of snapshot transfers.",
                 &[peer],
                 TRANSFER,
             ),
@@ -32,7 +35,6 @@ impl SnapshotMetrics {
 
 /// `etcd_network_*`.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The names are etcd's; the help texts below say what each one is.
 pub struct NetworkMetrics {
     pub client_received_bytes: IntCounter,
     pub client_sent_bytes: IntCounter,
@@ -57,30 +59,30 @@ impl NetworkMetrics {
         NetworkMetrics {
             client_received_bytes: b.counter(
                 "etcd_network_client_grpc_received_bytes_total",
-                "Bytes of clients' messages.",
+                "Bytes received from gRPC clients.",
             ),
             client_sent_bytes: b.counter(
                 "etcd_network_client_grpc_sent_bytes_total",
-                "Bytes of messages to clients.",
+                "Bytes sent to gRPC clients.",
             ),
             known_peers: b.gauges("etcd_network_known_peers", "1 for a known member.", &pair),
-            active_peers: b.gauges("etcd_network_active_peers", "1 while a peer answers.", &pair),
-            disconnected_peers: b.counters(
-                "etcd_network_disconnected_peers_total",
-                "Times that a peer ceased to answer.",
+            active_peers: b.gauges(
+                "etcd_network_active_peers",
+                "1 while a peer is reachable.",
                 &pair,
             ),
-            peer_sent_bytes: peer("sent_bytes", "Bytes to peers.", "To"),
-            peer_received_bytes: peer("received_bytes", "Bytes from peers.", "From"),
-            peer_sent_failures: peer("sent_failures", "Messages to peers that failed.", "To"),
-            peer_received_failures: peer(
-                "received_failures",
-                "Streams from peers that broke.",
-                "From",
+            disconnected_peers: b.counters(
+                "etcd_network_disconnected_peers_total",
+                "Times that a peer became unreachable.",
+                &pair,
             ),
+            peer_sent_bytes: peer("sent_bytes", "Bytes sent to peers.", "To"),
+            peer_received_bytes: peer("received_bytes", "Bytes received from peers.", "From"),
+            peer_sent_failures: peer("sent_failures", "Failed sends to peers.", "To"),
+            peer_received_failures: peer("received_failures", "Failed streams from peers.", "From"),
             peer_round_trip: b.doubling(
                 "etcd_network_peer_round_trip_time_seconds",
-                "Round trips to peers.",
+                "Round-trip time to peers.",
                 &["To"],
                 Doubling(0.0001, 16),
             ),

@@ -1,17 +1,13 @@
-//! The process, as the operating system sees it.
+//! Process metrics reported by the operating system.
 
 use super::builder::Builder;
 use prometheus::process_collector::ProcessCollector;
 use prometheus::{Gauge, IntGauge, Registry};
 
-/// Descriptors, under etcd's own names.
 #[derive(Clone, Debug)]
 pub struct ProcessMetrics {
-    /// Open descriptors.
     pub fd_used: IntGauge,
-    /// Most descriptors.
     pub fd_limit: IntGauge,
-    /// Most address space, in bytes.
     pub virtual_memory_max: Gauge,
 }
 
@@ -21,9 +17,9 @@ impl ProcessMetrics {
         registry.register(Box::new(process)).expect("process metrics are registered once");
         ProcessMetrics {
             fd_used: b.gauge("os_fd_used", "Open file descriptors."),
-            fd_limit: b.gauge("os_fd_limit", "Limit of file descriptors."),
+            fd_limit: b.gauge("os_fd_limit", "Maximum number of open file descriptors."),
             virtual_memory_max: b
-                .real_gauge("process_virtual_memory_max_bytes", "Most address space, in bytes."),
+                .real_gauge("process_virtual_memory_max_bytes", "Maximum virtual memory in bytes."),
         }
     }
 }

@@ -1,12 +1,11 @@
-//! The server itself: leadership, proposals, reads, versions.
+//! Server metrics: leadership, proposals, reads and versions.
 
 use super::builder::{Builder, DISK, FAST};
 use super::kind::KindTimes;
 use prometheus::{Histogram, HistogramVec, IntCounter, IntCounterVec, IntGauge, IntGaugeVec};
 
-/// `etcd_server_*` and what belongs with it.
+/// `etcd_server_*` and related metrics.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The names are etcd's; the help texts below say what each one is.
 pub struct ServerMetrics {
     pub has_leader: IntGauge,
     pub is_leader: IntGauge,
@@ -37,7 +36,7 @@ pub struct ServerMetrics {
 }
 
 impl ServerMetrics {
-    /// Shows feature gates: name, stage, and whether it is on.
+    /// Publishes feature gates, each given as (name, stage, enabled).
     pub fn show_features(&self, gates: impl Iterator<Item = (&'static str, &'static str, bool)>) {
         for (name, stage, is_on) in gates {
             self.feature_enabled.with_label_values(&[name, stage]).set(i64::from(is_on));
@@ -48,7 +47,7 @@ impl ServerMetrics {
         let ranges = range_times(b);
         ServerMetrics {
             has_leader: b.gauge("etcd_server_has_leader", "Whether there is a leader."),
-            is_leader: b.gauge("etcd_server_is_leader", "Whether this member leads."),
+            is_leader: b.gauge("etcd_server_is_leader", "Whether this member is the leader."),
             is_learner: b.gauge("etcd_server_is_learner", "Whether this member is a learner."),
             leader_changes: b
                 .counter("etcd_server_leader_changes_seen_total", "Leader changes seen."),
@@ -56,47 +55,56 @@ impl ServerMetrics {
                 "etcd_server_heartbeat_send_failures_total",
                 "Heartbeats that this leader sent too late.",
             ),
-            proposals_committed: b
-                .gauge("etcd_server_proposals_committed_total", "Index of the last commit."),
+            proposals_committed: b.gauge(
+                "etcd_server_proposals_committed_total",
+                "Index of the last committed entry.",
+            ),
             proposals_applied: b
                 .gauge("etcd_server_proposals_applied_total", "Index of the last applied entry."),
-            proposals_pending: b.gauge("etcd_server_proposals_pending", "Proposals that wait."),
+            proposals_pending: b
+                .gauge("etcd_server_proposals_pending", "Proposals waiting to be committed."),
             proposals_failed: b
                 .counter("etcd_server_proposals_failed_total", "Proposals that failed."),
-            slow_apply: b
-                .counter("etcd_server_slow_apply_total", "Applies slower than the warning time."),
+            slow_apply: b.counter(
+                "etcd_server_slow_apply_total",
+                "Applies slower than --warning-apply-duration.",
+            ),
             slow_read_indexes: b
-                .counter("etcd_server_slow_read_indexes_total", "Slow read indexes."),
+                .counter("etcd_server_slow_read_indexes_total", "Slow read index requests."),
             read_indexes_failed: b
-                .counter("etcd_server_read_indexes_failed_total", "Failed read indexes."),
+                .counter("etcd_server_read_indexes_failed_total", "Failed read index requests."),
             snapshot_apply_in_progress: b.gauge(
                 "etcd_server_snapshot_apply_in_progress_total",
-                "1 while a received snapshot is being taken over.",
+                "1 while a received snapshot is being applied.",
             ),
             learner_promote_successes: b.counter(
                 "etcd_server_learner_promote_successes",
-                "Learners promoted while this member led.",
+                "Learners promoted while this member was the leader.",
             ),
             learner_promote_failures: b.counters(
                 "etcd_server_learner_promote_failures",
-                "Promotions refused while this member led, by reason.",
+                "Learner promotions rejected while this member was the leader, by reason.",
                 &["Reason"],
             ),
             quota_bytes: b.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes."),
-            server_id: b.gauges("etcd_server_id", "Member id in hex, value 1.", &["server_id"]),
+            server_id: b.gauges(
+                "etcd_server_id",
+                "Always 1. The label is the member ID in hex.",
+                &["server_id"],
+            ),
             server_version: b.gauges(
                 "etcd_server_version",
-                "Version, value 1.",
+                "Always 1. The label is the server version.",
                 &["server_version"],
             ),
             cluster_version: b.gauges(
                 "etcd_cluster_version",
-                "Version, value 1.",
+                "Always 1. The label is the cluster version.",
                 &["cluster_version"],
             ),
             feature_enabled: b.gauges(
                 "etcd_server_feature_enabled",
-                "Whether a feature gate is on.",
+                "Whether a feature gate is enabled.",
                 &["name", "stage"],
             ),
             alarms: b.gauges(
@@ -104,7 +112,7 @@ impl ServerMetrics {
                 "1 while an alarm is raised.",
                 &["server_id", "alarm_type"],
             ),
-            auth_revision: b.gauge("etcd_debugging_auth_revision", "Revision of users and roles."),
+            auth_revision: b.gauge("etcd_debugging_auth_revision", "Revision of the auth store."),
             apply_times: apply_times(b),
             request_times: request_times(b),
             range_ok: ranges.with_label_values(&["true"]),
@@ -114,14 +122,19 @@ impl ServerMetrics {
 }
 
 fn range_times(b: &Builder<'_>) -> HistogramVec {
-    b.doubling("etcd_server_range_duration_seconds", "Times of ranges.", &["success"], FAST)
+    b.doubling(
+        "etcd_server_range_duration_seconds",
+        "Latency of range requests.",
+        &["success"],
+        FAST,
+    )
 }
 
 fn apply_times(b: &Builder<'_>) -> KindTimes {
     KindTimes::new(
         b,
         "etcd_server_apply_duration_seconds",
-        "Times that entries took to be applied.",
+        "Time to apply a log entry.",
         &["version", "op", "success"],
         &["v3"],
         FAST,
@@ -132,7 +145,7 @@ fn request_times(b: &Builder<'_>) -> KindTimes {
     KindTimes::new(
         b,
         "etcd_server_request_duration_seconds",
-        "Times of requests from their coming to their answer.",
+        "End-to-end latency of requests.",
         &["type", "success"],
         &[],
         DISK,

@@ -1,4 +1,4 @@
-//! All metrics of one member, and their text.
+//! A member's complete set of metrics, and its text encoding.
 
 use super::builder::Builder;
 use super::process::ProcessMetrics;
@@ -10,7 +10,6 @@ use prometheus::{IntCounter, Registry};
 
 /// All metrics of one member. Clones share the values.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // Each is the group of its name.
 pub struct Metrics {
     registry: Registry,
     pub server: ServerMetrics,
@@ -26,7 +25,7 @@ pub struct Metrics {
 }
 
 impl Metrics {
-    /// A fresh set with all values at zero. `is_extensive` is `--metrics=extensive`.
+    /// `is_extensive` corresponds to `--metrics=extensive`.
     pub fn new(is_extensive: bool) -> Metrics {
         let registry = Registry::new();
         let b = Builder(&registry);
@@ -45,16 +44,13 @@ impl Metrics {
         }
     }
 
-    /// The Prometheus text of all metrics.
-    ///
-    /// # Errors
-    /// A collector produced something that has no text form.
+    /// Encodes all metrics in Prometheus' text format.
     pub fn text(&self) -> Result<String, prometheus::Error> {
         prometheus::TextEncoder::new().encode_to_string(&self.registry.gather())
     }
 }
 
-/// Brings a counter up to a total that is kept elsewhere.
+/// Advances a counter to a total that is tracked elsewhere.
 pub fn catch_up(counter: &IntCounter, total: u64) {
     counter.inc_by(total.saturating_sub(counter.get()));
 }
@@ -65,7 +61,6 @@ mod tests {
     use crate::RequestKind;
     use std::time::Duration;
 
-    /// A fresh member shows its gauges and histograms at once, under etcd's names.
     #[test]
     fn fresh_text_has_etcds_names() {
         let text = Metrics::new(false).text().unwrap();
@@ -80,7 +75,7 @@ mod tests {
         assert!(!text.contains("grpc_server_handling_seconds"));
     }
 
-    /// Times are kept by kind and success; kinds that never came have no series.
+    /// Request types that never occurred have no series.
     #[test]
     fn times_are_kept_by_kind() {
         let metrics = Metrics::new(false);
@@ -94,9 +89,8 @@ mod tests {
         assert!(!text.contains("op=\"Txn\""));
     }
 
-    /// Clients that invent versions make no more series than a few.
     #[test]
-    fn invented_versions_are_one() {
+    fn client_version_cardinality_is_bounded() {
         let metrics = Metrics::new(false);
         for n in 0..1000 {
             metrics.grpc.versions.count(n % 2 == 0, Some(format!("9.{n}").as_bytes()));

@@ -1,11 +1,10 @@
-//! The key-value state: operations, revisions, compactions, hashes.
+//! MVCC store metrics: operations, revisions, compactions and hashes.
 
 use super::builder::{Builder, Doubling};
 use prometheus::{Histogram, IntCounter, IntGauge};
 
 /// `etcd_mvcc_*` and `etcd_debugging_mvcc_*` without the watches.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The names are etcd's; the help texts below say what each one is.
 pub struct StoreMetrics {
     pub puts: IntCounter,
     pub deletes: IntCounter,
@@ -33,39 +32,44 @@ impl StoreMetrics {
             txns: b.counter("etcd_mvcc_txn_total", "Transactions seen by this member."),
             hash: b.histogram(
                 "etcd_mvcc_hash_duration_seconds",
-                "Hashes of the whole state.",
+                "Time to hash the whole database.",
                 Doubling(0.01, 15),
             ),
             hash_kv: b.histogram(
                 "etcd_mvcc_hash_rev_duration_seconds",
-                "Hashes of the history up to a revision.",
+                "Time to hash the history up to a revision.",
                 Doubling(0.01, 15),
             ),
             keys: b.gauge("etcd_debugging_mvcc_keys_total", "Live keys."),
-            put_bytes: b.gauge("etcd_debugging_mvcc_total_put_size_in_bytes", "Bytes put so far."),
-            current_revision: b.gauge("etcd_debugging_mvcc_current_revision", "Store revision."),
-            compact_revision: b.gauge("etcd_debugging_mvcc_compact_revision", "Compact revision."),
+            put_bytes: b.gauge(
+                "etcd_debugging_mvcc_total_put_size_in_bytes",
+                "Total bytes written by puts.",
+            ),
+            current_revision: b
+                .gauge("etcd_debugging_mvcc_current_revision", "Current revision of the store."),
+            compact_revision: b
+                .gauge("etcd_debugging_mvcc_compact_revision", "Revision of the last compaction."),
             compacted_rows: b.counter(
                 "etcd_debugging_mvcc_db_compaction_keys_total",
-                "Rows removed by compactions.",
+                "Key revisions removed by compactions.",
             ),
             compaction_last: b.gauge(
                 "etcd_debugging_mvcc_db_compaction_last",
-                "When the last compaction ended, in seconds since 1970.",
+                "Unix time at which the last compaction finished.",
             ),
             compaction_pause_ms: b.histogram(
                 "etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds",
-                "Steps of compactions.",
+                "Duration of each compaction batch.",
                 Doubling(1.0, 13),
             ),
             compaction_total_ms: b.histogram(
                 "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds",
-                "Whole compactions.",
+                "Total duration of compactions.",
                 Doubling(100.0, 14),
             ),
             index_compaction_pause_ms: b.histogram(
                 "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds",
-                "Walks of compactions through the index.",
+                "Time to compact the in-memory index.",
                 Doubling(0.5, 14),
             ),
         }

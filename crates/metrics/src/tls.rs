@@ -1,11 +1,10 @@
-//! TLS. Quorate's own names: etcd counts none of this.
+//! TLS metrics. etcd has no equivalents. The `door` label is the listener: `client` or `peer`.
 
 use super::builder::Builder;
 use prometheus::{IntCounterVec, IntGaugeVec};
 
 /// `quorate_tls_*`.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The help texts below say what each one is.
 pub struct TlsMetrics {
     pub reloads: IntCounterVec,
     pub handshakes_failed: IntCounterVec,
@@ -17,17 +16,17 @@ impl TlsMetrics {
         TlsMetrics {
             reloads: b.counters(
                 "quorate_tls_reloads_total",
-                "Changes of TLS files, by whether they could be used.",
+                "Reloads of changed TLS files, by listener (door) and result.",
                 &["door", "result"],
             ),
             handshakes_failed: b.counters(
                 "quorate_tls_handshakes_failed_total",
-                "Connections that were refused before their first request.",
+                "Connections rejected during the TLS handshake, by listener (door).",
                 &["door"],
             ),
             certificate_ends: b.gauges(
                 "quorate_tls_certificate_not_after_seconds",
-                "When the certificate that is shown ends, in seconds since 1970.",
+                "Unix time at which this member's certificate expires, by listener (door).",
                 &["door"],
             ),
         }

@@ -1,11 +1,9 @@
-//! Watches: how many, how far behind, and what handing out costs.
+//! Watch metrics: watcher counts, backlog and send latency.
 
 use super::builder::{Builder, DISK};
 use prometheus::{Histogram, IntCounter, IntGauge};
 
-/// Watch metrics.
 #[derive(Clone, Debug)]
-#[allow(missing_docs)] // The names are etcd's; the help texts below say what each one is.
 pub struct WatchMetrics {
     pub watchers: IntGauge,
     pub slow_watchers: IntGauge,
@@ -26,16 +24,24 @@ impl WatchMetrics {
         };
         WatchMetrics {
             watchers: b.gauge("etcd_debugging_mvcc_watcher_total", "Watchers."),
-            slow_watchers: b
-                .gauge("etcd_debugging_mvcc_slow_watcher_total", "Watchers that catch up."),
+            slow_watchers: b.gauge(
+                "etcd_debugging_mvcc_slow_watcher_total",
+                "Unsynced watchers that are catching up.",
+            ),
             streams: b.gauge("etcd_debugging_mvcc_watch_stream_total", "Watch streams."),
             events: b.counter("etcd_debugging_mvcc_events_total", "Events sent to watchers."),
             pending_events: b
-                .gauge("etcd_debugging_mvcc_pending_events_total", "Events that wait."),
-            control_send: send("control_stream_duration", "Answers to requests of a stream."),
-            progress_send: send("progress_duration", "Progress notices."),
-            events_send: send("watch_stream_duration", "Messages with events."),
-            event_send: send("watch_stream_duration_per_event", "Messages, by event in them."),
+                .gauge("etcd_debugging_mvcc_pending_events_total", "Events waiting to be sent."),
+            control_send: send(
+                "control_stream_duration",
+                "Time to send a watch create or cancel response.",
+            ),
+            progress_send: send("progress_duration", "Time to send progress notifications."),
+            events_send: send("watch_stream_duration", "Time to send a response with events."),
+            event_send: send(
+                "watch_stream_duration_per_event",
+                "Time to send a response, per event.",
+            ),
         }
     }
 }

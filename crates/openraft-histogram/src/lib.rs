@@ -1,22 +1,22 @@
-//! The part of the crate `base2histogram` 0.2.3 that openraft uses.
+//! Replaces the subset of `base2histogram` 0.2.3 that openraft uses.
 //!
-//! openraft counts its batch sizes in histograms whether or not anybody reads them. The published crate builds, for the
-//! first of them, tables for sixteen scales of which openraft uses one: 26 MB that stay, half of what an idle member
-//! takes. A bucket needs no table: it is found by the position of a value's highest bit and the two bits after it.
+//! openraft always records its batch sizes in histograms. On first use, the published crate builds lookup tables for sixteen
+//! scales, although openraft uses one. They permanently take 26 MB, half of an idle member's memory. No table is needed: a
+//! value's bucket follows from its highest set bit and the next two bits.
 
 use std::fmt;
 use std::marker::PhantomData;
 
-/// Values below this have a bucket of their own.
+/// Each value below this has a separate bucket.
 const EXACT: u64 = 4;
 /// Four buckets for each power of two from 4 up to 2^63, and the exact ones.
 const BUCKETS: usize = 4 + 62 * 4;
 
-/// How often values of each size were recorded; a bucket is at most a quarter of its values wide.
+/// A bucket's width is at most a quarter of its lower bound.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Histogram<T = ()> {
     counts: Vec<u64>,
-    /// openraft names the published type's parameter, which holds what belongs to a period; it has no periods.
+    /// openraft names the published type's parameter, which is per-period metadata, but uses no periods.
     period: PhantomData<T>,
 }
 
@@ -27,28 +27,24 @@ impl<T> Default for Histogram<T> {
 }
 
 impl<T> Histogram<T> {
-    /// An empty histogram.
     pub fn new() -> Self {
         Self { counts: vec![0; BUCKETS], period: PhantomData }
     }
 
-    /// Counts `value` once.
     pub fn record(&mut self, value: u64) {
         self.record_n(value, 1);
     }
 
-    /// Counts `value` `count` times.
     pub fn record_n(&mut self, value: u64, count: u64) {
         let counted = &mut self.counts[bucket(value)];
         *counted = counted.saturating_add(count);
     }
 
-    /// How many values were counted.
     pub fn total(&self) -> u64 {
         self.counts.iter().fold(0, |sum, count| sum.saturating_add(*count))
     }
 
-    /// The least value of the bucket below which `permille` of the values lie; 0 for an empty histogram.
+    /// The lower bound of the bucket that contains the `permille` quantile, or 0 if the histogram is empty.
     fn at(&self, permille: u64) -> u64 {
         let wanted = (u128::from(self.total()) * u128::from(permille)).div_ceil(1000).max(1);
         let mut seen = 0;
@@ -61,7 +57,6 @@ impl<T> Histogram<T> {
         0
     }
 
-    /// The usual percentiles.
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
             samples: self.total(),
@@ -77,7 +72,6 @@ impl<T> Histogram<T> {
     }
 }
 
-/// The bucket of `value`.
 fn bucket(value: u64) -> usize {
     if value < EXACT {
         return value as usize;
@@ -87,7 +81,7 @@ fn bucket(value: u64) -> usize {
     4 + (highest as usize - 2) * 4 + quarter as usize
 }
 
-/// The least value of a bucket.
+/// The lower bound of a bucket.
 fn least(bucket: usize) -> u64 {
     if bucket < 4 {
         return bucket as u64;
@@ -96,26 +90,17 @@ fn least(bucket: usize) -> u64 {
     (4 + quarter as u64) << power
 }
 
-/// Percentiles of a histogram.
+/// `p0_1` is the 0.1th percentile, and `p99_9` the 99.9th.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct PercentileStats {
-    /// Values counted.
     pub samples: u64,
-    /// 0.1 % of the values are at or below this.
     pub p0_1: u64,
-    /// 1 %.
     pub p1: u64,
-    /// 5 %.
     pub p5: u64,
-    /// 10 %.
     pub p10: u64,
-    /// The median.
     pub p50: u64,
-    /// 90 %.
     pub p90: u64,
-    /// 99 %.
     pub p99: u64,
-    /// 99.9 %.
     pub p99_9: u64,
 }
 
@@ -125,7 +110,7 @@ impl fmt::Display for PercentileStats {
     }
 }
 
-/// Histograms side by side, a line of percentiles for each.
+/// Prints one line of percentiles per histogram.
 #[derive(Debug, Clone)]
 pub struct AsciiChart<T = ()> {
     rows: Vec<(String, Histogram<T>)>,
@@ -138,19 +123,17 @@ impl<T> Default for AsciiChart<T> {
 }
 
 impl<T> AsciiChart<T> {
-    /// A chart without rows.
     pub fn new() -> Self {
         Self { rows: Vec::new() }
     }
 
-    /// The chart with one more row.
     #[must_use]
     pub fn add(mut self, name: &str, histogram: Histogram<T>) -> Self {
         self.rows.push((name.to_owned(), histogram));
         self
     }
 
-    /// What openraft prints.
+    /// openraft prints the result.
     pub fn detailed(&self) -> &Self {
         self
     }

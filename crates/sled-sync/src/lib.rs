@@ -1,10 +1,11 @@
-//! Makes sled 0.34.7 sync for real: the one unsafe symbol of the workspace; not a place for anything else.
+//! Makes sled 0.34.7's `flush` durable. This is the workspace's only unsafe code; do not add anything else here.
 //!
-//! On Linux sled's `flush` ends in `sync_file_range`, which neither flushes the drive's cache nor makes a file's new
-//! length durable, so a power loss takes what sled called stable. This crate defines a function of that name. The
-//! linker prefers it to the C library's, so that sled's only call to it becomes `fdatasync`. Nothing but the linker
-//! makes that so: whoever opens a sled database has to see [`n_syncs`] move during its first flush. On other systems sled syncs the
-//! whole file by itself.
+//! On Linux, sled's `flush` calls `sync_file_range`, which neither flushes the drive's cache nor persists a new file length. A
+//! power loss can therefore lose flushed data. This crate defines its own `sync_file_range`, which calls `fdatasync`, and the
+//! linker prefers it to the C library's.
+//!
+//! Because this relies on the linker, code that opens a sled database must check that [`n_syncs`] increases during the first
+//! flush. On other systems sled already syncs the whole file.
 
 #[cfg(target_os = "linux")]
 use std::ffi::{c_int, c_uint};
@@ -13,15 +14,15 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 static N_SYNCS: AtomicU64 = AtomicU64::new(0);
 static IS_SKIPPING: AtomicBool = AtomicBool::new(false);
 
-/// Whether sled has to be watched on this system.
+/// Whether this system needs the override.
 pub const IS_NEEDED: bool = cfg!(target_os = "linux");
 
-/// How often sled has synced since the process began.
+/// The number of times that sled has synced in this process.
 pub fn n_syncs() -> u64 {
     N_SYNCS.load(Ordering::SeqCst)
 }
 
-/// Makes every later sync of sled return at once and do nothing (`--unsafe-no-fsync`). There is no way back.
+/// Turns all later sled syncs into no-ops (`--unsafe-no-fsync`). This cannot be undone.
 pub fn skip_syncs() {
     IS_SKIPPING.store(true, Ordering::SeqCst);
 }
@@ -31,12 +32,11 @@ unsafe extern "C" {
     fn fdatasync(descriptor: c_int) -> c_int;
 }
 
-/// Takes the place of the C library's function of this name: syncs the whole file instead of asking for a range to be
-/// written back. Answers and sets `errno` as `fdatasync(2)` does.
+/// Overrides the C library's function, and syncs the whole file instead of a range. The return value and `errno` are those of
+/// `fdatasync(2)`.
 ///
 /// # Safety
-/// As for the function it replaces: none of the arguments is dereferenced, any value is allowed, and a descriptor that
-/// is not open gives `EBADF`.
+/// Any arguments are safe: none is dereferenced, and an invalid descriptor yields `EBADF`.
 #[cfg(target_os = "linux")]
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn sync_file_range(
@@ -49,6 +49,6 @@ pub unsafe extern "C" fn sync_file_range(
     if IS_SKIPPING.load(Ordering::SeqCst) {
         return 0;
     }
-    // SAFETY: `fdatasync` takes a number and touches no memory of ours; a bad descriptor is an error it returns.
+    // SAFETY: `fdatasync` takes an integer and accesses no memory. It returns an error for an invalid descriptor.
     unsafe { fdatasync(descriptor) }
 }

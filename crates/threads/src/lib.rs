@@ -1,14 +1,16 @@
-//! Threads, blocking waits and randomness for the server.
+//! Concurrency primitives for the server: threads, blocking waits, randomness and shared memory budgets.
 //!
-//! Each item forwards to the standard library, `parking_lot` or tokio, unless the process has installed a [`Scheduler`].
-//! The simulator installs one, and so decides from its seed which thread runs when, while the server's code stays the same.
+//! Threads, waits and randomness forward to the standard library, `parking_lot` or tokio, unless the process has installed a
+//! [`Scheduler`]. The simulator installs one, so that its seed decides which thread runs when without any change to the server's code.
 
 mod activity;
+mod budget;
 mod scheduler;
 mod spawn;
 mod sync;
 
 pub use activity::{Activity, Busy};
+pub use budget::{Budget, Part};
 pub use scheduler::{Scheduler, block_on, install_scheduler, random, sleep};
 pub use spawn::{Interrupted, JoinHandle, spawn, spawn_blocking};
 pub use sync::{Condvar, IoMutex};

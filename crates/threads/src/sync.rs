@@ -1,4 +1,4 @@
-//! The synchronisation primitives on which a thread can wait for long.
+//! Synchronisation primitives for waits that can be long.
 //!
 //! A mutex that only guards memory needs no wrapper: its holder never parks, so a simulated thread never finds it locked.
 
@@ -18,7 +18,6 @@ const LOCK_RETRY: Duration = Duration::from_millis(5);
 pub struct IoMutex<T>(Mutex<T>);
 
 impl<T> IoMutex<T> {
-    /// Creates an unlocked mutex.
     pub fn new(value: T) -> IoMutex<T> {
         IoMutex(Mutex::new(value))
     }
@@ -46,7 +45,6 @@ pub struct Condvar {
 }
 
 impl Condvar {
-    /// Creates a condition variable without waiters.
     pub fn new() -> Condvar {
         Condvar::default()
     }

@@ -1,14 +1,14 @@
-//! Connections that come in: plain or TLS by their first byte, the handshake within its time, who is let in.
+//! Accepts connections: tells TLS from plain text by the first byte, performs the handshake and checks the client.
 //!
-//! Handshakes that do not end hold nobody up: each has ten seconds, and when too many are unfinished the oldest gives way
-//! to the newest, so that a flood of half-open ones cannot keep others out (GHSA-6vch-q96h-7gc3).
+//! Stalled handshakes cannot lock out other clients (GHSA-6vch-q96h-7gc3). Each times out after ten seconds, and when too many
+//! are pending, the oldest is dropped.
 
-use super::keeper::TlsKeeper;
+use super::handshake_error;
 use super::peer_address::AddressCheck;
-use super::refusal;
-use super::verify::Why;
+use super::reload::TlsReloader;
+use super::verify::RejectionReason;
 use parking_lot::Mutex;
-use quorate_host::Facts;
+use quorate_host::CertificateInfo;
 use rustix::net::RecvFlags;
 use std::collections::BTreeMap;
 use std::io;
@@ -21,25 +21,23 @@ use tokio_rustls::LazyConfigAcceptor;
 use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
-/// Time for a handshake, as etcd's.
+/// The same as etcd's.
 const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
-/// Time for the first byte where it tells TLS from plain text: that of etcd's HTTP servers for a request's head.
+/// On ports that accept both TLS and plain text. The same as the header timeout of etcd's HTTP servers.
 const FIRST_BYTE_TIME: Duration = Duration::from_secs(300);
-/// Unfinished handshakes of a listener.
+/// Pending handshakes per listener.
 const UNFINISHED_MAX: usize = 1024;
-/// What every TLS connection begins with: the kind "handshake" of its first record.
+/// The record type "handshake", with which every TLS connection starts.
 const TLS_FIRST_BYTE: u8 = 0x16;
 
-/// Both directions of a connection.
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
 impl<S: AsyncRead + AsyncWrite + Send + Unpin> Duplex for S {}
 
-/// A connection of any kind.
+/// A TCP or Unix connection, with or without TLS.
 pub type Socket = Box<dyn Duplex>;
 
-/// A connection whose first byte can be looked at without taking it.
 pub trait Peek: Duplex {
-    /// The first byte; `None` when the other end has closed.
+    /// Returns the first byte without consuming it, or `None` at EOF.
     fn first_byte(&self) -> impl Future<Output = io::Result<Option<u8>>> + Send;
 }
 
@@ -61,7 +59,7 @@ impl Peek for UnixStream {
     }
 }
 
-/// Handshakes of a listener that are not finished.
+/// A listener's pending handshakes.
 #[derive(Clone, Debug, Default)]
 pub struct Handshakes {
     unfinished: Arc<Mutex<Unfinished>>,
@@ -75,7 +73,7 @@ struct Unfinished {
 
 struct Handshake {
     number: u64,
-    gave_way: CancellationToken,
+    evicted: CancellationToken,
     handshakes: Handshakes,
 }
 
@@ -87,10 +85,10 @@ impl Handshakes {
         {
             oldest.cancel();
         }
-        let (number, gave_way) = (unfinished.next, CancellationToken::new());
+        let (number, evicted) = (unfinished.next, CancellationToken::new());
         unfinished.next += 1;
-        unfinished.waiting.insert(number, gave_way.clone());
-        Handshake { number, gave_way, handshakes: self.clone() }
+        unfinished.waiting.insert(number, evicted.clone());
+        Handshake { number, evicted, handshakes: self.clone() }
     }
 }
 
@@ -100,90 +98,87 @@ impl Drop for Handshake {
     }
 }
 
-/// What a listener makes of connections.
+/// A listener's policy for new connections.
 #[derive(Clone, Debug, Default)]
 pub struct Acceptor {
-    tls: Option<Arc<TlsKeeper>>,
+    tls: Option<Arc<TlsReloader>>,
     takes_plain: bool,
     handshakes: Handshakes,
     address_check: Arc<AddressCheck>,
 }
 
-/// A connection that was let in.
+/// An accepted connection.
 pub enum Admitted<S> {
-    /// Without TLS.
     Plain(S),
-    /// With TLS, and the CommonName of a certificate that was demanded and verified.
+    /// Includes the client's CommonName if client certificate authentication is enabled.
     Tls(Box<TlsStream<S>>, Option<Arc<str>>),
 }
 
 impl Acceptor {
-    /// Takes whatever comes, without TLS.
     pub fn plain() -> Acceptor {
         Acceptor { takes_plain: true, ..Acceptor::default() }
     }
 
-    /// Demands TLS, or takes both on one port.
-    pub fn with_tls(keeper: Arc<TlsKeeper>, takes_plain: bool) -> Acceptor {
-        Acceptor { tls: Some(keeper), takes_plain, ..Acceptor::default() }
+    /// Requires TLS, unless `takes_plain` also allows plain text on the same port.
+    pub fn with_tls(reloader: Arc<TlsReloader>, takes_plain: bool) -> Acceptor {
+        Acceptor { tls: Some(reloader), takes_plain, ..Acceptor::default() }
     }
 
-    /// True where TLS is spoken.
     pub fn is_secure(&self) -> bool {
         self.tls.is_some()
     }
 
-    /// True where connections without TLS are let in.
     pub fn takes_plain(&self) -> bool {
         self.takes_plain
     }
 
-    /// Does what is to be done before the first request. `None` is a refusal, which is logged and counted.
+    /// Performs the handshake, if any. Returns `None` if the connection is rejected, which is logged and counted.
     pub async fn admit<S: Peek>(
         &self,
         stream: S,
         remote: Option<SocketAddr>,
     ) -> Option<Admitted<S>> {
-        let Some(keeper) = &self.tls else { return Some(Admitted::Plain(stream)) };
+        let Some(reloader) = &self.tls else { return Some(Admitted::Plain(stream)) };
         let handshake = self.handshakes.begin();
         let outcome = tokio::select! {
-            outcome = self.sort(keeper, stream, remote) => outcome,
-            () = handshake.gave_way.cancelled() => {
-                Err(Refused::new("too many handshakes are unfinished, and this was the oldest"))
+            outcome = self.negotiate(reloader, stream, remote) => outcome,
+            () = handshake.evicted.cancelled() => {
+                Err(Refused::new("too many pending TLS handshakes; dropped the oldest"))
             }
         };
         match outcome {
             Ok(admitted) => admitted,
             Err(refused) => {
-                refused.log(keeper, remote);
+                refused.log(reloader, remote);
                 None
             }
         }
     }
 
-    async fn sort<S: Peek>(
+    async fn negotiate<S: Peek>(
         &self,
-        keeper: &TlsKeeper,
+        reloader: &TlsReloader,
         stream: S,
         remote: Option<SocketAddr>,
     ) -> Result<Option<Admitted<S>>, Refused> {
         if self.takes_plain {
             let first = tokio::time::timeout(FIRST_BYTE_TIME, stream.first_byte()).await;
-            match first.map_err(|_| Refused::new("nothing was sent"))? {
+            match first.map_err(|_| Refused::new("timed out waiting for the first byte"))? {
                 Ok(Some(TLS_FIRST_BYTE)) => {}
                 Ok(Some(_)) => return Ok(Some(Admitted::Plain(stream))),
-                // Somebody who only looks whether the port is open is no event.
+                // Port probes are not worth a log line.
                 Ok(None) | Err(_) => return Ok(None),
             }
         }
-        let stream = tokio::time::timeout(HANDSHAKE_TIME, shake_hands(keeper, stream)).await;
+        let stream =
+            tokio::time::timeout(HANDSHAKE_TIME, perform_handshake(reloader, stream)).await;
         let stream = Box::new(stream.map_err(|_| Refused::new("TLS handshake timed out"))??);
-        let (options, connection) = (keeper.options(), stream.get_ref().1);
-        let shown = connection.peer_certificates().and_then(|chain| chain.first());
-        let Some(shown) = shown else { return Ok(Some(Admitted::Tls(stream, None))) };
+        let (options, connection) = (reloader.options(), stream.get_ref().1);
+        let peer_cert = connection.peer_certificates().and_then(|chain| chain.first());
+        let Some(peer_cert) = peer_cert else { return Ok(Some(Admitted::Tls(stream, None))) };
         let server_name = connection.server_name().unwrap_or_default();
         let refused = |error| Refused { server_name: server_name.to_owned(), error };
-        let facts = Facts::read(shown).map_err(refused)?;
+        let facts = CertificateInfo::read(peer_cert).map_err(refused)?;
         if let (true, Some(remote)) = (options.checks_address, remote) {
             self.address_check.check(&facts, remote.ip()).await.map_err(refused)?;
         }
@@ -193,7 +188,7 @@ impl Acceptor {
     }
 }
 
-/// A handshake that came to nothing.
+/// A failed handshake.
 struct Refused {
     server_name: String,
     error: String,
@@ -204,9 +199,9 @@ impl Refused {
         Refused { server_name: String::new(), error: error.to_owned() }
     }
 
-    fn log(self, keeper: &TlsKeeper, remote: Option<SocketAddr>) {
-        let listener = keeper.options().listener;
-        keeper.metrics().tls.handshakes_failed.with_label_values(&[listener]).inc();
+    fn log(self, reloader: &TlsReloader, remote: Option<SocketAddr>) {
+        let listener = reloader.options().listener;
+        reloader.metrics().tls.handshakes_failed.with_label_values(&[listener]).inc();
         let remote_addr = remote.map(|remote| remote.to_string()).unwrap_or_default();
         let Refused { server_name, error } = self;
         if listener == "peer" {
@@ -222,14 +217,19 @@ impl Refused {
     }
 }
 
-async fn shake_hands<S: Duplex>(keeper: &TlsKeeper, stream: S) -> Result<TlsStream<S>, Refused> {
+async fn perform_handshake<S: Duplex>(
+    reloader: &TlsReloader,
+    stream: S,
+) -> Result<TlsStream<S>, Refused> {
     let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await;
-    let hello = hello.map_err(|error| Refused::new(&refusal::describe(&error)))?;
+    let hello = hello.map_err(|error| Refused::new(&handshake_error::describe(&error)))?;
     let server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
     let refused = |error: String| Refused { server_name: server_name.clone(), error };
-    let why = Why::default();
-    let material = keeper.material().await;
+    let why = RejectionReason::default();
+    let material = reloader.material().await;
     let config = material.server(&why).map_err(|error| refused(error.to_string()))?;
     let stream = hello.into_stream(config).await;
-    stream.map_err(|error| refused(why.lock().take().unwrap_or_else(|| refusal::describe(&error))))
+    stream.map_err(|error| {
+        refused(why.lock().take().unwrap_or_else(|| handshake_error::describe(&error)))
+    })
 }

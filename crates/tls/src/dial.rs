@@ -1,8 +1,8 @@
-//! Calls to peers: TCP or a socket file, with or without TLS, within a time limit.
+//! Connects to peers over TCP or a Unix socket, with or without TLS.
 
 use super::accept::Socket;
-use super::keeper::TlsKeeper;
-use super::refusal;
+use super::handshake_error;
+use super::reload::TlsReloader;
 use quorate_host::lookup_host;
 use rustls::pki_types::ServerName;
 use std::io;
@@ -17,56 +17,44 @@ use tokio_rustls::TlsConnector;
 /// timeout: slow DNS must delay a connection, not prevent it.
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// Why no connection was made.
 #[derive(Debug, thiserror::Error)]
 pub enum DialError {
-    /// The URL.
     #[error("peer URL {url}: {why}")]
-    Url {
-        /// It.
-        url: String,
-        /// What is wrong with it.
-        why: &'static str,
-    },
-    /// The system's refusal, or TLS' one.
+    Url { url: String, why: &'static str },
+    /// An error from the OS or from TLS.
     #[error("{0}")]
     Refused(String),
-    /// Nothing came of it in time.
-    #[error("no connection within {0:?}")]
+    #[error("connection timed out after {0:?}")]
     Late(Duration),
 }
 
-/// Opens connections to peer URLs. Clones share their TLS.
+/// Opens connections to peer URLs. Clones share the TLS configuration.
 #[derive(Clone, Debug, Default)]
 pub struct TlsDialer {
-    tls: Option<Arc<TlsKeeper>>,
-    /// The address to call from, where it is not the system's business.
+    tls: Option<Arc<TlsReloader>>,
+    /// The local address to bind. With `None`, the OS chooses.
     source: Option<IpAddr>,
 }
 
-/// Where a URL leads.
 enum Target<'a> {
     Tcp(&'a str),
-    /// etcd's: `unix://name:port` is a file of that name in the working directory.
+    /// As in etcd, `unix://name:port` is a socket of that name in the working directory.
     Unix(&'a str),
 }
 
 impl TlsDialer {
-    /// A dialer; without TLS it refuses `https` and `unixs`.
-    pub fn new(tls: Option<Arc<TlsKeeper>>) -> TlsDialer {
+    /// Without `tls`, `https` and `unixs` URLs are rejected.
+    pub fn new(tls: Option<Arc<TlsReloader>>) -> TlsDialer {
         TlsDialer { tls, source: None }
     }
 
-    /// The dialer that calls from this address, since peers may compare it with the certificate.
+    /// Sets the local address, which peers may check against the certificate.
     pub fn calling_from(self, source: Option<IpAddr>) -> TlsDialer {
         TlsDialer { source, ..self }
     }
 
     /// Opens a connection over which `protocol` (`h2` or `http/1.1`) will be spoken. `limit` applies separately to each
     /// address of the host and to the TLS handshake, and does not include the name lookup.
-    ///
-    /// # Errors
-    /// The URL cannot be used, nobody listens there, or the certificates do not fit.
     pub async fn dial(
         &self,
         url: &str,
@@ -83,36 +71,38 @@ impl TlsDialer {
                 Box::new(stream.map_err(failed)?)
             }
         };
-        let Some(keeper) = tls else { return Ok(socket) };
-        let host = match (&keeper.options().server_name, target) {
+        let Some(reloader) = tls else { return Ok(socket) };
+        let host = match (&reloader.options().server_name, target) {
             (Some(name), _) => name.as_str(),
             (None, Target::Tcp(address)) => host_of(address),
             (None, Target::Unix(_)) => "localhost",
         };
-        let name = ServerName::try_from(host.to_owned())
-            .map_err(|_| DialError::Url { url: url.to_owned(), why: "no host for TLS in it" })?;
-        let why = super::verify::Why::default();
-        let config = keeper.material().await.client(&why, protocol);
+        let name = ServerName::try_from(host.to_owned()).map_err(|_| DialError::Url {
+            url: url.to_owned(),
+            why: "invalid host name for TLS",
+        })?;
+        let why = super::verify::RejectionReason::default();
+        let config = reloader.material().await.client(&why, protocol);
         let config = config.map_err(|error| DialError::Refused(error.to_string()))?;
         let connected = timeout(limit, TlsConnector::from(config).connect(name, socket)).await;
         let connected =
             connected.map_err(|_| DialError::Refused("TLS handshake timed out".to_owned()))?;
         let stream = connected.map_err(|error| {
-            let text = why.lock().take().unwrap_or_else(|| refusal::describe(&error));
+            let text = why.lock().take().unwrap_or_else(|| handshake_error::describe(&error));
             DialError::Refused(text)
         })?;
         Ok(Box::new(stream))
     }
 
-    /// Says before any connection whether a URL can be used at all.
-    ///
-    /// # Errors
-    /// Unknown scheme, or TLS where none is configured.
+    /// Checks, without connecting, that the URL's scheme is known and that TLS is configured if the URL needs it.
     pub fn check(&self, url: &str) -> Result<(), DialError> {
         self.target(url).map(drop)
     }
 
-    fn target<'a>(&self, url: &'a str) -> Result<(Target<'a>, Option<&Arc<TlsKeeper>>), DialError> {
+    fn target<'a>(
+        &self,
+        url: &'a str,
+    ) -> Result<(Target<'a>, Option<&Arc<TlsReloader>>), DialError> {
         let wrong = |why| DialError::Url { url: url.to_owned(), why };
         let secure = || {
             self.tls.as_ref().map(Some).ok_or_else(|| {
@@ -173,18 +163,18 @@ mod tests {
     use super::*;
     use tokio::net::TcpListener;
 
-    /// Who is called sees the address that was asked for.
     #[tokio::test]
-    async fn calls_come_from_the_source() {
+    async fn connections_use_the_source_address() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let source: IpAddr = "127.0.0.2".parse().unwrap();
         let dialer = TlsDialer::default().calling_from(Some(source));
         let limit = Duration::from_secs(30);
-        let (called, dialled) = tokio::join!(listener.accept(), dialer.dial(&url, b"h2", limit));
-        assert_eq!(called.unwrap().1.ip(), source);
+        let (server_trust, dialled) =
+            tokio::join!(listener.accept(), dialer.dial(&url, b"h2", limit));
+        assert_eq!(server_trust.unwrap().1.ip(), source);
         dialled.unwrap();
         let other = TlsDialer::default().calling_from(Some("::1".parse().unwrap()));
-        assert!(other.dial(&url, b"h2", limit).await.is_err(), "no address of that kind");
+        assert!(other.dial(&url, b"h2", limit).await.is_err(), "no address in that family");
     }
 }

@@ -1,16 +1,16 @@
-//! TLS of the listeners and of calls to peers: whose certificate is taken, which files are read again, handshakes.
+//! TLS for listeners and for connections to peers: handshakes, certificate verification and reloading.
 //!
-//! It knows sockets and certificates, and neither HTTP nor flags. Behaviour follows `etcd:client/pkg/transport`;
-//! that authorities and revocation lists are read again as certificates are is ours.
+//! This crate knows nothing of HTTP or flags. It follows `etcd:client/pkg/transport`, except that it also reloads CAs and
+//! revocation lists.
 
 mod accept;
 mod dial;
 mod error;
-mod keeper;
+mod handshake_error;
 mod material;
 mod options;
 mod peer_address;
-mod refusal;
+mod reload;
 mod revocation;
 mod self_signed;
 mod suites;
@@ -20,7 +20,7 @@ mod verify;
 pub use accept::{Acceptor, Admitted, Peek, Socket};
 pub use dial::{DialError, TlsDialer};
 pub use error::TlsError;
-pub use keeper::TlsKeeper;
 pub use options::{Allowed, Pair, TlsOptions, Version};
+pub use reload::TlsReloader;
 pub use self_signed::make_self_signed;
 pub use unverified::UnverifiedDialer;

@@ -3,7 +3,7 @@
 
 use futures::{FutureExt, StreamExt, stream};
 use parking_lot::Mutex;
-use quorate_host::{Facts, lookup_address, lookup_host};
+use quorate_host::{CertificateInfo, lookup_address, lookup_host};
 use std::collections::VecDeque;
 use std::io;
 use std::net::IpAddr;
@@ -36,7 +36,11 @@ struct Match {
 impl AddressCheck {
     /// Accepts a certificate that has no SANs, or one that matches `remote` directly, by reverse lookup or by forward
     /// lookup. The error texts are etcd's.
-    pub(super) async fn check(&self, facts: &Facts, remote: IpAddr) -> Result<(), String> {
+    pub(super) async fn check(
+        &self,
+        facts: &CertificateInfo,
+        remote: IpAddr,
+    ) -> Result<(), String> {
         let (remote, hosts) = (remote.to_canonical(), &facts.hosts);
         if facts.addresses.contains(&remote) || (facts.addresses.is_empty() && hosts.is_empty()) {
             return Ok(());

@@ -1,4 +1,4 @@
-//! `--auto-tls` and `--peer-auto-tls`: a certificate of one's own, as etcd makes it (`etcd:client/pkg/transport`).
+//! Generates the self-signed certificate for `--auto-tls` and `--peer-auto-tls`, like `etcd:client/pkg/transport`.
 
 use super::error::TlsError;
 use super::options::Pair;
@@ -14,10 +14,7 @@ use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// The pair in a folder, made when it is not there: P-521, organisation `etcd`, for these hosts and addresses.
-///
-/// # Errors
-/// The folder cannot be written, or `years` is zero.
+/// Returns the certificate and key in `folder`, generating them if needed: P-521, organisation `etcd`, with `hosts` as SANs.
 pub fn make_self_signed(folder: &Path, hosts: &[String], years: u32) -> Result<Pair, TlsError> {
     let failed = |cause: String| TlsError::SelfSigned { folder: folder.to_owned(), cause };
     if years == 0 {
@@ -35,12 +32,12 @@ pub fn make_self_signed(folder: &Path, hosts: &[String], years: u32) -> Result<P
         .create(folder)
         .map_err(|error| failed(error.to_string()))?;
     let (cert, key) = sign(hosts, years).map_err(|error| failed(error.to_string()))?;
-    // The key first: both names there means both are whole.
+    // Each write is atomic, so if both files exist, both are complete.
     let written = write(&pair.key, &key, 0o600).and_then(|()| write(&pair.cert, &cert, 0o644));
     written.map_err(|error| failed(error.to_string()))?;
     tracing::warn!(
         folder = %folder.display(),
-        "automatically generate certificates; who connects cannot tell this member from another machine"
+        "automatically generate certificates; they are self-signed, so clients and peers cannot verify this member's identity"
     );
     Ok(pair)
 }
@@ -65,7 +62,7 @@ fn sign(hosts: &[String], years: u32) -> Result<(String, String), rcgen::Error> 
     Ok((certificate.pem(), key.serialize_pem()))
 }
 
-/// Temporary name, sync, rename, sync of the folder.
+/// Replaces the file atomically and durably.
 fn write(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
     let new = path.with_extension("tmp");
     let mut file =

@@ -1,4 +1,4 @@
-//! What rustls offers of the versions and suites that were asked for.
+//! Maps the configured TLS versions and cipher suites to those of rustls.
 
 use super::error::TlsError;
 use super::options::{TlsOptions, Version};
@@ -6,17 +6,13 @@ use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::{SupportedProtocolVersion, version};
 use std::sync::Arc;
 
-/// The versions between the limits.
 pub(super) fn versions(options: &TlsOptions) -> Vec<&'static SupportedProtocolVersion> {
     let all = [(Version::Tls13, &version::TLS13), (Version::Tls12, &version::TLS12)];
     let is_asked = |it: &Version| (options.min_version..=options.max_version).contains(it);
     all.iter().filter(|(it, _)| is_asked(it)).map(|(_, version)| *version).collect()
 }
 
-/// The algorithms, with the TLS 1.2 suites that were asked for. Those of TLS 1.3 cannot be chosen, as in Go.
-///
-/// # Errors
-/// Suites were asked for and none of them is left.
+/// A provider with the configured TLS 1.2 suites. As in Go, TLS 1.3 suites are not configurable. Fails if no suite remains.
 pub(super) fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsError> {
     let mut provider = aws_lc_rs::default_provider();
     if options.cipher_suites.is_empty() {
@@ -29,7 +25,7 @@ pub(super) fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsE
     let has_old = provider.cipher_suites.iter().any(|suite| suite.tls13().is_none());
     if !has_old && options.max_version == Version::Tls12 {
         return Err(TlsError::Setup(
-            "none of the suites in --cipher-suites is offered; those with CBC, 3DES, RC4 or plain RSA are insecure and not built in"
+            "none of the suites in --cipher-suites is supported; CBC, 3DES, RC4 and RSA key exchange are insecure and not built in"
                 .to_owned(),
         ));
     }

@@ -1,11 +1,11 @@
-//! Calls to a service whose certificate is not looked at (`--discovery-insecure-skip-tls-verify`); never to a peer.
+//! TLS without server verification, for `--discovery-insecure-skip-tls-verify`. Never used for peers.
 
 use super::accept::Socket;
 use super::dial::{DialError, host_of};
 use super::error::TlsError;
+use super::handshake_error;
 use super::options::Pair;
-use super::refusal;
-use super::verify::{CalledVerifier, Rules, Why};
+use super::verify::{RejectionReason, Rules, ServerVerifier};
 use quorate_host::ServerTrust;
 use rustls::crypto::aws_lc_rs;
 use rustls::pki_types::pem::PemObject;
@@ -16,23 +16,19 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
-/// Opens encrypted connections to whoever answers.
 #[derive(Clone, Debug)]
 pub struct UnverifiedDialer {
     config: Arc<ClientConfig>,
 }
 
 impl UnverifiedDialer {
-    /// A dialer that shows this pair to who asks for a certificate.
-    ///
-    /// # Errors
-    /// The pair cannot be read or used.
+    /// `pair` is the client certificate, if any.
     pub fn new(pair: Option<&Pair>) -> Result<UnverifiedDialer, TlsError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
-        let verifier = CalledVerifier {
-            trust: Arc::new(ServerTrust::in_anyone(provider.clone())),
+        let verifier = ServerVerifier {
+            trust: Arc::new(ServerTrust::insecure(provider.clone())),
             rules: Arc::new(Rules::default()),
-            why: Why::default(),
+            why: RejectionReason::default(),
         };
         let setup = |error: rustls::Error| TlsError::Setup(error.to_string());
         let builder = ClientConfig::builder_with_provider(provider)
@@ -46,7 +42,7 @@ impl UnverifiedDialer {
                 let chain = CertificateDer::pem_file_iter(cert).and_then(Iterator::collect);
                 let chain = chain.map_err(|error| TlsError::file("certificate", cert, error))?;
                 let secret = PrivateKeyDer::from_pem_file(key)
-                    .map_err(|_| TlsError::file("key", key, "there is no PEM private key in it"))?;
+                    .map_err(|_| TlsError::file("key", key, "no PEM private key found"))?;
                 builder.with_client_auth_cert(chain, secret).map_err(setup)?
             }
         };
@@ -55,14 +51,13 @@ impl UnverifiedDialer {
     }
 
     /// Connects to `host:port` for HTTP/2.
-    ///
-    /// # Errors
-    /// Nobody answers in time, or what answers is no TLS.
     pub async fn dial(&self, address: &str, limit: Duration) -> Result<Socket, DialError> {
         let connect = async {
-            let name = ServerName::try_from(host_of(address).to_owned())
-                .map_err(|_| DialError::Url { url: address.to_owned(), why: "no host in it" })?;
-            let refused = |error: &std::io::Error| DialError::Refused(refusal::describe(error));
+            let name = ServerName::try_from(host_of(address).to_owned()).map_err(|_| {
+                DialError::Url { url: address.to_owned(), why: "invalid host name" }
+            })?;
+            let refused =
+                |error: &std::io::Error| DialError::Refused(handshake_error::describe(error));
             let stream = TcpStream::connect(address).await.map_err(|error| refused(&error))?;
             let connector = TlsConnector::from(self.config.clone());
             let stream = connector.connect(name, stream).await.map_err(|error| refused(&error))?;

@@ -1,24 +1,23 @@
-//! Whose certificate is taken. The chain is rustls' business; here are etcd's rules on top of it: allowed names,
-//! and revoked serial numbers.
+//! Certificate verifiers. rustls verifies the chain, and this module adds etcd's rules: allowed names and revocation.
 
 use super::options::Allowed;
 use super::revocation::Revoked;
 use parking_lot::Mutex;
-use quorate_host::{Authorities, Facts, ServerTrust};
+use quorate_host::{CertificateInfo, ServerTrust, TrustedCas};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 use std::sync::Arc;
 
-/// What holds for both directions.
+/// The rules for both client and server certificates.
 #[derive(Debug, Default)]
 pub(super) struct Rules {
     pub allowed: Allowed,
     pub revoked: Option<Revoked>,
 }
 
-/// A refusal: what the other end is told, and what the log says.
+/// `error` determines the alert that is sent, and `text` is logged.
 struct Refusal {
     error: CertificateError,
     text: Option<String>,
@@ -30,11 +29,11 @@ impl From<CertificateError> for Refusal {
     }
 }
 
-/// Text that goes into the log instead of rustls' own.
-pub(super) type Why = Arc<Mutex<Option<String>>>;
+/// Receives the reason for a rejection, which is logged instead of rustls' error.
+pub(super) type RejectionReason = Arc<Mutex<Option<String>>>;
 
 impl Refusal {
-    fn told(self, why: &Why) -> Error {
+    fn into_error(self, why: &RejectionReason) -> Error {
         if self.text.is_some() {
             *why.lock() = self.text;
         }
@@ -43,13 +42,15 @@ impl Refusal {
 }
 
 impl Rules {
-    /// Checks a certificate whose chain was followed to an authority.
+    /// Checks a certificate whose chain has been verified.
     fn check(
         &self,
         entity: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
     ) -> Result<(), Refusal> {
-        let read = |der| Facts::read(der).map_err(|_| Refusal::from(CertificateError::BadEncoding));
+        let read = |der| {
+            CertificateInfo::read(der).map_err(|_| Refusal::from(CertificateError::BadEncoding))
+        };
         if let Some(revoked) = &self.revoked {
             for der in std::iter::once(entity).chain(between) {
                 let serial = read(der)?.serial;
@@ -77,16 +78,16 @@ impl Rules {
     }
 }
 
-/// Looks at who calls, on one connection.
+/// Verifies the client certificate of one connection.
 #[derive(Debug)]
-pub(super) struct CallerVerifier {
+pub(super) struct ClientVerifier {
     pub chain: Arc<dyn ClientCertVerifier>,
-    pub authorities: Authorities,
+    pub authorities: TrustedCas,
     pub rules: Arc<Rules>,
-    pub why: Why,
+    pub why: RejectionReason,
 }
 
-impl ClientCertVerifier for CallerVerifier {
+impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         self.chain.root_hint_subjects()
     }
@@ -97,14 +98,14 @@ impl ClientCertVerifier for CallerVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        match self.authorities.judge_own(end_entity, now, true) {
+        match self.authorities.verify_if_listed(end_entity, now, true) {
             Some(outcome) => outcome.map_err(Error::InvalidCertificate)?,
             None => {
                 self.chain.verify_client_cert(end_entity, intermediates, now)?;
             }
         }
         let checked = self.rules.check(end_entity, intermediates);
-        checked.map_err(|refusal| refusal.told(&self.why))?;
+        checked.map_err(|refusal| refusal.into_error(&self.why))?;
         Ok(ClientCertVerified::assertion())
     }
 
@@ -131,16 +132,16 @@ impl ClientCertVerifier for CallerVerifier {
     }
 }
 
-/// Looks at who is called, on one connection.
+/// Verifies the server certificate of one connection.
 #[derive(Debug)]
-pub(super) struct CalledVerifier {
-    /// In anyone with `--peer-auto-tls`, where there is nothing to follow a chain to.
+pub(super) struct ServerVerifier {
+    /// Verifies nothing with `--peer-auto-tls`, which has no CA.
     pub trust: Arc<ServerTrust>,
     pub rules: Arc<Rules>,
-    pub why: Why,
+    pub why: RejectionReason,
 }
 
-impl ServerCertVerifier for CalledVerifier {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -150,12 +151,12 @@ impl ServerCertVerifier for CalledVerifier {
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         let (name, ocsp) = (server_name, ocsp_response);
-        let believed = self.trust.verify_server_cert(end_entity, intermediates, name, ocsp, now)?;
-        if self.trust.is_in_anyone() {
-            return Ok(believed);
+        let verified = self.trust.verify_server_cert(end_entity, intermediates, name, ocsp, now)?;
+        if self.trust.is_insecure() {
+            return Ok(verified);
         }
         let checked = self.rules.check(end_entity, intermediates);
-        checked.map_err(|refusal| refusal.told(&self.why))?;
+        checked.map_err(|refusal| refusal.into_error(&self.why))?;
         Ok(ServerCertVerified::assertion())
     }
 

@@ -1,7 +1,7 @@
 //! TLS configuration for the v2 commands.
 
 use super::error::{Failure, Outcome, exit};
-use quorate_host::{Authorities, ServerTrust};
+use quorate_host::{ServerTrust, TrustedCas};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -60,12 +60,12 @@ fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
             .map_err(|error| refused(format!("open {path}: {}", crate::go::io_text(&error))))?;
     }
     let authorities = match ca.as_str() {
-        "" => Authorities::of_the_system(),
-        path => Authorities::new(certificates(path)?).map_err(|error| unusable(path, &error))?,
+        "" => TrustedCas::from_system(),
+        path => TrustedCas::new(certificates(path)?).map_err(|error| unusable(path, &error))?,
     };
     let cannot = |error: &dyn std::fmt::Display| refused(format!("cannot set up TLS: {error}"));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let trust = ServerTrust::in_those(authorities, provider.clone()).map_err(|e| cannot(&e))?;
+    let trust = ServerTrust::verifying(authorities, provider.clone()).map_err(|e| cannot(&e))?;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| cannot(&error))?

@@ -8,7 +8,7 @@ use crate::apply::{Outcome, Reply, State};
 use crate::clock::SharedClock;
 use crate::metrics::{Metrics, RequestKind};
 use crate::raft::{Draft, Raft};
-use quorate_http::{AnswerBudget, RequestBudget};
+use quorate_http::{RequestBudget, ResponseBudget};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_proto::etcdserverpb::{AlarmRequest, AlarmType, InternalRaftRequest, ResponseHeader};
@@ -68,7 +68,7 @@ pub struct Context {
     pub state: Arc<State>,
     pub limits: Limits,
     /// Memory budget for large responses.
-    pub answers: AnswerBudget,
+    pub answers: ResponseBudget,
     /// Memory budget for partly received requests.
     pub request_budget: Arc<RequestBudget>,
     pub lease_ids: LeaseIds,

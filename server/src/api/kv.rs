@@ -11,7 +11,7 @@ use crate::metrics::RequestKind;
 use crate::mvcc::{RangeResult, ReadView};
 use crate::raft::Received;
 use prost::Message;
-use quorate_http::{BudgetFull, Reading, Share, attach};
+use quorate_http::{BudgetFull, ReadPermit, Share, attach};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::{
@@ -208,7 +208,7 @@ impl KvApi {
     }
 
     /// Acquires a read permit for a write whose response may be large.
-    async fn reading(&self, may_be_large: bool) -> Result<Option<Reading>, Status> {
+    async fn reading(&self, may_be_large: bool) -> Result<Option<ReadPermit>, Status> {
         match may_be_large {
             true => self.context.answers.read().await.map(Some),
             false => Ok(None),
@@ -219,7 +219,7 @@ impl KvApi {
     async fn with_reservation<T: Message>(
         &self,
         response: T,
-        reading: Option<Reading>,
+        reading: Option<ReadPermit>,
     ) -> Result<Response<T>, Status> {
         let bytes = response.encoded_len();
         let share = match self.context.answers.share_now(bytes) {
@@ -233,7 +233,7 @@ impl KvApi {
     async fn share_late(
         &self,
         bytes: usize,
-        reading: Option<Reading>,
+        reading: Option<ReadPermit>,
     ) -> Result<Option<Share>, Status> {
         let reading = match reading {
             Some(reading) => Ok(reading),

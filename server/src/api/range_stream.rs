@@ -5,7 +5,7 @@ use super::status;
 use crate::auth::Caller;
 use crate::mvcc::{RangeChunk, RangeStream};
 use prost::Message;
-use quorate_http::{Pulse, Share, Shares};
+use quorate_http::{LastRead, Share, Shares};
 use quorate_proto::etcdserverpb::RangeRequest;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::stored::{RangeResponse, RangeStreamResponse};
@@ -58,7 +58,7 @@ pub fn start(
     tokio::spawn(async move {
         let chunk_bytes = context.limits.request_bytes_max;
         let mut stream = RangeStream::new(context.state.store(), request, chunk_bytes);
-        let pulse = Pulse::now();
+        let pulse = LastRead::now();
         // Reserve channel capacity first, so that a client that stops reading does not occupy a shared reader thread.
         while let Ok(permit) = sender.reserve().await {
             match next(&context, stream, &caller, &pulse).await {
@@ -79,7 +79,7 @@ async fn next(
     context: &Context,
     mut stream: RangeStream,
     caller: &Caller,
-    pulse: &Pulse,
+    pulse: &LastRead,
 ) -> Result<(Option<Chunk>, RangeStream), Status> {
     let read = move || (stream.next_chunk(), stream);
     let ((chunk, stream), reading) = context.read_large(read).await?;

@@ -4,9 +4,9 @@
 //! | read | runs on | at a time |
 //! |---|---|---|
 //! | small and in memory | the serving thread | |
-//! | small, needs the disk | the blocking pool | [`AnswerBudget::read_small`](quorate_http::AnswerBudget::read_small) |
-//! | long lists of leases or their keys | the blocking pool | [`AnswerBudget::list`](quorate_http::AnswerBudget::list) |
-//! | large | the blocking pool | [`AnswerBudget::read`](quorate_http::AnswerBudget::read) |
+//! | small, needs the disk | the blocking pool | [`ResponseBudget::read_small`](quorate_http::ResponseBudget::read_small) |
+//! | long lists of leases or their keys | the blocking pool | [`ResponseBudget::list`](quorate_http::ResponseBudget::list) |
+//! | large | the blocking pool | [`ResponseBudget::read`](quorate_http::ResponseBudget::read) |
 
 use super::auth_caller::Credentials;
 use super::context::Context;
@@ -15,7 +15,7 @@ use crate::apply::Authorizer;
 use crate::auth::Caller;
 use crate::mvcc::{BoundedRead, MvccError, ReadView};
 use prost::Message;
-use quorate_http::{Reading, Share};
+use quorate_http::{ReadPermit, Share};
 use quorate_proto::errors::EtcdError;
 use tonic::Status;
 
@@ -54,11 +54,11 @@ impl Context {
         .await
     }
 
-    /// Runs work that grows with the data on the blocking pool. Keep the [`Reading`] until the response has its memory reservation.
+    /// Runs work that grows with the data on the blocking pool. Keep the [`ReadPermit`] until the response has its memory reservation.
     pub(super) async fn read_large<T: Send + 'static>(
         &self,
         read: impl FnOnce() -> T + Send + 'static,
-    ) -> Result<(T, Reading), Status> {
+    ) -> Result<(T, ReadPermit), Status> {
         run_blocking(self.answers.read().await?, read).await
     }
 

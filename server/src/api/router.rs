@@ -13,9 +13,9 @@ use http::{HeaderMap, HeaderValue, Request, Response, Version};
 use hyper::body::Body;
 use quorate_http::gateway::{Calls, Gateway, SchemaError};
 use quorate_http::{
-    Answering, CallCounters, CertificateName, ClientService, CountedCall, Deadline, IncomingBody,
-    Leaderless, METHODS, Method, PREFIX_BYTES, Paced, Replying, RequestBody, RequestBudget,
-    RequestHead, ResponseBody, Serves, Shape, Share, Shares, is_grpc, validate_rpc,
+    CallCounters, CertificateName, ClientService, CountedCall, Deadline, IncomingBody, Leaderless,
+    METHODS, Method, PREFIX_BYTES, Paced, ReplyFuture, RequestBody, RequestBudget, RequestHead,
+    ResponseBody, ResponseFuture, Serves, Shape, Share, Shares, is_grpc, validate_rpc,
 };
 use quorate_proto::errors::EtcdError;
 use std::collections::HashMap;
@@ -118,7 +118,7 @@ impl ClientService for Router {
     }
 
     /// Routes synchronously and returns a small future, because a large one would be copied when it is boxed.
-    fn call(&self, mut request: Request<IncomingBody>) -> Answering {
+    fn call(&self, mut request: Request<IncomingBody>) -> ResponseFuture {
         let inner = Arc::clone(&self.inner);
         let (serves, is_tls, remote) = (self.serves, self.is_tls, self.remote);
         if let Some(name) = &self.certificate_name {
@@ -163,7 +163,7 @@ impl ClientService for Router {
         (entry.fast_path.is_some() && is_plain).then_some(limit)
     }
 
-    fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> Replying {
+    fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> ReplyFuture {
         let known = self.inner.methods.get(head.path());
         let known = known.and_then(|entry| Some((entry, entry.fast_path?)));
         let Some((entry, method)) = known else {
@@ -202,7 +202,7 @@ impl Router {
 
 impl Router {
     /// Serves a gRPC or HTTP request that did not arrive on a socket.
-    pub fn call_in_process(&self, request: Request<RequestBody>) -> Answering {
+    pub fn call_in_process(&self, request: Request<RequestBody>) -> ResponseFuture {
         let inner = self.inner.clone();
         match is_grpc(request.headers()) {
             true => Arc::new(GatewayCalls { inner, remote: None }).call(request),
@@ -218,7 +218,7 @@ struct GatewayCalls {
 }
 
 impl Calls for GatewayCalls {
-    fn call(self: Arc<Self>, request: Request<RequestBody>) -> Answering {
+    fn call(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture {
         match self.inner.methods.get(request.uri().path()).cloned() {
             Some(entry) => self.inner.clone().answer_call(entry, request, self.remote),
             None => refuse_unknown(request.uri().path()),
@@ -232,7 +232,7 @@ impl Inner {
         entry: Arc<Entry>,
         mut request: Request<RequestBody>,
         remote: Option<SocketAddr>,
-    ) -> Answering {
+    ) -> ResponseFuture {
         let encoding = match encoding(request.headers_mut()) {
             Ok(encoding) => encoding,
             Err(status) => return Box::pin(ready(refusal(&status))),
@@ -384,7 +384,7 @@ fn unknown_method(path: &str) -> String {
     }
 }
 
-fn refuse_unknown(path: &str) -> Answering {
+fn refuse_unknown(path: &str) -> ResponseFuture {
     Box::pin(ready(refusal(&Status::unimplemented(unknown_method(path)))))
 }
 

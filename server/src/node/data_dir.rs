@@ -193,7 +193,7 @@ async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(Ini
     match &config.discovery {
         None => Ok((config.initial_cluster.clone(), config.initial_cluster_token.clone())),
         Some(Discovery::Srv { domain, service_name }) => {
-            let dns = Dns::of_the_system()
+            let dns = Dns::from_system()
                 .context("failed to read /etc/resolv.conf for --discovery-srv")?;
             let at = (domain.as_str(), service_name.as_str());
             let cluster = srv::initial_cluster(&dns, at, &config.name, advertised).await?;

@@ -5,9 +5,9 @@ use crate::api::Router;
 use crate::config::{Config, ListenUrl, ListenerSecurity, Security, TlsVersion};
 use crate::metrics::Metrics;
 use crate::tls::{
-    Acceptor, Allowed, Pair, TlsDialer, TlsKeeper, TlsOptions, Version, make_self_signed,
+    Acceptor, Allowed, Pair, TlsDialer, TlsOptions, TlsReloader, Version, make_self_signed,
 };
-use quorate_http::{Address, Bound, Listener, Opening, ServeOptions, Serves};
+use quorate_http::{Address, Bound, Listener, ListenerConfig, ServeOptions, Serves};
 use std::io;
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -23,8 +23,8 @@ const HEADER_TIMEOUT: Duration = Duration::from_secs(300);
 const PING_MIN_DEFAULT: Duration = Duration::from_secs(300);
 /// The member's client and peer TLS configuration.
 pub(super) struct Tls {
-    pub(super) client: Option<Arc<TlsKeeper>>,
-    pub(super) peer: Option<Arc<TlsKeeper>>,
+    pub(super) client: Option<Arc<TlsReloader>>,
+    pub(super) peer: Option<Arc<TlsReloader>>,
     /// The source address of peer connections; `None` lets the kernel choose.
     source: Option<IpAddr>,
 }
@@ -109,7 +109,7 @@ fn keeper(
     security: &Security,
     pair: Pair,
     metrics: &Metrics,
-) -> Result<Arc<TlsKeeper>> {
+) -> Result<Arc<TlsReloader>> {
     let version = |version| match version {
         TlsVersion::Tls12 => Version::Tls12,
         TlsVersion::Tls13 => Version::Tls13,
@@ -153,7 +153,7 @@ fn keeper(
         crl_file = %shown(&options.crl),
         "starting with {name} TLS"
     );
-    TlsKeeper::open(options, metrics.clone()).with_context(|| format!("{name} TLS"))
+    TlsReloader::open(options, metrics.clone()).with_context(|| format!("{name} TLS"))
 }
 
 /// Formats an optional path for the log. As in etcd, an unset path is empty.
@@ -176,12 +176,12 @@ impl ClientPort {
     }
 
     /// Logs etcd's "serving" messages and returns the listener with its service.
-    pub(super) fn open(self, router: &Router) -> (Listener, Opening<Router>) {
+    pub(super) fn open(self, router: &Router) -> (Listener, ListenerConfig<Router>) {
         let ClientPort { address, serves, acceptor, listener } = self;
         let traffic = serves.traffic();
         if serves == Serves::Metrics {
             tracing::info!(address, "serving metrics");
-            return (listener, Opening { service: router.clone(), acceptor, serves });
+            return (listener, ListenerConfig { service: router.clone(), acceptor, serves });
         }
         if acceptor.takes_plain() {
             tracing::info!(
@@ -193,7 +193,7 @@ impl ClientPort {
         if acceptor.is_secure() {
             tracing::info!(traffic, address, "serving client traffic securely");
         }
-        (listener, Opening { service: router.clone(), acceptor, serves })
+        (listener, ListenerConfig { service: router.clone(), acceptor, serves })
     }
 }
 

@@ -23,7 +23,7 @@ use crate::tasks::{
     AutoCompaction, COMPACTION_QUEUE, CompactorOptions, CorruptionCheck, Inconsistent,
     publish_attributes, spawn_compactor,
 };
-use quorate_http::{AnswerBudget, RequestBudget};
+use quorate_http::{RequestBudget, ResponseBudget};
 use std::num::NonZeroUsize;
 use std::sync::Arc;
 use std::time::Instant;
@@ -256,7 +256,7 @@ fn context(
             request_timeout: config.request_timeout(),
             stops_service_on_defrag: config.feature_gates.is_on("StopGRPCServiceOnDefrag"),
         },
-        answers: AnswerBudget::new(
+        answers: ResponseBudget::new(
             config.safeguards.answer_bytes_max,
             LARGE_READS_PER_CORE * platform.cores,
             config.request_timeout(),

@@ -19,7 +19,7 @@ use crate::raft::{Fatal, WalLimits};
 use crate::tasks::AutoCompaction;
 use crate::tls::Acceptor;
 use crate::types::ETCD_VERSION;
-use quorate_http::{Bound, Shards};
+use quorate_http::{Bound, ServingThreads};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -117,7 +117,7 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     };
     let context = server.member.context.clone();
     let router = Router::new(context.clone()).context("failed to create the JSON gateway")?;
-    let shards = Shards::start(
+    let shards = ServingThreads::start(
         &listeners::serve_options(&server.member.config, connections_max),
         &server.closing.subscribe(),
     )
@@ -184,7 +184,12 @@ async fn start(
 
 impl Server {
     /// Starts serving the ports.
-    fn open(&mut self, shards: &Arc<Shards<Router>>, router: &Router, ports: Vec<ClientPort>) {
+    fn open(
+        &mut self,
+        shards: &Arc<ServingThreads<Router>>,
+        router: &Router,
+        ports: Vec<ClientPort>,
+    ) {
         for port in ports {
             let (listener, opening) = port.open(router);
             let (shards, closing) = (shards.clone(), self.closing.subscribe());
@@ -195,7 +200,7 @@ impl Server {
     /// Transfers leadership, closes the listeners, stops raft and flushes the database.
     async fn stop(
         mut self,
-        shards: Arc<Shards<Router>>,
+        shards: Arc<ServingThreads<Router>>,
         ended: Ended,
     ) -> Result<Option<StopSignal>> {
         let (fault, signal) = match ended {
@@ -221,7 +226,7 @@ impl Server {
         }
         self.member.halt().await;
         let threads =
-            tokio::task::spawn_blocking(move || Arc::into_inner(shards).map(Shards::join));
+            tokio::task::spawn_blocking(move || Arc::into_inner(shards).map(ServingThreads::join));
         threads.await.context("failed to stop the serving threads")?;
         let backend = self.member.context.state.backend.clone();
         if let Some(fault) = fault {

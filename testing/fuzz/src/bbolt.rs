@@ -1,4 +1,4 @@
-//! Any bytes as a bbolt database: checked, walked, looked up, hashed.
+//! Fuzzes the bbolt reader: integrity check, iteration, lookups and hashing.
 #![no_main]
 
 mod memory;
@@ -13,8 +13,8 @@ use quorate_etcd_files::snapfile;
 
 fuzz_target!(|data: &[u8]| {
     let (length, path) = (data.len() as u64, Path::new("fuzzed"));
-    let mended = mend(data.to_vec());
-    let Ok(database) = Database::from_file(Arc::new(MemoryFile(mended)), path, length) else {
+    let fixed = fix_checksums(data.to_vec());
+    let Ok(database) = Database::from_file(Arc::new(MemoryFile(fixed)), path, length) else {
         return;
     };
     let is_sound = database.check().is_ok_and(|check| check.count == 0);
@@ -32,15 +32,15 @@ fuzz_target!(|data: &[u8]| {
         }
         let _ = bucket.last();
     }
-    // What the check finds nothing wrong with can be read to its end.
+    // A database that passes the check must be fully readable.
     assert!(!is_sound || walked.is_ok(), "{walked:?}");
     let _ = snapfile::status(&database);
     let _ = snapfile::hash_kv(&database, 0);
 });
 
-/// A meta page whose checksum is wrong would keep everything behind it from being reached: both are put right, unless
-/// the last byte says to leave them.
-fn mend(mut data: Vec<u8>) -> Vec<u8> {
+/// Fixes the checksums of both meta pages, because a wrong one would keep the fuzzer from reaching the rest of the reader. The
+/// last byte can turn this off.
+fn fix_checksums(mut data: Vec<u8>) -> Vec<u8> {
     if data.last().is_none_or(|last| last % 8 == 7) {
         return data;
     }

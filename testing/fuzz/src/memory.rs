@@ -1,4 +1,4 @@
-//! Files in memory behind the interface of `etcd-files`, so that a run touches no disk.
+//! In-memory implementations of the `etcd-files` disk traits, so that fuzzing does no I/O.
 
 use std::io;
 use std::path::{Path, PathBuf};
@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use quorate_etcd_files::disk::{Disk, File};
 
-/// A file that cannot be changed.
+/// A read-only file.
 #[derive(Debug)]
 pub struct MemoryFile(pub Vec<u8>);
 
@@ -36,9 +36,9 @@ impl File for MemoryFile {
     }
 }
 
-/// One directory of such files.
+/// A single read-only directory.
 #[derive(Debug)]
-#[allow(dead_code, reason = "only the log has a directory")]
+#[allow(dead_code, reason = "only the WAL fuzzer uses it")]
 pub struct MemoryDisk(pub Vec<(PathBuf, Arc<MemoryFile>)>);
 
 impl Disk for MemoryDisk {

@@ -1,4 +1,4 @@
-//! Any bytes as a `.snap` file, and the v2 store in it.
+//! Fuzzes the reader of `.snap` files and of the v2 store inside them.
 #![no_main]
 
 use std::path::Path;
@@ -12,7 +12,7 @@ use quorate_proto::snappb;
 fuzz_target!(|data: &[u8]| {
     let Some((mode, data)) = data.split_first() else { return };
     let mut file = Bytes::copy_from_slice(data);
-    // No fuzzer guesses a CRC.
+    // The fuzzer cannot guess the CRC, so fix it.
     if mode & 1 == 0
         && let Ok(mut envelope) = snappb::Snapshot::decode(file.clone())
     {
@@ -20,10 +20,10 @@ fuzz_target!(|data: &[u8]| {
         file = envelope.encode_to_vec().into();
     }
     if let Ok(snapshot) = snap::decode(file, Path::new("fuzzed")) {
-        // Of bytes that are all unknown fields nothing is left to write, and an empty file is refused.
+        // Input with only unknown fields re-encodes to an empty file, which is invalid.
         if snapshot.encoded_len() > 0 {
             let again = snap::decode(snap::encode(&snapshot).into(), Path::new("again"));
-            assert_eq!(again.expect("what was read can be written"), snapshot);
+            assert_eq!(again.expect("a decoded snapshot round-trips"), snapshot);
         }
         let _ = snap::v2_members(snapshot.data());
     }

@@ -1,4 +1,4 @@
-//! Any bytes as a write-ahead log of one or two segments: read record by record, folded, every entry read again.
+//! Fuzzes the WAL reader: replays a log of one or two segments, then reads every entry again.
 #![no_main]
 
 mod memory;
@@ -17,8 +17,8 @@ use quorate_proto::walpb;
 
 fuzz_target!(|data: &[u8]| {
     let Some((mode, data)) = data.split_first() else { return };
-    let bytes = if mode & 1 == 0 { mend(data) } else { data.to_vec() };
-    // A second segment begins somewhere in the middle.
+    let bytes = if mode & 1 == 0 { fix_checksums(data) } else { data.to_vec() };
+    // The mode decides whether and where a second segment starts.
     let cut = if mode & 2 == 0 { bytes.len() } else { bytes.len() * usize::from(mode >> 2) / 64 };
     let (first, second) = bytes.split_at(cut.min(bytes.len()));
     let dir = Path::new("wal");
@@ -31,20 +31,20 @@ fuzz_target!(|data: &[u8]| {
     let Ok(mut reader) = Reader::open(&disk, dir) else { return };
     let Ok(replay) = Replay::read(&mut reader) else { return };
     let entries = EntryReader::open(&disk, dir).expect("the segments were listed before");
-    let run = entries.read_run(&replay.entries).expect("what was read once is read again");
+    let run = entries.read_run(&replay.entries).expect("replayed entries can be read again");
     assert_eq!(run.len(), replay.entries.len());
     for (index, entry) in (replay.first_index..).zip(&run) {
         assert_eq!(entry.index(), index);
     }
-    // Not all of them: a password in each would be hashed, which takes its time on purpose.
+    // Only two, because each may contain a password, and hashing one is slow by design.
     for entry in run.into_iter().take(2) {
         let _ = decode_request(entry.data.unwrap_or_default());
     }
     let _ = replay.last_snapshot();
 });
 
-/// Sets the checksum of every record that can be read at all, as the chain wants it: no fuzzer guesses CRCs.
-fn mend(data: &[u8]) -> Vec<u8> {
+/// Fixes the CRC chain of all decodable records, because the fuzzer cannot guess CRCs.
+fn fix_checksums(data: &[u8]) -> Vec<u8> {
     let (mut out, mut rest, mut crc) = (Vec::new(), data, 0);
     while let Some((field, behind)) = rest.split_first_chunk::<8>() {
         let field = u64::from_le_bytes(*field);

@@ -1,4 +1,4 @@
-//! Bodies of HTTP requests as JSON requests: one for a single call, any number for a stream.
+//! Reads JSON requests from an HTTP body: one for a unary RPC, or any number for a stream.
 
 use super::decode::decode;
 use super::frames::framed;
@@ -14,19 +14,18 @@ use hyper::body::Frame;
 use std::sync::Arc;
 use tonic::Status;
 
-/// The requests of one HTTP body, one after the other.
 pub struct Requests {
     schema: Arc<Schema>,
     message: usize,
     body: RequestBody,
     values: JsonValues,
     is_over: bool,
-    /// Bytes for which the call itself is counted while it waits.
+    /// The fixed charge to the request budget while the body is incomplete.
     call_bytes: usize,
 }
 
 impl Requests {
-    /// Requests to a method, each of up to `bytes_max` bytes of JSON.
+    /// `bytes_max` limits the JSON size of each request.
     pub fn new(
         schema: Arc<Schema>,
         shape: &MethodShape,
@@ -38,10 +37,7 @@ impl Requests {
         Requests { schema, message: shape.input, body, values, is_over, call_bytes }
     }
 
-    /// The next request, encoded; none at the end of the body.
-    ///
-    /// # Errors
-    /// The body is no such request.
+    /// The next request as protobuf, or `None` at the end of the body.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, JsonError> {
         match self.next_value().await? {
             Some(value) => decode(&self.schema, self.message, &value).map(Some),
@@ -70,8 +66,8 @@ impl Requests {
         }
     }
 
-    /// The body of a gRPC call that sends these requests as they come. A request that cannot be read ends the client's
-    /// side of the call, as in grpc-gateway: what was asked before it is still answered.
+    /// Converts the requests into a streaming gRPC body. As in grpc-gateway, an invalid request ends the client's side of the
+    /// stream, and earlier requests are still served.
     pub fn into_call_body(self) -> RequestBody {
         RequestBody::made(StreamBody::new(self.into_frames()))
     }

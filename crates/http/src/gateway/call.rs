@@ -1,7 +1,7 @@
-//! Answers of calls as HTTP: one JSON object, or a line of JSON per message.
+//! Converts gRPC responses to HTTP: one JSON object, or one line of JSON per streamed message.
 
 use super::encode::{Escape, Unreadable, encode, write_string};
-use super::frames::Answer;
+use super::frames::GrpcResponse;
 use super::metadata::{http_status, to_headers};
 use super::schema::Schema;
 use crate::body::ResponseBody;
@@ -36,8 +36,8 @@ fn response(status: http::StatusCode, body: ResponseBody) -> Response<ResponseBo
     response
 }
 
-/// A refused or failed call.
-pub fn refusal(status: &Status) -> Response<ResponseBody> {
+/// The response for a failed RPC.
+pub fn error_response(status: &Status) -> Response<ResponseBody> {
     let body = ResponseBody::page(status_json(status, Escape::Plain).into());
     let mut response = response(http_status(status.code()), body);
     if status.code() == tonic::Code::Unauthenticated
@@ -52,15 +52,19 @@ fn unreadable(_: Unreadable) -> Status {
     Status::internal(Unreadable.to_string())
 }
 
-/// The one message of an answer, read to its end: a call that is left before it counts as cancelled.
-async fn only(answer: &mut Answer) -> Result<Bytes, Status> {
+/// Reads a unary response to its end. Stopping earlier would count the RPC as cancelled.
+async fn only(answer: &mut GrpcResponse) -> Result<Bytes, Status> {
     let message = answer.message().await?;
     while message.is_some() && answer.message().await?.is_some() {}
-    message.ok_or_else(|| Status::internal("the call ended without an answer"))
+    message.ok_or_else(|| Status::internal("the RPC ended without a response"))
 }
 
-/// The answer of a call with one answer.
-pub async fn single(schema: &Schema, output: usize, mut answer: Answer) -> Response<ResponseBody> {
+/// Converts a unary response.
+pub async fn single(
+    schema: &Schema,
+    output: usize,
+    mut answer: GrpcResponse,
+) -> Response<ResponseBody> {
     let json = match only(&mut answer).await {
         Ok(message) => encode(schema, output, &message, Escape::Plain).map_err(unreadable),
         Err(status) => Err(status),
@@ -72,18 +76,18 @@ pub async fn single(schema: &Schema, output: usize, mut answer: Answer) -> Respo
             response.headers_mut().extend(to_headers(&answer.metadata));
             response
         }
-        Err(status) => refusal(&status),
+        Err(status) => error_response(&status),
     }
 }
 
-/// A stream of answers on its way to the client.
+/// A streamed response, as lines of JSON.
 struct Lines {
     schema: Arc<Schema>,
     output: usize,
-    answer: Answer,
+    answer: GrpcResponse,
     is_over: bool,
     deadline: Option<Deadline>,
-    /// Holds the call's place among those that may run at once.
+    /// Counts towards the limit on concurrent RPCs.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -99,7 +103,7 @@ impl Lines {
         }
     }
 
-    /// The next line, and whether it is an error.
+    /// The next line, with its status if it reports an error.
     async fn next(&mut self) -> Option<(Bytes, Option<Status>)> {
         if self.is_over {
             return None;
@@ -122,12 +126,11 @@ impl Lines {
     }
 }
 
-/// The answer of a call with any number of answers. Its head waits for the first: an error that comes before it
-/// decides the status.
+/// Converts a streamed response. The headers wait for the first message, because an error before it determines the HTTP status.
 pub async fn stream(
     schema: Arc<Schema>,
     output: usize,
-    answer: Answer,
+    answer: GrpcResponse,
     permit: OwnedSemaphorePermit,
     deadline: Option<Deadline>,
 ) -> Response<ResponseBody> {
@@ -152,7 +155,7 @@ pub async fn stream(
     let body = ResponseBody::plain(tonic::body::Body::new(StreamBody::new(rest)));
     let mut response = response(code, body);
     if is_empty {
-        // Nothing was said: grpc-go sees an answer of trailers alone, without metadata.
+        // grpc-go sees an empty stream as a trailers-only response, which has no metadata.
         response.headers_mut().remove(CONTENT_TYPE);
     } else {
         response.headers_mut().extend(metadata);

@@ -1,5 +1,5 @@
-//! Counts what a websocket has read of a message that is not whole, in the budget of requests that are still coming. It
-//! does not know websockets' framing: whoever takes messages says what was whole.
+//! Charges a websocket's partly received message to the request budget. This does not parse frames, so the reader must report
+//! each complete message.
 
 use crate::request_budget::{RequestBudget, Reservation};
 use std::io;
@@ -9,24 +9,24 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::{Context, Poll};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes that have been read and belong to no message that was taken.
+/// The bytes read since the last complete message.
 #[derive(Clone, Debug, Default)]
 pub struct Unfinished(Arc<AtomicUsize>);
 
 impl Unfinished {
-    /// All that came is of messages that were taken.
+    /// Call this after each complete message.
     pub fn clear(&self) {
         self.0.store(0, Ordering::Relaxed);
     }
 
-    /// So many bytes were of something that is no part of a message.
+    /// Subtracts the bytes of a control frame.
     pub fn forgive(&self, bytes: usize) {
         let less = |unfinished: usize| Some(unfinished.saturating_sub(bytes));
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }
 }
 
-/// The socket below.
+/// Wraps the websocket's underlying stream.
 #[derive(Debug)]
 pub struct CountedIo<S> {
     inner: S,
@@ -35,7 +35,6 @@ pub struct CountedIo<S> {
 }
 
 impl<S> CountedIo<S> {
-    /// Counts what is read of `inner`.
     pub fn new(inner: S, request_budget: Arc<RequestBudget>) -> (CountedIo<S>, Unfinished) {
         let unfinished = Unfinished::default();
         let held = Reservation::new(request_budget);

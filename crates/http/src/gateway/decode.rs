@@ -1,6 +1,6 @@
-//! From JSON to a message on the wire, by the rules and in the error texts of Go's `protojson`.
+//! Converts JSON to protobuf, with the rules and error texts of Go's `protojson`.
 //!
-//! The message is never built: a field is written as soon as it is read.
+//! No intermediate message is built: each field is encoded as soon as it is parsed.
 
 use super::json_error::JsonError;
 use super::json_token::{Kind as Token, Token as JsonToken, Tokens};
@@ -10,22 +10,19 @@ use base64::alphabet;
 use base64::engine::{DecodePaddingMode, GeneralPurpose, GeneralPurposeConfig};
 use prost::encoding::{WireType, encode_key, encode_varint};
 
-/// Most messages inside each other: what the gRPC decoder takes as well.
+/// The maximum nesting of messages, the same as in the gRPC decoder.
 const DEPTH_MAX: usize = 100;
-/// Most digits that an integer can have.
+/// The maximum number of digits in an integer.
 const DIGITS_MAX: i64 = 20;
 
-/// Go's decoders do not look at the bits that the last character does not need.
+/// Go's base64 decoders ignore the unused bits of the last character.
 const LENIENT: GeneralPurposeConfig = GeneralPurposeConfig::new()
     .with_decode_allow_trailing_bits(true)
     .with_decode_padding_mode(DecodePaddingMode::Indifferent);
 const STANDARD: GeneralPurpose = GeneralPurpose::new(&alphabet::STANDARD, LENIENT);
 const URL_SAFE: GeneralPurpose = GeneralPurpose::new(&alphabet::URL_SAFE, LENIENT);
 
-/// Encodes the message that a well-formed JSON value says.
-///
-/// # Errors
-/// The value is not this message.
+/// Encodes `value`, which must be well-formed JSON, as the message with index `message`.
 pub fn decode(schema: &Schema, message: usize, value: &[u8]) -> Result<Vec<u8>, JsonError> {
     let mut decoder = Decoder { schema, tokens: Tokens::new(value), depth: 0 };
     let mut out = Vec::with_capacity(value.len());
@@ -54,7 +51,7 @@ impl<'a> Decoder<'a> {
         loop {
             let name = self.tokens.read();
             if name.kind != Token::String {
-                // The grammar is known to be right: this is the end of the object.
+                // The JSON is well-formed, so this is the end of the object.
                 self.depth -= 1;
                 return Ok(());
             }
@@ -65,7 +62,7 @@ impl<'a> Decoder<'a> {
             let field = &shape.fields[place];
             if seen & (1 << place) != 0 {
                 let text = format!("duplicate field {}", name.text());
-                return Err(self.tokens.misfit(name.at, &text));
+                return Err(self.tokens.invalid_value(name.at, &text));
             }
             seen |= 1 << place;
             if self.tokens.peek().kind == Token::Null {
@@ -76,7 +73,7 @@ impl<'a> Decoder<'a> {
                 if seen_oneofs & (1 << oneof) != 0 {
                     let text =
                         format!("error parsing {}, oneof {full_name} is already set", name.text());
-                    return Err(self.tokens.misfit(name.at, &text));
+                    return Err(self.tokens.invalid_value(name.at, &text));
                 }
                 seen_oneofs |= 1 << oneof;
             }
@@ -140,7 +137,7 @@ impl<'a> Decoder<'a> {
         }
         let (kind, name) = (field.kind.name(), &field.json_name);
         let text = format!("invalid value for {kind} field {name}: {}", token.text());
-        Err(self.tokens.misfit(token.at, &text))
+        Err(self.tokens.invalid_value(token.at, &text))
     }
 }
 
@@ -157,7 +154,7 @@ fn write_bytes(field: &Field, bytes: &[u8], out: &mut Vec<u8>) -> bool {
     true
 }
 
-/// Standard or URL-safe, padded or not; Go skips line ends and wants padding whole where there is any.
+/// Accepts standard and URL-safe base64. As in Go, newlines are skipped, and padding must be complete or absent.
 fn base64_bytes(text: &str) -> Option<Vec<u8>> {
     let engine = if text.contains(['-', '_']) { &URL_SAFE } else { &STANDARD };
     if !text.len().is_multiple_of(4) && text.contains('=') {
@@ -171,7 +168,7 @@ fn base64_bytes(text: &str) -> Option<Vec<u8>> {
 
 enum EnumValue {
     Number(i32),
-    /// A name that nobody knows is passed over, like a field that nobody knows.
+    /// An unknown enum name is ignored, like an unknown field.
     Unknown,
     Misfit,
 }
@@ -188,7 +185,7 @@ fn enum_number(shape: &EnumShape, token: &JsonToken<'_>, text: Option<&str>) -> 
     number.map_or(EnumValue::Misfit, EnumValue::Number)
 }
 
-/// The number as it stands in a varint, if it fits.
+/// The varint representation of `number`, if it is in range for `kind`.
 fn in_range(number: i128, kind: Kind) -> Option<u64> {
     match kind {
         Kind::Int32 => i32::try_from(number).ok().map(|n| i64::from(n).cast_unsigned()),
@@ -199,7 +196,7 @@ fn in_range(number: i128, kind: Kind) -> Option<u64> {
     }
 }
 
-/// The whole number that a JSON number is, `1.50e2` included.
+/// Parses a JSON number that has an integer value, such as `1.50e2`.
 fn whole_number(text: &[u8]) -> Option<i128> {
     let text = std::str::from_utf8(text).ok()?;
     let (is_negative, rest) = text.strip_prefix('-').map_or((false, text), |rest| (true, rest));

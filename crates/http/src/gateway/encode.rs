@@ -1,5 +1,5 @@
-//! From a message on the wire to JSON as etcd's gateway writes it: proto names, defaults left out, 64-bit numbers as
-//! strings, bytes in base64, enums by name, no spaces.
+//! Converts protobuf to JSON like etcd's gateway: proto field names, defaults omitted, 64-bit integers as strings, bytes in
+//! base64, enums by name, and no whitespace.
 
 use super::schema::{Field, Kind, Schema};
 use base64::Engine as _;
@@ -8,9 +8,9 @@ use bytes::Buf;
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use std::fmt::Write as _;
 
-/// Bytes that are no such message: a defect of this server.
+/// The bytes do not match the message type, which is a bug in the server.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
-#[error("an answer could not be read as its message")]
+#[error("cannot decode the response message")]
 pub struct Unreadable;
 
 impl From<prost::DecodeError> for Unreadable {
@@ -19,26 +19,22 @@ impl From<prost::DecodeError> for Unreadable {
     }
 }
 
-/// How strings are escaped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Escape {
-    /// What JSON needs: single answers.
+    /// Only what JSON requires. Used for unary responses.
     Plain,
-    /// `<`, `>`, `&` and the line separators too, as Go's `encoding/json` does: answers of streams.
+    /// Also `<`, `>`, `&` and Unicode line separators, like Go's `encoding/json`. Used for streams.
     Html,
 }
 
 /// Writes an encoded message as JSON.
-///
-/// # Errors
-/// [`Unreadable`].
 pub fn encode(
     schema: &Schema,
     message: usize,
     encoded: &[u8],
     escape: Escape,
 ) -> Result<String, Unreadable> {
-    // Base64 and names take about this much more than the wire.
+    // An estimate of the growth from base64 and field names.
     let mut out = String::with_capacity(encoded.len() * 2 + 64);
     Writer { schema, escape }.message(message, encoded, &mut out)?;
     Ok(out)
@@ -67,7 +63,7 @@ pub fn write_string(text: &str, escape: Escape, out: &mut String) {
 }
 
 fn write_unicode(c: char, out: &mut String) {
-    write!(out, "\\u{:04x}", u32::from(c)).expect("a string takes any text");
+    write!(out, "\\u{:04x}", u32::from(c)).expect("writing to a String cannot fail");
 }
 
 #[derive(Clone, Copy)]
@@ -85,7 +81,7 @@ impl Writer<'_> {
     fn message(&self, at: usize, encoded: &[u8], out: &mut String) -> Result<(), Unreadable> {
         let fields = &self.schema.message(at).fields;
         let mut values = parse(fields, encoded)?;
-        // Encoders write in this order anyhow; whoever reads must not rely on it.
+        // Encoders write fields in order, but decoders must not rely on that.
         values.sort_by_key(|(place, _)| *place);
         out.push('{');
         let mut has_any = false;
@@ -161,7 +157,7 @@ impl Writer<'_> {
 }
 
 fn show(text: std::fmt::Arguments<'_>, out: &mut String) {
-    out.write_fmt(text).expect("a string takes any text");
+    out.write_fmt(text).expect("writing to a String cannot fail");
 }
 
 fn is_default(kind: Kind, value: Raw<'_>) -> bool {
@@ -172,7 +168,7 @@ fn is_default(kind: Kind, value: Raw<'_>) -> bool {
     }
 }
 
-/// The known fields of a message, each value with the place of its field.
+/// The values of the known fields, each with its field's index.
 fn parse<'a>(fields: &[Field], encoded: &'a [u8]) -> Result<Vec<(usize, Raw<'a>)>, Unreadable> {
     let mut rest = encoded;
     let mut values = Vec::with_capacity(fields.len());

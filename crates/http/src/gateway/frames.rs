@@ -1,7 +1,7 @@
-//! gRPC's framing of messages, for calls that never see a socket: five bytes before each, and a status at the end.
+//! gRPC message framing for the gateway's in-process RPCs.
 
-use crate::answer_budget::Share;
 use crate::body::ResponseBody;
+use crate::response_budget::Share;
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use http::{HeaderMap, Response};
 use http_body_util::BodyExt;
@@ -19,33 +19,29 @@ pub fn framed(message: &[u8]) -> Bytes {
     frame.freeze()
 }
 
-/// The messages of an answer, and the status at its end.
-pub struct Answer {
+/// Reads the messages and the final status of a gRPC response.
+pub struct GrpcResponse {
     body: ResponseBody,
     buffer: BytesMut,
-    /// Set where the answer has no messages, or has ended.
+    /// Set for a trailers-only response, or once the trailers have arrived.
     status: Option<Status>,
     is_over: bool,
-    /// Metadata that came before the first message; none where there was only a status.
+    /// The response headers. Empty for a trailers-only response.
     pub metadata: HeaderMap,
-    /// The share of the answers' budget that the last message has.
+    /// The latest message's share of the response budget.
     pub share: Option<Share>,
 }
 
-impl Answer {
-    /// Begins to read an answer.
-    pub fn new(response: Response<ResponseBody>) -> Answer {
+impl GrpcResponse {
+    pub fn new(response: Response<ResponseBody>) -> GrpcResponse {
         let (parts, body) = response.into_parts();
         let status = Status::from_header_map(&parts.headers);
         let metadata = if status.is_some() { HeaderMap::new() } else { parts.headers };
         let (buffer, is_over) = (BytesMut::new(), status.is_some());
-        Answer { body, buffer, is_over, status, metadata, share: None }
+        GrpcResponse { body, buffer, is_over, status, metadata, share: None }
     }
 
-    /// The next message; none at a good end.
-    ///
-    /// # Errors
-    /// The status with which the call ended.
+    /// The next message, `None` if the RPC succeeded, or its status if it failed.
     pub async fn message(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
             if let Some(message) = self.take()? {
@@ -77,7 +73,7 @@ impl Answer {
     fn take(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(prefix) = self.buffer.get(..PREFIX) else { return Ok(None) };
         if prefix[0] != 0 {
-            return Err(Status::internal("compressed answers are not understood here"));
+            return Err(Status::internal("the gateway does not support compressed responses"));
         }
         let len = u32::from_be_bytes([prefix[1], prefix[2], prefix[3], prefix[4]]) as usize;
         if self.buffer.len() < PREFIX + len {

@@ -1,6 +1,6 @@
-//! What is wrong with a JSON body, in the words of the Go libraries that clients of etcd's gateway know.
+//! Errors in JSON request bodies, with the same texts as the Go libraries behind etcd's gateway.
 
-/// A body that is no request. The text is what the client is told.
+/// The text is sent to the client.
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum JsonError {
     /// The body ends inside a value (Go's `io.ErrUnexpectedEOF`).
@@ -9,37 +9,26 @@ pub enum JsonError {
     /// Not JSON (Go's `encoding/json`).
     #[error("invalid character {character} {context}")]
     Syntax {
-        /// The byte that does not fit, quoted as Go quotes it.
+        /// The offending byte, quoted as in Go.
         character: String,
-        /// Where it stood.
         context: &'static str,
     },
-    /// JSON, but not this message (Go's `protojson`).
+    /// Valid JSON that does not match the message (Go's `protojson`).
     #[error("proto: {0}")]
     Message(String),
-    /// More than the gateway takes; the text is the one of an oversized gRPC message.
+    /// Uses the text for an oversized gRPC message.
     #[error("grpc: received message larger than max ({found} vs. {limit})")]
-    TooLarge {
-        /// Bytes that came.
-        found: usize,
-        /// Bytes that are taken.
-        limit: usize,
-    },
+    TooLarge { found: usize, limit: usize },
     /// The connection broke while the body was read.
     #[error("{0}")]
     Body(String),
-    /// The body may not go on: there is no room for it, or it has stopped for too long.
+    /// The request budget rejected the body, because it is full or the body stalled.
     #[error("{text}")]
-    Refused {
-        /// The code of the refusal.
-        code: tonic::Code,
-        /// Its text.
-        text: String,
-    },
+    Refused { code: tonic::Code, text: String },
 }
 
 impl JsonError {
-    /// What ended a body before its end.
+    /// Converts an error from reading the body.
     pub fn from_body(error: Box<dyn std::error::Error + Send + Sync>) -> JsonError {
         match error.downcast_ref::<tonic::Status>() {
             Some(status) => {
@@ -49,7 +38,6 @@ impl JsonError {
         }
     }
 
-    /// The gRPC code that goes with it.
     pub fn code(&self) -> tonic::Code {
         match self {
             JsonError::TooLarge { .. } => tonic::Code::ResourceExhausted,

@@ -1,38 +1,26 @@
-//! The tokens of one JSON value that is known to be well-formed, with their places for error texts.
+//! Tokenises a JSON value that `json_values` has already checked.
 //!
-//! Not a parser of its own: `json_values` has checked the grammar; what is left to find are strings that are not
-//! Unicode. Texts follow Go's `protojson`.
+//! The only errors left to find are strings with invalid Unicode. Error texts follow Go's `protojson`.
 
 use super::json_error::JsonError;
 use std::borrow::Cow;
 
-/// What a token is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `null`.
     Null,
-    /// `true` or `false`.
     Bool(bool),
-    /// A number, as written.
     Number,
-    /// A string, as written.
     String,
-    /// `{`.
     ObjectOpen,
-    /// `}`.
     ObjectClose,
-    /// `[`.
     ArrayOpen,
-    /// `]`.
     ArrayClose,
-    /// Nothing more.
     End,
 }
 
-/// One token. A field name is a string; the colon and commas are not told.
+/// A field name is a string token. Colons and commas are skipped.
 #[derive(Clone, Copy, Debug)]
 pub struct Token<'a> {
-    /// What it is.
     pub kind: Kind,
     /// The token as written.
     pub raw: &'a [u8],
@@ -47,7 +35,6 @@ impl Token<'_> {
     }
 }
 
-/// Reads a value token by token.
 #[derive(Debug)]
 pub struct Tokens<'a> {
     value: &'a [u8],
@@ -55,12 +42,11 @@ pub struct Tokens<'a> {
 }
 
 impl<'a> Tokens<'a> {
-    /// At the start of a well-formed value.
+    /// `value` must be well-formed JSON.
     pub fn new(value: &'a [u8]) -> Tokens<'a> {
         Tokens { value, at: 0 }
     }
 
-    /// The next token, which stays the next.
     pub fn peek(&self) -> Token<'a> {
         let ignored = |c: &u8| matches!(c, b' ' | b'\t' | b'\r' | b'\n' | b',' | b':');
         let rest = &self.value[self.at..];
@@ -82,17 +68,13 @@ impl<'a> Tokens<'a> {
         Token { kind, raw: &rest[..len.min(rest.len())], at }
     }
 
-    /// Takes the next token.
     pub fn read(&mut self) -> Token<'a> {
         let token = self.peek();
         self.at = token.at + token.raw.len();
         token
     }
 
-    /// Takes a whole value, however deep.
-    ///
-    /// # Errors
-    /// A string in it is not Unicode.
+    /// Skips a whole value. Fails if a string in it has invalid Unicode.
     pub fn skip(&mut self) -> Result<(), JsonError> {
         let mut depth = 0_usize;
         loop {
@@ -110,10 +92,7 @@ impl<'a> Tokens<'a> {
         }
     }
 
-    /// The text of a string token.
-    ///
-    /// # Errors
-    /// It is not Unicode.
+    /// Unescapes a string token. Fails on invalid Unicode.
     pub fn string(&self, token: &Token<'a>) -> Result<Cow<'a, str>, JsonError> {
         let inner = &token.raw[1..token.raw.len() - 1];
         let Ok(inner) = std::str::from_utf8(inner) else {
@@ -134,7 +113,7 @@ impl<'a> Tokens<'a> {
         Ok(Cow::Owned(out))
     }
 
-    /// The character of an escape whose backslash is gone, and the bytes it takes.
+    /// Decodes the escape sequence after a backslash. Returns the character and the bytes consumed.
     fn escape(&self, token: &Token<'a>, escape: &str) -> Result<(char, usize), JsonError> {
         Ok(match escape.as_bytes().first() {
             Some(b'b') => ('\u{8}', 1),
@@ -172,7 +151,7 @@ impl<'a> Tokens<'a> {
         })
     }
 
-    /// `protojson`'s text for a value that may not stand here.
+    /// `protojson`'s error for an unexpected token.
     pub fn unexpected(&self, token: &Token<'a>) -> JsonError {
         self.syntax(token.at, &format!("unexpected token {}", token.text()))
     }
@@ -182,13 +161,13 @@ impl<'a> Tokens<'a> {
         JsonError::Message(format!("syntax error (line {line}:{column}): {text}"))
     }
 
-    /// `protojson`'s text for a value that does not fit its field.
-    pub fn misfit(&self, at: usize, text: &str) -> JsonError {
+    /// `protojson`'s error for a value that is invalid for its field.
+    pub fn invalid_value(&self, at: usize, text: &str) -> JsonError {
         let (line, column) = self.place(at);
         JsonError::Message(format!("(line {line}:{column}): {text}"))
     }
 
-    /// Line and column, both from 1.
+    /// The 1-based line and column.
     fn place(&self, at: usize) -> (usize, usize) {
         let before = &self.value[..at];
         let line = before.iter().filter(|c| **c == b'\n').count() + 1;
@@ -197,7 +176,7 @@ impl<'a> Tokens<'a> {
     }
 }
 
-/// Bytes of the string that the text begins with, quotes included.
+/// The length of the string literal at the start of `text`, including the quotes.
 fn string_len(text: &[u8]) -> usize {
     let mut at = 1;
     while at < text.len() {

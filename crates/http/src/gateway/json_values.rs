@@ -1,13 +1,12 @@
-//! Cuts a body into JSON values while its bytes arrive. Knows JSON's grammar, not what the values mean.
+//! Splits a streaming body into JSON values, and checks their syntax.
 //!
-//! A value is handed out as soon as its last bracket is there, so that a request on an open stream is served at once;
-//! what follows the last value that anyone asked for is never looked at. The texts of errors are those of Go's
-//! `encoding/json`, whose decoder does this in grpc-gateway.
+//! A value is returned as soon as it is complete, so a request on an open stream is served at once. Bytes after the last
+//! requested value are never parsed. Error texts are those of Go's `encoding/json`, which does this job in grpc-gateway.
 
 use super::json_error::JsonError;
 use bytes::{Buf, Bytes, BytesMut};
 
-/// Most brackets that may be open at once (Go's `maxNestingDepth`).
+/// Go's `maxNestingDepth`.
 const DEPTH_MAX: usize = 10_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +27,7 @@ enum State {
     InEscape,
     /// Hexadecimal digits still to come.
     InUnicode(u8),
-    /// The word, and how much of it has come.
+    /// A literal such as `true`, and how many of its bytes have been read.
     InWord(&'static str, usize),
     Minus,
     Zero,
@@ -48,11 +47,10 @@ enum Step {
     EndsHere,
 }
 
-/// The values of one body.
 #[derive(Debug)]
 pub struct JsonValues {
     buffer: BytesMut,
-    /// Bytes of the buffer that have been looked at.
+    /// How many bytes of the buffer have been scanned.
     seen: usize,
     state: State,
     open: Vec<Open>,
@@ -60,7 +58,7 @@ pub struct JsonValues {
 }
 
 impl JsonValues {
-    /// No bytes yet; a value may have up to `bytes_max` bytes.
+    /// `bytes_max` limits the size of each value.
     pub fn new(bytes_max: usize) -> JsonValues {
         JsonValues {
             buffer: BytesMut::new(),
@@ -71,17 +69,16 @@ impl JsonValues {
         }
     }
 
-    /// Adds bytes of the body.
     pub fn push(&mut self, bytes: &[u8]) {
         self.buffer.extend_from_slice(bytes);
     }
 
-    /// Bytes that wait for the end of their value.
+    /// The buffered bytes of an incomplete value.
     pub fn waiting(&self) -> usize {
         self.buffer.len()
     }
 
-    /// The next value that is complete.
+    /// The next complete value, if any.
     ///
     /// # Errors
     /// The bytes are not JSON, or the value is too large.
@@ -102,7 +99,7 @@ impl JsonValues {
         Ok(None)
     }
 
-    /// The value that the end of the body completes: a bare number, at most.
+    /// Call this at the end of the body, which can complete a bare number.
     ///
     /// # Errors
     /// The body ends inside a value.
@@ -281,7 +278,7 @@ fn invalid(c: u8, context: &'static str) -> JsonError {
     JsonError::Syntax { character: quoted(c), context }
 }
 
-/// Go takes the byte for a code point, and quotes it as in its source code.
+/// Like Go, treats the byte as a code point and quotes it as a rune literal.
 fn quoted(c: u8) -> String {
     match c {
         b'\'' => "'\\''".to_owned(),

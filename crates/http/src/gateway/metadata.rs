@@ -5,9 +5,9 @@ use http::{HeaderMap, StatusCode};
 use std::time::Duration;
 use tonic::{Code, Status};
 
-/// Headers that are passed on under their own name.
+/// Headers with this prefix are forwarded without it.
 const METADATA_PREFIX: &str = "grpc-metadata-";
-/// What is put before the names of well-known HTTP headers that are passed on.
+/// Added to the names of forwarded well-known headers.
 const PERMANENT_PREFIX: &str = "grpcgateway-";
 /// Well-known headers that are passed on (IANA's permanent ones, as grpc-gateway lists them).
 const PERMANENT: &[&str] = &[
@@ -36,12 +36,11 @@ const PERMANENT: &[&str] = &[
     "via",
     "warning",
 ];
-/// Says to the services that the caller came through the gateway, where a client certificate names nobody.
+/// Marks a request as coming from the gateway, so that handlers do not take the user from a client certificate.
 const FROM_GATEWAY: &str = "grpcgateway-accept";
 /// Metadata that the gateway writes itself: a client may not overwrite it.
 const OWN: [&str; 5] = ["content-type", "te", "grpc-timeout", "grpc-encoding", "host"];
 
-/// The metadata of a call.
 pub fn to_metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::with_capacity(headers.len() + 3);
     for (name, value) in headers {
@@ -69,10 +68,7 @@ pub fn to_metadata(headers: &HeaderMap) -> HeaderMap {
     metadata
 }
 
-/// The time that the client gives the call, if it names one.
-///
-/// # Errors
-/// The header is no time.
+/// Parses the `grpc-timeout` header, if present.
 pub fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     let Some(value) = headers.get("grpc-timeout") else { return Ok(None) };
     let text = String::from_utf8_lossy(value.as_bytes());
@@ -90,7 +86,7 @@ pub fn timeout(headers: &HeaderMap) -> Result<Option<Duration>, Status> {
     }))
 }
 
-/// The HTTP headers that the headers of a gRPC answer become.
+/// Converts a gRPC response's metadata to HTTP headers.
 pub fn to_headers(metadata: &HeaderMap) -> impl Iterator<Item = (HeaderName, HeaderValue)> + '_ {
     metadata.iter().filter_map(|(name, value)| {
         let name = HeaderName::from_bytes(format!("{METADATA_PREFIX}{name}").as_bytes()).ok()?;

@@ -1,7 +1,7 @@
 //! The JSON gateway: etcd's gRPC methods as `POST /v3/…` with JSON bodies, by grpc-gateway v2.29's rules.
 //!
-//! Driven by the message descriptors and one table of paths; every call goes through the same router as a gRPC call, in
-//! process, so no check lives here.
+//! The gateway is driven by the message descriptors and a table of routes. Each request goes in-process through the same router
+//! as a gRPC request, so all access checks happen there.
 
 mod bodies;
 mod call;

@@ -1,6 +1,6 @@
-//! Which path of the gateway is which method. All are `POST` with the whole message as body.
+//! The gateway's routes. All use `POST`, with the whole message as the body.
 
-/// Path, and the gRPC path behind it.
+/// Pairs of HTTP path and gRPC path.
 pub const ROUTES: &[(&str, &str)] = &[
     ("/v3/kv/range", "/etcdserverpb.KV/Range"),
     ("/v3/kv/put", "/etcdserverpb.KV/Put"),

@@ -1,44 +1,34 @@
-//! The messages and methods of the API as tables, made once from the descriptors that `quorate-proto` carries.
+//! Lookup tables for the API's messages and methods, built once from `quorate-proto`'s descriptors.
 
 use prost::Message as _;
 use prost_types::field_descriptor_proto::{Label, Type};
 use prost_types::{DescriptorProto, EnumDescriptorProto, FieldDescriptorProto, FileDescriptorSet};
 use std::collections::HashMap;
 
-/// Descriptors that the gateway cannot be driven by: a defect of the build, never of a client.
+/// The descriptors are unusable. This is a bug in the build, never a client's error.
 #[derive(Debug, thiserror::Error)]
 pub enum SchemaError {
-    /// Not a descriptor set.
-    #[error("the message descriptors cannot be read: {0}")]
+    #[error("cannot decode the message descriptors: {0}")]
     Encoding(#[from] prost::DecodeError),
-    /// A field of a kind that the API has never had.
-    #[error("field {0} is of a kind that the gateway does not know")]
+    #[error("field {0} has a type that the gateway does not support")]
     Kind(String),
-    /// A name that no descriptor has.
     #[error("{0} is not among the descriptors")]
     Unknown(String),
 }
 
-/// What a field holds.
+/// A field's type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Kind {
-    /// `bool`.
     Bool,
-    /// `int32`.
     Int32,
-    /// `int64`.
     Int64,
-    /// `uint32`.
     Uint32,
-    /// `uint64`.
     Uint64,
-    /// `string`.
     String,
-    /// `bytes`.
     Bytes,
-    /// An enum, by its place in the schema.
+    /// An index into the schema's enums.
     Enum(usize),
-    /// A message, by its place in the schema.
+    /// An index into the schema's messages.
     Message(usize),
 }
 
@@ -59,59 +49,49 @@ impl Kind {
     }
 }
 
-/// One field of a message.
 #[derive(Debug)]
 pub struct Field {
-    /// Number on the wire.
     pub number: u32,
-    /// Name in the `.proto` file, which answers use.
+    /// Name in the `.proto` file, which responses use.
     pub name: String,
     /// Name in camel case, which requests may use.
     pub json_name: String,
-    /// What it holds.
     pub kind: Kind,
-    /// Whether it is repeated.
     pub is_list: bool,
-    /// The oneof it belongs to: place in the message and full name.
+    /// The index and full name of its oneof.
     pub oneof: Option<(usize, String)>,
 }
 
-/// One message; fields in the order of their numbers.
+/// A message's fields, sorted by number.
 #[derive(Debug, Default)]
 pub struct MessageShape {
-    /// Its fields.
     pub fields: Vec<Field>,
     by_name: HashMap<String, usize>,
 }
 
 impl MessageShape {
-    /// Place of the field of this name, in either spelling.
+    /// The index of the field with this proto or JSON name.
     pub fn find(&self, name: &str) -> Option<usize> {
         self.by_name.get(name).copied()
     }
 }
 
-/// One enum: names and numbers, in the order of declaration.
+/// An enum's names and numbers, in declaration order.
 #[derive(Debug, Default)]
 pub struct EnumShape {
-    /// Its values.
     pub values: Vec<(String, i32)>,
 }
 
-/// One method.
 #[derive(Clone, Copy, Debug)]
 pub struct MethodShape {
-    /// The request, by its place in the schema.
+    /// The index of the request message.
     pub input: usize,
-    /// The answer, by its place in the schema.
+    /// The index of the response message.
     pub output: usize,
-    /// Whether the client may send several requests.
     pub is_client_stream: bool,
-    /// Whether there may be several answers.
     pub is_server_stream: bool,
 }
 
-/// All messages and methods.
 #[derive(Debug, Default)]
 pub struct Schema {
     messages: Vec<MessageShape>,
@@ -119,7 +99,7 @@ pub struct Schema {
     methods: HashMap<String, MethodShape>,
 }
 
-/// Full names to places, while the schema is made.
+/// Maps full names to indexes while the schema is built.
 #[derive(Default)]
 struct Names<'a> {
     messages: Vec<(String, &'a DescriptorProto)>,
@@ -187,12 +167,9 @@ impl<'a> Names<'a> {
 }
 
 impl Schema {
-    /// The schema of the packages that clients speak.
-    ///
-    /// # Errors
-    /// The descriptors are not what the gateway was written for.
+    /// Builds the schema of the client-facing packages.
     pub fn from_descriptors(encoded: &[u8]) -> Result<Schema, SchemaError> {
-        // What members say to each other and write to disk is no business of the gateway.
+        // The gateway does not expose peer and storage messages.
         const INTERNAL: [&str; 6] =
             ["raftpb", "walpb", "snappb", "leasepb", "quoratepb", "membershippb"];
         let set = FileDescriptorSet::decode(encoded)?;
@@ -241,12 +218,10 @@ impl Schema {
         self.methods.get(path).copied()
     }
 
-    /// A message by its place.
     pub fn message(&self, at: usize) -> &MessageShape {
         &self.messages[at]
     }
 
-    /// An enum by its place.
     pub fn enumeration(&self, at: usize) -> &EnumShape {
         &self.enums[at]
     }

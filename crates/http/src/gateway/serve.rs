@@ -1,8 +1,8 @@
-//! A gateway request from its path to its answer. What a call may do is decided behind [`Calls`], as for gRPC clients.
+//! Routes a gateway request and runs it as an in-process RPC through [`Calls`].
 
 use super::bodies::Requests;
 use super::call;
-use super::frames::{Answer, framed};
+use super::frames::{GrpcResponse, framed};
 use super::metadata;
 use super::routes::ROUTES;
 use super::schema::{MethodShape, Schema, SchemaError};
@@ -10,7 +10,7 @@ use super::websocket;
 use crate::body::{RequestBody, ResponseBody};
 use crate::grpc_headers::Deadline;
 use crate::request_budget::RequestBudget;
-use crate::service::Answering;
+use crate::service::ResponseFuture;
 use crate::status::deadline_exceeded;
 use http::{HeaderMap, Method, Request, Response};
 use std::collections::HashMap;
@@ -19,13 +19,13 @@ use std::time::Instant;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::Status;
 
-/// JSON takes up to this many times the bytes of its message: six for an escaped character, and some names.
+/// How much larger JSON can be than its protobuf message: six bytes per escaped character, plus field names.
 const JSON_FACTOR: usize = 8;
 
-/// Where gRPC calls are answered.
+/// The gRPC router.
 pub trait Calls: Send + Sync + 'static {
-    /// Answers one call, which has passed no socket.
-    fn call(self: Arc<Self>, request: Request<RequestBody>) -> Answering;
+    /// Handles an in-process RPC.
+    fn call(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture;
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -34,22 +34,18 @@ struct Route {
     shape: MethodShape,
 }
 
-/// The gateway of a member.
 #[derive(Debug)]
 pub struct Gateway {
     schema: Arc<Schema>,
     routes: HashMap<&'static str, Route>,
     json_bytes_max: usize,
-    /// grpc-gateway shares one connection; so its calls share one limit of `--max-concurrent-streams`.
+    /// grpc-gateway uses a single connection, so all its RPCs share one `--max-concurrent-streams` limit.
     places: Arc<Semaphore>,
     request_budget: Arc<RequestBudget>,
 }
 
 impl Gateway {
-    /// A gateway for requests of up to `request_bytes_max` bytes, of which `concurrent_max` may run at once.
-    ///
-    /// # Errors
-    /// The descriptors are not what the gateway was written for.
+    /// Allows `concurrent_max` concurrent RPCs, with protobuf messages of up to `request_bytes_max`.
     pub fn new(
         request_bytes_max: usize,
         concurrent_max: u32,
@@ -72,7 +68,7 @@ impl Gateway {
         })
     }
 
-    /// Answers a request, on a websocket where it asks for one.
+    /// Handles a request, upgrading it to a websocket if asked.
     pub async fn answer(
         self: &Arc<Self>,
         calls: Arc<dyn Calls>,
@@ -85,22 +81,22 @@ impl Gateway {
         self.answer_plain(calls, request).await
     }
 
-    /// Answers a request on its own connection.
+    /// Handles a request without a websocket upgrade.
     pub(super) async fn answer_plain(
         &self,
         calls: Arc<dyn Calls>,
         request: Request<RequestBody>,
     ) -> Response<ResponseBody> {
         let Some(route) = self.routes.get(request.uri().path()) else {
-            return call::refusal(&Status::not_found("Not Found"));
+            return call::error_response(&Status::not_found("Not Found"));
         };
         if request.method() != Method::POST {
-            return call::refusal(&Status::unimplemented("Method Not Allowed"));
+            return call::error_response(&Status::unimplemented("Method Not Allowed"));
         }
         let timeout = match metadata::timeout(request.headers()) {
-            // As in Go, no time at all means all the time.
+            // As in Go, zero means no timeout.
             Ok(timeout) => timeout.filter(|time| !time.is_zero()),
-            Err(status) => return call::refusal(&status),
+            Err(status) => return call::error_response(&status),
         };
         let deadline = timeout.and_then(|timeout| Deadline::after(Instant::now(), timeout));
         let answered = self.call(calls, *route, request, deadline);
@@ -108,7 +104,7 @@ impl Gateway {
             None => answered.await,
             Some(Deadline(at)) => tokio::time::timeout_at(at.into(), answered)
                 .await
-                .unwrap_or_else(|_| call::refusal(&deadline_exceeded())),
+                .unwrap_or_else(|_| call::error_response(&deadline_exceeded())),
         }
     }
 
@@ -120,7 +116,7 @@ impl Gateway {
         deadline: Option<Deadline>,
     ) -> Response<ResponseBody> {
         let Ok(permit) = self.places.clone().acquire_owned().await else {
-            return call::refusal(&quorate_proto::errors::EtcdError::Stopped.into());
+            return call::error_response(&quorate_proto::errors::EtcdError::Stopped.into());
         };
         let (parts, body) = request.into_parts();
         let (schema, body) = (self.schema.clone(), body.kept_in(self.request_budget.clone()));
@@ -129,10 +125,10 @@ impl Gateway {
             requests.into_call_body()
         } else {
             match requests.next().await {
-                // An empty body is a message with nothing in it.
+                // An empty body is an empty message.
                 Ok(message) => RequestBody::full(framed(&message.unwrap_or_default())),
                 Err(error) => {
-                    return call::refusal(&Status::new(error.code(), error.to_string()));
+                    return call::error_response(&Status::new(error.code(), error.to_string()));
                 }
             }
         };
@@ -151,7 +147,7 @@ impl Gateway {
         permit: OwnedSemaphorePermit,
     ) -> Response<ResponseBody> {
         let deadline = request.extensions().get().copied();
-        let answer = Answer::new(calls.call(request).await);
+        let answer = GrpcResponse::new(calls.call(request).await);
         let output = route.shape.output;
         if route.shape.is_server_stream {
             return call::stream(self.schema.clone(), output, answer, permit, deadline).await;

@@ -1,4 +1,4 @@
-//! The translation between JSON and messages, against what Go's libraries do.
+//! Tests that the conversion between JSON and protobuf matches Go's libraries.
 
 use super::decode::decode;
 use super::encode::{Escape, encode};
@@ -31,17 +31,16 @@ fn put(json: &str) -> Result<pb::PutRequest, String> {
     decoded("/etcdserverpb.KV/Put", json)
 }
 
-/// Every path leads to a method that the descriptors have.
 #[test]
 fn routes_have_methods() {
     let schema = schema();
     for (path, grpc_path) in ROUTES {
-        assert!(schema.method(grpc_path).is_some(), "{path} leads nowhere");
+        assert!(schema.method(grpc_path).is_some(), "{path} has no method");
     }
     assert_eq!(ROUTES.len(), 51);
 }
 
-/// Names in both spellings, numbers bare or quoted or in scientific notation, base64 in both alphabets.
+/// Accepts both name styles, bare, quoted and scientific numbers, and both base64 alphabets.
 #[test]
 fn requests_are_read_leniently() {
     let expected = pb::PutRequest {
@@ -71,9 +70,9 @@ fn requests_are_read_leniently() {
     assert_eq!(range.sort_order, 0);
 }
 
-/// What is wrong is told in Go's words, with Go's line and column (seen from etcd 3.7.4).
+/// The expected texts, lines and columns were recorded from etcd 3.7.4.
 #[test]
-fn refusals_are_gos() {
+fn error_texts_match_go() {
     for (json, text) in [
         (r#"{"key":"Zm9v""#, "unexpected EOF"),
         ("[]", "proto: syntax error (line 1:1): unexpected token ["),
@@ -111,7 +110,7 @@ fn refusals_are_gos() {
     );
 }
 
-/// Nesting is refused before it can use up the stack, in known fields and in unknown ones.
+/// Applies to both known and unknown fields, so that neither can overflow the stack.
 #[test]
 fn deep_nesting_is_refused() {
     let nested = |n: usize| {
@@ -127,9 +126,9 @@ fn deep_nesting_is_refused() {
     assert_eq!(put(&unknown).unwrap_err(), "invalid character '[' exceeded max depth");
 }
 
-/// Values are cut out wherever the bytes are torn, and what follows the last one asked for does no harm.
+/// Also checks that garbage after the last requested value is harmless.
 #[test]
-fn values_are_cut_at_any_byte() {
+fn values_are_found_across_any_split() {
     let body = br#" {"a":"}\"{"} [1,2]"x"12 {"b":{}} garbage"#;
     for size in 1..body.len() {
         let mut values = JsonValues::new(1024);
@@ -144,17 +143,16 @@ fn values_are_cut_at_any_byte() {
     }
 }
 
-/// A value that does not end is not kept beyond the limit.
 #[test]
-fn endless_values_are_refused() {
+fn oversized_values_are_rejected() {
     let mut values = JsonValues::new(10);
     values.push(b"{\"aaaaaaaaaaaaaaaa");
     assert_eq!(values.next_value(), Err(JsonError::TooLarge { found: 18, limit: 10 }));
 }
 
-/// Answers are compact, in order, without defaults; members of a oneof stay although they are zero.
+/// Output is compact and ordered, and omits defaults except in a oneof.
 #[test]
-fn answers_are_etcds() {
+fn responses_match_etcd() {
     let schema = schema();
     let json = |path: &str, bytes: Vec<u8>, escape: Escape| {
         encode(&schema, schema.method(path).unwrap().output, &bytes, escape).unwrap()
@@ -195,7 +193,6 @@ fn answers_are_etcds() {
     );
 }
 
-/// Any message survives the way to JSON and back.
 #[test]
 fn round_trips() {
     use proptest::prelude::*;
@@ -210,9 +207,8 @@ fn round_trips() {
     });
 }
 
-/// No bytes make the readers panic.
 #[test]
-fn garbage_is_refused_quietly() {
+fn garbage_never_panics() {
     use proptest::prelude::*;
     let schema = schema();
     let shape = schema.method("/etcdserverpb.KV/Txn").unwrap().input;

@@ -1,7 +1,7 @@
-//! Websockets on the gateway's paths: each message is a request, each line of the answer a message.
+//! Websockets on the gateway's routes. Each incoming message is a request, and each line of the response is sent as a message.
 //!
-//! The token comes in `Authorization`-like places that browsers can set: the sub-protocol `Bearer, <token>` or the
-//! cookie `token`. The method is always POST. Source: `grpc-websocket-proxy`, as etcd sets it up.
+//! Browsers cannot set `Authorization`, so the token comes from the subprotocol `Bearer, <token>` or the cookie `token`. The
+//! method is always POST. This follows `grpc-websocket-proxy` as etcd configures it.
 
 use super::counted_io::{CountedIo, Unfinished};
 use super::serve::{Calls, Gateway};
@@ -27,11 +27,11 @@ use tokio_tungstenite::tungstenite::handshake::derive_accept_key;
 use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tonic::Status;
 
-/// Messages of a client that wait for the call to take them.
+/// Incoming messages queued for the RPC.
 const WAITING_MAX: usize = 16;
-/// A client that does not take one message in this time is left.
+/// The client is disconnected if sending one message takes longer than this.
 const SEND_TIME: Duration = Duration::from_secs(60);
-/// Longest head of a frame, in bytes.
+/// The maximum size of a frame header.
 const FRAME_HEAD_BYTES: usize = 14;
 
 type Socket = WebSocketStream<CountedIo<TokioIo<Upgraded>>>;
@@ -48,7 +48,7 @@ pub fn is_upgrade(headers: &HeaderMap) -> bool {
     has_token(headers, CONNECTION, "upgrade") && has_token(headers, UPGRADE, "websocket")
 }
 
-/// The call's headers: who calls, and from which page.
+/// The headers passed on to the RPC: the token, `Origin` and `Referer`.
 fn call_headers(headers: &HeaderMap) -> HeaderMap {
     let mut passed = HeaderMap::new();
     for name in [ORIGIN, REFERER] {
@@ -70,7 +70,7 @@ fn call_headers(headers: &HeaderMap) -> HeaderMap {
     passed
 }
 
-/// Answers the handshake; the call goes on in a task of its own.
+/// Responds to the handshake, and runs the RPC in a new task.
 pub fn upgrade(
     gateway: Arc<Gateway>,
     calls: Arc<dyn Calls>,
@@ -126,14 +126,14 @@ fn bad_handshake() -> Response<ResponseBody> {
     response
 }
 
-/// What counts the messages of a client.
+/// Charges incoming messages to the request budget.
 struct Input {
     unfinished: Unfinished,
     request_budget: Arc<RequestBudget>,
 }
 
 impl Input {
-    /// A message as a line of a request, counted while it waits; none where there is no room for it.
+    /// Turns a message into a line of the request body. Returns `None` if the budget is full.
     fn line(&self, payload: &[u8]) -> Option<(Bytes, Reservation)> {
         self.unfinished.clear();
         let held = self.request_budget.reserve(payload.len() + 1).ok()?;
@@ -144,7 +144,7 @@ impl Input {
     }
 }
 
-/// Serves one call over a socket. It ends with the call, or when the client goes.
+/// Runs one RPC until it ends or the client disconnects.
 async fn serve(
     socket: Socket,
     input: Input,
@@ -171,7 +171,7 @@ async fn serve(
             };
             let Some(line) = input.line(&payload) else { return };
             if sender.send(line).await.is_err() {
-                // The call takes no more requests; whether the client is still there matters all the same.
+                // The RPC reads no more requests, but keep reading to notice a disconnect.
                 while let Some(Ok(_)) = source.next().await {
                     input.unfinished.clear();
                 }
@@ -195,7 +195,7 @@ async fn serve(
         if !lines.is_empty() && send(&mut sink, &lines).await.is_err() {
             return;
         }
-        // The client may be gone; then there is nobody to take leave of.
+        // The client may already be gone.
         let _ = sink.close().await;
     };
     tokio::select! {

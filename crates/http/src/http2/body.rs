@@ -1,7 +1,6 @@
-//! The body of a request that somebody reads while it comes. What nobody reads stays with the client: it may send more only as
-//! what it has sent is taken.
+//! Streaming request bodies. The client gets flow-control credit only as the handler consumes data.
 
-use super::wakes::CallWaker;
+use super::wakers::CallWaker;
 use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
@@ -11,10 +10,10 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-/// Bytes that are taken before the client is told that it may send more on this stream.
+/// Consumed bytes after which the stream's WINDOW_UPDATE is sent.
 const CREDIT_BYTES: usize = super::connection::STREAM_WINDOW as usize / 2;
 
-/// Where a connection leaves what comes, and its reader takes it.
+/// The queue from the connection to the body's reader.
 #[derive(Debug)]
 pub(super) struct Inbox {
     state: Mutex<State>,
@@ -25,11 +24,11 @@ pub(super) struct Inbox {
 struct State {
     pieces: VecDeque<Bytes>,
     waiting_bytes: usize,
-    /// Taken since the client was last told.
+    /// Bytes consumed since the last WINDOW_UPDATE.
     taken: usize,
     end: Option<End>,
     reader: Option<Waker>,
-    is_left: bool,
+    is_reader_gone: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -38,25 +37,24 @@ enum End {
     Broken,
 }
 
-/// The reader's side.
+/// The reading end of an [`Inbox`].
 #[derive(Debug)]
 pub struct StreamBody {
     inbox: Arc<Inbox>,
-    /// Bytes that are still to come, where the client has said how many.
+    /// The remaining bytes, if the request has a `content-length`.
     length: Option<u64>,
 }
 
 impl Inbox {
-    /// The way of a body, and who reads it.
     pub(super) fn open(waker: Arc<CallWaker>, length: Option<u64>) -> (Arc<Inbox>, StreamBody) {
         let inbox = Arc::new(Inbox { state: Mutex::default(), waker });
         (inbox.clone(), StreamBody { inbox, length })
     }
 
-    /// Leaves a piece for the reader. False when there is none any more, and the piece is as good as taken.
+    /// Queues a piece. Returns false if the reader is gone, in which case the piece counts as consumed.
     pub(super) fn put(&self, piece: &[u8]) -> bool {
         let mut state = self.state.lock();
-        if state.is_left {
+        if state.is_reader_gone {
             return false;
         }
         // Flow control does not bound empty pieces.
@@ -68,12 +66,12 @@ impl Inbox {
         true
     }
 
-    /// Notes that nothing comes any more.
+    /// Marks the end of the body.
     pub(super) fn finish(&self) {
         self.end(End::Whole);
     }
 
-    /// Notes that the client has gone before the end.
+    /// Marks the body as aborted.
     pub(super) fn cut(&self) {
         self.end(End::Broken);
     }
@@ -84,7 +82,7 @@ impl Inbox {
         state.wake();
     }
 
-    /// Bytes that the client may send more on this stream, once they are worth a frame.
+    /// The credit to return to the client, or 0 if it is not yet worth a frame.
     pub(super) fn credit(&self) -> usize {
         let mut state = self.state.lock();
         if state.taken < CREDIT_BYTES { 0 } else { std::mem::take(&mut state.taken) }
@@ -119,7 +117,7 @@ impl Body for StreamBody {
                 Some(End::Whole) => Poll::Ready(None),
                 Some(End::Broken) => {
                     let error =
-                        io::Error::new(io::ErrorKind::ConnectionReset, "the client has gone");
+                        io::Error::new(io::ErrorKind::ConnectionReset, "the client disconnected");
                     Poll::Ready(Some(Err(error)))
                 }
             };
@@ -129,7 +127,7 @@ impl Body for StreamBody {
         let is_due = state.taken >= CREDIT_BYTES;
         drop(state);
         this.length = this.length.map(|length| length.saturating_sub(piece.len() as u64));
-        waker.took(piece.len());
+        waker.consumed(piece.len());
         if is_due {
             waker.wake_up();
         }
@@ -149,10 +147,10 @@ impl Body for StreamBody {
 impl Drop for StreamBody {
     fn drop(&mut self) {
         let mut state = self.inbox.state.lock();
-        state.is_left = true;
+        state.is_reader_gone = true;
         state.pieces.clear();
         let unread = std::mem::take(&mut state.waiting_bytes);
         drop(state);
-        self.inbox.waker.took(unread);
+        self.inbox.waker.consumed(unread);
     }
 }

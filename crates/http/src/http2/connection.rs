@@ -1,18 +1,17 @@
-//! One connection: its socket, its frames, and those of them that are about the connection itself. What makes up requests is
-//! `requests`' part, sending answers is that of `answers`.
+//! The connection's event loop, and the frames that control the connection itself.
 
-use super::activity::Activity;
 use super::frame::{
-    self, ACK, CONTINUATION, DATA, FIRST_WINDOW, Fault, GOAWAY, HEAD_BYTES, HEADERS, Head,
-    PAYLOAD_MAX, PING, PRIORITY, PUSH_PROMISE, RST_STREAM, Reason, SETTINGS, WINDOW_MAX,
-    WINDOW_UPDATE, number,
+    self, ACK, CONTINUATION, ConnectionError, DATA, ErrorCode, FIRST_WINDOW, FRAME_HEADER_BYTES,
+    FrameHeader, GOAWAY, HEADERS, PAYLOAD_MAX, PING, PRIORITY, PUSH_PROMISE, RST_STREAM, SETTINGS,
+    WINDOW_MAX, WINDOW_UPDATE, number,
 };
-use super::head::{HEADERS_BYTES_MAX, Heads};
+use super::headers::{HEADERS_BYTES_MAX, HeaderDecoder};
 use super::hpack::Broken;
 use super::keepalive::{Due, Keepalive};
 use super::output::Output;
-use super::streams::{Answer, Streams};
-use super::wakes::Wakes;
+use super::rate_limits::RateLimits;
+use super::streams::{ResponseState, Streams};
+use super::wakers::Wakes;
 use crate::service::ClientService;
 use std::cell::Cell;
 use std::collections::VecDeque;
@@ -23,58 +22,56 @@ use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
-/// Bytes a client may send on one stream, and on one connection, before it must wait.
+/// The receive windows of a stream and of the connection.
 pub(super) const STREAM_WINDOW: u32 = 1 << 20;
 pub(super) const CONNECTION_WINDOW: u32 = 4 << 20;
-/// Bytes on their way to a client beyond which nothing more is read from it: answers that it does not take must not pile up.
+/// Reading pauses above this many unsent bytes, so that a client that does not read cannot make output pile up.
 const UNSENT_MAX: usize = 1 << 20;
-/// Bytes on their way to a client beyond which answers wait where they are.
+/// Responses are not polled above this many unsent bytes.
 pub(super) const SENDING_MAX: usize = 128 * 1024;
-/// Bytes that are read at a time.
 const READ_BYTES: usize = 64 * 1024;
-/// Times that a connection goes on by itself before others have their turn.
+/// Loop iterations after which a connection yields to other tasks.
 const ROUNDS_MAX: usize = 16;
-/// What our last ping says: its answer tells that the client knows that we are going.
-const LEAVING: [u8; 8] = *b"leaving!";
+/// The payload of the ping that follows the first GOAWAY. Its acknowledgement proves that the client has seen the GOAWAY.
+const SHUTDOWN_PING: [u8; 8] = *b"leaving!";
 
 thread_local! {
-    /// Where all connections of a thread read to, one at a time: an idle one has no buffer.
+    /// Shared by all connections of a thread, so that an idle connection holds no read buffer.
     static READ_BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
 }
 
-/// What a connection may do.
 #[derive(Clone, Debug)]
 pub(crate) struct Limits {
-    /// Calls at a time.
+    /// Maximum concurrent streams.
     pub streams_max: u32,
     /// Shortest time between a client's pings; `None` where grpc-go's ping policy does not apply.
     pub ping_min: Option<Duration>,
-    /// Time of silence after which the client is asked whether it is there, and time for its answer.
+    /// The idle time before the server pings, and the timeout for the acknowledgement.
     pub keepalive: Option<(Duration, Duration)>,
 }
 
-/// Why a connection is over.
+/// Why a connection ended.
 #[derive(Debug)]
 pub(super) enum End {
-    /// All is done, or the client has gone.
+    /// The connection was drained, or the client closed it.
     Gone,
     Broken(io::Error),
-    Fault(Fault),
+    ConnectionError(ConnectionError),
 }
 
-impl From<Fault> for End {
-    fn from(fault: Fault) -> End {
-        End::Fault(fault)
+impl From<ConnectionError> for End {
+    fn from(fault: ConnectionError) -> End {
+        End::ConnectionError(fault)
     }
 }
 
-impl From<Broken> for Fault {
-    fn from(_: Broken) -> Fault {
-        Fault(Reason::Compression, "a header block that cannot be read")
+impl From<Broken> for ConnectionError {
+    fn from(_: Broken) -> ConnectionError {
+        ConnectionError(ErrorCode::Compression, "invalid header block")
     }
 }
 
-/// A header block whose end has not come.
+/// A header block that awaits CONTINUATION frames.
 pub(super) struct Block {
     pub stream: u32,
     pub is_end: bool,
@@ -82,51 +79,50 @@ pub(super) struct Block {
     pub continuations: usize,
 }
 
-/// How far a connection is with its end.
+/// The progress of a graceful shutdown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Leaving {
+pub(super) enum Shutdown {
     No,
-    /// The client has been told, and may not know it.
-    Told,
-    /// Calls after this one are not taken.
+    /// The first GOAWAY has been sent, but the client may not have seen it.
+    Announced,
+    /// Streams above this ID are ignored.
     After(u32),
 }
 
-/// A client's connection.
 pub(crate) struct Connection<T, S> {
     pub(super) socket: T,
     pub(super) service: S,
     pub(super) limits: Limits,
-    /// The beginning of a frame.
+    /// An incomplete frame from the last read.
     unread: Vec<u8>,
     pub(super) block: Option<Block>,
-    pub(super) heads: Heads,
+    pub(super) heads: HeaderDecoder,
     has_settings: bool,
     pub(super) newest: u32,
     /// The highest stream that the server has reset or ignored. Frames for closed streams up to this one may have been in flight
     /// at the time and are discarded (RFC 9113, section 5.1).
     pub(super) discard_up_to: u32,
-    pub(super) leaving: Leaving,
-    pub(super) activity: Activity,
+    pub(super) shutdown: Shutdown,
+    pub(super) rate_limits: RateLimits,
     keepalive: Option<Keepalive>,
     pub(super) last_read: Instant,
-    /// What the client may still send, and what was taken since it was last told.
+    /// The remaining receive window, and the bytes consumed since the last WINDOW_UPDATE.
     pub(super) inbound: i64,
     pub(super) taken: usize,
-    /// What may be sent: on the connection, and on a new stream.
+    /// The connection's send window, and the initial send window of a stream.
     pub(super) outbound: i64,
     pub(super) stream_window: i64,
     pub(super) output: Output,
     pub(super) streams: Streams,
     pub(super) wakes: Arc<Wakes>,
-    /// Places that have something to do.
+    /// Slots that need polling.
     pub(super) due: Vec<usize>,
-    /// Places that have something to send, once there is room.
+    /// Slots that wait for room on the connection.
     pub(super) waiting: VecDeque<usize>,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
-    /// A connection whose client has said [`PREFACE`](super::PREFACE).
+    /// The caller has already read the client's [`PREFACE`](super::PREFACE).
     pub(crate) fn new(socket: T, service: S, limits: &Limits) -> Connection<T, S> {
         let mut output = Output::default();
         let settings = [
@@ -141,12 +137,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             service,
             unread: Vec::new(),
             block: None,
-            heads: Heads::new(),
+            heads: HeaderDecoder::new(),
             has_settings: false,
             newest: 0,
             discard_up_to: 0,
-            leaving: Leaving::No,
-            activity: Activity::new(limits.ping_min),
+            shutdown: Shutdown::No,
+            rate_limits: RateLimits::new(limits.ping_min),
             keepalive: limits.keepalive.map(Keepalive::new),
             last_read: Instant::now(),
             inbound: i64::from(CONNECTION_WINDOW),
@@ -162,43 +158,44 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
     }
 
-    /// Serves until the connection is over. What is left to say then, [`Connection::part`] says.
+    /// Serves the connection until it ends. Call [`Connection::close`] afterwards.
     pub(crate) fn poll(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         let Poll::Ready(end) = self.poll_end(cx) else { return Poll::Pending };
         match end {
             End::Gone => {}
             End::Broken(error) => tracing::debug!(%error, "client connection ended"),
-            End::Fault(fault) => {
-                if fault.0 == Reason::Calm {
+            End::ConnectionError(fault) => {
+                if fault.0 == ErrorCode::EnhanceYourCalm {
                     let reason = fault.1;
                     tracing::warn!(reason, "ending a client connection with ENHANCE_YOUR_CALM");
                 } else {
                     tracing::debug!(?fault, "client connection ended");
                 }
                 // A later GOAWAY must not name a higher stream than an earlier one (RFC 9113, section 6.8).
-                let last = if let Leaving::After(last) = self.leaving { last } else { self.newest };
+                let last =
+                    if let Shutdown::After(last) = self.shutdown { last } else { self.newest };
                 frame::put_goaway(self.output.tail(), last, fault);
             }
         }
-        // Whatever was under way is over for those who made it, too.
+        // Cancels the running handlers.
         self.streams = Streams::default();
         Poll::Ready(())
     }
 
-    /// Takes no more calls; those under way go on.
-    pub(crate) fn leave(&mut self) {
-        self.leaving = Leaving::Told;
+    /// Starts a graceful shutdown: running RPCs continue, and new ones are not accepted.
+    pub(crate) fn begin_shutdown(&mut self) {
+        self.shutdown = Shutdown::Announced;
         let all = WINDOW_MAX as u32;
-        frame::put_goaway(self.output.tail(), all, Fault(Reason::None, ""));
-        frame::put_ping(self.output.tail(), 0, &LEAVING);
+        frame::put_goaway(self.output.tail(), all, ConnectionError(ErrorCode::None, ""));
+        frame::put_ping(self.output.tail(), 0, &SHUTDOWN_PING);
     }
 
-    /// Sends what is left and closes.
-    pub(crate) async fn part(&mut self) -> io::Result<()> {
+    /// Flushes the output and closes the socket.
+    pub(crate) async fn close(&mut self) -> io::Result<()> {
         use tokio::io::{AsyncReadExt, AsyncWriteExt};
         std::future::poll_fn(|cx| self.output.poll_write(&mut self.socket, cx)).await?;
         self.socket.shutdown().await?;
-        // A socket that is closed with something unread takes our last words back. Floods are not listened to for long.
+        // Closing with unread data sends a TCP reset, which can discard the final frames. Drain a bounded amount first.
         let mut rest = [0; 4096];
         for _ in 0..64 {
             if self.socket.read(&mut rest).await? == 0 {
@@ -219,13 +216,13 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             if let Poll::Ready(Err(error)) = self.output.poll_write(&mut self.socket, cx) {
                 return Poll::Ready(End::Broken(error));
             }
-            let is_done = matches!(self.leaving, Leaving::After(_)) && self.streams.len() == 0;
+            let is_done = matches!(self.shutdown, Shutdown::After(_)) && self.streams.len() == 0;
             if is_done && self.output.len() == 0 {
                 return Poll::Ready(End::Gone);
             }
             let can_send = self.has_room() && !self.waiting.is_empty();
             if !has_read && !has_run && !can_send {
-                return match self.look_after(cx) {
+                return match self.poll_keepalive(cx) {
                     Ok(()) => Poll::Pending,
                     Err(end) => Poll::Ready(end),
                 };
@@ -235,8 +232,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Poll::Pending
     }
 
-    /// Pings a client that has been silent for long, and gives one up that does not answer.
-    fn look_after(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
+    /// Pings an idle client, and closes the connection if it does not respond.
+    fn poll_keepalive(&mut self, cx: &mut Context<'_>) -> Result<(), End> {
         let Some(keepalive) = &mut self.keepalive else { return Ok(()) };
         while let Poll::Ready(due) = keepalive.poll(self.last_read, cx) {
             if let Due::Close = due {
@@ -251,7 +248,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Ok(())
     }
 
-    /// Takes what has come. False when there was nothing.
+    /// Reads and handles frames. Returns false if there was no data.
     fn read(&mut self, cx: &mut Context<'_>) -> Result<bool, End> {
         if self.output.len() > UNSENT_MAX {
             return Ok(false);
@@ -281,7 +278,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             keepalive.received();
         }
         let bytes = &buffer[..before + read];
-        let taken = self.take_frames(bytes)?;
+        let taken = self.handle_frames(bytes)?;
         self.unread.clear();
         if taken == bytes.len() {
             self.unread = Vec::new();
@@ -291,28 +288,28 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Ok(true)
     }
 
-    /// Takes all whole frames and says how many bytes they were.
-    fn take_frames(&mut self, bytes: &[u8]) -> Result<usize, Fault> {
+    /// Handles all complete frames, and returns the number of bytes consumed.
+    fn handle_frames(&mut self, bytes: &[u8]) -> Result<usize, ConnectionError> {
         let mut at = 0;
-        while let Some(head) = Head::read(&bytes[at..]) {
+        while let Some(head) = FrameHeader::read(&bytes[at..]) {
             if head.length > PAYLOAD_MAX {
-                return Err(Fault(Reason::FrameSize, "a frame that is too long"));
+                return Err(ConnectionError(ErrorCode::FrameSize, "frame too large"));
             }
-            let begin = at + HEAD_BYTES;
+            let begin = at + FRAME_HEADER_BYTES;
             let Some(payload) = bytes.get(begin..begin + head.length) else { break };
-            self.take_frame(&head, payload)?;
+            self.handle_frame(&head, payload)?;
             at = begin + head.length;
         }
         Ok(at)
     }
 
-    fn take_frame(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
+    fn handle_frame(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
         let is_expected = match &self.block {
             Some(block) => head.kind == CONTINUATION && head.stream == block.stream,
             None => head.kind != CONTINUATION && (self.has_settings || head.kind == SETTINGS),
         };
         if !is_expected {
-            return Err(Fault(Reason::Protocol, "a frame out of order"));
+            return Err(ConnectionError(ErrorCode::Protocol, "unexpected frame"));
         }
         let is_of_stream = match head.kind {
             DATA | HEADERS | PRIORITY | RST_STREAM | CONTINUATION => Some(true),
@@ -320,55 +317,60 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             _ => None,
         };
         if is_of_stream.is_some_and(|is_of_stream| is_of_stream == (head.stream == 0)) {
-            return Err(Fault(Reason::Protocol, "a frame on the wrong stream"));
+            return Err(ConnectionError(ErrorCode::Protocol, "invalid stream ID for frame type"));
         }
         match head.kind {
-            DATA => self.take_data(head, payload),
-            HEADERS => self.take_headers(head, payload),
-            CONTINUATION => self.take_continuation(head, payload),
-            WINDOW_UPDATE => self.take_window(head, payload),
-            RST_STREAM => self.take_reset(head, payload),
-            SETTINGS => self.take_settings(head, payload),
-            PING => self.take_ping(head, payload),
-            PRIORITY => self.take_priority(head, payload),
-            PUSH_PROMISE => Err(Fault(Reason::Protocol, "clients promise nothing")),
+            DATA => self.on_data(head, payload),
+            HEADERS => self.on_headers(head, payload),
+            CONTINUATION => self.on_continuation(head, payload),
+            WINDOW_UPDATE => self.on_window_update(head, payload),
+            RST_STREAM => self.on_reset(head, payload),
+            SETTINGS => self.on_settings(head, payload),
+            PING => self.on_ping(head, payload),
+            PRIORITY => self.on_priority(head, payload),
+            PUSH_PROMISE => Err(ConnectionError(ErrorCode::Protocol, "PUSH_PROMISE from client")),
             GOAWAY => Ok(()),
-            _ => self.activity.spend(1, self.last_read),
+            _ => self.rate_limits.spend(1, self.last_read),
         }
     }
 
-    fn take_priority(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
-        self.activity.spend(1, self.last_read)?;
+    fn on_priority(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
+        self.rate_limits.spend(1, self.last_read)?;
         if payload.len() != 5 {
-            self.reset(head.stream, Reason::FrameSize);
+            self.reset(head.stream, ErrorCode::FrameSize);
         } else if number(payload) == Some(head.stream) {
-            self.reset(head.stream, Reason::Protocol);
+            self.reset(head.stream, ErrorCode::Protocol);
         }
         Ok(())
     }
 
-    fn take_ping(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
-        let payload: &[u8; 8] =
-            payload.try_into().map_err(|_| Fault(Reason::FrameSize, "a ping of another length"))?;
+    fn on_ping(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
+        let payload: &[u8; 8] = payload
+            .try_into()
+            .map_err(|_| ConnectionError(ErrorCode::FrameSize, "invalid PING length"))?;
         if !head.has(ACK) {
             frame::put_ping(self.output.tail(), ACK, payload);
-            return self.activity.ping(self.streams.len() > 0, self.last_read);
+            return self.rate_limits.ping(self.streams.len() > 0, self.last_read);
         }
-        if self.leaving == Leaving::Told && *payload == LEAVING {
-            self.leaving = Leaving::After(self.newest);
-            frame::put_goaway(self.output.tail(), self.newest, Fault(Reason::None, ""));
+        if self.shutdown == Shutdown::Announced && *payload == SHUTDOWN_PING {
+            self.shutdown = Shutdown::After(self.newest);
+            frame::put_goaway(
+                self.output.tail(),
+                self.newest,
+                ConnectionError(ErrorCode::None, ""),
+            );
             return Ok(());
         }
-        self.activity.spend(1, self.last_read)
+        self.rate_limits.spend(1, self.last_read)
     }
 
-    fn take_settings(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
+    fn on_settings(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
         self.has_settings = true;
         if !payload.len().is_multiple_of(6) || (head.has(ACK) && !payload.is_empty()) {
-            return Err(Fault(Reason::FrameSize, "settings of another length"));
+            return Err(ConnectionError(ErrorCode::FrameSize, "invalid SETTINGS length"));
         }
-        // A new size of windows may wake every call.
-        self.activity.spend(1 + self.streams.len() / 64, self.last_read)?;
+        // A new initial window size may wake every stream.
+        self.rate_limits.spend(1 + self.streams.len() / 64, self.last_read)?;
         if head.has(ACK) {
             return Ok(());
         }
@@ -378,14 +380,20 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             match u16::from_be_bytes([a, b]) {
                 frame::SETTING_HEADER_TABLE => self.output.header_table_changed(),
                 frame::SETTING_PUSH if value > 1 => {
-                    return Err(Fault(Reason::Protocol, "a setting that cannot be"));
+                    return Err(ConnectionError(
+                        ErrorCode::Protocol,
+                        "invalid SETTINGS_ENABLE_PUSH",
+                    ));
                 }
                 frame::SETTING_FRAME_MAX if !(1 << 14..1 << 24).contains(&value) => {
-                    return Err(Fault(Reason::Protocol, "a setting that cannot be"));
+                    return Err(ConnectionError(
+                        ErrorCode::Protocol,
+                        "invalid SETTINGS_MAX_FRAME_SIZE",
+                    ));
                 }
                 frame::SETTING_WINDOW => {
                     if i64::from(value) > WINDOW_MAX {
-                        return Err(Fault(Reason::FlowControl, "a window that is too large"));
+                        return Err(ConnectionError(ErrorCode::FlowControl, "window too large"));
                     }
                     if i64::from(value) > self.stream_window {
                         self.due.extend(self.streams.all());
@@ -399,48 +407,55 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Ok(())
     }
 
-    fn take_window(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
+    fn on_window_update(
+        &mut self,
+        head: &FrameHeader,
+        payload: &[u8],
+    ) -> Result<(), ConnectionError> {
         let more = match (number(payload), payload.len()) {
             (Some(more), 4) => i64::from(more),
-            _ => return Err(Fault(Reason::FrameSize, "a window update of another length")),
+            _ => return Err(ConnectionError(ErrorCode::FrameSize, "invalid WINDOW_UPDATE length")),
         };
         if head.stream == 0 {
             self.outbound += more;
             return match more {
-                0 => Err(Fault(Reason::Protocol, "a window update of nothing")),
+                0 => Err(ConnectionError(ErrorCode::Protocol, "zero window increment")),
                 _ if self.outbound > WINDOW_MAX => {
-                    Err(Fault(Reason::FlowControl, "a window that is too large"))
+                    Err(ConnectionError(ErrorCode::FlowControl, "window too large"))
                 }
                 _ => Ok(()),
             };
         }
-        let Some(place) = self.streams.find(head.stream) else { return self.stray(head.stream) };
-        let Some(stream) = self.streams.get(place) else { return Ok(()) };
+        let Some(slot) = self.streams.find(head.stream) else {
+            return self.check_not_idle(head.stream);
+        };
+        let Some(stream) = self.streams.get(slot) else { return Ok(()) };
         stream.outbound += more;
         if more == 0 {
-            self.reject(head.stream, Reason::Protocol)?;
+            self.reject(head.stream, ErrorCode::Protocol)?;
         } else if stream.outbound + self.stream_window > WINDOW_MAX {
-            self.reject(head.stream, Reason::FlowControl)?;
+            self.reject(head.stream, ErrorCode::FlowControl)?;
         } else {
-            self.due.push(place);
+            self.due.push(slot);
         }
         Ok(())
     }
 
-    fn take_reset(&mut self, head: &Head, payload: &[u8]) -> Result<(), Fault> {
+    fn on_reset(&mut self, head: &FrameHeader, payload: &[u8]) -> Result<(), ConnectionError> {
         if payload.len() != 4 {
-            return Err(Fault(Reason::FrameSize, "a reset of another length"));
+            return Err(ConnectionError(ErrorCode::FrameSize, "invalid RST_STREAM length"));
         }
-        self.stray(head.stream)?;
-        let stream = self.streams.find(head.stream).and_then(|place| self.streams.remove(place));
-        let unanswered = stream.filter(|stream| !matches!(stream.answer, Answer::Sending(_)));
-        self.activity.reset(unanswered.map(|stream| stream.opened), self.last_read)
+        self.check_not_idle(head.stream)?;
+        let stream = self.streams.find(head.stream).and_then(|slot| self.streams.remove(slot));
+        let without_response =
+            stream.filter(|stream| !matches!(stream.response, ResponseState::Sending(_)));
+        self.rate_limits.reset(without_response.map(|stream| stream.opened), self.last_read)
     }
 
-    /// Judges a frame for a stream that is not there: it may have ended a moment ago, or never begun.
-    pub(super) fn stray(&self, stream: u32) -> Result<(), Fault> {
+    /// Checks a frame for a stream that is not open. That is allowed for a closed stream, but not for one that never started.
+    pub(super) fn check_not_idle(&self, stream: u32) -> Result<(), ConnectionError> {
         if stream > self.newest || stream.is_multiple_of(2) {
-            return Err(Fault(Reason::Protocol, "a frame on a stream that has not begun"));
+            return Err(ConnectionError(ErrorCode::Protocol, "frame on idle stream"));
         }
         Ok(())
     }

@@ -1,11 +1,11 @@
 //! Ends RPCs whose `grpc-timeout` has expired. This is the connection's job because only it sees every phase: a request that is
 //! still arriving, a running handler, and a response that is blocked by flow control.
 
-use super::answers::status_headers;
 use super::connection::Connection;
-use super::frame::Reason;
+use super::frame::ErrorCode;
 use super::hpack::block;
-use super::streams::{Answer, Place, Source, Stream};
+use super::responses::status_headers;
+use super::streams::{ResponseState, Slot, Source, Stream};
 use crate::grpc_headers::Deadline;
 use crate::service::ClientService;
 use crate::status::deadline_exceeded;
@@ -24,8 +24,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     ///
     /// Call this after polling the handler: a finished result, such as an acquired lock, must reach the client, and an RPC that
     /// completes at once needs no timer.
-    pub(super) fn enforce_deadline(&mut self, place: usize) {
-        let Some(Place { stream: Some(stream), waker, .. }) = self.streams.places.get_mut(place)
+    pub(super) fn enforce_deadline(&mut self, slot: usize) {
+        let Some(Slot { stream: Some(stream), waker, .. }) = self.streams.slots.get_mut(slot)
         else {
             return;
         };
@@ -39,8 +39,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             }
         }
         let id = stream.id;
-        let Answer::Sending(sending) = &stream.answer else {
-            return self.begin_reply(place, Err(deadline_exceeded()));
+        let ResponseState::Sending(sending) = &stream.response else {
+            return self.begin_reply(slot, Err(deadline_exceeded()));
         };
         let is_between_messages = sending.rest.is_empty()
             && !stream.is_waiting
@@ -48,10 +48,10 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         if is_between_messages {
             let trailers = block(None, &status_headers(&deadline_exceeded(), false));
             self.output.headers(id, &trailers, true);
-            self.close(place);
+            self.close_stream(slot);
         } else {
             // Clients report trailers in the middle of a message as an internal error.
-            self.reset(id, Reason::Cancel);
+            self.reset(id, ErrorCode::Cancel);
         }
     }
 }

@@ -1,16 +1,14 @@
-//! Frames of HTTP/2 (RFC 9113, section 4) as bytes. What they mean is `connection`'s business.
+//! Encodes and decodes HTTP/2 frames (RFC 9113, section 4).
 
 use bytes::{BufMut, BytesMut};
 
 /// What every client sends first (section 3.4).
 pub(crate) const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
-/// Bytes before a frame's payload.
-pub(super) const HEAD_BYTES: usize = 9;
-/// Longest payload that is taken and sent: the protocol's own smallest limit, which nobody has to ask for.
+pub(super) const FRAME_HEADER_BYTES: usize = 9;
+/// The maximum payload in both directions. It is the protocol's default, so it needs no negotiation.
 pub(super) const PAYLOAD_MAX: usize = 16_384;
-/// Bytes that each side may send before the other has said anything of it.
+/// The protocol's default initial window.
 pub(super) const FIRST_WINDOW: u32 = 65_535;
-/// Largest window.
 pub(super) const WINDOW_MAX: i64 = 0x7fff_ffff;
 
 pub(super) const DATA: u8 = 0;
@@ -37,9 +35,9 @@ pub(super) const SETTING_WINDOW: u16 = 4;
 pub(super) const SETTING_FRAME_MAX: u16 = 5;
 pub(super) const SETTING_HEADERS_MAX: u16 = 6;
 
-/// Why a stream or a connection ends (section 7).
+/// HTTP/2 error codes (section 7).
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Reason {
+pub(super) enum ErrorCode {
     None = 0,
     Protocol = 1,
     Internal = 2,
@@ -49,53 +47,51 @@ pub(super) enum Reason {
     Refused = 7,
     Cancel = 8,
     Compression = 9,
-    Calm = 11,
+    EnhanceYourCalm = 11,
 }
 
-/// What ends a whole connection: the reason, and a word for whoever looks for it.
+/// A connection error: the code and debug text of the GOAWAY frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Fault(pub Reason, pub &'static str);
+pub(super) struct ConnectionError(pub ErrorCode, pub &'static str);
 
-/// What comes before a frame's payload.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct Head {
+pub(super) struct FrameHeader {
     pub length: usize,
     pub kind: u8,
     pub flags: u8,
     pub stream: u32,
 }
 
-impl Head {
-    /// Reads a head, if all of it is there.
-    pub(super) fn read(bytes: &[u8]) -> Option<Head> {
-        let [a, b, c, kind, flags, stream @ ..] = *bytes.first_chunk::<HEAD_BYTES>()?;
+impl FrameHeader {
+    /// Returns `None` if the header is incomplete.
+    pub(super) fn read(bytes: &[u8]) -> Option<FrameHeader> {
+        let [a, b, c, kind, flags, stream @ ..] = *bytes.first_chunk::<FRAME_HEADER_BYTES>()?;
         let length = usize::from(a) << 16 | usize::from(b) << 8 | usize::from(c);
         let stream = u32::from_be_bytes(stream) & 0x7fff_ffff;
-        Some(Head { length, kind, flags, stream })
+        Some(FrameHeader { length, kind, flags, stream })
     }
 
     pub(super) fn has(&self, flag: u8) -> bool {
         self.flags & flag != 0
     }
 
-    /// The payload without its padding, where a frame of this kind may have some.
-    pub(super) fn unpadded<'a>(&self, payload: &'a [u8]) -> Result<&'a [u8], Fault> {
+    /// Strips the padding from a DATA or HEADERS payload.
+    pub(super) fn unpadded<'a>(&self, payload: &'a [u8]) -> Result<&'a [u8], ConnectionError> {
         if !self.has(PADDED) {
             return Ok(payload);
         }
         let without = payload.split_first().and_then(|(padding, rest)| {
             rest.len().checked_sub(usize::from(*padding)).map(|length| &rest[..length])
         });
-        without.ok_or(Fault(Reason::Protocol, "more padding than payload"))
+        without.ok_or(ConnectionError(ErrorCode::Protocol, "more padding than payload"))
     }
 }
 
-/// The four bytes at the beginning of a payload, without the first bit.
+/// The 31-bit integer at the start of a payload.
 pub(super) fn number(payload: &[u8]) -> Option<u32> {
     payload.first_chunk().map(|bytes| u32::from_be_bytes(*bytes) & 0x7fff_ffff)
 }
 
-/// Begins a frame.
 pub(super) fn put_head(out: &mut BytesMut, length: usize, kind: u8, flags: u8, stream: u32) {
     // Nothing longer than `PAYLOAD_MAX` is ever sent.
     out.put_uint(length as u64, 3);
@@ -104,7 +100,6 @@ pub(super) fn put_head(out: &mut BytesMut, length: usize, kind: u8, flags: u8, s
     out.put_u32(stream);
 }
 
-/// Tells what we allow.
 pub(super) fn put_settings(out: &mut BytesMut, settings: &[(u16, u32)]) {
     put_head(out, settings.len() * 6, SETTINGS, 0, 0);
     for (name, value) in settings {
@@ -113,33 +108,30 @@ pub(super) fn put_settings(out: &mut BytesMut, settings: &[(u16, u32)]) {
     }
 }
 
-/// Allows so many bytes more, on a stream or, as stream 0, on the connection.
+/// Stream 0 means the connection.
 pub(super) fn put_window_update(out: &mut BytesMut, stream: u32, bytes: u32) {
     put_head(out, 4, WINDOW_UPDATE, 0, stream);
     out.put_u32(bytes);
 }
 
-/// Ends a stream.
-pub(super) fn put_reset(out: &mut BytesMut, stream: u32, reason: Reason) {
+pub(super) fn put_reset(out: &mut BytesMut, stream: u32, reason: ErrorCode) {
     put_head(out, 4, RST_STREAM, 0, stream);
     out.put_u32(reason as u32);
 }
 
-/// Asks whether the client is there, or says that we are.
 pub(super) fn put_ping(out: &mut BytesMut, flags: u8, payload: &[u8; 8]) {
     put_head(out, payload.len(), PING, flags, 0);
     out.put_slice(payload);
 }
 
-/// Takes no streams after this one.
-pub(super) fn put_goaway(out: &mut BytesMut, last: u32, fault: Fault) {
+pub(super) fn put_goaway(out: &mut BytesMut, last: u32, fault: ConnectionError) {
     put_head(out, 8 + fault.1.len(), GOAWAY, 0, 0);
     out.put_u32(last);
     out.put_u32(fault.0 as u32);
     out.put_slice(fault.1.as_bytes());
 }
 
-/// A header block, in as many frames as it takes.
+/// Writes a HEADERS frame, followed by CONTINUATION frames if needed.
 pub(super) fn put_headers(out: &mut BytesMut, stream: u32, block: &[u8], is_end: bool) {
     let end = if is_end { END_STREAM } else { 0 };
     let mut pieces = block.chunks(PAYLOAD_MAX).peekable();

@@ -1,5 +1,5 @@
 //! Server keepalive: pings a client that has been silent and detects one that is gone. Limits on the client's own pings are in
-//! `activity`.
+//! `rate_limits`.
 
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};

@@ -1,30 +1,30 @@
-//! HTTP/2 of the client port: one task a connection, from the bytes of a socket to the one who answers and back.
+//! The client port's HTTP/2 server, with one task per connection.
 //!
-//! `hyper` and `h2` serve this port no more than HTTP/1.1: they cost as much as the store behind them, and hide from whoever
-//! answers what a client does on its connection (ADR 8). Here a call of one message is answered without a task, a channel or a
-//! body of its own. What a call means is not known here, and neither is TLS.
+//! `hyper` and `h2` are not used here, because they cost as much CPU as the store itself and hide the client's frames from the
+//! server (ADR 8). This implementation serves a unary RPC without allocating a task, a channel or a body. It knows nothing of
+//! TLS or of the RPCs' meaning.
 //!
-//! `connection` reads frames, `requests` and `answers` do what they are for; `streams` holds what is known of a call.
+//! `connection` reads frames, `requests` assembles requests, `responses` sends responses, and `streams` holds per-stream state.
 
-mod activity;
-mod answers;
 mod body;
 mod connection;
 mod deadlines;
 mod frame;
-mod head;
+#[cfg(any(test, feature = "fuzz"))]
+pub mod fuzzing;
+mod headers;
 mod hpack;
 mod keepalive;
-#[cfg(any(test, feature = "fuzz"))]
-pub mod nonsense;
 mod output;
+mod rate_limits;
 mod requests;
+mod responses;
 mod streams;
 #[cfg(test)]
 mod tests;
-mod wakes;
+mod wakers;
 
 pub use body::StreamBody;
 pub(crate) use connection::{Connection, Limits};
 pub(crate) use frame::PREFACE;
-pub use head::RequestHead;
+pub use headers::RequestHead;

@@ -1,4 +1,4 @@
-//! Bytes on their way to the socket. Small ones are put side by side, large ones are passed on as they are.
+//! The connection's write buffer. Small writes are coalesced, and large ones are queued without copying.
 
 use super::frame::{DATA, END_STREAM, put_head, put_headers};
 use super::hpack::EMPTY_TABLE;
@@ -9,14 +9,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use tokio::io::AsyncWrite;
 
-/// Pieces from this size on are not copied.
+/// Pieces of at least this size are not copied.
 const LARGE_BYTES: usize = 4096;
-/// Pieces that go to the system at a time.
+/// Slices per vectored write.
 const PIECES_MAX: usize = 64;
-/// What an idle connection may keep of its buffer.
+/// The buffer capacity that an idle connection may retain.
 const IDLE_BYTES: usize = 4096;
 
-/// What a connection has still to send.
 #[derive(Debug, Default)]
 pub(super) struct Output {
     before: VecDeque<Bytes>,
@@ -26,7 +25,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    /// Bytes that wait.
+    /// The number of unsent bytes.
     pub(super) fn len(&self) -> usize {
         self.before_bytes + self.tail.len()
     }
@@ -42,7 +41,6 @@ impl Output {
         self.owes_table_size = true;
     }
 
-    /// A header block.
     pub(super) fn headers(&mut self, stream: u32, block: &[u8], is_end: bool) {
         if std::mem::take(&mut self.owes_table_size) {
             put_headers(&mut self.tail, stream, &[EMPTY_TABLE, block].concat(), is_end);
@@ -51,7 +49,6 @@ impl Output {
         }
     }
 
-    /// A DATA frame.
     pub(super) fn data(&mut self, stream: u32, piece: Bytes, is_end: bool) {
         put_head(&mut self.tail, piece.len(), DATA, if is_end { END_STREAM } else { 0 }, stream);
         if piece.len() < LARGE_BYTES {
@@ -63,7 +60,7 @@ impl Output {
         self.before.extend([before, piece]);
     }
 
-    /// Writes until all is written. A socket that takes no more leaves the rest here.
+    /// Writes until the buffer is empty or the socket would block.
     pub(super) fn poll_write<T: AsyncWrite + Unpin>(
         &mut self,
         socket: &mut T,

@@ -1,14 +1,14 @@
-//! The calls of a connection, each in a place of its own until it is over.
+//! Per-stream state, kept in reusable slots.
 
 use super::body::Inbox;
 use super::connection::STREAM_WINDOW;
-use super::head::RequestHead;
-use super::wakes::{CallWaker, Wakes};
-use crate::answer_budget::Share;
+use super::headers::RequestHead;
+use super::wakers::{CallWaker, Wakes};
 use crate::body::ResponseBody;
 use crate::grpc_headers::Deadline;
 use crate::request_budget::Reservation;
-use crate::service::{Answering, Replying};
+use crate::response_budget::Share;
+use crate::service::{ReplyFuture, ResponseFuture};
 use bytes::Bytes;
 use std::collections::HashMap;
 use std::pin::Pin;
@@ -17,22 +17,21 @@ use std::task::Waker;
 use std::time::Instant;
 use tokio::time::Sleep;
 
-/// One call.
 pub(super) struct Stream {
     pub id: u32,
     pub request: Request,
-    pub answer: Answer,
-    /// What may be sent on it, but for the first size of the client's windows, which may change.
+    pub response: ResponseState,
+    /// The send window, relative to the client's initial window size, which may change.
     pub outbound: i64,
-    /// What the client may still send.
+    /// The remaining receive window.
     pub inbound: i64,
     /// Bytes of padding that have not been returned to `inbound` yet.
     pub padding: usize,
-    /// Bytes that are missing of a body whose length was told.
+    /// The bytes still expected according to `content-length`.
     pub missing: Option<u64>,
-    /// It asks for the head alone.
+    /// The method is HEAD.
     pub wants_no_body: bool,
-    /// It stands among those that wait for room on the connection.
+    /// The stream is in the connection's `waiting` queue.
     pub is_waiting: bool,
     /// When its headers were read.
     pub opened: Instant,
@@ -41,54 +40,54 @@ pub(super) struct Stream {
     pub timer: Option<Pin<Box<Sleep>>>,
 }
 
-/// What comes from the client.
+/// The state of the request.
 pub(super) enum Request {
-    /// A call's one message, which is put together here.
+    /// A unary RPC's message, which is buffered here.
     Message(Message),
-    /// Anything else, for whoever reads it.
+    /// A body that is streamed to its handler.
     Body(Arc<Inbox>),
-    /// The rest of something that nobody wants.
+    /// Further data is discarded.
     Unwanted,
-    /// Nothing any more.
+    /// The request is complete.
     Over,
 }
 
-/// A message that is not whole yet.
+/// A partly received message.
 pub(super) struct Message {
     pub head: Arc<RequestHead>,
-    /// What has come, with the prefix.
+    /// Includes the prefix.
     pub bytes: Vec<u8>,
     pub bytes_max: usize,
-    /// Once it has had to be waited for.
+    /// Reserved only once the stream has to wait.
     pub held: Option<Reservation>,
-    /// Taken since the client was last told that it may send more.
+    /// Bytes received since the last WINDOW_UPDATE.
     pub taken: usize,
 }
 
-/// What goes to the client.
-pub(super) enum Answer {
-    /// There is no whole request.
+/// The state of the response.
+pub(super) enum ResponseState {
+    /// The request is not complete yet.
     Awaited,
-    Reply(Replying),
-    Call(Answering),
-    /// Its head has been sent.
+    Reply(ReplyFuture),
+    Call(ResponseFuture),
+    /// The headers have been sent.
     Sending(Box<Sending>),
 }
 
-/// The rest of an answer.
+/// The unsent part of a response.
 pub(super) struct Sending {
-    /// What is there and has found no room.
+    /// Data that is blocked by flow control.
     pub rest: Bytes,
     pub source: Source,
 }
 
-/// Where more of an answer comes from.
+/// Where the rest of a response comes from.
 pub(super) enum Source {
-    /// A body; true for that of a call, whose errors are told in its last headers.
+    /// The flag is set for gRPC, whose errors are sent as trailers.
     Body(ResponseBody, bool),
-    /// The one message of a call, in its share of the budget.
+    /// A unary response held in the response budget.
     Share(Share),
-    /// Nowhere: the stream ends with this header block, or without one.
+    /// There is no more data. The stream ends with these trailers, if any.
     End(Option<Vec<u8>>),
 }
 
@@ -102,7 +101,7 @@ impl Stream {
         Stream {
             id,
             request,
-            answer: Answer::Awaited,
+            response: ResponseState::Awaited,
             outbound: 0,
             inbound: i64::from(STREAM_WINDOW),
             padding: 0,
@@ -118,30 +117,28 @@ impl Stream {
 
 impl Drop for Stream {
     fn drop(&mut self) {
-        // Who reads it may be anywhere, and must not wait for ever.
+        // The reader may be in another task, and must not wait forever.
         if let Request::Body(inbox) = &self.request {
             inbox.cut();
         }
     }
 }
 
-/// Where a call is, and how it is woken.
-pub(super) struct Place {
+/// Holds one stream at a time, and its waker.
+pub(super) struct Slot {
     pub stream: Option<Stream>,
     pub waker: Waker,
     pub call: Arc<CallWaker>,
 }
 
-/// All calls of a connection.
 #[derive(Default)]
 pub(super) struct Streams {
-    pub places: Vec<Place>,
+    pub slots: Vec<Slot>,
     free: Vec<usize>,
     by_id: HashMap<u32, usize>,
 }
 
 impl Streams {
-    /// How many there are.
     pub(super) fn len(&self) -> usize {
         self.by_id.len()
     }
@@ -150,35 +147,34 @@ impl Streams {
         self.by_id.get(&id).copied()
     }
 
-    pub(super) fn get(&mut self, place: usize) -> Option<&mut Stream> {
-        self.places.get_mut(place)?.stream.as_mut()
+    pub(super) fn get(&mut self, slot: usize) -> Option<&mut Stream> {
+        self.slots.get_mut(slot)?.stream.as_mut()
     }
 
-    /// A place for one more call, and how it will be woken.
+    /// Reserves a slot, and returns it with its waker.
     pub(super) fn reserve(&mut self, wakes: &Arc<Wakes>) -> (usize, Arc<CallWaker>) {
-        let place = self.free.pop().unwrap_or_else(|| {
-            let call = wakes.of(self.places.len());
-            self.places.push(Place { stream: None, waker: Waker::from(call.clone()), call });
-            self.places.len() - 1
+        let slot = self.free.pop().unwrap_or_else(|| {
+            let call = wakes.of(self.slots.len());
+            self.slots.push(Slot { stream: None, waker: Waker::from(call.clone()), call });
+            self.slots.len() - 1
         });
-        (place, self.places[place].call.clone())
+        (slot, self.slots[slot].call.clone())
     }
 
-    /// Begins a call in a place that was reserved.
-    pub(super) fn begin(&mut self, place: usize, stream: Stream) {
-        self.by_id.insert(stream.id, place);
-        self.places[place].stream = Some(stream);
+    /// Puts a stream into a reserved slot.
+    pub(super) fn begin(&mut self, slot: usize, stream: Stream) {
+        self.by_id.insert(stream.id, slot);
+        self.slots[slot].stream = Some(stream);
     }
 
-    /// Ends a call.
-    pub(super) fn remove(&mut self, place: usize) -> Option<Stream> {
-        let stream = self.places.get_mut(place)?.stream.take()?;
+    pub(super) fn remove(&mut self, slot: usize) -> Option<Stream> {
+        let stream = self.slots.get_mut(slot)?.stream.take()?;
         self.by_id.remove(&stream.id);
-        self.free.push(place);
+        self.free.push(slot);
         Some(stream)
     }
 
-    /// The places of all calls.
+    /// The slots of all open streams.
     pub(super) fn all(&self) -> impl Iterator<Item = usize> + '_ {
         self.by_id.values().copied()
     }

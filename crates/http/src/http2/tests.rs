@@ -1,11 +1,11 @@
-//! Connections over a pipe: with `h2`, which most clients in Rust use, and frame by frame for what no library sends.
+//! Tests connections over an in-memory pipe, with the `h2` client and with raw frames for invalid input.
 
 use super::connection::{CONNECTION_WINDOW, Connection, Limits};
 use super::frame::{
-    DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, Head, PING, RST_STREAM, Reason, SETTINGS,
-    WINDOW_UPDATE, put_head,
+    DATA, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, GOAWAY, HEADERS, PING, RST_STREAM,
+    SETTINGS, WINDOW_UPDATE, put_head,
 };
-use super::nonsense::LIMITS;
+use super::fuzzing::LIMITS;
 use crate::echo::{Echo, MESSAGE_MAX};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
@@ -14,24 +14,24 @@ use std::future::poll_fn;
 use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream, duplex};
 
-/// Serves one end of a pipe, whose client has said its preface, and gives the other one.
+/// Serves one end of a pipe and returns the other. The client must not send the preface.
 fn served(bytes_max: usize, limits: Limits) -> DuplexStream {
     let (client, server) = duplex(100_000);
     tokio::spawn(async move {
         let mut connection = Connection::new(server, Echo::new(bytes_max), &limits);
         poll_fn(|cx| connection.poll(cx)).await;
         // The client may be gone already.
-        let _ = connection.part().await;
+        let _ = connection.close().await;
     });
     client
 }
 
-/// A client that takes so many bytes on a stream before it reads.
+/// An `h2` client with this initial stream window.
 async fn client(window: u32) -> SendRequest<Bytes> {
     let mut pipe = served(64 << 20, LIMITS);
     let mut preface = h2::client::Builder::new();
     preface.initial_window_size(window);
-    // The server's end expects what comes after the preface.
+    // Strips the preface, which `Connection` does not expect.
     let (ours, mut theirs) = duplex(100_000);
     tokio::spawn(async move {
         theirs.read_exact(&mut [0; 24]).await.unwrap();
@@ -42,7 +42,7 @@ async fn client(window: u32) -> SendRequest<Bytes> {
     client
 }
 
-/// A whole call; gives status, body and the trailer `grpc-status`.
+/// Sends a request, and returns the HTTP status, the body and `grpc-status`.
 async fn ask(client: &SendRequest<Bytes>, path: &str, mut body: Bytes) -> (u16, Bytes, String) {
     let request = http::Request::post(format!("http://localhost{path}")).body(()).unwrap();
     let mut client = client.clone().ready().await.unwrap();
@@ -52,7 +52,7 @@ async fn ask(client: &SendRequest<Bytes>, path: &str, mut body: Bytes) -> (u16, 
         let Some(Ok(room)) = poll_fn(|cx| sender.poll_capacity(cx)).await else { break };
         sender.send_data(body.split_to(room), false).unwrap();
     }
-    // The answer may have ended the stream before.
+    // The server may already have closed the stream.
     let _ = sender.send_data(Bytes::new(), true);
     let (head, mut body) = answer.await.unwrap().into_parts();
     let mut all = BytesMut::new();
@@ -71,9 +71,8 @@ fn message(bytes: usize) -> Bytes {
     [&[0], &prefix[..], &vec![b'm'; bytes]].concat().into()
 }
 
-/// Bodies and messages of all sizes come back whole, whatever the client takes at a time.
 #[tokio::test]
-async fn all_sizes_come_back() {
+async fn all_sizes_echo_with_any_window() {
     for window in [1, 1000, 65_535, 1 << 20] {
         let client = client(window).await;
         let sizes = if window == 1 { &[0, 1, 100][..] } else { &[0, 1, 16_384, 70_000, 3_000_000] };
@@ -87,9 +86,8 @@ async fn all_sizes_come_back() {
     }
 }
 
-/// A message that ends within its prefix is refused like any other that is not whole, and its connection goes on.
 #[tokio::test]
-async fn a_prefix_that_ends_early_ends_its_call_alone() {
+async fn a_truncated_prefix_fails_only_its_rpc() {
     let client = client(1 << 20).await;
     for bytes in 1..5 {
         let (_, _, status) = ask(&client, "/test.Test/Echo", vec![0; bytes].into()).await;
@@ -99,9 +97,8 @@ async fn a_prefix_that_ends_early_ends_its_call_alone() {
     assert_eq!(answer, message(3));
 }
 
-/// A connection takes more than its window, for a client keeps one for months.
 #[tokio::test]
-async fn connections_do_not_wear_out() {
+async fn the_connection_window_is_replenished() {
     let client = client(1 << 20).await;
     let body = Bytes::from(vec![b'b'; CONNECTION_WINDOW as usize / 2]);
     for _ in 0..5 {
@@ -111,9 +108,8 @@ async fn connections_do_not_wear_out() {
     }
 }
 
-/// A thousand calls of all kinds at once are each answered with their own.
 #[tokio::test]
-async fn calls_are_told_apart() {
+async fn concurrent_requests_get_their_own_responses() {
     let client = client(65_535).await;
     let calls = (0..1000).map(|n: usize| {
         let client = client.clone();
@@ -132,7 +128,7 @@ async fn calls_are_told_apart() {
     }
 }
 
-/// A call whose place was woken after its end is woken itself.
+/// A wakeup after a stream has closed must not stop the slot's next stream from being woken.
 #[tokio::test]
 async fn late_wakes_do_no_harm() {
     let client = client(65_535).await;
@@ -148,9 +144,9 @@ async fn late_wakes_do_no_harm() {
     }
 }
 
-/// Messages that are not one whole plain message are left to those who know what to say.
+/// Incomplete, compressed and oversized messages bypass the unary fast path.
 #[tokio::test]
-async fn other_messages_go_the_long_way() {
+async fn irregular_messages_take_the_general_path() {
     let client = client(65_535).await;
     let too_long = message(MESSAGE_MAX + 1);
     for body in
@@ -173,7 +169,7 @@ const GET: &[u8] = b"\x82\x86\x04\x02/x\x01\x01a";
 /// `POST http://a/test.Test/Never`.
 const CALL: &[u8] = b"\x83\x86\x04\x10/test.Test/Never\x01\x01a";
 
-/// Sends frames after good settings, and gives the reason with which the server ends a stream or the connection.
+/// Sends valid settings and then `frames`. Returns the type and error code of the server's RST_STREAM or GOAWAY, if any.
 async fn told(frames: &[Vec<u8>]) -> Option<(u8, u32)> {
     let mut pipe = served(1 << 20, LIMITS);
     pipe.write_all(&[frame(SETTINGS, 0, 0, &[]), frames.concat()].concat()).await.unwrap();
@@ -181,7 +177,7 @@ async fn told(frames: &[Vec<u8>]) -> Option<(u8, u32)> {
     loop {
         let mut head = [0; 9];
         pipe.read_exact(&mut head).await.ok()?;
-        let head = Head::read(&head).unwrap();
+        let head = FrameHeader::read(&head).unwrap();
         let mut payload = vec![0; head.length];
         pipe.read_exact(&mut payload).await.ok()?;
         let at = match head.kind {
@@ -194,9 +190,9 @@ async fn told(frames: &[Vec<u8>]) -> Option<(u8, u32)> {
     }
 }
 
-/// What breaks the rules ends the stream, or the connection where both sides would not know any more where they are.
+/// A violation resets the stream, or closes the connection if the shared state is no longer reliable.
 #[tokio::test]
-async fn faults_have_their_reasons() {
+async fn protocol_violations_get_the_right_error_code() {
     let headers = |stream, block: &[u8]| frame(HEADERS, END_HEADERS | END_STREAM, stream, block);
     let open = |stream, block: &[u8]| frame(HEADERS, END_HEADERS, stream, block);
     let twice = [GET, b"\x82"].concat();
@@ -205,73 +201,76 @@ async fn faults_have_their_reasons() {
     let connection = |reason| Some((GOAWAY, reason as u32));
     let window = |stream, more: u32| frame(WINDOW_UPDATE, 0, stream, &more.to_be_bytes());
     let cases = [
-        ("a good one", vec![headers(1, GET)], None),
-        ("no path", vec![headers(1, b"\x82\x86")], stream(Reason::Protocol)),
-        ("two methods", vec![headers(1, &twice)], stream(Reason::Protocol)),
-        ("a scheme behind a header", vec![headers(1, &late)], stream(Reason::Protocol)),
+        ("a valid request", vec![headers(1, GET)], None),
+        ("no path", vec![headers(1, b"\x82\x86")], stream(ErrorCode::Protocol)),
+        ("two methods", vec![headers(1, &twice)], stream(ErrorCode::Protocol)),
+        ("a scheme after a header", vec![headers(1, &late)], stream(ErrorCode::Protocol)),
         (
             "upper case",
             vec![headers(1, &[GET, b"\x00\x01A\x01b"].concat())],
-            stream(Reason::Protocol),
+            stream(ErrorCode::Protocol),
         ),
-        ("an even number", vec![headers(2, GET)], connection(Reason::Protocol)),
-        ("no stream", vec![headers(0, GET)], connection(Reason::Protocol)),
-        ("an old number", vec![headers(3, GET), headers(1, GET)], stream(Reason::StreamClosed)),
-        ("no table", vec![headers(1, b"\xff\xff")], connection(Reason::Compression)),
-        ("data before headers", vec![frame(DATA, 0, 1, b"x")], connection(Reason::Protocol)),
+        ("an even stream ID", vec![headers(2, GET)], connection(ErrorCode::Protocol)),
+        ("no stream", vec![headers(0, GET)], connection(ErrorCode::Protocol)),
+        (
+            "a decreasing stream ID",
+            vec![headers(3, GET), headers(1, GET)],
+            stream(ErrorCode::StreamClosed),
+        ),
+        ("invalid HPACK", vec![headers(1, b"\xff\xff")], connection(ErrorCode::Compression)),
+        ("data before headers", vec![frame(DATA, 0, 1, b"x")], connection(ErrorCode::Protocol)),
         (
             "data after the end",
             vec![open(1, CALL), frame(DATA, 1, 1, &message(1)), frame(DATA, 0, 1, b"x")],
-            stream(Reason::StreamClosed),
+            stream(ErrorCode::StreamClosed),
         ),
         (
             "headers after the end",
             vec![open(1, CALL), frame(DATA, 1, 1, &message(1)), headers(1, CALL)],
-            stream(Reason::StreamClosed),
+            stream(ErrorCode::StreamClosed),
         ),
         (
             "another frame among headers",
             vec![frame(HEADERS, 0, 1, GET), frame(PING, 0, 0, &[0; 8])],
-            connection(Reason::Protocol),
+            connection(ErrorCode::Protocol),
         ),
-        ("a window of nothing", vec![open(1, CALL), window(1, 0)], stream(Reason::Protocol)),
-        ("a window of nothing for all", vec![window(0, 0)], connection(Reason::Protocol)),
+        ("zero stream increment", vec![open(1, CALL), window(1, 0)], stream(ErrorCode::Protocol)),
+        ("zero connection increment", vec![window(0, 0)], connection(ErrorCode::Protocol)),
         (
-            "too large a window",
+            "stream window overflow",
             vec![open(1, CALL), window(1, 0x7fff_ffff)],
-            stream(Reason::FlowControl),
+            stream(ErrorCode::FlowControl),
         ),
         (
-            "too large a window for all",
+            "connection window overflow",
             vec![window(0, 0x7fff_ffff)],
-            connection(Reason::FlowControl),
+            connection(ErrorCode::FlowControl),
         ),
-        ("a promise", vec![frame(5, 0, 1, &[0; 4])], connection(Reason::Protocol)),
+        ("PUSH_PROMISE", vec![frame(5, 0, 1, &[0; 4])], connection(ErrorCode::Protocol)),
         ("an unknown frame", vec![frame(99, 0, 1, &[0; 4])], None),
-        ("a short ping", vec![frame(PING, 0, 0, &[0; 7])], connection(Reason::FrameSize)),
+        ("a short ping", vec![frame(PING, 0, 0, &[0; 7])], connection(ErrorCode::FrameSize)),
         (
             "too much padding",
             vec![open(1, CALL), frame(DATA, 8, 1, &[9, 0])],
-            connection(Reason::Protocol),
+            connection(ErrorCode::Protocol),
         ),
     ];
     for (name, frames, expected) in cases {
         assert_eq!(told(&frames).await, expected, "{name}");
     }
     let many: Vec<_> = (0..101).map(|n| open(2 * n + 1, CALL)).collect();
-    assert_eq!(told(&many).await, stream(Reason::Refused));
+    assert_eq!(told(&many).await, stream(ErrorCode::Refused));
 }
 
-/// A connection that leaves finishes what is under way, and takes nothing more.
 #[tokio::test]
-async fn calls_under_way_are_finished() {
+async fn shutdown_finishes_open_streams_and_ignores_new_ones() {
     let (mut pipe, server) = duplex(100_000);
     let mut connection = Connection::new(server, Echo::new(1 << 20), &LIMITS);
     let open = frame(HEADERS, END_HEADERS, 1, b"\x83\x86\x04\x05/echo\x01\x01a");
     pipe.write_all(&[frame(SETTINGS, 0, 0, &[]), open].concat()).await.unwrap();
     let step = poll_fn(|cx| std::task::Poll::Ready(connection.poll(cx).is_pending()));
     assert!(step.await);
-    connection.leave();
+    connection.begin_shutdown();
     let serving = tokio::spawn(async move { poll_fn(|cx| connection.poll(cx)).await });
     let mut kinds = Vec::new();
     loop {
@@ -279,7 +278,7 @@ async fn calls_under_way_are_finished() {
         if pipe.read_exact(&mut head).await.is_err() {
             break;
         }
-        let head = Head::read(&head).unwrap();
+        let head = FrameHeader::read(&head).unwrap();
         let mut payload = vec![0; head.length];
         pipe.read_exact(&mut payload).await.unwrap();
         kinds.push((head.kind, head.stream));
@@ -298,7 +297,7 @@ async fn calls_under_way_are_finished() {
     );
 }
 
-/// Frames of all kinds on few streams, most of them nonsense together.
+/// Random frames on a few streams. Most sequences are invalid.
 fn frames() -> impl Strategy<Value = Vec<u8>> {
     let block = prop_oneof![
         Just(GET.to_vec()),
@@ -321,9 +320,8 @@ fn frames() -> impl Strategy<Value = Vec<u8>> {
 proptest! {
     #![proptest_config(ProptestConfig { cases: 2000, failure_persistence: None, ..ProptestConfig::default() })]
 
-    /// Whatever comes, in whatever pieces: the connection ends or goes on, and what it says are whole frames.
     #[test]
-    fn nonsense_is_survived(bytes in frames(), piece in 1..200_usize) {
-        super::nonsense::say(&bytes, piece);
+    fn random_frames_never_panic_or_truncate_output(bytes in frames(), piece in 1..200_usize) {
+        super::fuzzing::feed(&bytes, piece);
     }
 }

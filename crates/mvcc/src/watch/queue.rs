@@ -90,7 +90,7 @@ impl Queue {
     fn push_if_room(&self, watcher: Option<WatcherKey>, delivery: Delivery) -> bool {
         let mut state = self.state.lock();
         // The last message may overshoot the shared budget.
-        let part = self.budgets.memory.take_what_is_left(delivery.bytes());
+        let part = self.budgets.memory.take_up_to(delivery.bytes());
         let has_room = !state.is_full(&self.limits)
             && (delivery.bytes() == 0 || part.is_some() || self.make_room(&mut state));
         if !has_room {
@@ -135,9 +135,9 @@ impl Queue {
     /// Whether there is room. If not, records that `watcher` is waiting.
     pub(super) fn has_room_for(&self, watcher: WatcherKey) -> bool {
         let mut state = self.state.lock();
-        let may_have_extra = || state.is_polling && !self.budgets.extra.is_spent();
-        let has_room =
-            !state.is_full(&self.limits) && (!self.budgets.memory.is_spent() || may_have_extra());
+        let may_have_extra = || state.is_polling && !self.budgets.extra.is_exhausted();
+        let has_room = !state.is_full(&self.limits)
+            && (!self.budgets.memory.is_exhausted() || may_have_extra());
         if !has_room {
             self.starve(&mut state, Some(watcher));
         }

@@ -1,14 +1,13 @@
-//! Reads header blocks.
+//! Decodes HPACK header blocks.
 
 use super::huffman;
 use super::table::{Field, Name, TABLE_BYTES_MAX, Table};
 use bytes::Bytes;
 
-/// A block that breaks the rules. The table is not what the client thinks it is any more, so the connection must end.
+/// An invalid block. The table is now out of sync with the client's, so the connection must close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(in crate::http2) struct Broken;
 
-/// The state of one client's headers.
 #[derive(Debug)]
 pub(in crate::http2) struct Decoder {
     table: Table,
@@ -19,12 +18,12 @@ impl Decoder {
         Decoder { table: Table::new() }
     }
 
-    /// Changes whenever a block has changed what later ones mean.
+    /// Changes whenever a block modifies the dynamic table.
     pub(in crate::http2) fn generation(&self) -> u64 {
         self.table.generation
     }
 
-    /// Shows the headers of a block in their order.
+    /// Calls `see` for each header in order.
     pub(in crate::http2) fn decode(
         &mut self,
         block: &[u8],
@@ -33,7 +32,7 @@ impl Decoder {
         let mut reader = Reader { rest: block };
         let mut may_resize = true;
         while let Some(first) = reader.rest.first() {
-            // Section 6: what a representation is stands in its first bits, an index or a size in the rest.
+            // The leading bits select the representation, and the rest hold an index or a size (section 6).
             match first.leading_zeros() {
                 0 => see(self.table.get(reader.integer(7)?).ok_or(Broken)?),
                 1 => {
@@ -82,14 +81,14 @@ impl Reader<'_> {
         Ok(*byte)
     }
 
-    /// An integer whose first byte has that many bits for it (section 5.1).
+    /// Reads an integer with a prefix of `bits` bits (section 5.1).
     fn integer(&mut self, bits: u32) -> Result<usize, Broken> {
         let most = (1 << bits) - 1;
         let mut value = usize::from(self.byte()?) & most;
         if value < most {
             return Ok(value);
         }
-        // Four more bytes hold all that a block can hold.
+        // Four continuation bytes cover any valid length or index.
         for shift in [0, 7, 14, 21] {
             let byte = self.byte()?;
             value += usize::from(byte & 0x7f) << shift;

@@ -1,14 +1,14 @@
-//! Reads the Huffman code of HTTP/2's header strings (RFC 7541, appendix B); it never writes it.
+//! Decodes HPACK's Huffman code (RFC 7541, appendix B). Responses do not use it.
 //!
-//! The code is canonical: codes of one length are consecutive, in the order of their symbols. Two tables say all of it.
+//! The code is canonical: codes of the same length are consecutive and in symbol order. Two tables therefore define it.
 
-/// How many codes have a length of that many bits. The last one of 30 bits is the end of the string and never sent.
+/// The number of codes of each bit length. The last 30-bit code is EOS, which is never sent.
 pub(super) const COUNTS: [u32; 31] = [
     0, 0, 0, 0, 0, 10, 26, 32, 6, 0, 5, 3, 2, 6, 2, 3, 0, 0, 0, 3, 8, 13, 26, 29, 12, 4, 15, 19,
     29, 0, 4,
 ];
 
-/// The symbols in the order of their codes; a row for the short ones of each length.
+/// The symbols in code order, roughly one row per code length.
 pub(super) const SYMBOLS: &[u8; 256] = b"012aceiost\
      \x20%-./3456789=A_bdfghlmnpru\
     :BCDEFGHIJKLMNOPQRSTUVWYjkqvwxyz\
@@ -31,7 +31,7 @@ pub(super) const SYMBOLS: &[u8; 256] = b"012aceiost\
     \x02\x03\x04\x05\x06\x07\x08\x0b\x0c\x0e\x0f\x10\x11\x12\x13\x14\x15\x17\x18\x19\x1a\x1b\x1c\x1d\x1e\x1f\x7f\xdc\xf9\
     \x0a\x0d\x16";
 
-/// Decodes a string. `None` when it holds the end symbol, or ends in anything but less than a byte of ones.
+/// Returns `None` if the string contains EOS, or if its padding is not up to seven one-bits.
 pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
     // The shortest code has five bits.
     let mut decoded = Vec::with_capacity(encoded.len() * 8 / 5);

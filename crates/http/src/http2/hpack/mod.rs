@@ -1,13 +1,13 @@
-//! Compressed headers of HTTP/2 (RFC 7541). Ours are written without a table: what we say is short and nearly always the
-//! same, and a client's table cannot go wrong of it.
+//! HPACK header compression (RFC 7541). Responses never use the dynamic table: their headers are short, and this way the
+//! client's table cannot get out of sync.
 
 mod decoder;
+mod encoder;
 mod huffman;
 mod table;
 #[cfg(test)]
 mod tests;
-mod write;
 
 pub(super) use decoder::{Broken, Decoder};
+pub(super) use encoder::{EMPTY_TABLE, GRPC_HEADERS, OK_TRAILERS, block};
 pub(super) use table::{Field, Name};
-pub(super) use write::{CALL_HEAD, EMPTY_TABLE, GOOD_END, block};

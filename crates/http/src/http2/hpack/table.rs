@@ -1,15 +1,15 @@
-//! Headers that a block may name by a number: the fixed ones, and those that the client has spelled out before.
+//! HPACK's static and dynamic tables.
 
 use bytes::Bytes;
 use http::{HeaderName, HeaderValue};
 use std::collections::VecDeque;
 use std::sync::LazyLock;
 
-/// Bytes that a client's headers may take here, each with `FIELD_BYTES` more: the protocol's own default, which we leave.
+/// The protocol's default size of the dynamic table. Each entry counts `FIELD_BYTES` of overhead.
 pub(super) const TABLE_BYTES_MAX: usize = 4096;
 const FIELD_BYTES: usize = 32;
 
-/// The name of a header, and of what HTTP/1.1 has in its first line.
+/// A header or pseudo-header name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(in crate::http2) enum Name {
     Method,
@@ -17,19 +17,17 @@ pub(in crate::http2) enum Name {
     Authority,
     Path,
     Field(HeaderName),
-    /// No request has such a header.
+    /// Not valid in a request.
     Wrong,
 }
 
-/// A header.
 #[derive(Clone, Debug)]
 pub(in crate::http2) struct Field {
     pub name: Name,
-    /// None where it holds what no value may.
+    /// `None` if the value contains forbidden characters.
     pub value: Option<HeaderValue>,
-    /// Bytes of the name alone.
     pub(super) name_bytes: usize,
-    /// What it counts for, in the table and in a list of headers.
+    /// Its size for the table and header list limits.
     pub bytes: usize,
 }
 
@@ -40,7 +38,7 @@ impl Name {
             b":scheme" => Name::Scheme,
             b":authority" => Name::Authority,
             b":path" => Name::Path,
-            // Upper case is as wrong as a character that no name may have.
+            // Upper-case names are invalid in HTTP/2.
             _ => HeaderName::from_lowercase(bytes).map_or(Name::Wrong, Name::Field),
         }
     }
@@ -53,7 +51,7 @@ impl Field {
     }
 }
 
-/// Appendix A, from 1 on.
+/// The static table (appendix A), starting at index 1.
 #[rustfmt::skip]
 const FIXED: [(&str, &str); 61] = [
     (":authority", ""), (":method", "GET"), (":method", "POST"), (":path", "/"), (":path", "/index.html"),
@@ -85,7 +83,7 @@ pub(super) struct Table {
     fields: VecDeque<Field>,
     bytes: usize,
     bytes_max: usize,
-    /// Changes with every change.
+    /// Incremented on every modification.
     pub(super) generation: u64,
 }
 
@@ -104,7 +102,7 @@ impl Table {
     pub(super) fn insert(&mut self, field: Field) {
         self.generation += 1;
         self.shrink_to(self.bytes_max.saturating_sub(field.bytes));
-        // One that is larger than the table leaves it empty.
+        // An entry larger than the table empties it.
         if field.bytes <= self.bytes_max {
             self.bytes += field.bytes;
             self.fields.push_front(field);

@@ -1,4 +1,4 @@
-//! Header blocks of the RFC's examples, and what a table must not do.
+//! Tests of the HPACK decoder: the RFC's examples, table limits and invalid input.
 
 use super::decoder::Broken;
 use super::{Decoder, Field, Name};
@@ -20,7 +20,7 @@ fn decoded(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<String>, Broken> {
     decoder.decode(block, |field| fields.push(text(field))).map(|()| fields)
 }
 
-/// Three requests of one connection, each of which builds on the last (RFC 7541, C.4).
+/// The example from RFC 7541, C.4.
 #[test]
 fn later_blocks_build_on_earlier_ones() {
     let mut decoder = Decoder::new();
@@ -37,9 +37,8 @@ fn later_blocks_build_on_earlier_ones() {
     assert_eq!(fields[4], "custom-key: custom-value");
 }
 
-/// A block that repeats what is known changes nothing; one that spells something out does.
 #[test]
-fn repeated_blocks_change_nothing() {
+fn only_insertions_change_the_generation() {
     let mut decoder = Decoder::new();
     decoded(&mut decoder, b"\x40\x01a\x01b").unwrap();
     let generation = decoder.generation();
@@ -49,7 +48,7 @@ fn repeated_blocks_change_nothing() {
     assert_ne!(decoder.generation(), generation);
 }
 
-/// The oldest headers go when the table is full, all of them when one does not fit, and when the client says so.
+/// A full table evicts its oldest entries, and a size update to 0 empties it.
 #[test]
 fn the_table_is_bounded() {
     let mut decoder = Decoder::new();
@@ -62,26 +61,25 @@ fn the_table_is_bounded() {
     assert!(decoded(&mut decoder, b"\xbe").is_err());
 }
 
-/// Blocks that break the rules are refused.
 #[test]
-fn broken_blocks() {
+fn invalid_blocks_are_rejected() {
     let blocks: [&[u8]; 7] = [
-        // No such entry, and none at all.
+        // An index past the end, and index 0.
         b"\xbe",
         b"\x80",
-        // Cut off in a number, in a string.
+        // A truncated integer and a truncated string.
         b"\xff",
         b"\x40\x05ab",
-        // A number without end.
+        // An overlong integer.
         b"\xff\xff\xff\xff\xff\xff\x01",
-        // A table larger than was allowed, and a new size in the middle.
+        // A size update above the limit, and one that is not at the start.
         b"\x3f\xe2\x1f",
         b"\x82\x20",
     ];
     for block in blocks {
         assert_eq!(decoded(&mut Decoder::new(), block), Err(Broken), "{block:x?}");
     }
-    // What no header may be is told apart, and the rest can still be read.
+    // Invalid names and values are flagged, and decoding continues.
     let fields = decoded(&mut Decoder::new(), b"\x00\x01A\x01b\x00\x01a\x01\n\x82").unwrap();
     assert_eq!(fields, ["wrong: b", "a: wrong", ":method: GET"]);
 }

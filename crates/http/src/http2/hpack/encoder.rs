@@ -1,18 +1,18 @@
-//! Writes header blocks, each header spelled out.
+//! Encodes header blocks as literals, without indexing.
 
 use http::{HeaderMap, StatusCode};
 
-/// Of a call that is answered: `:status: 200`, `content-type: application/grpc`.
-pub(in crate::http2) const CALL_HEAD: &[u8] = b"\x88\x0f\x10\x10application/grpc";
-/// The end of a call that went well: `grpc-status: 0`.
-pub(in crate::http2) const GOOD_END: &[u8] = b"\x00\x0bgrpc-status\x010";
+/// The headers of a gRPC response: `:status: 200`, `content-type: application/grpc`.
+pub(in crate::http2) const GRPC_HEADERS: &[u8] = b"\x88\x0f\x10\x10application/grpc";
+/// The trailers of a successful RPC: `grpc-status: 0`.
+pub(in crate::http2) const OK_TRAILERS: &[u8] = b"\x00\x0bgrpc-status\x010";
 /// A dynamic table size update to 0, which satisfies every limit that a client can set (section 6.3).
 pub(in crate::http2) const EMPTY_TABLE: &[u8] = b"\x20";
 
-/// `:status` in the fixed table; the value follows.
+/// The index of `:status` in the static table.
 const STATUS: u8 = 8;
 
-/// An integer whose first byte has that many bits for it, the others given (section 5.1).
+/// Writes an integer with a prefix of `bits` bits. `first` holds the first byte's other bits (section 5.1).
 fn put_integer(value: usize, bits: u32, first: u8, block: &mut Vec<u8>) {
     let most = (1 << bits) - 1;
     if value < most {
@@ -33,7 +33,7 @@ fn put_string(string: &[u8], block: &mut Vec<u8>) {
     block.extend_from_slice(string);
 }
 
-/// The head of an answer, or the end of one, which has no status.
+/// Encodes response headers, or trailers if `status` is `None`.
 pub(in crate::http2) fn block(status: Option<StatusCode>, headers: &HeaderMap) -> Vec<u8> {
     let mut block = Vec::with_capacity(64);
     if let Some(status) = status {
@@ -41,7 +41,7 @@ pub(in crate::http2) fn block(status: Option<StatusCode>, headers: &HeaderMap) -
         put_string(status.as_str().as_bytes(), &mut block);
     }
     for (name, value) in headers {
-        // A secret must not get into the tables of proxies (section 7.1.3).
+        // Proxies must never index a secret (section 7.1.3).
         block.push(if value.is_sensitive() { 0x10 } else { 0 });
         put_string(name.as_str().as_bytes(), &mut block);
         put_string(value.as_bytes(), &mut block);

@@ -1,7 +1,7 @@
 //! Flood protection for one connection: rate limits on frames that cause work without carrying a request, and grpc-go's ping
 //! policy (`grpc-go:internal/transport/http2_server.go`).
 
-use super::frame::{Fault, Reason};
+use super::frame::{ConnectionError, ErrorCode};
 use std::time::{Duration, Instant};
 
 /// Early pings that are tolerated until the server sends something.
@@ -20,9 +20,12 @@ const RAPID_RESETS_MAX: f64 = 100_000.0;
 const REFILL_PER_SECOND: f64 = 1_000.0;
 
 /// grpc-go's text; its clients double their ping interval when they read it.
-const TOO_MANY_PINGS: Fault = Fault(Reason::Calm, "too_many_pings");
-const TOO_MANY_FRAMES: Fault = Fault(Reason::Calm, "too_many_empty_frames");
-const TOO_MANY_RESETS: Fault = Fault(Reason::Calm, "too_many_resets");
+const TOO_MANY_PINGS: ConnectionError =
+    ConnectionError(ErrorCode::EnhanceYourCalm, "too_many_pings");
+const TOO_MANY_FRAMES: ConnectionError =
+    ConnectionError(ErrorCode::EnhanceYourCalm, "too_many_empty_frames");
+const TOO_MANY_RESETS: ConnectionError =
+    ConnectionError(ErrorCode::EnhanceYourCalm, "too_many_resets");
 
 #[derive(Debug)]
 struct TokenBucket {
@@ -45,9 +48,9 @@ impl TokenBucket {
     }
 }
 
-/// What one client has done.
+/// The rate limits of one connection.
 #[derive(Debug)]
-pub(super) struct Activity {
+pub(super) struct RateLimits {
     ping_min: Option<Duration>,
     last_ping: Option<Instant>,
     strikes: u32,
@@ -59,10 +62,10 @@ pub(super) struct Activity {
     resets_allowed: u32,
 }
 
-impl Activity {
+impl RateLimits {
     /// Without `ping_min`, pings are limited only like other frames that carry no request.
-    pub(super) fn new(ping_min: Option<Duration>) -> Activity {
-        Activity {
+    pub(super) fn new(ping_min: Option<Duration>) -> RateLimits {
+        RateLimits {
             ping_min,
             last_ping: None,
             strikes: 0,
@@ -90,7 +93,7 @@ impl Activity {
         &mut self,
         unanswered_since: Option<Instant>,
         now: Instant,
-    ) -> Result<(), Fault> {
+    ) -> Result<(), ConnectionError> {
         let is_rapid = unanswered_since.is_some_and(|at| now.duration_since(at) < RAPID_RESET_AGE);
         if is_rapid && !self.rapid_resets.take(1.0, now) {
             return Err(TOO_MANY_RESETS);
@@ -103,7 +106,7 @@ impl Activity {
     }
 
     /// Accounts for a ping.
-    pub(super) fn ping(&mut self, has_calls: bool, now: Instant) -> Result<(), Fault> {
+    pub(super) fn ping(&mut self, has_calls: bool, now: Instant) -> Result<(), ConnectionError> {
         let last = self.last_ping.replace(now);
         if std::mem::take(&mut self.has_answered) {
             self.strikes = 0;
@@ -118,7 +121,7 @@ impl Activity {
     }
 
     /// Accounts for a frame that carries no request and costs as much as `frames` simple ones.
-    pub(super) fn spend(&mut self, frames: usize, now: Instant) -> Result<(), Fault> {
+    pub(super) fn spend(&mut self, frames: usize, now: Instant) -> Result<(), ConnectionError> {
         if self.idle_frames.take(frames as f64, now) { Ok(()) } else { Err(TOO_MANY_FRAMES) }
     }
 }
@@ -127,18 +130,18 @@ impl Activity {
 mod tests {
     use super::*;
 
-    /// Without a call the third repeated ping ends the connection; with one, pings as far apart as asked are fine.
+    /// Without an RPC, the third early ping closes the connection. With one, pings at the minimum interval are allowed.
     #[test]
     fn pings_are_judged_as_grpc_go_does() {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
-        let mut idle = Activity::new(Some(Duration::from_secs(5)));
+        let mut idle = RateLimits::new(Some(Duration::from_secs(5)));
         for n in 0..3 {
             assert_eq!(idle.ping(false, at(100 * n)), Ok(()));
         }
         assert_eq!(idle.ping(false, at(300)), Err(TOO_MANY_PINGS));
 
-        let mut busy = Activity::new(Some(Duration::from_secs(5)));
+        let mut busy = RateLimits::new(Some(Duration::from_secs(5)));
         for n in 0..50 {
             assert_eq!(busy.ping(true, at(5 * n)), Ok(()));
         }
@@ -148,52 +151,51 @@ mod tests {
         assert_eq!(busy.ping(true, at(248)), Err(TOO_MANY_PINGS));
     }
 
-    /// What the server sends wipes strikes out: pings that measure a transfer are no attack.
+    /// Clients ping during transfers to estimate bandwidth.
     #[test]
-    fn transfers_may_be_measured() {
+    fn responses_clear_ping_strikes() {
         let now = Instant::now();
-        let mut activity = Activity::new(Some(Duration::from_secs(5)));
+        let mut rate_limits = RateLimits::new(Some(Duration::from_secs(5)));
         for _ in 0..1000 {
-            activity.answered();
-            assert_eq!(activity.ping(true, now), Ok(()));
+            rate_limits.answered();
+            assert_eq!(rate_limits.ping(true, now), Ok(()));
         }
     }
 
-    /// Frames that move nothing have an allowance that grows back.
     #[test]
-    fn empty_frames_have_an_allowance() {
+    fn empty_frames_are_rate_limited() {
         let start = Instant::now();
-        let mut activity = Activity::new(Some(Duration::from_secs(5)));
-        let told = (0..10_001).map(|_| activity.spend(1, start));
+        let mut rate_limits = RateLimits::new(Some(Duration::from_secs(5)));
+        let told = (0..10_001).map(|_| rate_limits.spend(1, start));
         assert_eq!(told.filter(Result::is_err).count(), 1);
-        assert_eq!(activity.spend(1, start + Duration::from_secs(3)), Ok(()));
+        assert_eq!(rate_limits.spend(1, start + Duration::from_secs(3)), Ok(()));
     }
 
     /// Without the gRPC policy, only a flood of pings ends the connection.
     #[test]
     fn pings_without_a_policy_are_rate_limited() {
-        let (now, mut activity) = (Instant::now(), Activity::new(None));
-        assert_eq!((0..20_000).position(|_| activity.ping(false, now).is_err()), Some(10_000));
+        let (now, mut rate_limits) = (Instant::now(), RateLimits::new(None));
+        assert_eq!((0..20_000).position(|_| rate_limits.ping(false, now).is_err()), Some(10_000));
     }
 
     #[test]
     fn only_rapid_and_repeated_resets_are_limited() {
         let opened = Instant::now();
-        let accepted = |unanswered_since, now, before: fn(&mut Activity)| {
-            let mut activity = Activity::new(None);
+        let accepted = |unanswered_since, now, before: fn(&mut RateLimits)| {
+            let mut rate_limits = RateLimits::new(None);
             (0..300_000).position(|_| {
-                before(&mut activity);
-                activity.reset(unanswered_since, now).is_err()
+                before(&mut rate_limits);
+                rate_limits.reset(unanswered_since, now).is_err()
             })
         };
-        let hedged = |activity: &mut Activity| {
-            activity.opened();
-            activity.answered();
+        let hedged = |rate_limits: &mut RateLimits| {
+            rate_limits.opened();
+            rate_limits.answered();
         };
-        assert_eq!(accepted(None, opened, Activity::opened), None);
-        assert_eq!(accepted(Some(opened), opened + RAPID_RESET_AGE, Activity::opened), None);
+        assert_eq!(accepted(None, opened, RateLimits::opened), None);
+        assert_eq!(accepted(Some(opened), opened + RAPID_RESET_AGE, RateLimits::opened), None);
         assert_eq!(accepted(Some(opened), opened, hedged), None);
-        assert_eq!(accepted(Some(opened), opened, Activity::opened), Some(100_000));
+        assert_eq!(accepted(Some(opened), opened, RateLimits::opened), Some(100_000));
         assert_eq!(accepted(None, opened, |_| {}), Some(10_000));
     }
 }

@@ -1,73 +1,72 @@
-//! Memory that many share: how much there is, who has which part of it, and who waits for one.
+//! A memory limit shared by many consumers, each of which reserves a [`Part`] of it.
 //!
-//! What happens to those who wait, and to those who keep their part for too long, is up to whoever has the budget: requests that are
-//! refused, answers that are dropped and events that stay in the history differ in that, and in nothing else.
+//! The budget only does the accounting. Its owner decides what happens when it runs out: reject a request, drop a response, or
+//! leave watch events in the history.
 
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-/// A budget. Clones are the same one.
+/// Clones share the same budget.
 #[derive(Clone, Debug)]
 pub struct Budget {
-    /// A permit is a byte.
+    /// One permit per byte.
     free: Arc<Semaphore>,
     bytes_max: usize,
 }
 
-/// A part of a budget; it goes back when this is dropped.
+/// A reservation, released on drop.
 #[derive(Debug)]
 pub struct Part {
     permit: OwnedSemaphorePermit,
 }
 
 impl Budget {
-    /// A budget of so many bytes, of at least one.
+    /// The limit is at least one byte.
     pub fn new(bytes_max: usize) -> Budget {
         let bytes_max = bytes_max.clamp(1, Semaphore::MAX_PERMITS);
         Budget { free: Arc::new(Semaphore::new(bytes_max)), bytes_max }
     }
 
-    /// Bytes that are taken now.
+    /// The bytes currently reserved.
     pub fn taken(&self) -> usize {
         self.bytes_max - self.free.available_permits()
     }
 
-    /// Whether nothing is left.
-    pub fn is_spent(&self) -> bool {
+    pub fn is_exhausted(&self) -> bool {
         self.free.available_permits() == 0
     }
 
-    /// Whether more than half is taken.
-    pub fn is_pressed(&self) -> bool {
+    /// Whether more than half is reserved.
+    pub fn is_over_half(&self) -> bool {
         self.taken() > self.bytes_max / 2
     }
 
-    /// A part, if it is there at once and nobody waits for one.
+    /// Reserves `bytes` if they are available now and no other caller is waiting.
     pub fn try_take(&self, bytes: usize) -> Option<Part> {
         let bytes = u32::try_from(bytes).ok()?;
         let permit = self.free.clone().try_acquire_many_owned(bytes).ok()?;
         Some(Part { permit })
     }
 
-    /// A part, or all that is left where that is less; nothing where nothing is.
-    pub fn take_what_is_left(&self, bytes: usize) -> Option<Part> {
+    /// Reserves up to `bytes`. Returns `None` if the budget is exhausted.
+    pub fn take_up_to(&self, bytes: usize) -> Option<Part> {
         loop {
             let left = self.free.available_permits().min(bytes);
             if left == 0 {
                 return None;
             }
-            // Somebody else may have been faster.
+            // Another thread may have reserved them in the meantime.
             if let Some(part) = self.try_take(left) {
                 return Some(part);
             }
         }
     }
 
-    /// Waits for a part, in the order of asking. Who wants more than there is gets all of it.
+    /// Waits for `bytes` in FIFO order. A request above the limit reserves the whole budget.
     pub async fn take(&self, bytes: usize) -> Part {
         let bytes = u32::try_from(bytes.min(self.bytes_max)).unwrap_or(u32::MAX);
         loop {
-            // It is never closed.
+            // The semaphore is never closed.
             if let Ok(permit) = self.free.clone().acquire_many_owned(bytes).await {
                 return Part { permit };
             }
@@ -76,12 +75,11 @@ impl Budget {
 }
 
 impl Part {
-    /// Its size in bytes.
     pub fn bytes(&self) -> usize {
         self.permit.num_permits()
     }
 
-    /// Makes it larger or smaller. False, and nothing has changed, where there is no room.
+    /// Returns false, and keeps the current size, if there is no room to grow.
     pub fn resize(&mut self, bytes: usize) -> bool {
         let now = self.bytes();
         if bytes < now {
@@ -101,24 +99,22 @@ mod tests {
     use super::*;
     use std::time::Duration;
 
-    /// What is taken is missing to others until it goes back, whole or in part.
     #[test]
-    fn parts_go_back() {
+    fn reservations_are_released_on_shrink_and_drop() {
         let budget = Budget::new(100);
         let mut first = budget.try_take(60).unwrap();
         assert!(budget.try_take(41).is_none() && !first.resize(101));
-        assert!(first.resize(100) && budget.is_spent() && budget.is_pressed());
-        assert!(budget.take_what_is_left(1).is_none());
-        assert!(first.resize(50) && !budget.is_pressed());
-        let rest = budget.take_what_is_left(70).unwrap();
+        assert!(first.resize(100) && budget.is_exhausted() && budget.is_over_half());
+        assert!(budget.take_up_to(1).is_none());
+        assert!(first.resize(50) && !budget.is_over_half());
+        let rest = budget.take_up_to(70).unwrap();
         assert_eq!((rest.bytes(), budget.taken()), (50, 100));
         drop((first, rest));
         assert_eq!(budget.taken(), 0);
     }
 
-    /// Who asks for much is not passed over for ever by those who ask for little.
     #[tokio::test]
-    async fn waiting_has_its_order() {
+    async fn small_requests_do_not_starve_a_large_one() {
         let budget = Budget::new(100);
         let first = budget.try_take(10).unwrap();
         let (one, other) = (budget.clone(), budget.clone());

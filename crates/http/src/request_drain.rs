@@ -1,5 +1,5 @@
-//! What a refused request had not sent yet: read for a while before its answer goes on, since a client that still sends
-//! takes an early answer for a broken stream. Not for gRPC, whose clients know early answers.
+//! Drains the unread body of a rejected request before responding, because an HTTP client that is still sending treats an early
+//! response as a broken stream. gRPC clients handle early responses and do not need this.
 
 use super::body::ResponseBody;
 use super::service::IncomingBody;
@@ -13,41 +13,40 @@ use std::time::Duration;
 use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 
-/// Longest time in which the rest of a request is read. What comes later is its client's own affair.
+/// How long the response body waits for the request to be drained.
 const READ_TIME: Duration = Duration::from_secs(1);
 
-/// Longest time in which an answer waits whole, its head too. curl 7.88 that is told an error while it still sends shows
-/// no body; a client that waits for the head before it sends loses no more than this.
+/// How long the response headers wait. curl 7.88 shows no body if it receives an error while still sending. A client that waits
+/// for the headers before it sends is delayed by at most this.
 const HEAD_TIME: Duration = Duration::from_millis(250);
 
-/// Where the rest of a request is left by whoever stops reading it.
+/// Receives the unread body when its reader drops it.
 type Place = Arc<Mutex<Option<IncomingBody>>>;
 
-/// The body of a request, which comes to the answer when it is dropped before its end.
+/// A request body that passes its unread part to [`UnreadBody`] when dropped.
 #[derive(Debug)]
 pub struct TrackedBody {
-    /// None only while it is dropped.
+    /// `None` only during drop.
     body: Option<IncomingBody>,
     rest: Place,
 }
 
-/// Where the answer finds what was not read.
+/// The unread part of a request body.
 #[derive(Debug)]
-pub struct RequestRest(Place);
+pub struct UnreadBody(Place);
 
-/// An answer that waits until its request has been read, or for as long as [`READ_TIME`].
+/// A response body that waits up to [`READ_TIME`] for the request to be drained.
 #[derive(Debug)]
 pub struct AfterRequest {
-    answer: ResponseBody,
-    rest: RequestRest,
+    response: ResponseBody,
+    rest: UnreadBody,
     ends: Option<Pin<Box<Sleep>>>,
 }
 
 impl TrackedBody {
-    /// A body, and the place of what will not be read of it.
-    pub fn new(body: IncomingBody) -> (TrackedBody, RequestRest) {
+    pub fn new(body: IncomingBody) -> (TrackedBody, UnreadBody) {
         let place = Place::default();
-        (TrackedBody { body: Some(body), rest: place.clone() }, RequestRest(place))
+        (TrackedBody { body: Some(body), rest: place.clone() }, UnreadBody(place))
     }
 
     fn is_over(&self) -> bool {
@@ -86,22 +85,22 @@ impl Body for TrackedBody {
     }
 }
 
-impl RequestRest {
-    /// Waits for the end of the request, but not for long.
+impl UnreadBody {
+    /// Drains the request for at most [`HEAD_TIME`].
     pub async fn settled(&self) {
         let _ = timeout(HEAD_TIME, poll_fn(|cx| self.poll_read(cx))).await;
     }
 
-    /// The answer to the request, which is read before it goes on.
-    pub fn before(self, answer: ResponseBody) -> ResponseBody {
-        ResponseBody::AfterRequest(Box::new(AfterRequest { answer, rest: self, ends: None }))
+    /// Wraps the response body, so that it drains the request first.
+    pub fn before(self, response: ResponseBody) -> ResponseBody {
+        ResponseBody::AfterRequest(Box::new(AfterRequest { response, rest: self, ends: None }))
     }
 
     fn is_none(&self) -> bool {
         self.0.lock().is_none()
     }
 
-    /// Reads on and keeps nothing of it, up to the end or an error.
+    /// Discards the rest of the body, up to its end or an error.
     fn poll_read(&self, cx: &mut Context<'_>) -> Poll<()> {
         let mut rest = self.0.lock();
         while let Some(body) = &mut *rest {
@@ -124,27 +123,23 @@ impl AfterRequest {
         Poll::Ready(())
     }
 
-    /// What comes next of the answer.
     pub(super) fn poll_frame(
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<bytes::Bytes>, Status>>> {
         ready!(self.poll_rest(cx));
-        Pin::new(&mut self.answer).poll_frame(cx)
+        Pin::new(&mut self.response).poll_frame(cx)
     }
 
-    /// Whether nothing comes any more.
     pub(super) fn is_end(&self) -> bool {
-        self.rest.is_none() && self.answer.is_end_stream()
+        self.rest.is_none() && self.response.is_end_stream()
     }
 
-    /// Bytes that will come.
     pub(super) fn size(&self) -> SizeHint {
-        self.answer.size_hint()
+        self.response.size_hint()
     }
 
-    /// The answer itself.
-    pub(super) fn answer(&self) -> &ResponseBody {
-        &self.answer
+    pub(super) fn response(&self) -> &ResponseBody {
+        &self.response
     }
 }

@@ -1,9 +1,9 @@
-//! Answers on their way out, within what the client allows.
+//! Sends responses, subject to flow control.
 
 use super::connection::{Connection, SENDING_MAX};
-use super::frame::{PAYLOAD_MAX, Reason};
-use super::hpack::{CALL_HEAD, GOOD_END, block};
-use super::streams::{Answer, Place, Sending, Source};
+use super::frame::{ErrorCode, PAYLOAD_MAX};
+use super::hpack::{GRPC_HEADERS, OK_TRAILERS, block};
+use super::streams::{ResponseState, Sending, Slot, Source};
 use crate::body::{PIECE_BYTES, ResponseBody};
 use crate::service::{ClientService, Reply};
 use bytes::Bytes;
@@ -16,45 +16,44 @@ use std::time::SystemTime;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 
-/// What a look for more of an answer finds.
+/// The result of polling a response for more data.
 enum More {
-    /// Nothing yet.
     Pending,
-    /// Bytes, or what comes after them.
+    /// There is more data, or the response has ended.
     Some,
-    /// The answer cannot be finished.
+    /// The body failed.
     Broken,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
-    /// Whether the connection takes more of an answer.
+    /// Whether the output buffer and the connection's send window both have room.
     pub(super) fn has_room(&self) -> bool {
         self.output.len() < SENDING_MAX && self.outbound > 0
     }
 
-    /// Begins to send the answer of a call of one message. One that fits is sent at once.
-    pub(super) fn begin_reply(&mut self, place: usize, reply: Result<Reply, Status>) {
-        let Some(stream) = self.streams.get(place) else { return };
+    /// Starts sending a unary response. A small one is written out completely.
+    pub(super) fn begin_reply(&mut self, slot: usize, reply: Result<Reply, Status>) {
+        let Some(stream) = self.streams.get(slot) else { return };
         let id = stream.id;
-        self.activity.answered();
+        self.rate_limits.answered();
         let reply = match reply {
             Ok(reply) => reply,
             Err(status) => {
                 let head = block(Some(StatusCode::OK), &status_headers(&status, true));
                 self.output.headers(id, &head, true);
-                return self.close(place);
+                return self.close_stream(slot);
             }
         };
-        self.output.headers(id, CALL_HEAD, false);
+        self.output.headers(id, GRPC_HEADERS, false);
         let length = reply.message.len();
         let room = self.outbound.min(stream.outbound + self.stream_window);
         if reply.share.is_none() && length <= PAYLOAD_MAX && length as i64 <= room {
             self.outbound -= length as i64;
             self.output.data(id, reply.message, false);
-            self.output.headers(id, GOOD_END, true);
-            return self.close(place);
+            self.output.headers(id, OK_TRAILERS, true);
+            return self.close_stream(slot);
         }
-        let end = || Source::End(Some(GOOD_END.to_vec()));
+        let end = || Source::End(Some(OK_TRAILERS.to_vec()));
         let (rest, source) = match reply.share {
             None => (reply.message, end()),
             Some(share) => {
@@ -62,15 +61,15 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 (Bytes::new(), Source::Share(share))
             }
         };
-        stream.answer = Answer::Sending(Box::new(Sending { rest, source }));
-        self.send(place);
+        stream.response = ResponseState::Sending(Box::new(Sending { rest, source }));
+        self.send(slot);
     }
 
-    /// Begins to send any other answer.
-    pub(super) fn begin_answer(&mut self, place: usize, answer: Response<ResponseBody>) {
-        let Some(stream) = self.streams.get(place) else { return };
+    /// Starts sending any other response.
+    pub(super) fn begin_response(&mut self, slot: usize, response: Response<ResponseBody>) {
+        let Some(stream) = self.streams.get(slot) else { return };
         let id = stream.id;
-        let (mut head, body) = answer.into_parts();
+        let (mut head, body) = response.into_parts();
         let headers = &mut head.headers;
         for name in [CONNECTION, TRANSFER_ENCODING, UPGRADE] {
             headers.remove(name);
@@ -89,24 +88,23 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let is_end = body.is_end_stream() || stream.wants_no_body;
         if !is_end {
             let sending = Sending { rest: Bytes::new(), source: Source::Body(body, is_call) };
-            stream.answer = Answer::Sending(Box::new(sending));
+            stream.response = ResponseState::Sending(Box::new(sending));
         }
-        self.activity.answered();
+        self.rate_limits.answered();
         self.output.headers(id, &block(Some(head.status), &head.headers), is_end);
-        if is_end { self.close(place) } else { self.send(place) }
+        if is_end { self.close_stream(slot) } else { self.send(slot) }
     }
 
-    /// Sends as much of an answer as there is room for.
-    pub(super) fn send(&mut self, place: usize) {
+    /// Sends as much of a response as flow control allows.
+    pub(super) fn send(&mut self, slot: usize) {
         loop {
-            let Some(Place { stream: Some(stream), waker, .. }) =
-                self.streams.places.get_mut(place)
+            let Some(Slot { stream: Some(stream), waker, .. }) = self.streams.slots.get_mut(slot)
             else {
                 return;
             };
-            let Answer::Sending(sending) = &mut stream.answer else { return };
+            let ResponseState::Sending(sending) = &mut stream.response else { return };
             if self.output.len() >= SENDING_MAX {
-                return self.wait(place);
+                return self.wait(slot);
             }
             if sending.rest.is_empty()
                 && let Source::End(end) = &sending.source
@@ -115,12 +113,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                     Some(end) => self.output.headers(stream.id, end, true),
                     None => self.output.data(stream.id, Bytes::new(), true),
                 }
-                return self.close(place);
+                return self.close_stream(slot);
             }
             let room = stream.outbound + self.stream_window;
             let has_room = room > 0 && self.outbound > 0;
-            // A body is asked for one piece ahead: a watch begins though its client has no room for events yet. What has a share
-            // of the budget stays where it can give way to others.
+            // Poll a body one piece ahead, so that a watch starts even if the client's window is closed. Data in a share stays there,
+            // so that it can be dropped under memory pressure.
             let is_shared = matches!(sending.source, Source::Share(_));
             if sending.rest.is_empty() && (has_room || !is_shared) {
                 match sending.more(&mut Context::from_waker(waker)) {
@@ -128,7 +126,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                     More::Some => continue,
                     More::Broken => {
                         let id = stream.id;
-                        return self.reset(id, Reason::Internal);
+                        return self.reset(id, ErrorCode::Internal);
                     }
                 }
             }
@@ -136,41 +134,41 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 return;
             }
             if !has_room {
-                return self.wait(place);
+                return self.wait(slot);
             }
             let length = sending.rest.len().min(PAYLOAD_MAX);
             let length = room.min(self.outbound).min(length as i64);
             let piece = sending.rest.split_to(length as usize);
             stream.outbound -= length;
             self.outbound -= length;
-            self.activity.answered();
+            self.rate_limits.answered();
             let is_end = sending.rest.is_empty() && matches!(sending.source, Source::End(None));
             self.output.data(stream.id, piece, is_end);
             if is_end {
-                return self.close(place);
+                return self.close_stream(slot);
             }
         }
     }
 
-    /// Has an answer wait until the connection takes more.
-    fn wait(&mut self, place: usize) {
-        if let Some(stream) = self.streams.get(place).filter(|stream| !stream.is_waiting) {
+    /// Queues the stream until the connection has room.
+    fn wait(&mut self, slot: usize) {
+        if let Some(stream) = self.streams.get(slot).filter(|stream| !stream.is_waiting) {
             stream.is_waiting = true;
-            self.waiting.push_back(place);
+            self.waiting.push_back(slot);
         }
     }
 
-    /// Ends a stream whose answer has been sent. What the client still wants to say of it, nobody reads.
-    pub(super) fn close(&mut self, place: usize) {
-        let Some(stream) = self.streams.remove(place) else { return };
+    /// Closes a stream whose response is complete. If the client is still sending, resets it with NO_ERROR.
+    pub(super) fn close_stream(&mut self, slot: usize) {
+        let Some(stream) = self.streams.remove(slot) else { return };
         if !matches!(stream.request, super::streams::Request::Over) {
-            self.reset(stream.id, Reason::None);
+            self.reset(stream.id, ErrorCode::None);
         }
     }
 }
 
 impl Sending {
-    /// Asks for more where it comes from.
+    /// Polls the source for the next piece.
     fn more(&mut self, cx: &mut Context<'_>) -> More {
         let end_of = |status: &Status| Some(block(None, &status_headers(status, false)));
         let end = match &mut self.source {
@@ -180,7 +178,7 @@ impl Sending {
                     self.rest = piece;
                     return More::Some;
                 }
-                Ok(None) => Some(GOOD_END.to_vec()),
+                Ok(None) => Some(OK_TRAILERS.to_vec()),
                 Err(status) => end_of(&status),
             },
             Source::Body(body, is_call) => {
@@ -207,13 +205,13 @@ impl Sending {
     }
 }
 
-/// A status as headers: of an answer that is nothing else, or behind one.
+/// Encodes a status as trailers or, with `is_alone`, as a trailers-only response.
 pub(super) fn status_headers(status: &Status, is_alone: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
     if is_alone {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     }
-    // A status of ours has nothing that a header cannot carry.
+    // The server's statuses are always valid header values.
     let _ = status.add_header(&mut headers);
     headers
 }

@@ -1,4 +1,4 @@
-//! Who of a connection's calls has something to do. One task serves them all, so a wake has to say for whom it is.
+//! Per-stream wakers. One task serves all streams of a connection, so each wakeup must record which stream it is for.
 
 use futures::task::AtomicWaker;
 use parking_lot::Mutex;
@@ -6,44 +6,42 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::task::{Wake, Waker};
 
-/// Bytes that readers of bodies have taken before the client is told at once that it may send more.
+/// Consumed body bytes after which the connection is woken to send a WINDOW_UPDATE.
 const CREDIT_BYTES: usize = 1 << 20;
 
-/// The wakes of one connection.
+/// The pending wakeups of one connection.
 #[derive(Debug, Default)]
 pub(super) struct Wakes {
     woken: Mutex<Vec<usize>>,
     connection: AtomicWaker,
-    /// Bytes of bodies that were taken since the client was last told.
+    /// Body bytes consumed since the connection last collected them.
     taken: AtomicUsize,
 }
 
-/// One call's way to its connection.
+/// The waker of one slot.
 #[derive(Debug)]
 pub(super) struct CallWaker {
     wakes: Arc<Wakes>,
-    place: usize,
+    slot: usize,
     is_woken: AtomicBool,
 }
 
 impl Wakes {
-    /// Who is to be woken for the connection itself.
     pub(super) fn register(&self, connection: &Waker) {
         self.connection.register(connection);
     }
 
-    /// The waker of a place.
-    pub(super) fn of(self: &Arc<Self>, place: usize) -> Arc<CallWaker> {
-        Arc::new(CallWaker { wakes: self.clone(), place, is_woken: AtomicBool::new(false) })
+    pub(super) fn of(self: &Arc<Self>, slot: usize) -> Arc<CallWaker> {
+        Arc::new(CallWaker { wakes: self.clone(), slot, is_woken: AtomicBool::new(false) })
     }
 
-    /// Exchanges the places that were woken for `places`, which come back with the next call: what a read has begun is looked at
-    /// after one more read, when most messages are whole.
-    pub(super) fn take(&self, places: &mut Vec<usize>) {
-        std::mem::swap(&mut *self.woken.lock(), places);
+    /// Swaps `slots` with the woken slots. The slots passed in are returned by the next call, so new streams are polled after one
+    /// more read, when most messages are complete.
+    pub(super) fn take(&self, slots: &mut Vec<usize>) {
+        std::mem::swap(&mut *self.woken.lock(), slots);
     }
 
-    /// Bytes that were taken of bodies since this was last asked.
+    /// Takes the count of consumed body bytes.
     pub(super) fn credit(&self) -> usize {
         match self.taken.load(Ordering::Relaxed) {
             0 => 0,
@@ -53,23 +51,22 @@ impl Wakes {
 }
 
 impl CallWaker {
-    /// Notes that the call is being looked at: what happens from now on wakes it again.
-    pub(super) fn looked_at(&self) {
+    /// Call this before polling the stream, so that later events wake it again.
+    pub(super) fn clear_woken(&self) {
         self.is_woken.store(false, Ordering::Release);
     }
 
-    /// Notes that so many bytes of a body have been taken.
-    pub(super) fn took(&self, bytes: usize) {
+    /// Records consumed body bytes.
+    pub(super) fn consumed(&self, bytes: usize) {
         let before = self.wakes.taken.fetch_add(bytes, Ordering::Relaxed);
         if before < CREDIT_BYTES && before + bytes >= CREDIT_BYTES {
             self.wakes.connection.wake();
         }
     }
 
-    /// Wakes the connection for this call.
     pub(super) fn wake_up(&self) {
         if !self.is_woken.swap(true, Ordering::AcqRel) {
-            self.wakes.woken.lock().push(self.place);
+            self.wakes.woken.lock().push(self.slot);
             self.wakes.connection.wake();
         }
     }

@@ -1,8 +1,7 @@
-//! Keeps what a listener's files say up to date: each handshake looks whether a file has changed, and so does a clock.
+//! Reloads a listener's TLS files when they change. The files are checked before each handshake and on a timer.
 //!
-//! New files hold for connections made from then on. Files that cannot be used change nothing; that is logged once.
-//! While files are being replaced one by one they do not belong together: a state is reported only when it has
-//! rested for a moment.
+//! New files apply to new connections. Invalid files are logged once and otherwise ignored. A certificate and key that are
+//! replaced one after the other briefly mismatch, so an error is reported only after the files have stopped changing.
 //!
 //! A dedicated thread reads the files, because a file system can hang and handshakes run on the threads that serve raft
 //! and clients.
@@ -21,32 +20,32 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, SystemTime};
 use tokio::sync::oneshot;
 
-/// Time between two looks without a handshake, so that a bad file is told before a client finds out.
-const LOOK_EVERY: Duration = Duration::from_secs(5);
-/// A file that changed less than this ago may change again without a difference in its times.
+/// The periodic check reports a bad file before a client runs into it.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+/// A file modified more recently than this may change again without a change in its timestamps.
 const SETTLED_AFTER: Duration = Duration::from_secs(2);
 /// How long a handshake waits for the file check before it uses the certificates that are already loaded.
 const CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 /// Handshakes that can wait for one file check.
 const WAITERS_MAX: usize = 1024;
 
-/// What tells a file from its successor without reading it.
+/// Device, inode, size, mtime and ctime, which reveal a change without reading the file.
 type Stamp = Option<(u64, u64, u64, i64, i64)>;
 
-/// What is known of the files.
+/// The state of the files at the last check.
 #[derive(Default)]
 struct Seen {
     stamps: Vec<Stamp>,
     /// False while a file is so new that it has to be read again.
     is_settled: bool,
-    /// Of the contents that are in use.
+    /// The digest of the contents in use.
     used: [u8; 32],
-    /// Of the contents that were reported as unusable.
+    /// The digest of the contents last reported as invalid.
     refused: Option<[u8; 32]>,
 }
 
-/// TLS of one kind of listener, as its files say now.
-pub struct TlsKeeper {
+/// The current TLS configuration of the client or the peer listeners.
+pub struct TlsReloader {
     options: TlsOptions,
     files: Vec<PathBuf>,
     current: ArcSwap<Material>,
@@ -57,18 +56,15 @@ pub struct TlsKeeper {
     metrics: Metrics,
 }
 
-impl std::fmt::Debug for TlsKeeper {
+impl std::fmt::Debug for TlsReloader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         write!(f, "TLS of the {} listener", self.options.listener)
     }
 }
 
-impl TlsKeeper {
-    /// Reads the files for the first time.
-    ///
-    /// # Errors
-    /// Which file is wrong and how.
-    pub fn open(options: TlsOptions, metrics: Metrics) -> Result<Arc<TlsKeeper>, TlsError> {
+impl TlsReloader {
+    /// Loads the files and starts the reload thread.
+    pub fn open(options: TlsOptions, metrics: Metrics) -> Result<Arc<TlsReloader>, TlsError> {
         let files = options.files();
         let stamps = stamps(&files);
         let contents = read(&files);
@@ -76,7 +72,7 @@ impl TlsKeeper {
         let is_settled = is_settled(&stamps);
         let seen = Seen { stamps, is_settled, used: digest(&files, &contents), refused: None };
         let (checks, requests) = sync_channel(WAITERS_MAX);
-        let keeper = Arc::new(TlsKeeper {
+        let reloader = Arc::new(TlsReloader {
             current: ArcSwap::from_pointee(material),
             checks,
             is_stalled: AtomicBool::new(false),
@@ -84,21 +80,19 @@ impl TlsKeeper {
             files,
             metrics,
         });
-        keeper.publish();
-        let weak = Arc::downgrade(&keeper);
+        reloader.publish();
+        let weak = Arc::downgrade(&reloader);
         std::thread::Builder::new()
             .name("tls-reload".to_owned())
             .spawn(move || reload_files(&weak, &requests, seen))
             .map_err(|error| TlsError::Setup(format!("cannot start a thread: {error}")))?;
-        Ok(keeper)
+        Ok(reloader)
     }
 
-    /// What it was opened with.
     pub fn options(&self) -> &TlsOptions {
         &self.options
     }
 
-    /// Counters, for those who use the listener.
     pub(super) fn metrics(&self) -> &Metrics {
         &self.metrics
     }
@@ -119,7 +113,7 @@ impl TlsKeeper {
         self.current.load_full()
     }
 
-    fn look(&self, seen: &mut Seen) {
+    fn check_files(&self, seen: &mut Seen) {
         let now = stamps(&self.files);
         if seen.is_settled && seen.stamps == now {
             return;
@@ -162,7 +156,7 @@ impl TlsKeeper {
                 tracing::error!(
                     door = self.options.listener,
                     %error,
-                    "TLS files have changed and cannot be used; the earlier ones stay in use. Put usable files there."
+                    "TLS files have changed and cannot be used; keeping the previous certificates until the files are fixed"
                 );
             }
         }
@@ -174,33 +168,33 @@ impl TlsKeeper {
         ends.with_label_values(&[self.options.listener]).set(not_after);
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         if u64::try_from(not_after).unwrap_or(0) < now.as_secs() {
-            // Served all the same, as etcd does: some clients do not look, and a restart must not fail for it.
+            // Serve it anyway, as etcd does: some clients do not verify it, and it must not prevent a restart.
             tracing::error!(
                 door = self.options.listener,
                 certificate_not_after = not_after,
-                "the certificate has expired: whoever checks it refuses this member. Renew it; the files are read again"
+                "the certificate has expired, so clients and peers that verify it reject this member. Renew it; no restart is needed"
             );
         }
     }
 }
 
-/// Checks the files on request and periodically, until the keeper is dropped.
+/// Checks the files on request and periodically, until the reloader is dropped.
 fn reload_files(
-    keeper: &Weak<TlsKeeper>,
+    reloader: &Weak<TlsReloader>,
     requests: &Receiver<oneshot::Sender<()>>,
     mut seen: Seen,
 ) {
     loop {
-        let first = match requests.recv_timeout(LOOK_EVERY) {
+        let first = match requests.recv_timeout(CHECK_INTERVAL) {
             Err(RecvTimeoutError::Disconnected) => return,
             received => received.ok(),
         };
         // Collected first: a check answers only the handshakes that began before it.
         let waiters: Vec<_> =
             first.into_iter().chain(requests.try_iter().take(WAITERS_MAX)).collect();
-        let Some(keeper) = keeper.upgrade() else { return };
-        keeper.look(&mut seen);
-        keeper.is_stalled.store(false, Ordering::Relaxed);
+        let Some(reloader) = reloader.upgrade() else { return };
+        reloader.check_files(&mut seen);
+        reloader.is_stalled.store(false, Ordering::Relaxed);
         drop(waiters);
     }
 }
@@ -215,7 +209,7 @@ fn stamps(files: &[PathBuf]) -> Vec<Stamp> {
     files.iter().map(stamp).collect()
 }
 
-/// Whether another change would show in the stamps. A clock that runs backwards only makes for more reading.
+/// Whether a further change would alter the stamps. A clock that jumps back only causes extra reads.
 fn is_settled(stamps: &[Stamp]) -> bool {
     let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
     let limit = now.saturating_sub(SETTLED_AFTER).as_nanos() as i64;
@@ -248,7 +242,7 @@ mod unit {
     use crate::{Allowed, Pair, Version};
     use testbed::{Leaf, Pki};
 
-    fn open(pair: &testbed::Pair) -> Arc<TlsKeeper> {
+    fn open(pair: &testbed::Pair) -> Arc<TlsReloader> {
         let options = TlsOptions {
             listener: "client",
             pair: Pair { cert: pair.cert.clone(), key: pair.key.clone() },
@@ -264,49 +258,47 @@ mod unit {
             checks_address: false,
             server_name: None,
         };
-        TlsKeeper::open(options, Metrics::new(false)).unwrap()
+        TlsReloader::open(options, Metrics::new(false)).unwrap()
     }
 
-    /// A change is seen by the very next handshake, and the metrics tell of it.
     #[tokio::test]
     async fn the_next_handshake_sees_a_change() {
         let folder = tempfile::tempdir().unwrap();
         let pki = Pki::new(folder.path()).unwrap();
         let leaf = Leaf { file: "server", ..Leaf::default() };
-        let keeper = open(&pki.issue(&leaf).unwrap());
-        let before = keeper.material().await;
-        assert!(Arc::ptr_eq(&before, &keeper.material().await), "nothing has changed");
+        let reloader = open(&pki.issue(&leaf).unwrap());
+        let before = reloader.material().await;
+        assert!(Arc::ptr_eq(&before, &reloader.material().await), "nothing has changed");
         pki.issue(&leaf).unwrap();
-        assert!(!Arc::ptr_eq(&before, &keeper.material().await));
-        let reloads = &keeper.metrics.tls.reloads;
+        assert!(!Arc::ptr_eq(&before, &reloader.material().await));
+        let reloads = &reloader.metrics.tls.reloads;
         assert_eq!(reloads.with_label_values(&["client", "success"]).get(), 1);
     }
 
-    /// Files that cannot be used change nothing, however often they are looked at, and are counted once when they have
-    /// rested; the next good ones are taken.
+    /// Invalid files are counted once, however often they are checked, and the next valid ones are loaded.
     #[tokio::test]
     async fn bad_files_change_nothing() {
         let folder = tempfile::tempdir().unwrap();
         let pki = Pki::new(folder.path()).unwrap();
         let leaf = Leaf { file: "server", ..Leaf::default() };
         let pair = pki.issue(&leaf).unwrap();
-        let keeper = open(&pair);
-        let before = keeper.material().await;
+        let reloader = open(&pair);
+        let before = reloader.material().await;
         std::fs::write(&pair.key, "no key").unwrap();
-        assert!(Arc::ptr_eq(&before, &keeper.material().await));
+        assert!(Arc::ptr_eq(&before, &reloader.material().await));
         let failures =
-            || keeper.metrics.tls.reloads.with_label_values(&["client", "failure"]).get();
+            || reloader.metrics.tls.reloads.with_label_values(&["client", "failure"]).get();
         let start = std::time::Instant::now();
         while failures() == 0 {
-            assert!(start.elapsed() < Duration::from_secs(60), "never told");
-            assert!(Arc::ptr_eq(&before, &keeper.material().await));
+            assert!(start.elapsed() < Duration::from_secs(60), "the failure was never counted");
+            assert!(Arc::ptr_eq(&before, &reloader.material().await));
             std::thread::sleep(Duration::from_millis(50));
         }
         for _ in 0..10 {
-            keeper.material().await;
+            reloader.material().await;
         }
         assert_eq!(failures(), 1);
         pki.issue(&leaf).unwrap();
-        assert!(!Arc::ptr_eq(&before, &keeper.material().await));
+        assert!(!Arc::ptr_eq(&before, &reloader.material().await));
     }
 }

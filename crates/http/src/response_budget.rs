@@ -1,13 +1,14 @@
-//! How much memory answers may take together: reads that would find too many others waiting for their clients wait
-//! themselves, and are refused when that takes too long. An answer that nobody takes gives way to them. Small answers
-//! are not counted. Requests are `request_budget`'s business.
+//! Limits the total memory of responses that clients have not read yet.
+//!
+//! When the budget is full, a read waits, and is rejected after a timeout. Responses that their clients have stopped reading are
+//! dropped to make room. Small responses are not counted. For requests, see `request_budget`.
 
 use super::status;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use prost::Message;
-use quorate_budget::{Budget, Part};
 use quorate_proto::stored::RangeStreamResponse;
+use quorate_threads::{Budget, Part};
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, LazyLock};
@@ -15,37 +16,36 @@ use std::time::{Duration, Instant};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic::{Response, Status};
 
-/// Answers below this many bytes are not counted: they are hardly more than the stream that carries them.
+/// Smaller responses are not counted, because they cost little more than their stream.
 const SMALL_BYTES: usize = 4 * 1024;
-/// An answer of which the client has taken nothing for so long is dropped when others wait for its room.
+/// A response that has not been read for this long is dropped if other reads are waiting for memory.
 const STALL_TIME: Duration = Duration::from_secs(5);
-/// Pause between two looks for such answers while somebody waits.
-const LOOK_TIME: Duration = Duration::from_millis(250);
+/// How often a waiting read checks for stalled responses.
+const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
 /// Small reads that may wait for the disk at a time.
 const SMALL_READERS_MAX: usize = 16;
 
-/// What answers may take, and how many are being read.
+/// Limits response memory and the number of concurrent reads.
 #[derive(Clone, Debug)]
-pub struct AnswerBudget {
+pub struct ResponseBudget {
     pool: Arc<Pool>,
     readers: Arc<Semaphore>,
     small_readers: Arc<Semaphore>,
     listers: Arc<Semaphore>,
-    patience: Duration,
+    wait_timeout: Duration,
 }
 
-/// The memory of all answers, and who has it.
 #[derive(Debug)]
 struct Pool {
     memory: Budget,
-    /// What all shares keep, by number. Not the shares themselves: types that hold each other cost the compiler minutes.
+    /// The contents of all shares, by number. Holding the shares themselves would make the types recursive, which adds minutes to the build.
     waiting: Mutex<BTreeMap<u64, Arc<Waiting>>>,
     numbers: AtomicU64,
     dropped: AtomicU64,
 }
 
-/// A part of the budget that goes with an answer until it is sent, and keeps the answer meanwhile. Clones are the same.
+/// A response's reservation, which also holds the response until it is sent. Clones share it.
 #[derive(Clone, Debug)]
 pub struct Share(Arc<Allocation>);
 
@@ -56,30 +56,28 @@ struct Allocation {
     waiting: Arc<Waiting>,
 }
 
-/// An answer that waits, and since when.
 #[derive(Debug)]
 struct Waiting {
-    pulse: Pulse,
+    last_read: LastRead,
     content: Mutex<Content>,
 }
 
 #[derive(Debug)]
 struct Content {
-    /// None once the answer has been dropped.
+    /// None once the response has been dropped.
     part: Option<Part>,
-    answer: Option<Kept>,
+    response: Option<Kept>,
 }
 
-/// What waits for its client.
 #[derive(Debug)]
 enum Kept {
     Bytes(Bytes),
     Chunk(Box<RangeStreamResponse>),
 }
 
-/// When a client last took something of a call's answer.
+/// When the client last read part of a response.
 #[derive(Clone, Debug)]
-pub struct Pulse(Arc<AtomicU64>);
+pub struct LastRead(Arc<AtomicU64>);
 
 static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
@@ -87,13 +85,12 @@ fn now_ms() -> u64 {
     u64::try_from(START.elapsed().as_millis()).unwrap_or(u64::MAX)
 }
 
-impl Pulse {
-    /// A client that has taken something just now.
-    pub fn now() -> Pulse {
-        Pulse(Arc::new(AtomicU64::new(now_ms())))
+impl LastRead {
+    pub fn now() -> LastRead {
+        LastRead(Arc::new(AtomicU64::new(now_ms())))
     }
 
-    fn beat(&self) {
+    fn touch(&self) {
         self.0.store(now_ms(), Ordering::Relaxed);
     }
 
@@ -103,21 +100,20 @@ impl Pulse {
     }
 }
 
-/// There is no room at present: it must be waited for.
+/// The budget has no room right now.
 #[derive(Debug)]
 pub struct BudgetFull;
 
-/// The right to read one large answer.
-pub struct Reading {
-    budget: AnswerBudget,
-    /// Kept until the answer has its share: so many answers at most are in nobody's count.
+/// A permit to run one large read.
+pub struct ReadPermit {
+    budget: ResponseBudget,
+    /// Held until the response has its share, which bounds the number of responses that are not yet counted.
     _permit: OwnedSemaphorePermit,
 }
 
-impl AnswerBudget {
-    /// A budget of `bytes` for all answers, with `readers` reads at a time. Who waits longer than `patience` is
-    /// refused.
-    pub fn new(bytes: usize, readers: usize, patience: Duration) -> AnswerBudget {
+impl ResponseBudget {
+    /// Allows `bytes` of responses and `readers` concurrent large reads. A read that waits longer than `wait_timeout` is rejected.
+    pub fn new(bytes: usize, readers: usize, wait_timeout: Duration) -> ResponseBudget {
         let pool = Pool {
             memory: Budget::new(bytes),
             waiting: Mutex::default(),
@@ -127,31 +123,31 @@ impl AnswerBudget {
         let listers = Arc::new(Semaphore::new(readers.max(1)));
         let readers = Arc::new(Semaphore::new(readers.max(1)));
         let small_readers = Arc::new(Semaphore::new(SMALL_READERS_MAX));
-        AnswerBudget { pool: Arc::new(pool), readers, small_readers, listers, patience }
+        ResponseBudget { pool: Arc::new(pool), readers, small_readers, listers, wait_timeout }
     }
 
-    /// Bytes that are taken now.
+    /// The bytes currently reserved.
     pub fn taken(&self) -> usize {
         self.pool.memory.taken()
     }
 
-    /// Answers that were dropped because their clients took nothing of them.
+    /// How many responses were dropped because their clients stopped reading.
     pub fn dropped(&self) -> u64 {
         self.pool.dropped.load(Ordering::Relaxed)
     }
 
-    /// Waits for the right to read an answer that may be large.
+    /// Waits for a permit to run a read whose response may be large.
     ///
     /// # Errors
     /// [`EtcdError::TooManyRequests`](quorate_proto::errors::EtcdError) after too long a wait.
-    pub async fn read(&self) -> Result<Reading, Status> {
-        Ok(Reading { budget: self.clone(), _permit: self.permit(&self.readers).await? })
+    pub async fn read(&self) -> Result<ReadPermit, Status> {
+        Ok(ReadPermit { budget: self.clone(), _permit: self.permit(&self.readers).await? })
     }
 
     /// Waits for a permit to run a small read on the blocking pool.
     ///
     /// # Errors
-    /// As [`AnswerBudget::read`].
+    /// As [`ResponseBudget::read`].
     pub async fn read_small(&self) -> Result<OwnedSemaphorePermit, Status> {
         self.permit(&self.small_readers).await
     }
@@ -159,64 +155,62 @@ impl AnswerBudget {
     /// Waits for a permit to go through a long in-memory list on the blocking pool.
     ///
     /// # Errors
-    /// As [`AnswerBudget::read`].
+    /// As [`ResponseBudget::read`].
     pub async fn list(&self) -> Result<OwnedSemaphorePermit, Status> {
         self.permit(&self.listers).await
     }
 
     async fn permit(&self, of: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Status> {
-        let permit = tokio::time::timeout(self.patience, of.clone().acquire_owned());
+        let permit = tokio::time::timeout(self.wait_timeout, of.clone().acquire_owned());
         // The semaphore is never closed.
         permit.await.ok().and_then(Result::ok).ok_or_else(status::too_many_requests)
     }
 
-    /// The room that an answer of so many bytes takes, if it is there at once: none for a small answer, which needs
-    /// none.
+    /// Reserves memory for a response without waiting. Returns `None` for a small response, which needs no share.
     ///
     /// # Errors
-    /// There is none; who waits for it needs the right to read.
+    /// The budget is full. To wait for room, use [`ResponseBudget::read`].
     pub fn share_now(&self, bytes: usize) -> Result<Option<Share>, BudgetFull> {
         if bytes < SMALL_BYTES {
             return Ok(None);
         }
         let part = self.pool.memory.try_take(bytes).ok_or(BudgetFull)?;
-        Ok(Some(self.pool.share(part, Pulse::now())))
+        Ok(Some(self.pool.share(part, LastRead::now())))
     }
 
-    /// The room that a message of a stream takes, however long it has to be waited for: who does not take its own gives
-    /// way after a while.
+    /// Reserves memory for a stream's message. Waits without a timeout, because stalled responses are eventually dropped.
     pub async fn share_of_stream(&self, bytes: usize) -> Option<Share> {
         loop {
             match self.share_now(bytes) {
                 Ok(share) => return share,
                 Err(BudgetFull) => {
                     if let Ok(part) = self.wait(bytes).await {
-                        return Some(self.pool.share(part, Pulse::now()));
+                        return Some(self.pool.share(part, LastRead::now()));
                     }
                 }
             }
         }
     }
 
-    /// An answer that is made already, with the room that it takes.
+    /// Reserves memory for a finished response, and attaches the share to it.
     ///
     /// # Errors
-    /// As [`AnswerBudget::read`].
-    pub async fn carry<T: Message>(&self, answer: T) -> Result<Response<T>, Status> {
-        let bytes = answer.encoded_len();
+    /// As [`ResponseBudget::read`].
+    pub async fn carry<T: Message>(&self, response: T) -> Result<Response<T>, Status> {
+        let bytes = response.encoded_len();
         let share = match self.share_now(bytes) {
             Ok(share) => share,
             Err(BudgetFull) => self.read().await?.share(bytes).await?,
         };
-        Ok(attach(Response::new(answer), share))
+        Ok(attach(Response::new(response), share))
     }
 
     async fn wait(&self, bytes: usize) -> Result<Part, Status> {
         let taken = self.pool.memory.take(bytes);
         tokio::pin!(taken);
-        let deadline = tokio::time::Instant::now() + self.patience;
+        let deadline = tokio::time::Instant::now() + self.wait_timeout;
         loop {
-            let look = deadline.min(tokio::time::Instant::now() + LOOK_TIME);
+            let look = deadline.min(tokio::time::Instant::now() + STALL_CHECK_INTERVAL);
             match tokio::time::timeout_at(look, taken.as_mut()).await {
                 Ok(part) => return Ok(part),
                 Err(_) if look == deadline => return Err(status::too_many_requests()),
@@ -226,46 +220,49 @@ impl AnswerBudget {
     }
 }
 
-impl Reading {
-    /// Waits for the room that an answer of so many bytes takes, and lets the next read begin. An answer larger than
-    /// the whole budget takes all of it.
+impl ReadPermit {
+    /// Waits for memory for the response, then releases the permit. A response larger than the budget reserves all of it.
     ///
     /// # Errors
     /// [`EtcdError::TooManyRequests`](quorate_proto::errors::EtcdError) after too long a wait.
     pub async fn share(self, bytes: usize) -> Result<Option<Share>, Status> {
-        self.share_of(bytes, Pulse::now()).await
+        self.share_of(bytes, LastRead::now()).await
     }
 
-    /// The same for one of several parts of an answer.
+    /// Like [`ReadPermit::share`], for one chunk of a streamed response.
     ///
     /// # Errors
-    /// As [`Reading::share`].
-    pub async fn share_of(self, bytes: usize, pulse: Pulse) -> Result<Option<Share>, Status> {
+    /// As [`ReadPermit::share`].
+    pub async fn share_of(
+        self,
+        bytes: usize,
+        last_read: LastRead,
+    ) -> Result<Option<Share>, Status> {
         if bytes < SMALL_BYTES {
             return Ok(None);
         }
         let part = self.budget.wait(bytes).await?;
-        Ok(Some(self.budget.pool.share(part, pulse)))
+        Ok(Some(self.budget.pool.share(part, last_read)))
     }
 }
 
 impl Pool {
-    fn share(self: &Arc<Self>, part: Part, pulse: Pulse) -> Share {
+    fn share(self: &Arc<Self>, part: Part, last_read: LastRead) -> Share {
         let number = self.numbers.fetch_add(1, Ordering::Relaxed);
-        let content = Mutex::new(Content { part: Some(part), answer: None });
-        let waiting = Arc::new(Waiting { pulse, content });
+        let content = Mutex::new(Content { part: Some(part), response: None });
+        let waiting = Arc::new(Waiting { last_read, content });
         self.waiting.lock().insert(number, waiting.clone());
         Share(Arc::new(Allocation { pool: self.clone(), number, waiting }))
     }
 
-    /// Drops the answers whose clients have taken nothing for so long.
+    /// Drops the responses that have not been read for `time`.
     fn drop_stalled(&self, time: Duration) {
         let all: Vec<Arc<Waiting>> = self.waiting.lock().values().cloned().collect();
-        for waiting in all.into_iter().filter(|waiting| waiting.pulse.is_stalled(time)) {
+        for waiting in all.into_iter().filter(|waiting| waiting.last_read.is_stalled(time)) {
             let mut content = waiting.content.lock();
-            // One that is being made has its room for as long as that takes.
-            if content.answer.is_some() {
-                (content.answer, content.part) = (None, None);
+            // A response that is still being built keeps its reservation.
+            if content.response.is_some() {
+                (content.response, content.part) = (None, None);
                 self.dropped.fetch_add(1, Ordering::Relaxed);
             }
         }
@@ -279,47 +276,41 @@ impl Drop for Allocation {
 }
 
 impl Share {
-    fn keep(&self, answer: Kept) {
-        self.0.waiting.pulse.beat();
+    fn keep(&self, response: Kept) {
+        self.0.waiting.last_read.touch();
         let mut content = self.0.waiting.content.lock();
         if content.part.is_some() {
-            content.answer = Some(answer);
+            content.response = Some(response);
         }
     }
 
-    /// Keeps an answer as it goes onto the wire.
+    /// Stores an encoded response.
     pub fn keep_bytes(&self, bytes: Bytes) {
         self.keep(Kept::Bytes(bytes));
     }
 
-    /// Keeps a part of an answer that is not encoded yet.
+    /// Stores a chunk that is not encoded yet.
     pub fn keep_chunk(&self, chunk: RangeStreamResponse) {
         self.keep(Kept::Chunk(Box::new(chunk)));
     }
 
-    /// Takes what was kept with [`Share::keep_chunk`].
-    ///
-    /// # Errors
-    /// It was dropped.
+    /// Takes the chunk stored by [`Share::keep_chunk`]. Fails if it was dropped.
     pub fn take_chunk(&self) -> Result<RangeStreamResponse, Status> {
-        self.0.waiting.pulse.beat();
-        match self.0.waiting.content.lock().answer.take() {
+        self.0.waiting.last_read.touch();
+        match self.0.waiting.content.lock().response.take() {
             Some(Kept::Chunk(chunk)) => Ok(*chunk),
             _ => Err(status::stalled_answer()),
         }
     }
 
-    /// Takes up to so many of the bytes that were kept; none when all have been taken.
-    ///
-    /// # Errors
-    /// They were dropped.
+    /// Takes up to `bytes_max` of the stored bytes, or `None` at the end. Fails if they were dropped.
     pub fn take_bytes(&self, bytes_max: usize) -> Result<Option<Bytes>, Status> {
-        self.0.waiting.pulse.beat();
+        self.0.waiting.last_read.touch();
         let mut content = self.0.waiting.content.lock();
         if content.part.is_none() {
             return Err(status::stalled_answer());
         }
-        match &mut content.answer {
+        match &mut content.response {
             Some(Kept::Bytes(bytes)) if !bytes.is_empty() => {
                 Ok(Some(bytes.split_to(bytes_max.min(bytes.len()))))
             }
@@ -328,7 +319,7 @@ impl Share {
     }
 }
 
-/// Shares of what comes next in a stream of answers, from where it is read to where it is sent.
+/// Passes the shares of a stream's messages from the handler to the response body.
 #[derive(Clone, Debug, Default)]
 pub struct Shares {
     coming: Arc<Mutex<Vec<Share>>>,
@@ -336,28 +327,26 @@ pub struct Shares {
 }
 
 impl Shares {
-    /// Those of a stream that its client opens again where it was, when it is told to.
+    /// For streams that clients reopen and resume after an `Unavailable` status.
     pub fn of_resumable() -> Shares {
         Shares { may_resume: true, ..Shares::default() }
     }
 
-    /// The share of one more message.
     pub fn push(&self, share: Share) {
         self.coming.lock().push(share);
     }
 
-    /// The shares of all messages since.
+    /// Takes the shares pushed since the last call.
     pub fn take(&self) -> Vec<Share> {
         std::mem::take(&mut self.coming.lock())
     }
 
-    /// What a client hears whose messages were dropped.
+    /// The status that ends a stream whose messages were dropped.
     pub fn end(&self) -> Status {
         if self.may_resume { status::stalled_stream() } else { status::stalled_answer() }
     }
 }
 
-/// Sends a share along with an answer.
 pub fn attach<T>(mut response: Response<T>, share: Option<Share>) -> Response<T> {
     if let Some(share) = share {
         response.extensions_mut().insert(share);
@@ -370,10 +359,9 @@ mod tests {
     use super::*;
     use quorate_proto::errors::EtcdError;
 
-    /// An answer waits while others hold the budget, gets its part when they go, and is refused when they do not.
     #[tokio::test]
-    async fn answers_share_the_budget() {
-        let budget = AnswerBudget::new(1 << 20, 2, Duration::from_millis(50));
+    async fn responses_share_the_budget() {
+        let budget = ResponseBudget::new(1 << 20, 2, Duration::from_millis(50));
         let first = budget.read().await.unwrap().share(900 << 10).await.unwrap();
         assert!(budget.read().await.unwrap().share(1024).await.unwrap().is_none());
         assert!(budget.share_now(1024).unwrap().is_none());
@@ -387,21 +375,21 @@ mod tests {
         assert!(budget.taken() == 0 && budget.pool.waiting.lock().is_empty());
     }
 
-    /// An answer that nobody takes gives way, one that is taken or still being made does not.
+    /// A response that is being read, or is still being built, is kept.
     #[tokio::test]
-    async fn stalled_answers_give_way() {
-        let budget = AnswerBudget::new(100 << 10, 1, Duration::from_millis(50));
+    async fn stalled_responses_are_dropped() {
+        let budget = ResponseBudget::new(100 << 10, 1, Duration::from_millis(50));
         let share = || budget.share_now(10 << 10).unwrap().unwrap();
-        let (stalled, in_the_making, chunk) = (share(), share(), share());
-        stalled.keep_bytes(Bytes::from_static(b"answer"));
+        let (stalled, being_built, chunk) = (share(), share(), share());
+        stalled.keep_bytes(Bytes::from_static(b"response"));
         chunk.keep_chunk(RangeStreamResponse::default());
         budget.pool.drop_stalled(Duration::from_secs(3600));
         assert_eq!(stalled.take_bytes(3).unwrap().unwrap(), "ans");
         budget.pool.drop_stalled(Duration::ZERO);
         assert!(stalled.take_bytes(3).is_err() && chunk.take_chunk().is_err());
-        in_the_making.keep_bytes(Bytes::from_static(b"x"));
-        assert_eq!(in_the_making.take_bytes(3).unwrap().unwrap(), "x");
-        assert!(in_the_making.take_bytes(3).unwrap().is_none());
+        being_built.keep_bytes(Bytes::from_static(b"x"));
+        assert_eq!(being_built.take_bytes(3).unwrap().unwrap(), "x");
+        assert!(being_built.take_bytes(3).unwrap().is_none());
         assert_eq!((budget.taken(), budget.dropped()), (10 << 10, 2));
     }
 }

@@ -1,5 +1,4 @@
-//! What a request says before its body: put together from its headers, and remembered, since clients say the same again
-//! and again.
+//! Parses and validates request headers. Repeated header blocks are cached.
 
 use super::hpack::{Broken, Decoder, Field, Name};
 use crate::grpc_headers::{Deadline, is_grpc, validate_rpc};
@@ -9,12 +8,12 @@ use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Uri, Version};
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Bytes of a request's decoded headers. A token is the longest of them.
+/// The limit on a request's decoded headers. The auth token is the longest header.
 pub(super) const HEADERS_BYTES_MAX: usize = 64 * 1024;
-/// Heads that a connection remembers.
+/// Cached header blocks per connection.
 const KNOWN_MAX: usize = 8;
 
-/// The head of a request.
+/// A request's headers and pseudo-headers.
 #[derive(Clone, Debug)]
 pub struct RequestHead {
     method: Method,
@@ -22,17 +21,17 @@ pub struct RequestHead {
     authority: Option<HeaderValue>,
     path: PathAndQuery,
     headers: HeaderMap,
-    /// Bytes that the body must have, where the client says it.
+    /// The `content-length`, if any.
     pub(super) body_bytes: Option<u64>,
     is_valid_rpc: bool,
     /// The `grpc-timeout` of a valid RPC.
     pub(super) timeout: Option<Duration>,
 }
 
-/// Why a request is not served though its headers could be read.
+/// Why decodable headers are rejected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum BadHead {
-    /// It is no request (RFC 9113, section 8.1.1).
+pub(super) enum InvalidHeaders {
+    /// See RFC 9113, section 8.1.1.
     Malformed,
     TooLarge,
 }
@@ -43,7 +42,6 @@ impl RequestHead {
         self.path.path()
     }
 
-    /// All headers.
     pub fn headers(&self) -> &HeaderMap {
         &self.headers
     }
@@ -64,7 +62,6 @@ impl RequestHead {
         ]
     }
 
-    /// The request for those who want it whole.
     pub(super) fn request(&self, deadline: Option<Deadline>) -> Request<()> {
         let mut request = Request::new(());
         *request.method_mut() = self.method.clone();
@@ -81,7 +78,7 @@ impl RequestHead {
         let mut parts = http::uri::Parts::default();
         parts.path_and_query = Some(self.path.clone());
         parts.authority = self.authority.as_ref().and_then(authority);
-        // One without the other is no URI.
+        // A URI needs both a scheme and an authority, or neither.
         parts.scheme = self.scheme.clone().filter(|_| parts.authority.is_some());
         let path = || Uri::from(self.path.clone());
         if parts.scheme.is_none() {
@@ -91,9 +88,9 @@ impl RequestHead {
     }
 }
 
-/// The host that the client believes to speak to. Old Go clients put their endpoint's URL there (`http://127.0.0.1:2379`,
-/// clientv3 3.4) or their list of endpoints (`#initially=[http://127.0.0.1:2379;…]`, 3.5.0). etcd never reads it, so they
-/// come in here too, under a name that nobody has.
+/// Parses `:authority`, replacing invalid characters with `-` if necessary. Old Go clients send their endpoint's URL
+/// (`http://127.0.0.1:2379`, clientv3 3.4) or endpoint list (`#initially=[http://127.0.0.1:2379;…]`, 3.5.0). etcd never reads
+/// the header, so these clients must be accepted.
 fn authority(value: &HeaderValue) -> Option<Authority> {
     let whole = Authority::try_from(value.as_bytes());
     let host = |byte: &u8| match byte {
@@ -106,7 +103,7 @@ fn authority(value: &HeaderValue) -> Option<Authority> {
     })
 }
 
-/// A head that is being put together.
+/// A [`RequestHead`] under construction.
 #[derive(Debug, Default)]
 struct Parts {
     method: Option<Method>,
@@ -115,23 +112,23 @@ struct Parts {
     path: Option<PathAndQuery>,
     headers: HeaderMap,
     bytes: usize,
-    bad: Option<BadHead>,
+    bad: Option<InvalidHeaders>,
 }
 
 impl Parts {
     fn add(&mut self, field: &Field) {
         self.bytes += field.bytes;
         if self.bytes > HEADERS_BYTES_MAX {
-            // Nothing more is kept, but the table has to follow the client's.
-            self.bad = Some(BadHead::TooLarge);
+            // Discard the headers but keep decoding, so that the HPACK table stays in sync.
+            self.bad = Some(InvalidHeaders::TooLarge);
             self.headers.clear();
         }
         if self.bad.is_none() && self.take(field).is_none() {
-            self.bad = Some(BadHead::Malformed);
+            self.bad = Some(InvalidHeaders::Malformed);
         }
     }
 
-    /// None where the request is malformed by it.
+    /// Returns `None` if the field makes the request malformed.
     fn take(&mut self, field: &Field) -> Option<()> {
         let value = field.value.as_ref()?;
         let is_first_line = !matches!(field.name, Name::Field(_));
@@ -146,7 +143,7 @@ impl Parts {
             Name::Path => self.path.replace(path(bytes)?).is_some(),
             Name::Wrong => true,
             Name::Field(name) => {
-                if is_of_connection(name) || (*name == TE && bytes != b"trailers") {
+                if is_connection_specific(name) || (*name == TE && bytes != b"trailers") {
                     return None;
                 }
                 self.headers.append(name.clone(), value.clone());
@@ -156,23 +153,23 @@ impl Parts {
         (!before).then_some(())
     }
 
-    fn finish(self) -> Result<RequestHead, BadHead> {
+    fn finish(self) -> Result<RequestHead, InvalidHeaders> {
         if let Some(bad) = self.bad {
             return Err(bad);
         }
-        let method = self.method.ok_or(BadHead::Malformed)?;
-        // Who wants a tunnel names no path, and hears what others hear who want what there is not.
+        let method = self.method.ok_or(InvalidHeaders::Malformed)?;
+        // CONNECT has no path. It gets the same response as any other unsupported request.
         let is_tunnel = method == Method::CONNECT && self.path.is_none();
         let path = match self.path {
             None if is_tunnel => PathAndQuery::from_static("/"),
-            path => path.ok_or(BadHead::Malformed)?,
+            path => path.ok_or(InvalidHeaders::Malformed)?,
         };
         if self.scheme.is_none() && !is_tunnel {
-            return Err(BadHead::Malformed);
+            return Err(InvalidHeaders::Malformed);
         }
         let length = |value: &HeaderValue| value.to_str().ok()?.parse().ok();
         let body_bytes = match self.headers.get(CONTENT_LENGTH) {
-            Some(value) => Some(length(value).ok_or(BadHead::Malformed)?),
+            Some(value) => Some(length(value).ok_or(InvalidHeaders::Malformed)?),
             None => None,
         };
         let (scheme, authority, headers) = (self.scheme, self.authority, self.headers);
@@ -196,33 +193,29 @@ fn path(bytes: &[u8]) -> Option<PathAndQuery> {
     is_path.then(|| PathAndQuery::try_from(bytes).ok()).flatten()
 }
 
-/// Headers that speak of an HTTP/1.1 connection (section 8.2.2).
-fn is_of_connection(name: &HeaderName) -> bool {
+/// Connection-specific headers, which HTTP/2 forbids (section 8.2.2).
+fn is_connection_specific(name: &HeaderName) -> bool {
     [CONNECTION, TRANSFER_ENCODING, UPGRADE].contains(name)
         || matches!(name.as_str(), "keep-alive" | "proxy-connection")
 }
 
-/// What a header block is.
-type Read = Result<Arc<RequestHead>, BadHead>;
+type Read = Result<Arc<RequestHead>, InvalidHeaders>;
 
-/// Heads as a connection's client sends them.
+/// A connection's HPACK decoder, with a cache of parsed header blocks.
 #[derive(Debug)]
-pub(super) struct Heads {
+pub(super) struct HeaderDecoder {
     decoder: Decoder,
-    /// Blocks that mean the same every time, as long as the table is that of `generation`.
+    /// Blocks that do not modify the table. They are valid while the table is at `generation`.
     known: Vec<(Box<[u8]>, Arc<RequestHead>)>,
     generation: u64,
 }
 
-impl Heads {
-    pub(super) fn new() -> Heads {
-        Heads { decoder: Decoder::new(), known: Vec::new(), generation: 0 }
+impl HeaderDecoder {
+    pub(super) fn new() -> HeaderDecoder {
+        HeaderDecoder { decoder: Decoder::new(), known: Vec::new(), generation: 0 }
     }
 
-    /// Reads a header block.
-    ///
-    /// # Errors
-    /// The client's table and ours are not the same any more.
+    /// The outer error is an HPACK failure, which is fatal for the connection. The inner one affects only the request.
     pub(super) fn read(&mut self, block: &[u8]) -> Result<Read, Broken> {
         if let Some((_, head)) = self.known.iter().find(|(known, _)| **known == *block) {
             return Ok(Ok(head.clone()));
@@ -230,7 +223,7 @@ impl Heads {
         let mut parts = Parts::default();
         let before = self.decoder.generation();
         self.decoder.decode(block, |field| parts.add(field))?;
-        self.forget_older();
+        self.invalidate_cache();
         let head = match parts.finish() {
             Ok(head) => Arc::new(head),
             Err(bad) => return Ok(Err(bad)),
@@ -241,10 +234,10 @@ impl Heads {
         Ok(Ok(head))
     }
 
-    /// The same for the headers behind a body, which say nothing here.
+    /// Decodes and discards trailers, to keep the table in sync.
     pub(super) fn skip(&mut self, block: &[u8]) -> Result<(), Broken> {
         self.decoder.decode(block, |_| {})?;
-        self.forget_older();
+        self.invalidate_cache();
         Ok(())
     }
 
@@ -255,7 +248,7 @@ impl Heads {
         self.known.push((block.into(), head.clone()));
     }
 
-    fn forget_older(&mut self) {
+    fn invalidate_cache(&mut self) {
         if self.decoder.generation() != self.generation {
             self.generation = self.decoder.generation();
             self.known.clear();

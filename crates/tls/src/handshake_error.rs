@@ -1,8 +1,7 @@
-//! Failed handshakes in the words that etcd's users know from Go's TLS.
+//! Describes handshake errors in the wording of Go's `crypto/tls`, which etcd's users know.
 
 use rustls::{AlertDescription, CertificateError, Error};
 
-/// Says why a handshake failed.
 pub(super) fn describe(error: &std::io::Error) -> String {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(error) => text(error),
@@ -45,7 +44,7 @@ fn certificate_text(cause: &CertificateError) -> String {
     }
 }
 
-/// Go's words for the alerts that matter to certificates.
+/// Go's texts for the common alerts.
 fn alert_text(alert: AlertDescription) -> String {
     use AlertDescription as A;
     let text = match alert {
