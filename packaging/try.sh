@@ -1,12 +1,13 @@
 #!/usr/bin/env bash
-# Gives the packages of one format a whole life in a Debian that is thrown away: once as an image is built, without /proc and systemd,
-# and once booted in a container without a network, where packaging/trial.sh uses them. Called by `cargo xtask package --try` in a mount
-# namespace of its own: try.sh deb|rpm ROOT FILE..., where ROOT is what debootstrap has made; it is only read.
+# Tests the packages of one format in a throwaway Debian, twice: in a chroot without /proc or systemd, as in an image build, and
+# booted in a container without a network, where packaging/lifecycle.sh exercises them.
+# Usage: try.sh deb|rpm ROOT FILE... ROOT comes from debootstrap and is not modified. `cargo xtask package --try` runs this in a
+# private mount namespace.
 set -euo pipefail
 format=$1 root=$2
 shift 2
 here=$(cd "$(dirname "$0")" && pwd)
-released=$here/../released/260792c
+released=$here/../testing/released/260792c
 
 stage=$(mktemp -d "${TMPDIR:-/var/tmp}/quorate-packages-XXXXXX")
 trap 'umount -l "$stage"/*/root 2> /dev/null || true; rm -rf "$stage"' EXIT
@@ -25,13 +26,13 @@ found=$(chroot "$stage/image/root" stat -c '%a %U:%G' /var/lib/quorate)
 [ "$found" = '700 quorate:quorate' ] || { echo "package: $format: FAILED: /var/lib/quorate is $found" >&2; exit 1; }
 umount "$stage/image/root"
 rm -rf "$stage/image"
-echo "package: $format: installed where an image is built"
+echo "package: $format: installs in a chroot"
 
 copy booted "$@"
 inside=$stage/booted/root
-cp "$here/trial.sh" "$inside/trial"
+cp "$here/lifecycle.sh" "$inside/trial"
 if [ "$format" = deb ]; then
-    # The first release's package: its scripts and data, around a program that is there already.
+    # Recreate the first release's package from its maintainer scripts and data, with the current binary.
     dpkg-deb -R "$inside"/packages/quorate-server_*.deb "$stage/old"
     cp "$released"/package/* "$stage/old/DEBIAN/"
     sed -i 's/^Version:.*/Version: 0.1.0-1/' "$stage/old/DEBIAN/control"
@@ -58,7 +59,7 @@ chroot "$inside" systemctl --quiet enable trial.service
 
 boot=(systemd-nspawn --quiet --register=no --private-network --boot --directory "$inside")
 if [ ! -d /run/systemd/system ]; then
-    # Nobody gives the container a control group, so it gets one here: in a shared one, two trials would stop each other's services.
+    # Without systemd on the host, create a cgroup for the container. In a shared one, two runs would stop each other's services.
     groups=/sys/fs/cgroup
     [ ! -d "$groups/systemd" ] || groups=$groups/systemd
     mkdir "$groups/quorate-$$"
@@ -67,7 +68,7 @@ if [ ! -d /run/systemd/system ]; then
 fi
 timeout 1000 "${boot[@]}" < /dev/null > "$stage/boot.log" 2>&1 || true
 find /sys/fs/cgroup -depth -type d -path "*/quorate-$$*" -exec rmdir {} + 2> /dev/null || true
-if grep -q "^package: $format: all well" "$inside/trial.log"; then
+if grep -q "^package: $format: passed" "$inside/trial.log"; then
     grep '^package: ' "$inside/trial.log"
 else
     tail -n 30 "$stage/boot.log" "$inside/trial.log" >&2

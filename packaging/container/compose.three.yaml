@@ -1,4 +1,4 @@
-# Three members, reached at ports 12379, 22379 and 32379 of this machine:
+# A three-member cluster on localhost ports 12379, 22379 and 32379:
 # docker compose -f packaging/container/compose.three.yaml up
 x-member: &member
   image: quorate

@@ -1,4 +1,4 @@
-# One member that this machine can reach: docker compose -f packaging/container/compose.yaml up
+# A single-node cluster on localhost:2379: docker compose -f packaging/container/compose.yaml up
 services:
   etcd:
     image: quorate

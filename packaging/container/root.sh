@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes the root folder of the image: root.sh PROGRAMS ROOT, where PROGRAMS is the folder with the built ones. Called by the Containerfile.
+# Usage: root.sh BINARY_DIR ROOT. Assembles the image's root file system. Called by the Containerfile.
 set -euo pipefail
 programs=$1 root=$2
 mkdir -p "$root"/{etc/ssl/certs,tmp,usr/local/bin,usr/share/doc/quorate,var/lib}
@@ -7,7 +7,7 @@ cp LICENSE "$root/usr/share/doc/quorate/"
 chmod 1777 "$root/tmp"
 for program in quorate-server quoratectl; do
     strip -o "$root/usr/local/bin/$program" "$programs/$program"
-    # The libraries that it was linked with, where it looks for them.
+    # Copy its shared libraries to the same paths.
     ldd "$programs/$program" | grep -o '/[^ ]*' | while read -r library; do
         install -D "$library" "$root$library"
     done

@@ -1,6 +1,6 @@
-"""Tries the image in a container engine: the last stage of the Containerfile with programs that are built, run alone and by both compose
-files. Called by `cargo xtask package --try` in namespaces of its own: try.py PROGRAMS STAGE, the folder with the programs and an empty
-one."""
+"""Tests the container image: builds the Containerfile's last stage from prebuilt binaries, and runs it alone and with both compose files.
+
+Usage: try.py BINARY_DIR EMPTY_DIR. `cargo xtask package --try` runs this in private namespaces."""
 
 import os
 import subprocess
@@ -9,36 +9,36 @@ import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
-# A machine in a container may not raise these.
+# A host that is itself a container may not be allowed to raise these limits.
 SETTINGS = '[containers]\ndefault_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]\n[engine]\nruntime = "runc"\n'
 
 
 def run(*words: str, errors: int | None = None) -> str:
-    """What a command prints; its errors are shown, or go to a file."""
+    """Returns a command's stdout. Its stderr is inherited, or goes to the descriptor `errors`."""
     return subprocess.run(words, check=True, text=True, stdout=subprocess.PIPE, stderr=errors).stdout.strip()
 
 
 class Engine:
-    """Podman with everything of it in one folder. It answers Docker's tools too."""
+    """Podman, with all its state in one directory. It also serves the Docker API."""
 
     def __init__(self, stage: Path) -> None:
         settings, socket = stage / "containers.conf", stage / "docker.sock"
         settings.write_text(SETTINGS)
         os.environ |= {"CONTAINERS_CONF": str(settings), "DOCKER_HOST": f"unix://{socket}"}
         self.words = ["podman", f"--root={stage}/containers", f"--runroot={stage}/running"]
-        # Without systemd it has much to say of health checks.
+        # Without systemd, podman prints many warnings about health checks.
         self.log = os.open(stage / "engine.log", os.O_WRONLY | os.O_CREAT | os.O_APPEND, 0o600)
         service = [*self.words, "system", "service", "--time=0", f"unix://{socket}"]
         self.service = subprocess.Popen(service, stdout=self.log, stderr=self.log)
         while not socket.exists():
-            assert self.service.poll() is None, "the engine has ended"
+            assert self.service.poll() is None, "podman exited"
             time.sleep(0.1)
 
     def podman(self, *words: str) -> str:
         return run(*self.words, *words, errors=self.log)
 
     def wait_until_healthy(self, container: str) -> None:
-        """Asks by the image's own health check, which an engine without systemd does not run by itself."""
+        """Polls the image's health check, which podman does not run automatically without systemd."""
         for _ in range(60):
             if subprocess.run([*self.words, "healthcheck", "run", container], capture_output=True).returncode == 0:
                 return
@@ -56,11 +56,11 @@ def build(engine: Engine, programs: str, stage: Path) -> None:
 
 
 def try_alone(engine: Engine) -> None:
-    """As etcd's own image is used: no volume, arguments in place of variables."""
+    """Runs the image the way etcd's is often run: without a volume, and with flags instead of variables."""
     engine.podman("run", "--detach", "--name=alone", "quorate", "/usr/local/bin/etcd", "--name=m1")
     engine.wait_until_healthy("alone")
     engine.podman("rm", "--force", "alone")
-    print("container: runs as etcd's")
+    print("container: runs with etcd's command line")
 
 
 def try_file(engine: Engine, file: str, port: int) -> None:
@@ -77,10 +77,10 @@ def try_file(engine: Engine, file: str, port: int) -> None:
         found = compose("exec", "-T", services[-1], "etcdctl", "get", "key", "--print-value-only")
         assert found == "value", found
         assert "3.7" in run("curl", "--silent", "--fail", f"http://127.0.0.1:{port}/version")
-        # The volumes stay.
+        # This keeps the volumes.
         compose("down")
     compose("down", "--volumes")
-    print(f"container: {file}: {len(services)} healthy, written, removed, started again with their data")
+    print(f"container: {file}: {len(services)} members healthy; data survived recreating the containers")
 
 
 def main() -> None:

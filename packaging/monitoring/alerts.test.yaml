@@ -1,4 +1,4 @@
-# For `promtool test rules`: each alert of alerts.yaml comes when it should, and is silent before.
+# For `promtool test rules`: each alert of alerts.yaml fires when it should, and not before.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 
@@ -38,7 +38,7 @@ tests:
         exp_alerts:
           - exp_labels: {cluster: prod, severity: critical}
             exp_annotations:
-              summary: Start the dead member of prod, or replace it. One more loss, and nothing can be written.
+              summary: Restart or replace the failed member of prod. One more failure loses quorum and stops all writes.
               runbook: docs/operations.md#change-the-members
       - eval_time: 16m
         alertname: BackupAgentGone
@@ -48,7 +48,7 @@ tests:
               summary: Start quorate-backup-agent. No agent answers, so no backup is taken.
               runbook: docs/backup.md#is-it-still-running
 
-  # Ages are counted from the start of the test: what is below zero was before it.
+  # Timestamps are relative to the start of the test, so negative ones are in the past.
   - name: everything else that can be wrong
     interval: 1m
     input_series:

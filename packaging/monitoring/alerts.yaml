@@ -1,9 +1,9 @@
-# Alerts that etcd's own rules (contrib/mixin) do not have; use both. They hold for clusters of Quorate and of etcd, but for the
-# one on certificates, which etcd does not tell. Every summary says what to do; `runbook` is a heading of Quorate's documentation.
+# Use these alerts in addition to etcd's own rules (contrib/mixin). They work for Quorate and etcd clusters, except for the certificate
+# alert, whose metric etcd lacks. Each summary says what to do, and `runbook` points to a section of Quorate's documentation.
 groups:
   - name: quorate-cluster
     rules:
-      # A lone member is always the last one.
+      # Excludes single-node clusters, which never have fault tolerance.
       - alert: QuorumAtRisk
         expr: |
           count by (cluster) (up{job="quorate"}) > 1
@@ -11,7 +11,7 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Start the dead member of {{ $labels.cluster }}, or replace it. One more loss, and nothing can be written.
+          summary: Restart or replace the failed member of {{ $labels.cluster }}. One more failure loses quorum and stops all writes.
           runbook: docs/operations.md#change-the-members
 
       - alert: QuotaNear
@@ -19,10 +19,10 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: Find out what fills {{ $labels.instance }}, delete it, compact and defragment; or raise the quota. At 100 % writes are refused.
+          summary: Delete unneeded keys, compact and defragment {{ $labels.instance }}, or raise its quota. The database is above 80% of the quota, and writes fail at 100%.
           runbook: docs/operations.md#nospace
 
-      # Defragmentation writes a second copy of what is in use.
+      # Defragmentation needs room for a second copy of the database.
       - alert: DiskNearlyFull
         expr: |
           min by (cluster, instance) (
@@ -31,7 +31,7 @@ groups:
         for: 10m
         labels: {severity: critical}
         annotations:
-          summary: Free space on {{ $labels.instance }}, which has less than the database takes. A member with a full disk stops.
+          summary: Free up disk space on {{ $labels.instance }}. Less is available than the size of the database, and a member stops when its disk is full.
           runbook: docs/operations.md#the-disk-is-full
 
       - alert: CertificateEnds
@@ -39,7 +39,7 @@ groups:
         for: 1h
         labels: {severity: warning}
         annotations:
-          summary: Replace the certificate files of {{ $labels.instance }} ({{ $labels.door }}) within two weeks. No restart is needed.
+          summary: Renew the {{ $labels.door }} certificate of {{ $labels.instance }}, which expires in less than 14 days. No restart is needed.
           runbook: docs/operations.md#three-members-with-tls
 
   - name: quorate-backup

@@ -1,8 +1,8 @@
-# What Prometheus needs to watch a cluster, its machines and its backups. The rules and the dashboard go by the names of these jobs.
+# An example Prometheus config for a cluster, its hosts and its backups. The alerts and the dashboard rely on these job names.
 rule_files: [alerts.yaml]
 
 scrape_configs:
-  # The members' --listen-metrics-urls. Give each cluster a label of its own where there are several.
+  # The members' --listen-metrics-urls. With several clusters, give each a different `cluster` label.
   - job_name: quorate
     static_configs:
       - targets: ["10.0.0.1:2381", "10.0.0.2:2381", "10.0.0.3:2381"]
@@ -14,7 +14,7 @@ scrape_configs:
       - targets: ["10.0.0.4:9379"]
         labels: {cluster: prod}
 
-  # prometheus-node-exporter on the members' machines: members do not know how full their disk is.
+  # prometheus-node-exporter on the members' hosts, because members do not report free disk space.
   - job_name: quorate-machines
     static_configs:
       - targets: ["10.0.0.1:9100", "10.0.0.2:9100", "10.0.0.3:9100"]

@@ -1,6 +1,4 @@
-//! `cargo xtask …`: the developer's commands. It stands outside the product: nothing depends on it.
-
-#![allow(missing_docs, reason = "a program, not a library: file headers and why-comments carry it")]
+//! `cargo xtask …`: commands for developers. No shipped crate depends on this one.
 
 mod bench;
 mod check;
@@ -22,12 +20,21 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 
-// The allocator of the server, so that the floor and the load are measured with the same one.
+// The load generator and the echo server allocate on every request, so they need a fast allocator.
 #[global_allocator]
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
+const EXAMPLES: &str = "\
+Examples:
+  cargo xtask demo                       Try Quorate on a temporary local cluster
+  cargo xtask check --house              Check the house rules
+  cargo xtask test --unit                Run the unit tests
+  cargo xtask simulate --seed 7 --trace  Replay one simulation
+  cargo xtask bench --only put,get       Compare puts and gets with etcd";
+
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Quorate's developer commands", max_term_width = 100)]
+#[command(after_help = EXAMPLES)]
 struct Arguments {
     #[command(subcommand)]
     command: Command,
@@ -35,39 +42,39 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// The same load on Quorate and on real etcd in turn, with the servers' CPU time
+    /// Benchmark Quorate and etcd under the same load, including server CPU time
     Bench(bench::Options),
-    /// What a backup of a large member costs, beside `etcdctl snapshot save`; restore and recovery
+    /// Benchmark backup, restore and recovery of a large member against `etcdctl snapshot save`
     BenchBackups(bench::BackupsOptions),
-    /// What becomes of a member as its keys, watchers and leases grow
+    /// Measure how a member scales with the number of keys, watchers and leases
     BenchGrowth(bench::GrowthOptions),
-    /// Formatting, clippy and the house rules, without changing a file
+    /// Check formatting, clippy and the house rules, without changing files
     Check(check::Options),
-    /// Makes programs with other people's client libraries, for the tests
+    /// Build the test programs that use third-party etcd client libraries
     Clients(clients::Options),
-    /// The whole product on this machine, with the dashboard; leaves nothing behind
+    /// Run a temporary local cluster with the backup agent and the dashboard
     Demo(demo::Options),
-    /// etcd's own black-box tests against Quorate's programs
+    /// Run etcd's black-box test suites against Quorate's binaries
     EtcdSuites(etcd_suites::Options),
-    /// Writes docs/flags.md from the server's tables
+    /// Regenerate docs/flags.md from the server's flag tables
     Flags,
-    /// The coverage-guided fuzzers over the readers of etcd's files
+    /// Fuzz the parsers of etcd's files and of HTTP/2
     Fuzz(fuzz::Options),
-    /// The .deb and .rpm of the server and of the tools
+    /// Build the .deb and .rpm packages
     Package(package::Options),
-    /// Prints the flags, metrics and JSON fields that the programs offer, for `released/`
+    /// Print all flags, metrics and JSON fields, for testing/released/NAME/interface.txt
     Interface(check::InterfaceOptions),
-    /// Puts real etcd 3.7.4, 3.5.1 and 3.4.23 under target/reference
+    /// Install etcd 3.7.4, 3.5.1 and 3.4.23 under target/reference
     Reference(reference::Options),
-    /// Runs a cluster through seeded faults on a simulated clock, network and disk
+    /// Run a cluster through seeded faults on a simulated clock, network and disk
     Simulate(simulate::Options),
-    /// Long crash rounds on a whole cluster under writes
+    /// Crash the members of a cluster repeatedly under write load
     Soak(soak::Options),
-    /// Makes a strict S3 server, for the tests of the backup agent
+    /// Build the strict S3 server that the backup agent's tests use
     Stores(stores::Options),
-    /// All tests, as CI runs them
+    /// Run all tests, as CI does
     Test(test::Options),
-    /// Answers puts and gets with a constant: the floor of the benchmark
+    /// Reply to puts and gets with a constant, as a baseline for the benchmark
     #[command(hide = true)]
     EchoServer(bench::EchoOptions),
 }
@@ -92,7 +99,7 @@ fn main() -> ExitCode {
         Command::Test(options) => test::run(&options),
         Command::EchoServer(options) => bench::serve_echo(&options),
     };
-    // Not by `main`'s own `Result`: a backtrace would bury the one line that says what to do.
+    // Returning the error from `main` would bury the message under a backtrace.
     match outcome {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

@@ -1,5 +1,4 @@
-//! Where the work tree and the caches are, and how a command of someone else's is run with its failure told.
-//! Not for Quorate's own servers: `cluster` starts those.
+//! Locates the checkout and the caches, and runs external commands.
 
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
@@ -7,26 +6,25 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, Result, bail};
 pub use testbed::repository as root;
 
-/// Where things that outlive one clone are kept: `$QUORATE_CACHE_DIR`, else `/var/tmp/quorate-cache`.
+/// The cache shared between clones: `$QUORATE_CACHE_DIR`, or `/var/tmp/quorate-cache`.
 pub fn cache_dir() -> PathBuf {
     std::env::var_os("QUORATE_CACHE_DIR")
         .map_or_else(|| PathBuf::from("/var/tmp/quorate-cache"), PathBuf::from)
 }
 
-/// Cargo's build folder, as cargo itself finds it.
 pub fn target_dir() -> PathBuf {
     std::env::var_os("CARGO_TARGET_DIR").map_or_else(|| root().join("target"), PathBuf::from)
 }
 
-/// A `Command` for this cargo, run at the root of the work tree.
+/// A cargo command that runs in the repository root.
 pub fn cargo() -> Command {
     let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
     command.current_dir(root());
     command
 }
 
-/// Builds all programs and tests. In one go: programs built alone have other features in the crates that they share with
-/// the tests, and half of everything would be compiled twice.
+/// Builds all binaries and tests in one invocation. Building the binaries separately would select different features for shared
+/// dependencies and compile half of them twice.
 pub fn build_all() -> Result<()> {
     run(cargo().args(["test", "--workspace", "--no-run", "--locked", "--quiet"]))
 }
@@ -43,26 +41,26 @@ pub fn build_binaries(names: &[&str], is_release: bool) -> Result<PathBuf> {
     Ok(target_dir().join(if is_release { "release" } else { "debug" }))
 }
 
-/// Runs a command with its output shown; fails when it does.
+/// Runs a command with inherited output, and fails if it exits non-zero.
 pub fn run(command: &mut Command) -> Result<()> {
     let shown = shown(command);
     let status = command
         .stdin(Stdio::null())
         .status()
-        .with_context(|| format!("{shown}: could not be started; is it installed?"))?;
+        .with_context(|| format!("cannot run `{shown}`; is it installed?"))?;
     if !status.success() {
         bail!("{shown}: {status}");
     }
     Ok(())
 }
 
-/// Runs a command and gives back what it printed on its standard output; what it printed is in the error.
+/// Runs a command and returns its stdout. On failure, the error includes stdout and stderr.
 pub fn output(command: &mut Command) -> Result<String> {
     let shown = shown(command);
     let output = command
         .stdin(Stdio::null())
         .output()
-        .with_context(|| format!("{shown}: could not be started; is it installed?"))?;
+        .with_context(|| format!("cannot run `{shown}`; is it installed?"))?;
     let text = String::from_utf8_lossy(&output.stdout).into_owned();
     if !output.status.success() {
         let errors = String::from_utf8_lossy(&output.stderr);

@@ -17,7 +17,7 @@ fn unpack_store(release: &Path) -> tempfile::TempDir {
 /// Every backup in every release's store is whole, and the newest becomes a data directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_of_every_release_restore() {
-    let releases = testbed::repository().join("released");
+    let releases = testbed::repository().join("testing/released");
     let mut opened = 0;
     for release in std::fs::read_dir(&releases).expect("the releases") {
         let folder = unpack_store(&release.expect("a release").path());
@@ -42,7 +42,7 @@ async fn stores_of_every_release_restore() {
 /// The store of f015747 has a snapshot at revision 11 and deltas up to 31. Revision N put the key `/app/N-1`.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_deltas_restore_to_a_revision() {
-    let folder = unpack_store(&testbed::repository().join("released/f015747"));
+    let folder = unpack_store(&testbed::repository().join("testing/released/f015747"));
     let store = Agent::with_directory(&folder.path().join("store"));
     for revision in [20, 31] {
         let data_dir = folder.path().join(revision.to_string());

@@ -1,5 +1,5 @@
-//! The terms under which other people's crates may be passed on: those linked into a package's programs, with the texts that their
-//! authors ship. Nearly all of them ask for that.
+//! Collects the licence texts of the third-party crates linked into a binary. Nearly all of those licences require that the text
+//! is distributed with the binary.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
@@ -10,7 +10,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-/// How the files begin, in any letter case.
+/// Prefixes of licence file names, matched case-insensitively.
 const NAMES: [&str; 5] = ["license", "licence", "copying", "notice", "unlicense"];
 
 #[derive(Deserialize)]
@@ -26,7 +26,7 @@ struct Crate {
     version: String,
     license: Option<String>,
     authors: Vec<String>,
-    /// Absent for what is written here.
+    /// `None` for workspace crates.
     source: Option<String>,
     manifest_path: String,
     targets: Vec<Target>,
@@ -59,41 +59,35 @@ struct DependencyKind {
     kind: Option<String>,
 }
 
-/// What cargo knows of this tree, asked once for all packages.
+/// The workspace's `cargo metadata`, loaded once for all packages.
 pub struct Licences(Metadata);
 
 impl Licences {
-    /// What cargo knows of this tree.
-    ///
-    /// # Errors
-    /// Cargo cannot tell: a crate was never fetched, or the lock file is older than a manifest.
+    /// Fails if a crate cannot be fetched or the lock file is out of date.
     pub fn of_this_tree() -> Result<Self> {
         let mut cargo = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
         cargo.args(["metadata", "--locked", "--format-version=1"]);
         cargo.args(["--filter-platform", "x86_64-unknown-linux-gnu"]);
         cargo.args(["--manifest-path", concat!(env!("CARGO_MANIFEST_DIR"), "/Cargo.toml")]);
-        let output = cargo.output().context("cargo could not be started")?;
+        let output = cargo.output().context("cannot run cargo")?;
         ensure!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
         let metadata = serde_json::from_slice(&output.stdout);
-        Ok(Self(metadata.context("what cargo says of this tree")?))
+        Ok(Self(metadata.context("cannot parse the output of `cargo metadata`")?))
     }
 
-    /// One page for these programs: every crate with its terms, and each text once, below the crates that have it.
-    ///
-    /// # Errors
-    /// A crate's folder cannot be read.
+    /// The notice for these binaries: a list of crates and their licences, then each distinct licence text with the crates that use it.
     pub fn page(&self, programs: &[&str]) -> Result<String> {
         let mut page =
-            String::from("Crates of other people in these programs, and their terms:\n\n");
+            String::from("Third-party crates in these binaries, and their licences:\n\n");
         let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
         for found in self.linked(programs) {
             let name = format!("{} {}", found.name, found.version);
             let terms = found.license.as_deref().unwrap_or("see its text");
             let folder =
-                Path::new(&found.manifest_path).parent().context("a manifest is in a folder")?;
+                Path::new(&found.manifest_path).parent().context("manifest path has no parent")?;
             let (own, carried) = (texts_in(folder)?, texts_below(folder)?);
             if own.is_empty() {
-                // The common text of its terms, which others below have, with these names.
+                // The crate ships no text, so name its authors. The standard text appears below for other crates.
                 writeln!(page, "{name}: {terms}, by {}", found.authors.join(", "))?;
             } else {
                 writeln!(page, "{name}: {terms}")?;
@@ -108,7 +102,7 @@ impl Licences {
         Ok(page)
     }
 
-    /// Other people's crates that end up in the programs, in the order of their names.
+    /// The third-party crates linked into the binaries, sorted by name.
     fn linked(&self, programs: &[&str]) -> Vec<&Crate> {
         let Metadata { packages, resolve } = &self.0;
         let nodes: BTreeMap<&str, &Node> =
@@ -120,7 +114,7 @@ impl Licences {
             packages.iter().filter(is_root).map(|found| found.id.as_str()).collect();
         let mut seen = BTreeSet::new();
         while let Some(id) = next.pop() {
-            // What only writes code at build time is in no program.
+            // Proc macros and their dependencies are not linked.
             let is_linked = crates.get(id).is_some_and(|found| !found.is_macro());
             if is_linked && seen.insert(id) {
                 let needed = nodes.get(id).into_iter().flat_map(|node| &node.deps);
@@ -147,7 +141,7 @@ impl Dependency {
     }
 }
 
-/// The texts of other people's code that a crate carries in folders of its own.
+/// The licence texts of code that a crate vendors in its subdirectories.
 fn texts_below(folder: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
@@ -159,7 +153,7 @@ fn texts_below(folder: &Path) -> Result<Vec<String>> {
     Ok(texts)
 }
 
-/// The texts in a folder, without what makes equal ones differ: line ends and spaces before them.
+/// The licence texts in a directory, with whitespace normalised so that duplicates compare equal.
 fn texts_in(folder: &Path) -> Result<Vec<String>> {
     let mut paths = Vec::new();
     for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
@@ -184,7 +178,6 @@ fn texts_in(folder: &Path) -> Result<Vec<String>> {
 mod tests {
     use super::*;
 
-    /// The server's page has the crates that it is linked with and their texts, and none that only tests or builds use.
     #[test]
     fn a_program_has_its_crates_and_texts() {
         let licences = Licences::of_this_tree().unwrap();

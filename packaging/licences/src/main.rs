@@ -1,4 +1,4 @@
-//! `licences PROGRAM…` prints the page of these programs. The image is built where nothing else of xtask is.
+//! `licences BINARY…` prints the third-party notice. It is separate from xtask so that the image build need not compile xtask.
 
 use anyhow::Result;
 use licences::Licences;

@@ -1,4 +1,4 @@
-//! One fault of the leader of a healthy cluster. The clients of the other members must notice nothing but a delay.
+//! Injects one fault into the leader of a healthy cluster. Clients of the other members must see only a delay.
 
 use anyhow::{Context, Result, ensure};
 use tower::Service;
@@ -37,7 +37,7 @@ pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) 
     let deadline = world::now() + FAILOVER;
 
     let (renewed, ()) = tokio::join!(lease.renew(follower, PATIENT), async {
-        // Writes make a hung disk show, and fill the queues in front of it.
+        // Writes expose a hung disk, and fill the queues in front of it.
         while !has_failed_over(follower, leader).await && world::now() < deadline {
             world::sleep(50).await;
         }

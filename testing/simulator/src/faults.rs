@@ -1,4 +1,4 @@
-//! Injects faults: on a random schedule, and aimed at the moments after an administrative request.
+//! Injects faults, both on a random schedule and right after administrative requests.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -120,7 +120,7 @@ impl Active {
     }
 
     fn separate(&mut self, one: usize, other: usize) {
-        // After a partition, TCP either delivers what it held back or has given up.
+        // After a partition, TCP either delivers the delayed data or has timed out.
         if chance(50) {
             self.repairs.push(Box::new(move || net::reset(one, other)));
         }
@@ -137,7 +137,7 @@ impl Active {
 /// The source of a run's random faults.
 #[derive(Clone)]
 pub struct Nemesis {
-    /// A few kinds per run: combinations of all of them at once would mostly keep the cluster down.
+    /// Only a few kinds per run, because all of them together would mostly keep the cluster down.
     kinds: Vec<Fault>,
     healed: CancellationToken,
     active: TaskTracker,

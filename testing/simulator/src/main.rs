@@ -3,8 +3,6 @@
 //! Reading order: `scenario` (the phases of a run), `faults`, `workload`, `check`; then `cluster` and `world` for how the
 //! server is hosted. See `docs/simulation.md`.
 
-#![allow(missing_docs, reason = "a binary, not a library")]
-
 mod check;
 mod cluster;
 mod failover;

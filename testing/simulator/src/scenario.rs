@@ -47,7 +47,7 @@ async fn phases() -> Result<()> {
         eventually("the cluster did not recover", || serving_voters(cluster)).await?;
     }
 
-    trace::milestone("the clients stop".to_owned());
+    trace::milestone("stopping the clients".to_owned());
     clients.stop_writing().await;
     eventually("the cluster did not settle", || is_settled(cluster)).await
 }
@@ -111,6 +111,6 @@ async fn is_settled(cluster: &Cluster) -> Result<()> {
         }
     }
     ensure!(hashes.iter().all(|hash| *hash == hashes[0]), "hashes differ: {hashes:?}");
-    ensure!(HISTORY.lock().watchers_are_current(), "a watcher misses events");
+    ensure!(HISTORY.lock().watchers_are_current(), "a watcher is missing events");
     Ok(())
 }

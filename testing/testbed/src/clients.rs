@@ -1,5 +1,4 @@
-//! Programs that other people's client libraries are used by: where their sources are, and where what is made of them is.
-//! `cargo xtask clients` makes them; a test only finds and starts them.
+//! Locates the test programs that use third-party clients. `cargo xtask clients` builds them.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hasher};
@@ -11,7 +10,7 @@ use anyhow::{Context, Result};
 use super::reference::{Version, reference_home};
 use super::repository::repository;
 
-/// A library, by the program that uses it.
+/// A test program, named for the library or tool that it uses.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Client {
     /// Go's clientv3 3.7.4.
@@ -20,7 +19,7 @@ pub enum Client {
     Go35,
     /// Python's etcd3.
     Python,
-    /// python-etcd, of the v2 API.
+    /// python-etcd, for the v2 API.
     PythonV2,
     /// The crate etcd-client.
     Rust,
@@ -30,18 +29,17 @@ pub enum Client {
     Node,
     /// API servers of Kubernetes 1.37.
     Kubernetes,
-    /// kubeadm 1.37, which looks at an external etcd before it begins.
+    /// kubeadm 1.37, which runs preflight checks against an external etcd.
     Kubeadm,
-    /// No client of etcd, but one that tries everything that HTTP/2 has.
+    /// The HTTP/2 conformance suite.
     H2spec,
-    /// What k3s does with its store at its start.
+    /// The requests that k3s sends at startup.
     K3s,
-    /// Grafana's schema of dashboards.
+    /// Validates dashboards against Grafana's schema.
     Grafana,
 }
 
 impl Client {
-    /// All of them.
     pub const ALL: [Self; 12] = [
         Self::Go37,
         Self::Go35,
@@ -57,7 +55,6 @@ impl Client {
         Self::Grafana,
     ];
 
-    /// For messages and folders.
     pub fn name(self) -> &'static str {
         match self {
             Self::Go37 => "go-3.7.4",
@@ -75,12 +72,12 @@ impl Client {
         }
     }
 
-    /// The etcd that it is compared on: the newest that has its API.
+    /// The etcd version to compare with: the newest that supports the client's API.
     pub fn measure(self) -> Version {
         if self == Self::PythonV2 { Version::V3_4_23 } else { Version::V3_7_4 }
     }
 
-    /// The folder of the program's sources.
+    /// The program's source directory.
     pub fn sources(self) -> PathBuf {
         let folder = match self {
             Self::Go37 | Self::Go35 => "go",
@@ -98,14 +95,14 @@ impl Client {
         repository().join("server/tests/clients").join(folder)
     }
 
-    /// The folder's name beside real etcd: what it is made from is part of it, so that an old program is never run.
+    /// Includes a hash of the sources, so that a stale build is never run.
     pub fn folder_name(self) -> Result<String> {
         let mut hash = DefaultHasher::new();
         hash_folder(&self.sources(), &mut hash)?;
         Ok(format!("{}-{:016x}", self.name(), hash.finish()))
     }
 
-    /// Where the program lies, beside real etcd.
+    /// The directory of the built program.
     pub fn folder(self) -> Result<PathBuf> {
         Ok(reference_home().join("clients").join(self.folder_name()?))
     }
@@ -113,16 +110,16 @@ impl Client {
     /// A command that starts the program, without arguments.
     ///
     /// # Panics
-    /// Where it is not there: a comparison that did not take place must not pass.
+    /// If the program has not been built, so that the test cannot pass without running it.
     pub fn command(self) -> Command {
-        let folder = self.folder().expect("the sources of a client can be read");
+        let folder = self.folder().expect("read the client's sources");
         let path = folder.join("client");
         assert!(path.exists(), "{} is missing. Run `cargo xtask clients` first.", path.display());
         Command::new(path)
     }
 }
 
-/// Where the programs of Prometheus are, beside real etcd. `cargo xtask clients` puts them there.
+/// The directory in which `cargo xtask clients` installs the Prometheus binaries.
 pub fn prometheus_folder() -> PathBuf {
     reference_home().join("clients/prometheus")
 }
@@ -130,20 +127,20 @@ pub fn prometheus_folder() -> PathBuf {
 /// `prometheus`, `promtool` or `prometheus-node-exporter`.
 ///
 /// # Panics
-/// Where it is not there: a check that did not take place must not pass.
+/// If the binary is missing, so that the test cannot pass without running it.
 pub fn prometheus(program: &str) -> PathBuf {
     let path = prometheus_folder().join(program);
     assert!(path.exists(), "{} is missing. Run `cargo xtask clients` first.", path.display());
     path
 }
 
-/// Names and contents, in the order of the names.
+/// Hashes file names and contents in sorted order.
 fn hash_folder(folder: &Path, hash: &mut DefaultHasher) -> Result<()> {
     let entries = fs::read_dir(folder).with_context(|| folder.display().to_string())?;
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     paths.sort();
     for path in paths {
-        // What a program that was run in place has left behind.
+        // Build artifacts from running a program in place.
         if ["__pycache__", "target", "node_modules"].iter().any(|name| path.ends_with(name)) {
             continue;
         }

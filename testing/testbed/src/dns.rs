@@ -1,5 +1,5 @@
-//! A DNS server on loopback that knows what a test tells it, and a way for a program to have it as its system's own: in a
-//! mount namespace, which takes root. Every host is this machine.
+//! A scripted DNS server on loopback that resolves every test host to 127.0.0.1. A program uses it as the system resolver
+//! through a mount namespace, which needs root.
 
 use std::io;
 use std::net::{Ipv4Addr, UdpSocket};
@@ -12,22 +12,22 @@ use hickory_proto::op::{Message, MessageType, OpCode, ResponseCode};
 use hickory_proto::rr::rdata::{A, PTR, SRV};
 use hickory_proto::rr::{Name, RData, Record, RecordType};
 
-/// Addresses of 127.54.0.0/16 that are tried for port 53.
+/// How many addresses in 127.54.0.0/16 are tried to find a free port 53.
 const ADDRESSES: u16 = 2000;
 
-/// A service and where it is offered.
+/// The SRV records of one name.
 #[derive(Clone, Debug)]
 pub struct Service {
     /// For example `_etcd-client._tcp.quorate.test`.
     pub name: String,
-    /// Hosts, which must end with the domain of the test, and ports.
+    /// Hosts and ports. The hosts must be in the test's domain.
     pub targets: Vec<(String, u16)>,
 }
 
-/// A DNS server that answers as long as the process lives.
+/// A DNS server that runs until the process exits.
 #[derive(Debug)]
 pub struct Dns {
-    /// Where it answers, on port 53.
+    /// It listens on port 53.
     pub address: Ipv4Addr,
     resolver: PathBuf,
     hosts: PathBuf,
@@ -41,9 +41,8 @@ struct Behavior {
 }
 
 impl Dns {
-    /// Starts one that knows these services and that every host under `domain` is this machine. `folder` is for the resolver's
-    /// configuration. 127.0.0.1 has three PTR records: `host.first.<domain>`, `host.second.<domain>` and
-    /// `host.third.<domain>`.
+    /// Serves `services`, and resolves every host under `domain` to 127.0.0.1. That address has three PTR records:
+    /// `host.first.<domain>`, `host.second.<domain>` and `host.third.<domain>`. The resolver's config is written to `folder`.
     pub fn start(folder: &Path, domain: &str, services: Vec<Service>) -> anyhow::Result<Dns> {
         let (address, socket) = bind()?;
         let resolver = folder.join("resolv.conf");
@@ -86,7 +85,7 @@ impl Dns {
         self.behavior.is_empty.store(is_empty, Ordering::Relaxed);
     }
 
-    /// What `unshare` has to be told so that `program`, with the arguments that follow, asks this server.
+    /// The `unshare` arguments that run `program` with this server as its resolver. Append the program's arguments.
     pub fn arguments(&self, program: &Path) -> Vec<String> {
         let mount = format!(
             "mount --bind {} /etc/resolv.conf && mount --bind {} /etc/hosts && exec \"$0\" \"$@\"",
@@ -98,7 +97,7 @@ impl Dns {
     }
 }
 
-/// Port 53 of an address that no other test has.
+/// Binds port 53 on a loopback address that no other test uses.
 fn bind() -> anyhow::Result<(Ipv4Addr, UdpSocket)> {
     let first = u16::try_from(std::process::id() % u32::from(u16::MAX))?;
     let mut last = io::Error::from(io::ErrorKind::AddrInUse);
@@ -110,7 +109,7 @@ fn bind() -> anyhow::Result<(Ipv4Addr, UdpSocket)> {
             Err(error) => last = error,
         }
     }
-    Err(anyhow::Error::from(last).context("no address of loopback has port 53 free"))
+    Err(anyhow::Error::from(last).context("port 53 is not free on any loopback address"))
 }
 
 fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
@@ -140,7 +139,7 @@ fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
                 answer.add_answer(record(RData::PTR(PTR(host))));
             }
         }
-        // The name is known, but has nothing of this kind.
+        // The name exists, but has no record of this type.
         (Some(_), _) => {}
         (None, _) if name.ends_with(hosts) && !name.starts_with('_') => {}
         _ => answer.metadata.response_code = ResponseCode::NXDomain,

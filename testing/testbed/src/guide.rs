@@ -1,25 +1,24 @@
-//! Pages whose commands are run by a test: the blocks of a section, as they stand there.
+//! Extracts shell blocks from Markdown, so that tests can run the commands in the docs.
 
-/// A block of commands.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Block {
-    /// What stands behind `sh`: empty, or for whom or when the commands are.
+    /// The text after `sh` in the fence, which says where or when to run the commands. May be empty.
     pub note: String,
     /// The commands, without the block's indentation.
     pub commands: String,
 }
 
-/// The shell blocks below a heading, up to the next one.
+/// The shell blocks between `heading` and the next heading.
 ///
 /// # Panics
-/// Where the page has no such heading, or nothing to run below it: a guide that nobody follows must not pass.
+/// If the heading is missing or has no shell block, so that the test cannot pass without running anything.
 pub fn shell_blocks(page: &str, heading: &str) -> Vec<Block> {
     let is_heading = |line: &&str| line.starts_with('#');
     let mut lines = page.lines();
     let found = lines.find(|line| line.trim_start_matches('#').strip_prefix(' ') == Some(heading));
     assert!(found.is_some(), "the page has no heading {heading:?}");
     let mut blocks = Vec::new();
-    // Comments of a shell look like headings.
+    // Blocks are consumed whole, because shell comments look like headings.
     while let Some(line) = lines.next().filter(|line| !is_heading(line)) {
         let indentation = line.len() - line.trim_start().len();
         let Some(note) = line.trim_start().strip_prefix("```sh") else { continue };
@@ -27,7 +26,7 @@ pub fn shell_blocks(page: &str, heading: &str) -> Vec<Block> {
         let commands = inside.map(|line| format!("{}\n", line.get(indentation..).unwrap_or("")));
         blocks.push(Block { note: note.trim().to_owned(), commands: commands.collect() });
     }
-    assert!(!blocks.is_empty(), "nothing is to be run below {heading:?}");
+    assert!(!blocks.is_empty(), "no shell block under {heading:?}");
     blocks
 }
 
@@ -35,7 +34,6 @@ pub fn shell_blocks(page: &str, heading: &str) -> Vec<Block> {
 mod tests {
     use super::*;
 
-    /// Blocks keep their own indentation, and end where the section does.
     #[test]
     fn blocks_are_found() {
         let page = "# One\n```sh\na\n```\n## Two\n1. x\n\n   ```sh each\n   # b\n     c\n   ```\n```yaml\nd\n```\n## Three\n```sh\ne\n```\n";

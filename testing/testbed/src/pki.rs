@@ -1,5 +1,4 @@
-//! Certificates for tests: an authority in a folder, and whatever it is asked to sign, as the PEM files that flags name.
-//! For tests only: its authority's key lies there for everyone.
+//! A certificate authority for tests, which writes PEM files to a directory. Its private key is not protected.
 //!
 //! A cluster with TLS and client certificates, and etcdctl against it:
 //! ```no_run
@@ -24,7 +23,7 @@ use rcgen::{
     RevokedCertParams, SerialNumber, date_time_ymd,
 };
 
-/// An authority with its folder.
+/// A CA, and the directory for its files.
 pub struct Pki {
     folder: PathBuf,
     issuer: Issuer<'static, KeyPair>,
@@ -40,20 +39,19 @@ pub struct Pair {
     serial: SerialNumber,
 }
 
-/// What a certificate says.
+/// The contents of a certificate to issue.
 #[derive(Clone, Copy, Debug)]
 pub struct Leaf<'a> {
-    /// Name of the files, without ending.
+    /// The file name, without an extension.
     pub file: &'a str,
     /// CommonName; empty for none.
     pub common_name: &'a str,
     /// DNS names and IP addresses.
     pub names: &'a [&'a str],
-    /// Good for a server.
+    /// Has the `serverAuth` key usage.
     pub serves: bool,
-    /// Good for a client.
+    /// Has the `clientAuth` key usage.
     pub calls: bool,
-    /// Ended long ago.
     pub is_expired: bool,
 }
 
@@ -65,7 +63,7 @@ impl Default for Leaf<'_> {
 }
 
 impl Pki {
-    /// A new authority whose files lie in `folder`, which is made.
+    /// Creates a CA in `folder`, creating the directory if needed.
     pub fn new(folder: &Path) -> Result<Self> {
         fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
         let mut params = CertificateParams::new(Vec::<String>::new())?;
@@ -80,7 +78,7 @@ impl Pki {
         Ok(Self { folder: folder.to_owned(), issuer: Issuer::new(params, key) })
     }
 
-    /// PEM file of the authority's certificate.
+    /// The path of the CA certificate.
     pub fn ca(&self) -> PathBuf {
         self.folder.join("ca.pem")
     }
@@ -92,7 +90,7 @@ impl Pki {
         self.write(leaf, params, certificate.pem(), &key)
     }
 
-    /// A certificate that signed itself and calls itself an authority, as people make them by hand.
+    /// A self-signed certificate marked as a CA, like those that users create with openssl.
     pub fn self_signed(&self, leaf: &Leaf<'_>) -> Result<Pair> {
         let (mut params, key) = (leaf.params()?, KeyPair::generate()?);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
@@ -100,7 +98,7 @@ impl Pki {
         self.write(leaf, params, certificate.pem(), &key)
     }
 
-    /// A client's certificate with this CommonName and no other name.
+    /// A client certificate with this CommonName and no SANs.
     pub fn client(&self, common_name: &str) -> Result<Pair> {
         let file = format!("client-{common_name}");
         let leaf = Leaf { file: &file, common_name, names: &[], serves: false, ..Leaf::default() };
@@ -122,7 +120,7 @@ impl Pki {
         Ok(pair)
     }
 
-    /// A revocation list over these certificates, in DER as etcd wants it.
+    /// Writes a revocation list for these certificates, in DER as etcd requires.
     pub fn revoke(&self, file: &str, pairs: &[&Pair]) -> Result<PathBuf> {
         let revoked = pairs.iter().map(|pair| RevokedCertParams {
             serial_number: pair.serial.clone(),
@@ -132,7 +130,7 @@ impl Pki {
         });
         let list = CertificateRevocationListParams {
             this_update: date_time_ymd(2026, 1, 1),
-            // Long ago: etcd does not look at it.
+            // Already expired, which etcd ignores.
             next_update: date_time_ymd(2026, 1, 2),
             crl_number: SerialNumber::from(1),
             issuing_distribution_point: None,
@@ -144,7 +142,7 @@ impl Pki {
         Ok(path)
     }
 
-    /// The server flags of a cluster that shows one certificate to clients and peers, and demands one from both.
+    /// Server flags for mutual TLS with clients and peers, using one certificate for both.
     pub fn server_flags(&self) -> Result<Vec<String>> {
         let pair = self.issue(&Leaf { file: "server", ..Leaf::default() })?;
         Ok(["", "peer-"].iter().flat_map(|kind| pair.server_flags(self, kind)).collect())
@@ -163,7 +161,7 @@ impl Pair {
         ]
     }
 
-    /// Flags of etcdctl and of our tools.
+    /// Flags for etcdctl and Quorate's tools.
     pub fn client_flags(&self, pki: &Pki) -> Vec<String> {
         vec![
             format!("--cacert={}", pki.ca().display()),
@@ -198,7 +196,7 @@ impl Leaf<'_> {
     }
 }
 
-/// Never zero, never negative, and not twice in a folder: time in nanoseconds and a counter.
+/// A positive serial number made from the time and a counter, so that it is unique.
 fn fresh_serial() -> SerialNumber {
     use std::sync::atomic::{AtomicU64, Ordering};
     static NEXT: AtomicU64 = AtomicU64::new(1);
@@ -207,7 +205,7 @@ fn fresh_serial() -> SerialNumber {
     SerialNumber::from(nanos.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) >> 1)
 }
 
-/// Readers see the old file or the new one.
+/// Replaces a file atomically.
 fn replace(path: &Path, bytes: &[u8]) -> Result<()> {
     let new = path.with_extension("new");
     fs::write(&new, bytes)?;

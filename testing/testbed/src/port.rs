@@ -6,16 +6,15 @@ use std::sync::atomic::{AtomicU32, Ordering};
 
 use anyhow::{Context, Result};
 
-/// Below the ports that the system gives to outgoing connections: one of those, knocking at a stopped server's port,
-/// would be given that very port.
+/// Below the ephemeral range. Otherwise a client that keeps retrying a stopped server could be assigned that server's port.
 const PORTS: Range<u16> = 12_000..32_000;
-/// How far apart two processes begin that are started one after the other.
+/// The distance between the first ports of processes with consecutive PIDs.
 const STRIDE: u32 = 997;
 
-/// How many were tried here. Counted, not drawn: among the thousand ports of a run, some would be drawn twice.
+/// Ports are tried in sequence, because random picks would collide among the thousand ports of a run.
 static N_TRIED: AtomicU32 = AtomicU32::new(0);
 
-/// `n` ports that were free a moment ago. None is given twice until all have had their turn.
+/// `n` ports that were free when checked. No port is returned twice until the whole range has been used.
 pub fn free_ports(n: usize) -> Result<Vec<u16>> {
     (0..n).map(|_| free_port()).collect()
 }

@@ -1,4 +1,4 @@
-//! One process of ours: its command line, its log, its signals. It is killed when it is dropped.
+//! A child process with a log file. It is killed on drop.
 
 use std::ffi::OsString;
 use std::fs::{self, File, OpenOptions};
@@ -11,28 +11,26 @@ use rustix::process::{Pid, Signal, kill_process};
 
 use super::Usage;
 
-/// The log line by which etcd's users know that a server takes requests.
+/// The log line that marks a server as ready.
 const READY: &str = "ready to serve client requests";
-/// etcd 3.4 does not write it; it says this, once it listens, from that place. Quorate says it before.
+/// etcd 3.4 logs this instead. The source file must match too, because Quorate logs the same text before it is ready.
 const READY_3_4: [&str; 2] = ["embed/serve.go", "serving client traffic"];
-/// How often a log or a process is looked at while waiting.
+/// The poll interval while waiting.
 const LOOK_EVERY: Duration = Duration::from_millis(20);
 
-/// A process, running or not. What it prints goes to a log file.
+/// A process that can be started repeatedly. Its output goes to a log file.
 pub struct Process {
-    /// Name, for messages and the log file.
     pub name: String,
-    /// The log file.
     pub log: PathBuf,
     command: Vec<OsString>,
     environment: Vec<(String, String)>,
     child: Option<Child>,
-    /// How much of the log belongs to earlier starts.
+    /// The log's length at the latest start.
     log_start: u64,
 }
 
 impl Process {
-    /// `command` is the program and its arguments; the log goes to `folder`. Nothing is started yet.
+    /// Does not start the process. The log is `folder/NAME.log`.
     pub fn new(name: &str, folder: &Path, program: &Path, arguments: &[String]) -> Self {
         let words = arguments.iter().map(OsString::from);
         Self {
@@ -45,7 +43,6 @@ impl Process {
         }
     }
 
-    /// Adds a variable to the process's environment.
     pub fn with_variable(mut self, name: &str, value: &str) -> Self {
         self.environment.push((name.to_owned(), value.to_owned()));
         self
@@ -56,17 +53,17 @@ impl Process {
         self.command.push(argument.into());
     }
 
-    /// Another program for the next start, with the same arguments.
+    /// Changes the binary for the next start, and keeps the arguments.
     pub fn set_program(&mut self, program: &Path) {
         self.command[0] = program.into();
     }
 
-    /// Starts the process; its output goes to the end of the log file.
+    /// Starts the process, appending its output to the log.
     pub fn start(&mut self) -> Result<()> {
         let log = self.open_log()?;
         self.log_start = log.metadata()?.len();
         let errors = log.try_clone()?;
-        let (program, arguments) = self.command.split_first().context("a command has a program")?;
+        let (program, arguments) = self.command.split_first().context("empty command")?;
         let mut command = Command::new(program);
         command.args(arguments).envs(self.environment.iter().map(|(name, value)| (name, value)));
         command.stdin(Stdio::null()).stdout(log).stderr(errors);
@@ -80,7 +77,7 @@ impl Process {
         log.with_context(|| self.log.display().to_string())
     }
 
-    /// Returns once this start has logged that it takes requests; fails with the log's end when it does not.
+    /// Waits until the process logs that it is ready. On failure, the error includes the end of the log.
     pub fn wait_ready(&mut self, limit: Duration) -> Result<Duration> {
         let start = Instant::now();
         loop {
@@ -88,7 +85,7 @@ impl Process {
                 return Ok(start.elapsed());
             }
             if let Some(status) = self.exit_status()? {
-                bail!("{} ended before it was ready ({status})\n{}", self.name, self.log_end());
+                bail!("{} exited before it was ready ({status})\n{}", self.name, self.log_end());
             }
             if start.elapsed() > limit {
                 bail!("{} was not ready within {limit:?}\n{}", self.name, self.log_end());
@@ -111,12 +108,10 @@ impl Process {
         lines[lines.len().saturating_sub(12)..].join("\n")
     }
 
-    /// Process id while it runs.
     pub fn pid(&self) -> Result<u32> {
         self.child.as_ref().map(Child::id).with_context(|| format!("{} is not running", self.name))
     }
 
-    /// True while the process runs.
     pub fn is_running(&mut self) -> bool {
         self.child.is_some() && matches!(self.exit_status(), Ok(None))
     }
@@ -126,19 +121,19 @@ impl Process {
         Ok(child.try_wait()?)
     }
 
-    /// Waits for a process that ends by itself.
+    /// Waits for the process to exit.
     pub fn wait(&mut self) -> Result<ExitStatus> {
         let mut child =
             self.child.take().with_context(|| format!("{} was not started", self.name))?;
         Ok(child.wait()?)
     }
 
-    /// What the process has used so far; an error when it is not running.
+    /// Fails if the process is not running.
     pub fn usage(&self) -> Result<Usage> {
         Usage::of(self.pid()?)
     }
 
-    /// kill -9, and nothing of the process is left when this returns.
+    /// Sends SIGKILL and waits for the process to exit.
     pub fn kill(&mut self) -> Result<()> {
         if let Some(mut child) = self.child.take() {
             child.kill()?;
@@ -147,7 +142,7 @@ impl Process {
         Ok(())
     }
 
-    /// SIGTERM; past the limit kill -9 and an error.
+    /// Sends SIGTERM. If the process is still running after `limit`, kills it and fails.
     pub fn stop(&mut self, limit: Duration) -> Result<Duration> {
         self.signal(Signal::TERM)?;
         let start = Instant::now();
@@ -164,7 +159,7 @@ impl Process {
 
     /// Sends a signal; an error when the process is not running.
     pub fn signal(&self, signal: Signal) -> Result<()> {
-        let pid = Pid::from_raw(i32::try_from(self.pid()?)?).context("a process id is not zero")?;
+        let pid = Pid::from_raw(i32::try_from(self.pid()?)?).context("PID is zero")?;
         Ok(kill_process(pid, signal)?)
     }
 }
@@ -175,7 +170,7 @@ fn is_ready(line: &str) -> bool {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // Nothing can be done about a process that cannot be killed, and it is our own child.
+        // A failure cannot be handled here.
         self.kill().ok();
     }
 }

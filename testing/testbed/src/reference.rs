@@ -1,13 +1,12 @@
-//! Where the programs of real etcd are, for tests that compare with them. `cargo xtask reference` puts them there.
+//! Locates the real etcd binaries that tests compare with. `cargo xtask reference` installs them.
 
 use std::path::PathBuf;
 
 use super::repository::repository;
 
-/// The versions that tests have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Version {
-    /// The one that Quorate equals.
+    /// The version that Quorate is compatible with.
     V3_7_4,
     /// From PyPI.
     V3_5_1,
@@ -29,14 +28,14 @@ impl Version {
 /// The path of `etcd`, `etcdctl` or `etcdutl` of a version.
 ///
 /// # Panics
-/// Where it is not there: a comparison that did not take place must not pass.
+/// If the binary is missing, so that the test cannot pass without comparing.
 pub fn reference(version: Version, program: &str) -> PathBuf {
     let path = reference_home().join(version.name()).join(program);
     assert!(path.exists(), "{} is missing. Run `cargo xtask reference` first.", path.display());
     path
 }
 
-/// The folder with everything that tests compare with.
+/// The directory with etcd and the other third-party test binaries.
 pub fn reference_home() -> PathBuf {
     match std::env::var_os("QUORATE_REFERENCE_DIR") {
         Some(folder) => PathBuf::from(folder),

@@ -1,18 +1,19 @@
-//! Where the work tree is that a program of the project runs in.
+//! Finds the root of the repository checkout.
 
 use std::path::{Path, PathBuf};
 
-/// The root of the work tree: the one cargo runs us for, else the one around the working directory.
+/// The root of the checkout that contains `CARGO_MANIFEST_DIR` or, failing that, the working directory.
 ///
-/// Not the one we were built in: a build folder kept for several clones may hold a program of another.
+/// Resolved at run time, because a target directory shared between clones may hold a binary built from another clone.
 ///
 /// # Panics
-/// Outside a work tree.
+/// Outside a checkout.
 pub fn repository() -> PathBuf {
-    let is_root = |folder: &Path| folder.join("xtask/Cargo.toml").is_file();
+    let root_above = |start: &Path| {
+        start.ancestors().find(|dir| dir.join("xtask/Cargo.toml").is_file()).map(Path::to_owned)
+    };
     let manifest = std::env::var_os("CARGO_MANIFEST_DIR").map(PathBuf::from);
-    let given = manifest.as_deref().and_then(Path::parent).filter(|folder| is_root(folder));
     let here = std::env::current_dir().unwrap_or_default();
-    let root = given.or_else(|| here.ancestors().find(|folder| is_root(folder)));
-    root.unwrap_or_else(|| panic!("{} is in no work tree of Quorate", here.display())).to_owned()
+    let root = manifest.as_deref().and_then(root_above).or_else(|| root_above(&here));
+    root.unwrap_or_else(|| panic!("{} is not inside a Quorate checkout", here.display()))
 }

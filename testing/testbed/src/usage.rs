@@ -1,4 +1,4 @@
-//! What a process has used, as Linux counts it in `/proc`.
+//! A process's CPU time and memory, from `/proc`.
 
 use std::fs;
 use std::ops::{Add, Sub};
@@ -6,7 +6,6 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-/// What a process takes of the machine.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Usage {
     /// User and system time of all threads.
@@ -18,11 +17,11 @@ pub struct Usage {
 }
 
 impl Usage {
-    /// Of one process, all its threads, ended ones too.
+    /// The CPU time includes threads that have exited.
     pub fn of(pid: u32) -> Result<Self> {
         let read = |name: &str| {
             let path = format!("/proc/{pid}/{name}");
-            fs::read_to_string(&path).with_context(|| format!("{path}: has the process ended?"))
+            fs::read_to_string(&path).with_context(|| format!("{path}: has the process exited?"))
         };
         let cpu = cpu(&read("stat")?, rustix::param::clock_ticks_per_second());
         let status = read("status")?;
@@ -38,7 +37,6 @@ impl Usage {
 impl Add for Usage {
     type Output = Self;
 
-    /// Of two processes together.
     fn add(self, other: Self) -> Self {
         Self {
             cpu: self.cpu + other.cpu,
@@ -51,13 +49,13 @@ impl Add for Usage {
 impl Sub for Usage {
     type Output = Duration;
 
-    /// The CPU time between an earlier look and this one.
+    /// The CPU time used since `earlier`.
     fn sub(self, earlier: Self) -> Duration {
         self.cpu.saturating_sub(earlier.cpu)
     }
 }
 
-/// User and system time; the fields are counted from behind the name, which may hold blanks.
+/// User plus system time. Fields are counted from the end of the process name, which may contain spaces.
 fn cpu(stat: &str, ticks_per_second: u64) -> Option<Duration> {
     let behind_name = &stat[stat.rfind(')')? + 1..];
     let mut fields = behind_name.split_whitespace().skip(11);
@@ -76,7 +74,7 @@ fn resident_bytes(status: &str, name: &str) -> Option<u64> {
 mod tests {
     use super::*;
 
-    /// Times are read behind a name with blanks and brackets in it.
+    /// The process name contains spaces and parentheses.
     #[test]
     fn proc_is_read() {
         let stat = "7 (a (b) c) S 1 7 7 0 -1 4 1 0 0 0 150 50 0 0 20 0 9 0 100 200 300";

@@ -1,5 +1,5 @@
-//! `cargo xtask bench-backups`: what a backup of a large member costs, beside `etcdctl snapshot save` of the same one: time,
-//! the agent's memory, and how long puts take meanwhile. Then a restore, and a recovery up to its first write.
+//! `cargo xtask bench-backups`: compares a backup of a large member with `etcdctl snapshot save` by duration, memory and
+//! concurrent put latency. It then times a restore, and a recovery up to the first write.
 
 use std::fs;
 use std::path::Path;
@@ -21,10 +21,10 @@ use super::operation::{connect, key, put, value};
 use crate::{reference, repo};
 
 const GIB: u64 = 1 << 30;
-/// What large values of Kubernetes have.
+/// Typical for a large Kubernetes object.
 const VALUE_BYTES: usize = 32 << 10;
 const OBJECTS_BYTES: usize = 64 << 20;
-/// How long puts are timed with nothing else going on.
+/// How long the baseline put latency is measured.
 const QUIET: Duration = Duration::from_secs(10);
 
 #[derive(clap::Args)]
@@ -32,12 +32,11 @@ pub struct Options {
     /// Size of the database in GiB
     #[arg(long, default_value_t = 4)]
     gib: u64,
-    /// This program is already the optimised one
+    /// This process is already the release build
     #[arg(long, hide = true)]
     built: bool,
 }
 
-/// Builds everything optimised, and hands over to that build.
 pub fn run(options: &Options) -> Result<()> {
     if !options.built {
         return super::command::run_optimised(&["quorate-server", "quorate-backup-agent"]);
@@ -55,7 +54,7 @@ pub fn run(options: &Options) -> Result<()> {
 async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()> {
     let folder = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
     let folder = folder.path();
-    // Room for the data and as much again, which both need while they work.
+    // Both servers need headroom beyond the data.
     let extra = [format!("--quota-backend-bytes={}", (options.gib + 4) * GIB)];
     let mut cluster = Cluster::start(&Plan { program: server, members: 1, folder, extra: &extra })?;
     let urls = cluster.client_urls();
@@ -63,11 +62,11 @@ async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()>
 
     let puts = Puts::start(&urls).await?;
     tokio::time::sleep(QUIET).await;
-    println!("  puts of one client, p99: {} with nothing else", millis(puts.stop().await?));
+    println!("  baseline single-client put p99: {}", millis(puts.stop().await?));
 
     let saved = folder.join("saved.db");
     let words = ["--endpoints", &urls[0], "snapshot", "save", text(&saved)?].map(str::to_owned);
-    let plain = beside_puts(&urls, folder, etcdctl, &words).await?;
+    let plain = with_puts(&urls, folder, etcdctl, &words).await?;
     let size = fs::metadata(&saved)?.len();
     fs::remove_file(&saved)?;
     println!("  etcdctl snapshot save: {}", plain.shown(size));
@@ -75,9 +74,9 @@ async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()>
     let agent = repo::target_dir().join("release/quorate-backup-agent");
     let store = format!("file://{}", folder.join("store").display());
     let words = ["backup", "now", "--store", &store, "--endpoints", &urls[0]].map(str::to_owned);
-    let backup = beside_puts(&urls, folder, &agent, &words).await?;
+    let backup = with_puts(&urls, folder, &agent, &words).await?;
     let ratio = plain.took.as_secs_f64() / backup.took.as_secs_f64();
-    println!("  backup now: {}, {ratio:.2} of etcdctl's rate", backup.shown(size));
+    println!("  backup now: {}, {ratio:.2} × etcdctl's throughput", backup.shown(size));
 
     cluster.members[0].process.kill()?;
     let data_dir = folder.join("restored");
@@ -93,7 +92,7 @@ async fn fill(urls: &[String], bytes: u64) -> Result<()> {
     let n_values = bytes / VALUE_BYTES as u64;
     let (next, objects) = (Arc::new(AtomicU64::new(0)), Bytes::from(objects()));
     let mut tasks = JoinSet::new();
-    // As many at once as share a sync of the log well.
+    // Enough concurrent writers to share WAL syncs.
     for channel in connect(urls, 4).await?.iter().cycle().take(64) {
         let (next, objects) = (next.clone(), objects.clone());
         let mut kv = KvClient::new(channel.clone());
@@ -116,8 +115,8 @@ async fn fill(urls: &[String], bytes: u64) -> Result<()> {
     Ok(())
 }
 
-/// Objects as Kubernetes stores them: the same fields again and again, with names and hashes of their own. Values are cut out of
-/// this; it is larger than what a compressor looks back on.
+/// Text that resembles Kubernetes objects: repeated fields with varying names and hashes. Values are slices of it. It is larger
+/// than a compressor's window.
 fn objects() -> Vec<u8> {
     let mut random = StdRng::seed_from_u64(0);
     let mut text = String::with_capacity(OBJECTS_BYTES + 100);
@@ -131,7 +130,7 @@ fn objects() -> Vec<u8> {
     text.into_bytes()
 }
 
-/// One client that puts, and how long each put took.
+/// A background writer that records its latencies.
 struct Puts {
     is_over: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<Result<Histogram>>,
@@ -151,7 +150,7 @@ impl Puts {
                 let start = Instant::now();
                 kv.put(put(key("small", n % 1000), value(), 0)).await?;
                 latencies.record(start.elapsed().as_micros().try_into()?);
-                // A member that serves people is not asked without a pause.
+                // Paced, like a production load.
                 tokio::time::sleep(Duration::from_millis(5)).await;
             }
             Ok(latencies)
@@ -159,14 +158,13 @@ impl Puts {
         Ok(Self { is_over, task })
     }
 
-    /// Their 99th percentile in microseconds.
+    /// Returns the p99 latency in microseconds.
     async fn stop(self) -> Result<u64> {
         self.is_over.store(true, Ordering::Relaxed);
         Ok(self.task.await??.percentile(0.99))
     }
 }
 
-/// What a program needed.
 struct Cost {
     took: Duration,
     peak_rss_bytes: u64,
@@ -176,7 +174,7 @@ struct Cost {
 impl Cost {
     fn shown(&self, size: u64) -> String {
         let (seconds, mib) = (self.took.as_secs_f64(), size as f64 / (1 << 20) as f64);
-        let puts = self.put_p99_us.map(|p99| format!(", puts' p99 {}", millis(p99)));
+        let puts = self.put_p99_us.map(|p99| format!(", put p99 {}", millis(p99)));
         let memory = self.peak_rss_bytes >> 20;
         let rate = mib / seconds;
         format!(
@@ -186,7 +184,7 @@ impl Cost {
     }
 }
 
-async fn beside_puts(
+async fn with_puts(
     urls: &[String],
     folder: &Path,
     program: &Path,
@@ -202,7 +200,7 @@ fn timed(folder: &Path, program: &Path, words: &[String]) -> Result<Cost> {
     let start = Instant::now();
     process.start()?;
     let mut usage = Usage::default();
-    // The last look is a few milliseconds before its end; the peak only rises.
+    // The last sample is taken a few milliseconds before the process exits.
     while process.is_running() {
         usage = process.usage().unwrap_or(usage);
         std::thread::sleep(Duration::from_millis(5));
@@ -212,7 +210,7 @@ fn timed(folder: &Path, program: &Path, words: &[String]) -> Result<Cost> {
     Ok(Cost { took, peak_rss_bytes: usage.peak_rss_bytes, put_p99_us: None })
 }
 
-/// From a killed member's directory to the first write that the new one takes.
+/// Times a recovery from a killed member's data directory, up to the first successful write.
 async fn recover(folder: &Path, client_url: &str, server: &Path, agent: &Path) -> Result<()> {
     let [hook, pid_file, log] = ["start.sh", "pid", "recovered.log"].map(|name| folder.join(name));
     let script = format!(
@@ -241,7 +239,7 @@ echo $! >{}
     let pid = fs::read_to_string(&pid_file).unwrap_or_default();
     Command::new("kill").arg(pid.trim()).status()?;
     let said = fs::read_to_string(folder.join("recover.log"))?;
-    ensure!(written? && ended.success(), "the recovery ended with {ended}\n{said}");
+    ensure!(written? && ended.success(), "the recovery failed with {ended}\n{said}");
     println!("  recover: first write after {:.1} s", took.as_secs_f64());
     let report = fs::read_to_string(folder.join("report"))?;
     let times = report.lines().skip_while(|line| *line != "Time").skip(1);
@@ -249,7 +247,7 @@ echo $! >{}
     Ok(())
 }
 
-/// True once a write was taken, false when the recovery has failed before.
+/// Returns true once a write succeeds, or false if the recovery fails first.
 async fn first_write(url: &str, recovery: &mut Child) -> Result<bool> {
     loop {
         if let Ok(channels) = connect(&[url.to_owned()], 1).await
@@ -268,7 +266,7 @@ async fn first_write(url: &str, recovery: &mut Child) -> Result<bool> {
 }
 
 fn text(path: &Path) -> Result<&str> {
-    path.to_str().context("a temporary path is text")
+    path.to_str().context("temporary path is not UTF-8")
 }
 
 fn millis(micros: u64) -> String {

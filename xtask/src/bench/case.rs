@@ -1,8 +1,7 @@
-//! What is measured: kinds of work, each with a number of clients.
+//! The benchmark cases: workloads and their client counts.
 
 use std::fmt;
 
-/// A kind of work.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum Work {
     /// Put of 256 bytes to one of 100,000 keys.
@@ -13,21 +12,21 @@ pub enum Work {
     GetSerializable,
     /// Linearizable range of 1,000 keys of 256 bytes.
     Range,
-    /// Compare the key's revision and put: the step of every lock and controller.
+    /// Compare the key's revision and put, as locks and controllers do.
     Txn,
-    /// Grant a lease and put a key with it; one operation is both.
+    /// Grant a lease and put a key with it, counted as one operation.
     Lease,
     /// Renew a lease over an open keep-alive stream.
     Renew,
-    /// Clients put, 1,000 watchers each get every event; one operation is one event delivered.
+    /// Clients put, and 1,000 watchers receive every event. Each delivered event is one operation.
     Watch,
-    /// Half linearizable gets, a fifth each of serializable gets and puts, a tenth txns.
+    /// 50% linearizable gets, 20% serializable gets, 20% puts and 10% txns.
     Mixed,
-    /// Put of 64 KiB; only where it is named.
+    /// Put of 64 KiB. Not run by default.
     PutLarge,
-    /// The range as a stream; only where it is named.
+    /// The range as a stream. Not run by default.
     RangeStream,
-    /// The range in a txn; only where it is named.
+    /// The range in a txn. Not run by default.
     RangeInTxn,
 }
 
@@ -87,10 +86,10 @@ impl fmt::Display for Case {
 }
 
 impl Case {
-    /// The put that shares its sync with no other.
-    pub const LONE_PUT: Case = Case { work: Work::Put, clients: 1 };
+    /// The single-client put, which shares its WAL sync with no other request.
+    pub const SINGLE_CLIENT_PUT: Case = Case { work: Work::Put, clients: 1 };
 
-    /// The cases of a run; `clients` replaces each kind's own numbers.
+    /// The cases of a run. `clients` overrides each workload's default client counts.
     pub fn all(only: &[Work], clients: &[usize]) -> Vec<Self> {
         let works = if only.is_empty() { &Work::USUAL[..] } else { only };
         let of = |work: &Work| {
@@ -101,12 +100,12 @@ impl Case {
         works.iter().flat_map(of).collect()
     }
 
-    /// Connections that the clients share: ten clients each, from 1 to 100 connections.
+    /// One connection per ten clients, up to 100.
     pub fn connections(self) -> usize {
         self.clients.div_ceil(10).clamp(1, 100)
     }
 
-    /// Whether the echo server can show this case's floor.
+    /// Whether the echo server can provide a baseline for this case.
     pub fn has_floor(self) -> bool {
         matches!(self.work, Work::Put | Work::Get)
     }

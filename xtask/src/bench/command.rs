@@ -1,4 +1,4 @@
-//! The command itself: builds what is measured, runs the servers in turn, and prints the report.
+//! Builds the binaries, benchmarks each server in turn, and prints the report.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -14,7 +14,7 @@ use super::report::{Memory, Record, Report, Subject};
 use crate::{reference, repo};
 use testbed::{Cluster, Plan, Process, Usage, free_ports};
 
-/// Room for a long run's leases and revisions, for both alike.
+/// Enough for a long run's leases and revisions. Both servers get it.
 const QUOTA_FLAG: &str = "--quota-backend-bytes=8589934592";
 
 #[derive(clap::Args)]
@@ -22,37 +22,37 @@ pub struct Options {
     /// Cluster sizes
     #[arg(long, value_delimiter = ',', default_values_t = [1, 3])]
     members: Vec<usize>,
-    /// Only these kinds of work
+    /// Run only these workloads
     #[arg(long, value_delimiter = ',')]
     only: Vec<Work>,
-    /// Numbers of clients in place of each kind's own
+    /// Client counts, instead of each workload's defaults
     #[arg(long, value_delimiter = ',')]
     clients: Vec<usize>,
-    /// Seconds counted per case and round
+    /// Seconds measured per case and round
     #[arg(long, default_value_t = 3.0)]
     seconds: f64,
-    /// Alternating rounds; figures are medians over them
+    /// Number of rounds. Results are medians over the rounds
     #[arg(long, default_value_t = 3)]
     rounds: usize,
     /// Print every record as JSON instead of tables
     #[arg(long)]
     json: bool,
-    /// Measure real etcd and the floor alone
+    /// Measure only etcd and the baseline
     #[arg(long)]
     skip_quorate: bool,
-    /// Measure Quorate and the floor alone
+    /// Measure only Quorate and the baseline
     #[arg(long)]
     skip_etcd: bool,
-    /// Another server program in Quorate's place; nothing is built for it
+    /// Use this server binary instead of building Quorate's
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Another etcd program in place of 3.7.4
+    /// Use this etcd binary instead of 3.7.4
     #[arg(long)]
     etcd: Option<PathBuf>,
-    /// A flag for Quorate's server alone, for example `--server-flag=--storage-engine=sled`
+    /// A flag for Quorate's server only, for example `--server-flag=--storage-engine=sled`
     #[arg(long = "server-flag")]
     server_flags: Vec<String>,
-    /// This program is already the optimised one
+    /// This process is already the release build
     #[arg(long, hide = true)]
     built: bool,
 }
@@ -66,9 +66,9 @@ pub fn run(options: &Options) -> Result<()> {
     run_optimised(if needs_server { &["quorate-server"] } else { &[] })
 }
 
-/// Builds this program and these packages optimised, and runs the same command with that build.
+/// Builds xtask and `packages` in release mode, and reruns the current command with that xtask.
 pub(super) fn run_optimised(packages: &[&str]) -> Result<()> {
-    eprintln!("bench: building with the release profile; the first time this takes minutes");
+    eprintln!("bench: building with the release profile (the first build takes several minutes)");
     if !packages.is_empty() {
         repo::build_binaries(packages, true)?;
     }
@@ -85,7 +85,7 @@ fn measure(options: &Options) -> Result<()> {
     let mut report = Report::default();
     for &members in &options.members {
         for round in 1..=options.rounds {
-            // The order turns, so that neither always has the machine as the other left it.
+            // Alternate the order, so that neither server always runs right after the other.
             let mut order: Vec<&(Subject, PathBuf)> = subjects.iter().collect();
             if round % 2 == 0 {
                 order.reverse();
@@ -99,9 +99,10 @@ fn measure(options: &Options) -> Result<()> {
                 runtime.block_on(floor(Subject::Floor, &cases).run_floor(&mut report))?;
                 report.synced_write_us.push(synced_write_us(tempfile::tempdir()?.path())?);
             }
-            if members == 1 && cases.contains(&Case::LONE_PUT) {
-                runtime
-                    .block_on(floor(Subject::Synced, &[Case::LONE_PUT]).run_floor(&mut report))?;
+            if members == 1 && cases.contains(&Case::SINGLE_CLIENT_PUT) {
+                runtime.block_on(
+                    floor(Subject::Synced, &[Case::SINGLE_CLIENT_PUT]).run_floor(&mut report),
+                )?;
             }
         }
         if !options.json {
@@ -150,7 +151,7 @@ impl Bench<'_> {
         let plan = Plan { program, members, folder, extra: &extra };
         let mut cluster = Cluster::start(&plan)?;
         let urls = leader_first(cluster.client_urls()).await?;
-        preload(&urls).await.context("loading the keys that gets read")?;
+        preload(&urls).await.context("cannot preload the keys")?;
         for &case in self.cases {
             let cpu = || Ok(cluster.usage()?.cpu);
             let sample = self.sample(&urls, case, &cpu).await?;

@@ -1,5 +1,4 @@
-//! The floor of the disk: what it takes to write a few bytes and have them synced, as the log of either server does for a
-//! lone client's put.
+//! The disk baseline: the latency of a small synced write, which either server's WAL needs for a single-client put.
 
 use std::fs::File;
 use std::io;
@@ -10,14 +9,14 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 
-/// A put of 256 bytes with what the log says around it.
+/// A 256-byte put plus WAL overhead.
 const RECORD: [u8; 400] = [b'r'; 400];
-/// Room that is there beforehand: a log grows in steps, not with each entry.
+/// Preallocated, like a WAL segment.
 const ROOM: usize = 4 << 20;
 const PAGE: usize = 4096;
 const TIME: Duration = Duration::from_millis(300);
 
-/// The least that a log can do.
+/// A minimal WAL.
 pub struct BareLog {
     file: File,
     n_records: AtomicUsize,
@@ -26,7 +25,7 @@ pub struct BareLog {
 impl BareLog {
     pub fn create(folder: &Path) -> io::Result<BareLog> {
         let file = File::create(folder.join("log"))?;
-        // Page by page: after one large write the system caches large pieces, and each small write into them costs more.
+        // Write page by page. One large write would create large page-cache folios, which make small writes slower.
         for offset in (0..ROOM).step_by(PAGE) {
             file.write_all_at(&[0; PAGE], offset as u64)?;
         }
@@ -34,7 +33,7 @@ impl BareLog {
         Ok(BareLog { file, n_records: AtomicUsize::new(0) })
     }
 
-    /// Writes a record and syncs it; at the end of its room it begins anew.
+    /// Writes and syncs a record, wrapping around at the end of the file.
     pub fn append(&self) -> io::Result<()> {
         let place = self.n_records.fetch_add(1, Ordering::Relaxed) % (ROOM / RECORD.len());
         self.file.write_all_at(&RECORD, (place * RECORD.len()) as u64)?;
@@ -42,7 +41,7 @@ impl BareLog {
     }
 }
 
-/// Microseconds of the median write.
+/// The median latency of a synced write, in microseconds.
 pub fn synced_write_us(folder: &Path) -> Result<f64> {
     let log = BareLog::create(folder)?;
     let (start, mut took) = (Instant::now(), Vec::new());

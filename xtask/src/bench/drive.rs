@@ -1,4 +1,4 @@
-//! Closed-loop clients for a while: warm up, then count what ends inside the window, and the server's CPU over it.
+//! Runs closed-loop clients. After a warm-up, it counts completed operations and server CPU time over a fixed window.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
@@ -13,10 +13,10 @@ use super::case::Case;
 use super::histogram::Histogram;
 use super::operation::{Client, GET_KEYS, RANGE_KEYS, connect, key, put, value};
 
-/// Before counting begins: connections settle, caches fill.
+/// Lets connections settle and caches fill.
 const WARM_UP: Duration = Duration::from_millis(500);
 
-/// What one case did in one window.
+/// The result of one case in one window.
 pub struct Sample {
     pub latencies: Histogram,
     pub operations: u64,
@@ -25,7 +25,7 @@ pub struct Sample {
     pub server_cpu: Duration,
 }
 
-/// Where a run stands; shared by all clients.
+/// The current phase of a run, shared by all clients.
 pub struct Phase {
     state: AtomicU8,
     pub errors: AtomicU64,
@@ -48,12 +48,12 @@ impl Phase {
         self.state.load(Ordering::Relaxed) == OVER
     }
 
-    /// Ends the clients.
+    /// Stops the clients.
     pub fn end(&self) {
         self.state.store(OVER, Ordering::Relaxed);
     }
 
-    /// Lets the clients warm up, counts for `window`, and ends them; gives the window's real length and the CPU in it.
+    /// Warms up, measures for `window` and stops the clients. Returns the actual duration and the CPU time used in it.
     pub async fn pass(
         &self,
         window: Duration,
@@ -113,7 +113,7 @@ pub async fn drive(
     }
     let errors = phase.errors.load(Ordering::Relaxed);
     if let Some(error) = last_error {
-        eprintln!("bench: {case}: {errors} errors, one of them: {error:#}");
+        eprintln!("bench: {case}: {errors} errors, for example: {error:#}");
     }
     if latencies.count() == 0 {
         bail!("{case}: no operation succeeded");
@@ -137,7 +137,7 @@ async fn client(
             Err(error) => {
                 phase.errors.fetch_add(1, Ordering::Relaxed);
                 last_error = Some(error);
-                // A refusal comes back at once; without a rest it would count as load.
+                // Errors return at once, so back off to avoid adding load.
                 tokio::time::sleep(Duration::from_millis(10)).await;
             }
         }

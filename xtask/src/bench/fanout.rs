@@ -25,7 +25,7 @@ const STREAMS: usize = 100;
 const WATCHERS_PER_STREAM: usize = 10;
 const CONNECTIONS: usize = 10;
 
-/// Runs one case of watching; one operation is one event that a watcher received.
+/// Each event that a watcher receives counts as one operation.
 pub async fn fan_out(
     urls: &[String],
     case: Case,
@@ -56,7 +56,7 @@ pub async fn fan_out(
     while let Some(ended) = writers.join_next().await {
         ended??;
     }
-    // One more event for those who wait for the next: a server ends no stream because we have nothing more to say.
+    // A final event unblocks the readers, because the server does not end a stream when the client half-closes it.
     KvClient::new(channels[0].clone()).put(put("bench/watch/end".into(), Bytes::new(), 0)).await?;
     let mut latencies = Histogram::default();
     while let Some(ended) = readers.join_next().await {
@@ -70,7 +70,7 @@ pub async fn fan_out(
     Ok(Sample { operations: latencies.count(), latencies, errors, elapsed, server_cpu })
 }
 
-/// One stream with its watchers, all of them confirmed by the server.
+/// Opens a stream, and waits until the server has confirmed all its watchers.
 pub async fn open(
     channel: &Channel,
     watchers: Vec<WatchCreateRequest>,
@@ -79,7 +79,7 @@ pub async fn open(
     let (sender, receiver) = mpsc::channel(n_watchers);
     for create in watchers {
         let request = WatchRequest { request_union: Some(RequestUnion::CreateRequest(create)) };
-        sender.send(request).await.context("the stream is not open yet")?;
+        sender.send(request).await.context("cannot queue the watch request")?;
     }
     let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(64 << 20);
     let mut stream = client.watch(ReceiverStream::new(receiver)).await?.into_inner();

@@ -1,5 +1,5 @@
-//! The floor: a gRPC server that decodes a request and answers a constant, in a process of its own with one worker
-//! thread. What it costs, no server on this RPC layer can go below. With a log it is the floor of a lone client's put.
+//! The baseline: a single-threaded gRPC server that decodes each request and returns a constant. No server built on this RPC
+//! layer can cost less. With `--log-dir`, it is the baseline for a single-client put.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
@@ -24,7 +24,7 @@ pub struct EchoOptions {
     /// Port on 127.0.0.1
     #[arg(long)]
     port: u16,
-    /// Sync a record in this folder before each put is answered
+    /// Sync a record to a file in this directory before responding to each put
     #[arg(long)]
     log_dir: Option<PathBuf>,
 }

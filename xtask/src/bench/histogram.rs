@@ -1,4 +1,4 @@
-//! Latencies in buckets that are never wider than 1/32 of their value: enough for percentiles, cheap to merge.
+//! A mergeable latency histogram whose buckets are at most 1/32 of their value wide.
 
 /// Buckets per doubling.
 const PER_DOUBLING: u64 = 32;
@@ -34,7 +34,7 @@ impl Histogram {
         self.n
     }
 
-    /// The latency that `share` (0 to 1) of all did not exceed; 0 when there are none.
+    /// The quantile `share` (0 to 1), or 0 if the histogram is empty.
     pub fn percentile(&self, share: f64) -> u64 {
         // Counts of a benchmark stay far below 2^52.
         let wanted = ((self.n as f64 * share).ceil() as u64).max(1);
@@ -68,7 +68,6 @@ fn floor(bucket: u64) -> u64 {
 mod tests {
     use super::*;
 
-    /// Every value lies in its bucket, and no bucket is wider than 1/32 of its value.
     #[test]
     fn buckets_are_narrow() {
         for value in (0..5_000).chain([65_535, 65_536, 1_000_000, 123_456_789]) {
@@ -77,7 +76,6 @@ mod tests {
         }
     }
 
-    /// Percentiles of 1 to 1,000 are what one expects, merged or not.
     #[test]
     fn percentiles_are_right() {
         let (mut a, mut b) = (Histogram::default(), Histogram::default());

@@ -1,6 +1,7 @@
-//! `cargo xtask bench`: the same load on Quorate and on real etcd 3.7.4 in turn, and on an echo server that shows
-//! what the RPC layer alone costs. Rates tell little where client and servers share two cores; the server's CPU time
-//! per operation is the figure to steer by.
+//! `cargo xtask bench`: runs the same load against Quorate, etcd 3.7.4 and an echo server. The echo server is the baseline
+//! ("floor"): the cost of the RPC layer alone.
+//!
+//! Throughput means little when clients and servers share two cores, so the main metric is server CPU time per operation.
 
 mod backups;
 mod case;

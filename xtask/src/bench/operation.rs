@@ -1,4 +1,4 @@
-//! One client and the single operations it can do.
+//! A benchmark client and its operations.
 
 use std::time::Duration;
 
@@ -22,18 +22,17 @@ use tonic::transport::{Channel, Endpoint};
 use super::case::Work;
 use crate::random::Random;
 
-/// Bytes of a usual value.
 pub const VALUE_BYTES: usize = 256;
 static LARGE_VALUE: [u8; 64 << 10] = [b'v'; _];
 /// Keys that puts spread over.
 const PUT_KEYS: u64 = 100_000;
 /// Keys loaded beforehand for gets.
 pub const GET_KEYS: u64 = 10_000;
-/// Keys loaded beforehand for ranges: all in one answer.
+/// Keys preloaded for ranges. Each range returns all of them.
 pub const RANGE_KEYS: u64 = 1_000;
 /// Leases live long enough that none expires during a run.
 const LEASE_TTL_SECONDS: i64 = 600;
-/// What a client will receive in one HTTP/2 flow-control window: a range of 1,000 keys does not wait for updates.
+/// The client's HTTP/2 flow-control window. It fits a range of 1,000 keys without a window update.
 const WINDOW_BYTES: u32 = 1 << 20;
 const ANSWER_MAX_BYTES: usize = 64 << 20;
 
@@ -50,7 +49,7 @@ pub async fn connect(urls: &[String], n: usize) -> Result<Vec<Channel>> {
     Ok(channels)
 }
 
-/// The endpoints with the leader's in front: a lone client asks the leader, of either server.
+/// Sorts the leader's endpoint first, so that a single client talks to the leader on both servers.
 pub async fn leader_first(mut urls: Vec<String>) -> Result<Vec<String>> {
     let mut leader = 0;
     for (n, channel) in connect(&urls, urls.len()).await?.into_iter().enumerate() {
@@ -83,7 +82,7 @@ fn whole_range() -> RangeRequest {
 
 fn check_whole(n_pairs: usize) -> Result<()> {
     if n_pairs as u64 != RANGE_KEYS {
-        bail!("a range of {RANGE_KEYS} keys gave {n_pairs}");
+        bail!("a range of {RANGE_KEYS} keys returned {n_pairs}");
     }
     Ok(())
 }
@@ -110,7 +109,7 @@ struct Session {
 
 impl Client {
     pub fn new(channel: Channel, n: usize) -> Self {
-        // A key of an earlier case would have another revision than 0, so the clock makes the name new.
+        // Include the time, because a key left by an earlier case would not have revision 0.
         let now = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos());
         Self {
             kv: KvClient::new(channel.clone()).max_decoding_message_size(ANSWER_MAX_BYTES),
@@ -123,7 +122,7 @@ impl Client {
         }
     }
 
-    /// Does one operation of a kind and waits for its answer.
+    /// Performs one operation and waits for its response.
     pub async fn once(&mut self, work: Work) -> Result<()> {
         match work {
             Work::Put => self.put_one(self.value.clone(), 0).await,
@@ -176,7 +175,7 @@ impl Client {
         let answer = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
         match answer.into_inner().responses.pop().and_then(|op| op.response) {
             Some(Response::ResponseRange(range)) => check_whole(range.kvs.len()),
-            _ => bail!("a txn of one range was answered without it"),
+            _ => bail!("the txn response has no range result"),
         }
     }
 
@@ -196,9 +195,9 @@ impl Client {
         };
         let answer = self.kv.txn(request).await?.into_inner();
         if !answer.succeeded {
-            bail!("a key that only one client writes had another revision than its last");
+            bail!("compare failed on a key that only this client writes");
         }
-        self.own_revision = answer.header.context("an answer without a header")?.revision;
+        self.own_revision = answer.header.context("the response has no header")?.revision;
         Ok(())
     }
 

@@ -1,4 +1,4 @@
-//! Figures of all rounds, their medians, and the table in which the servers stand side by side.
+//! Collects the results of all rounds, and prints their medians side by side.
 
 use std::fmt::Write as _;
 
@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::case::{Case, Work};
 use super::drive::Sample;
 
-/// Who was measured.
+/// The server under test.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Subject {
@@ -75,7 +75,7 @@ pub struct Memory {
 pub struct Report {
     pub records: Vec<Record>,
     pub memory: Vec<Memory>,
-    /// What the disk takes for a small write that is synced, in each round.
+    /// The disk baseline of each round.
     pub synced_write_us: Vec<f64>,
 }
 
@@ -90,7 +90,7 @@ struct Figures {
 
 impl Report {
     fn figures(&self, members: usize, case: Case, subject: Subject) -> Option<Figures> {
-        // The echo server is one process, whatever the size of the clusters beside it.
+        // The echo server is a single process, so its results apply to every cluster size.
         let is_size = |r: &Record| r.members == members || subject == Subject::Floor;
         let is_it = |r: &&Record| r.case == case && r.subject == subject && is_size(r);
         let records: Vec<&Record> = self.records.iter().filter(is_it).collect();
@@ -108,7 +108,7 @@ impl Report {
     pub fn table(&self, members: usize, cases: &[Case]) -> String {
         let plural = if members == 1 { "" } else { "s" };
         let mut out = format!(
-            "\n{members} member{plural}: medians; times in ms, CPU in µs per operation of all members\n"
+            "\n{members} member{plural}: medians; times in ms, CPU in µs per operation, summed over all members\n"
         );
         let heads = ["rate/s", "p50", "p99", "CPU"];
         let heads: Vec<String> = heads.iter().map(|head| format!("{head:>9}")).collect();
@@ -138,14 +138,16 @@ impl Report {
             }
         }
         if let Some(took) = median(self.synced_write_us.clone()) {
-            let _ = writeln!(out, "floor of the disk: a small write is synced in {took:.0} µs");
+            let _ = writeln!(out, "disk floor: a small synced write takes {took:.0} µs");
         }
-        let lone_put = |subject| self.figures(members, Case::LONE_PUT, subject);
-        if let (Some(floor), Some(theirs)) = (lone_put(Subject::Synced), lone_put(Subject::Etcd)) {
+        let single_put = |subject| self.figures(members, Case::SINGLE_CLIENT_PUT, subject);
+        if let (Some(floor), Some(theirs)) =
+            (single_put(Subject::Synced), single_put(Subject::Etcd))
+        {
             let (p50, cpu) = (floor.p50 / theirs.p50, floor.cpu / theirs.cpu);
             let _ = writeln!(
                 out,
-                "floor of a lone put, an echo that syncs: p50 {p50:.2}, CPU {cpu:.2} × etcd's"
+                "single-client put floor (echo server with fsync): p50 {p50:.2}, CPU {cpu:.2} × etcd's"
             );
         }
         out
@@ -155,18 +157,18 @@ impl Report {
 /// The target for a case's CPU time, as a share of etcd's.
 fn cpu_goal(case: Case) -> Option<f64> {
     match case {
-        // Its cost is the thread switches that keep the disk away from raft's thread.
-        Case::LONE_PUT => None,
+        // Its cost is dominated by the thread switches that keep disk I/O off raft's thread.
+        Case::SINGLE_CLIENT_PUT => None,
         Case { work: Work::Lease, .. } | Case { work: Work::Watch, clients: 100 } => Some(0.2),
         _ => Some(0.33),
     }
 }
 
-/// What the members may take of the memory at most, as a share of etcd's.
+/// The target for peak memory, as a share of etcd's.
 const MEMORY_GOAL: f64 = 0.5;
 
 impl Report {
-    /// How the goals stand on one cluster size; nothing of what was not measured.
+    /// Reports whether each measured goal is met for this cluster size.
     pub fn goals(&self, members: usize, cases: &[Case]) -> String {
         let mut out = String::new();
         let mut judge = |what: String, share: f64, goal: f64| {
@@ -226,7 +228,6 @@ fn median(mut values: Vec<f64>) -> Option<f64> {
 mod tests {
     use super::*;
 
-    /// The median of an even number is between its two middles; of none there is none.
     #[test]
     fn medians_are_right() {
         assert_eq!(median(vec![3.0, 1.0, 2.0]), Some(2.0));

@@ -1,4 +1,4 @@
-//! The command itself: runs the rules, then rustfmt and clippy, and says all that is wrong at once.
+//! Runs the house rules, rustfmt, clippy and the other checks, and reports all failures together.
 
 use std::time::Instant;
 
@@ -6,14 +6,14 @@ use anyhow::{Context, Result, bail};
 
 use super::source::{Violation, listed, rust_files, text};
 use super::{
-    confined, flag_page, headers, interface, known, layers, manifests, paper, scripts, sizes,
-    systems, words,
+    confined, docs, flag_page, headers, interface, layers, manifests, names, platforms, scripts,
+    sizes,
 };
 use crate::repo;
 
 #[derive(clap::Args, Default)]
 pub struct Options {
-    /// Only the house rules: no rustfmt, no clippy, done in a second
+    /// Check only the house rules, which takes about a second
     #[arg(long)]
     house: bool,
 }
@@ -23,7 +23,7 @@ pub fn run(options: &Options) -> Result<()> {
     let mut step = |name: &str, outcome: Result<()>, start: Instant| {
         let seconds = start.elapsed().as_secs_f64();
         match outcome {
-            Ok(()) => println!("check: {name}: fine ({seconds:.1} s)"),
+            Ok(()) => println!("check: {name}: ok ({seconds:.1} s)"),
             Err(error) => {
                 println!("check: {name}: {error:#}");
                 failures.push(name.to_owned());
@@ -31,26 +31,22 @@ pub fn run(options: &Options) -> Result<()> {
         }
     };
     let start = Instant::now();
-    let sifted = house_rules()?;
-    for entry in &sifted.gone {
-        println!("check: {}: no longer so, remove the line: {entry}", known::PATH);
-    }
-    step("house rules", told(&sifted.fresh), start);
+    step("house rules", report(&house_rules()?), start);
     if !options.house {
         let start = Instant::now();
         step("rustfmt", repo::run(repo::cargo().args(["fmt", "--all", "--check"])), start);
         let start = Instant::now();
-        step("scripts in other languages", scripts::check(), start);
+        step("Python, shell and Go linters", scripts::check(), start);
         let start = Instant::now();
         let mut clippy = repo::cargo();
         clippy.args(["clippy", "--workspace", "--all-targets", "--locked", "--", "-D", "warnings"]);
         step("clippy", repo::run(&mut clippy), start);
         let start = Instant::now();
-        step("the tools on macOS and Windows", systems::check(), start);
+        step("macOS and Windows builds", platforms::check(), start);
         let start = Instant::now();
-        step("what releases offered", interface::check(), start);
+        step("released interfaces", interface::check(), start);
         let start = Instant::now();
-        step("the fuzzers' lock file", fuzz_lock(), start);
+        step("fuzzer lock file", fuzz_lock(), start);
     }
     if !failures.is_empty() {
         bail!("check failed: {}", failures.join(", "));
@@ -58,58 +54,58 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// The fuzzers are a workspace of their own: what a crate that they test newly depends on has to be in their lock file too.
+/// The fuzzers are a separate workspace, so a new dependency of a fuzzed crate must also be added to their lock file.
 fn fuzz_lock() -> Result<()> {
     let mut metadata = repo::cargo();
     metadata.args([
         "metadata",
         "--locked",
         "--format-version=1",
-        "--manifest-path=fuzz/Cargo.toml",
+        "--manifest-path=testing/fuzz/Cargo.toml",
     ]);
     let outcome = repo::output(&mut metadata);
-    outcome.context("run `cargo metadata` in fuzz/ and commit its Cargo.lock").map(drop)
+    outcome.context("run `cargo metadata` in testing/fuzz and commit its Cargo.lock").map(drop)
 }
 
-fn told(violations: &[Violation]) -> Result<()> {
+fn report(violations: &[Violation]) -> Result<()> {
     for violation in violations {
         println!("{violation}");
     }
     match violations.len() {
         0 => Ok(()),
-        n => bail!("{n} broken (the lines above)"),
+        n => bail!("{n} violations (see above)"),
     }
 }
 
-/// All house rules over this work tree, less what is known.
-pub fn house_rules() -> Result<known::Sifted> {
+/// Returns every violation of the house rules in this checkout.
+pub fn house_rules() -> Result<Vec<Violation>> {
     let sources = rust_files()?;
     let mut crates = Vec::new();
     for path in listed("*/Cargo.toml")? {
         crates.push((path.clone(), text(&path)?));
     }
     let mut found = Vec::new();
-    for rule in [layers::check, confined::check, headers::check, sizes::check, words::check] {
+    for rule in [layers::check, confined::check, headers::check, sizes::check, names::check] {
         found.extend(rule(&sources));
     }
     found.extend(manifests::check(&crates));
     found.extend(manifests::plan(&text("docs/ARCHITECTURE.md")?, &crates));
-    found.extend(paper::dependencies(&text("Cargo.toml")?, &text("docs/dependencies.md")?));
-    found.extend(paper::invariants(&text("docs/ARCHITECTURE.md")?, &sources));
+    found.extend(docs::dependencies(&text("Cargo.toml")?, &text("docs/dependencies.md")?));
+    found.extend(docs::invariants(&text("docs/ARCHITECTURE.md")?, &sources));
     let (flags, old) = (text(flag_page::FLAGS)?, text(flag_page::OLD_SPELLINGS)?);
     found.extend(flag_page::check(&flags, &old, &text(flag_page::PAGE)?));
-    found.extend(paper::changelog(&text("CHANGELOG.md")?));
-    Ok(known::sift(found, &text(known::PATH)?))
+    found.extend(docs::changelog(&text("CHANGELOG.md")?));
+    Ok(found)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// The house stands: `cargo test` alone holds the rules, for those who do not run `cargo xtask check`.
+    /// Makes plain `cargo test` enforce the rules too.
     #[test]
     fn this_tree_keeps_the_house_rules() {
-        let found = house_rules().unwrap().fresh;
+        let found = house_rules().unwrap();
         let lines: Vec<String> = found.iter().map(ToString::to_string).collect();
         assert!(lines.is_empty(), "\n{}\n", lines.join("\n"));
     }

@@ -1,5 +1,5 @@
-//! The page of all flags (`docs/flags.md`), made from the server's own tables. They are read as text, one call of `flag`
-//! a line, so that the page can be made and held without building the server.
+//! Generates `docs/flags.md` from the server's flag tables. The tables are parsed as text, one `flag(…)` call per line, so the
+//! page can be generated and checked without building the server.
 
 use std::fmt::Write as _;
 
@@ -9,24 +9,22 @@ use super::source::Violation;
 
 pub const PAGE: &str = "docs/flags.md";
 pub const FLAGS: &str = "server/src/config/flags.rs";
-pub const OLD_SPELLINGS: &str = "server/src/config/old_spellings.rs";
+pub const OLD_SPELLINGS: &str = "server/src/config/deprecated.rs";
 
-/// The page must be the one that the tables make.
 pub fn check(flags: &str, old: &str, page: &str) -> Vec<Violation> {
     match make(flags, old) {
         Ok(made) if made == page => Vec::new(),
         Ok(_) => {
-            let says = "the page is not that of the tables. Run `cargo xtask flags`.";
-            vec![Violation::new(PAGE, 0, says)]
+            let message = "this page is out of date. Run `cargo xtask flags`.";
+            vec![Violation::new(PAGE, 0, message)]
         }
         Err(error) => {
-            let says = format!("{error:#}. Keep one call of `flag` a line.");
-            vec![Violation::new(FLAGS, 0, says)]
+            let message = format!("{error:#}. Keep each `flag(…)` call on a single line.");
+            vec![Violation::new(FLAGS, 0, message)]
         }
     }
 }
 
-/// One flag of the server's table.
 pub struct FlagLine {
     pub group: String,
     pub name: String,
@@ -40,23 +38,22 @@ fn lines(flags: &str) -> impl Iterator<Item = Result<FlagLine>> {
         Ok([group, name, _, default, support, help]) => {
             Ok(FlagLine { group, name, default, support, help })
         }
-        Err(_) => anyhow::bail!("a flag without six arguments: {line}"),
+        Err(_) => anyhow::bail!("expected six arguments: {line}"),
     })
 }
 
-/// The flags of this work tree's server, in the order of its table.
+/// The server's flags, in table order.
 pub fn server_flags() -> Result<Vec<FlagLine>> {
     lines(&super::source::text(FLAGS)?).collect()
 }
 
-/// The names of older releases that are taken still.
+/// Flag names from older etcd releases that are still accepted.
 pub fn old_names(old: &str) -> Result<Vec<String>> {
     let lines = calls(old, "gate(").chain(calls(old, "flag("));
     let name = |line| arguments(line).into_iter().next().context("a spelling without a name");
     lines.map(name).collect()
 }
 
-/// Makes the page.
 pub fn make(flags: &str, old: &str) -> Result<String> {
     let mut page = String::from(
         "# Flags of quorate-server\n\n\
@@ -83,7 +80,7 @@ pub fn make(flags: &str, old: &str) -> Result<String> {
         let support = match support.as_str() {
             "Support::Honoured" => "supported",
             "Support::Ignored" => "ignored",
-            other => anyhow::bail!("{other} is no support of a flag"),
+            other => anyhow::bail!("unknown support level {other}"),
         };
         let default = if default.is_empty() { String::new() } else { format!("`{default}`") };
         writeln!(page, "| `--{name}` | {default} | {support} | {} |", help.replace('|', "\\|"))?;
@@ -103,12 +100,12 @@ pub fn make(flags: &str, old: &str) -> Result<String> {
     Ok(page)
 }
 
-/// The lines that are one call of `function`, without it and its brackets.
+/// The argument text of each line that consists of one call to `function`.
 fn calls<'a>(text: &'a str, function: &'a str) -> impl Iterator<Item = &'a str> {
     text.lines().filter_map(move |line| line.trim().strip_prefix(function)?.strip_suffix("),"))
 }
 
-/// The arguments of a call: literals without their quotes and escapes, names as they stand.
+/// Splits argument text at commas, and unquotes string literals.
 fn arguments(call: &str) -> Vec<String> {
     let mut found = vec![String::new()];
     let mut is_text = false;
@@ -126,12 +123,11 @@ fn arguments(call: &str) -> Vec<String> {
     found
 }
 
-/// Writes the page of this work tree.
 pub fn write() -> Result<()> {
     use super::source::text;
     let page = make(&text(FLAGS)?, &text(OLD_SPELLINGS)?)?;
     std::fs::write(crate::repo::root().join(PAGE), page).context(PAGE)?;
-    println!("flags: {PAGE} is written");
+    println!("flags: wrote {PAGE}");
     Ok(())
 }
 
@@ -143,7 +139,6 @@ mod tests {
     const OLD: &str =
         "    gate(\"experimental-x\", \"X\"),\n    flag(\"experimental-y\", Kind::Text, \"y\"),\n";
 
-    /// A flag's line holds what the table says; a page that says something else is told.
     #[test]
     fn the_page_follows_the_tables() {
         let page = make(TABLE, OLD).unwrap();

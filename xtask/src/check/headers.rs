@@ -1,28 +1,26 @@
-//! Every file says at its head what it is for, and `mod.rs` holds only modules and re-exports, as does the `lib.rs` of a
-//! part of the server.
+//! Checks that every file opens with a `//!` comment, and that `mod.rs` files and the server crates' `lib.rs` files hold only
+//! modules and re-exports.
 
 use super::source::{Source, Violation};
 use super::{layers, strip};
 
-/// A header shorter than this says nothing.
 const HEADER_MIN_CHARS: usize = 18;
 
-/// What a line outside functions begins with that is logic.
+/// Prefixes of top-level lines that define something.
 const LOGIC: [&str; 9] =
     ["fn ", "async fn ", "struct ", "enum ", "trait ", "impl", "static ", "type ", "macro_rules!"];
 
-/// Files without a `//!` header, and interfaces with logic in them.
 pub fn check(sources: &[Source]) -> Vec<Violation> {
     sources.iter().flat_map(|source| header(source).into_iter().chain(logic(source))).collect()
 }
 
 fn header(source: &Source) -> Option<Violation> {
     let first = source.text.lines().next().unwrap_or_default();
-    let says = first.strip_prefix("//!").map(str::trim);
-    let fault = match says {
-        None => "the file does not open with `//!`. Say what it is for, and what it is not",
-        Some(says) if says.chars().count() < HEADER_MIN_CHARS => {
-            "the header says too little. Say what the file is for, and what it is not"
+    let message = first.strip_prefix("//!").map(str::trim);
+    let fault = match message {
+        None => "the file does not open with `//!`. Describe its purpose",
+        Some(message) if message.chars().count() < HEADER_MIN_CHARS => {
+            "the `//!` comment is too short. Describe the file's purpose"
         }
         Some(_) => return None,
     };
@@ -40,8 +38,8 @@ fn logic(source: &Source) -> Vec<Violation> {
         LOGIC.iter().any(|word| line.starts_with(word))
     };
     let lines = shown.lines().enumerate().filter(|(_, line)| is_logic(line));
-    let says = "this file holds only its description, modules and re-exports. Move this elsewhere.";
-    lines.map(|(n, _)| Violation::new(&source.path, n + 1, says)).collect()
+    let message = "this file may hold only modules and re-exports. Move this item to a submodule.";
+    lines.map(|(n, _)| Violation::new(&source.path, n + 1, message)).collect()
 }
 
 #[cfg(test)]
@@ -52,15 +50,13 @@ mod tests {
         check(&[Source::new(path, text)]).iter().map(|found| found.line).collect()
     }
 
-    /// A file without a header, or with one that says nothing, is caught.
     #[test]
-    fn headers_are_wanted() {
+    fn missing_and_short_headers_are_caught() {
         assert_eq!(lines("tui/src/a.rs", "use std::fs;"), [1]);
         assert_eq!(lines("tui/src/a.rs", "//! Program entry."), [1]);
         assert!(lines("tui/src/a.rs", "//! Draws the row of one member.").is_empty());
     }
 
-    /// Logic in `mod.rs` is caught; modules, re-exports and tests are what it is for.
     #[test]
     fn an_interface_has_no_logic() {
         let interface = "//! What clients may call.\n\nmod kv;\npub use kv::KvApi;\n";
@@ -68,9 +64,10 @@ mod tests {
         assert_eq!(lines("server/src/api/mod.rs", &format!("{interface}pub fn go() {{}}\n")), [5]);
         let tests = format!("{interface}#[cfg(test)]\nmod tests {{\nfn go() {{}}\n}}\n");
         assert!(lines("server/src/api/mod.rs", &tests).is_empty());
-        assert_eq!(lines("raft/src/lib.rs", &format!("{interface}pub fn go() {{}}\n")), [5]);
+        assert_eq!(lines("crates/raft/src/lib.rs", &format!("{interface}pub fn go() {{}}\n")), [5]);
         assert!(
-            lines("sled-sync/src/lib.rs", &format!("{interface}pub fn go() {{}}\n")).is_empty()
+            lines("crates/sled-sync/src/lib.rs", &format!("{interface}pub fn go() {{}}\n"))
+                .is_empty()
         );
     }
 }

@@ -1,16 +1,15 @@
-//! Who may import whom among the server's parts. `ALLOWED` is the plan of `docs/ARCHITECTURE.md` as a table.
+//! Checks imports between the server's components against the layering in `docs/ARCHITECTURE.md`.
 //!
-//! Parts that are crates can only use what their `Cargo.toml` names, which `manifests` holds; this table also holds the
-//! parts that share a crate, and by which of them another crate may use it.
+//! `manifests` checks dependencies between crates. This rule also covers components that share a crate.
 
 use super::source::{Source, Violation};
 
-/// Parts that everyone may import and that import no other.
+/// Components that any other may import, and that import no other.
 const LEAVES: [&str; 3] = ["types", "clock", "metrics"];
-/// Parts that hold replicated state; they never import each other.
+/// Components that hold replicated state. They never import each other.
 const STATE: [&str; 6] = ["mvcc", "v2", "lease", "auth", "cluster", "alarm"];
 
-/// What each part may import beside the leaves and itself.
+/// What each component may import, besides the leaves.
 const ALLOWED: [(&str, &[&str]); 21] = [
     ("main", &["cli", "config", "logging", "node"]),
     ("cli", &["config", "logging", "node"]),
@@ -23,7 +22,7 @@ const ALLOWED: [(&str, &[&str]); 21] = [
     ("api", &["config", "http", "apply", "raft", "STATE", "storage", "tls"]),
     ("tasks", &["config", "apply", "raft", "STATE", "storage"]),
     ("apply", &["raft", "STATE", "storage"]),
-    // Raft knows what it drives by a trait of its own, and the members it serves; never what is applied.
+    // Raft drives the state machine through its own trait, so it needs `cluster` for the members but never `apply`.
     ("raft", &["cluster", "storage", "tls"]),
     ("http", &["tls"]),
     ("tls", &[]),
@@ -39,12 +38,11 @@ const ALLOWED: [(&str, &[&str]); 21] = [
     ("metrics", &[]),
 ];
 
-/// Crates that hold several parts, each in a module of its own.
+/// Crates that contain several components, one per top-level module.
 const SHARED: [&str; 2] = ["server", "state"];
-/// Parts that are crates: `metrics/src` is imported as `quorate_metrics`, and by the server also as `crate::metrics`.
+/// Components that are whole crates. The server also imports `quorate_metrics` as `crate::metrics`.
 const CRATES: [&str; 8] = ["metrics", "storage", "tls", "mvcc", "v2", "raft", "apply", "http"];
 
-/// Every import of one part by another that the table does not name.
 pub fn check(sources: &[Source]) -> Vec<Violation> {
     sources.iter().flat_map(part).collect()
 }
@@ -53,20 +51,20 @@ fn part(source: &Source) -> Vec<Violation> {
     let Some(part) = part_of(&source.path) else { return Vec::new() };
     let mut found = Vec::new();
     if !is_part(part) {
-        let says = format!(
-            "`{part}` is no part of the server that docs/ARCHITECTURE.md knows. Put the file into one, or give it a row \
-             in xtask/src/check/layers.rs and a place there."
+        let message = format!(
+            "`{part}` is not a server component listed in docs/ARCHITECTURE.md. Move the file into one, or add the component \
+             there and in xtask/src/check/layers.rs."
         );
-        found.push(Violation::new(&source.path, 0, says));
+        found.push(Violation::new(&source.path, 0, message));
         return found;
     }
     for (line, target) in imports(source) {
         if target != part && is_part(&target) && !may_import(part, &target) {
-            let says = format!(
-                "`{part}` imports `{target}`, which docs/ARCHITECTURE.md does not allow. Move the code down, or hand \
-                 the thing in from above."
+            let message = format!(
+                "`{part}` imports `{target}`, which docs/ARCHITECTURE.md does not allow. Move the code to a lower layer, or let \
+                 the caller pass it in."
             );
-            found.push(Violation::new(&source.path, line, says));
+            found.push(Violation::new(&source.path, line, message));
         }
     }
     found
@@ -86,10 +84,10 @@ fn may_import(part: &str, target: &str) -> bool {
         || (row.contains(&"STATE") && STATE.contains(&target))
 }
 
-/// `server/src/api/kv.rs` → `api`, `server/src/main.rs` → `main`, `metrics/src/set.rs` → `metrics`; a crate's own
-/// `lib.rs` over several parts is in none.
+/// `server/src/api/kv.rs` → `api`, `server/src/main.rs` → `main`, `crates/metrics/src/set.rs` → `metrics`. The `lib.rs` of a
+/// crate with several components belongs to none.
 fn part_of(path: &str) -> Option<&str> {
-    let (folder, inside) = path.split_once("/src/")?;
+    let (folder, inside) = split_at_src(path)?;
     if CRATES.contains(&folder) {
         return Some(folder);
     }
@@ -98,24 +96,28 @@ fn part_of(path: &str) -> Option<&str> {
     (SHARED.contains(&folder) && part != "lib" && part != "bin").then_some(part)
 }
 
-/// Whether a file is what others see of a part, or of the parts that share a crate.
-pub fn is_interface(path: &str) -> bool {
-    let folder = path.strip_suffix("/src/lib.rs");
-    folder.is_some_and(|folder| CRATES.contains(&folder) || SHARED.contains(&folder))
+/// `crates/raft/src/log/mod.rs` → (`raft`, `log/mod.rs`).
+fn split_at_src(path: &str) -> Option<(&str, &str)> {
+    path.strip_prefix("crates/").unwrap_or(path).split_once("/src/")
 }
 
-/// The folder in which the modules declared by a file lie.
+/// Whether the file is the `lib.rs` of one of the server's crates.
+pub fn is_interface(path: &str) -> bool {
+    matches!(split_at_src(path), Some((name, "lib.rs")) if CRATES.contains(&name) || SHARED.contains(&name))
+}
+
+/// The directory that holds a file's submodules.
 pub fn module_folder(path: &str) -> &str {
     let stem = path.trim_end_matches(".rs");
     ["/mod", "/lib", "/main"].iter().find_map(|name| stem.strip_suffix(name)).unwrap_or(stem)
 }
 
-/// The parts that a file names, each with its line: after `crate::` and a chain of `super::` that leaves its own, where
-/// parts share the crate, and by the names of crates.
+/// The components that a file imports, with line numbers. An import is a crate name, a `crate::` path in a shared crate, or a
+/// chain of `super::` that leaves the file's component.
 fn imports(source: &Source) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut roots: Vec<String> = SHARED.iter().map(|name| format!("quorate_{name}::")).collect();
-    let (folder, inside) = source.path.split_once("/src/").unwrap_or_default();
+    let (folder, inside) = split_at_src(&source.path).unwrap_or_default();
     if SHARED.contains(&folder) {
         roots.push("crate::".to_owned());
         let depth = module_folder(inside).split('/').count();
@@ -134,7 +136,7 @@ fn imports(source: &Source) -> Vec<(usize, String)> {
     found
 }
 
-/// Where a path begins with `root`, with the line.
+/// The offset and line of each path that starts with `root`.
 fn named(source: &Source, root: &str) -> Vec<(usize, usize)> {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
     let begins = |at: &usize| {
@@ -181,66 +183,65 @@ mod tests {
         check(&[Source::new(path, text)]).iter().map(|found| found.line).collect()
     }
 
-    /// Imports that go down are fine, in every way of writing them.
     #[test]
-    fn down_is_allowed() {
+    fn imports_of_lower_layers_are_allowed() {
         let text = "use crate::raft::Propose;\nuse crate::{mvcc::{A, B}, types::C};\n";
         assert!(lines("server/src/api/kv.rs", text).is_empty());
-        assert!(lines("apply/src/machine.rs", "use quorate_state::lease::Lessor;").is_empty());
-        assert!(lines("state/src/lease/lessor.rs", "use crate::clock::Clock;").is_empty());
-        assert!(lines("apply/src/machine.rs", "use quorate_raft::Machine;").is_empty());
+        assert!(
+            lines("crates/apply/src/machine.rs", "use quorate_state::lease::Lessor;").is_empty()
+        );
+        assert!(lines("crates/state/src/lease/lessor.rs", "use crate::clock::Clock;").is_empty());
+        assert!(lines("crates/apply/src/machine.rs", "use quorate_raft::Machine;").is_empty());
         assert!(lines("server/src/main.rs", "use quorate_server::cli;").is_empty());
     }
 
-    /// An import that goes up is found on its line.
     #[test]
-    fn up_is_caught() {
+    fn imports_of_higher_layers_are_caught() {
         assert_eq!(lines("server/src/tasks/tick.rs", "//! x\nuse crate::node::run;"), [2]);
-        assert_eq!(lines("state/src/types.rs", "fn f() { crate::lease::go() }"), [1]);
-        assert_eq!(lines("raft/src/start.rs", "use quorate_state::auth::AuthView;"), [1]);
-        assert_eq!(lines("apply/src/put.rs", "use quorate_server::config::Config;"), [1]);
+        assert_eq!(lines("crates/state/src/types.rs", "fn f() { crate::lease::go() }"), [1]);
+        assert_eq!(lines("crates/raft/src/start.rs", "use quorate_state::auth::AuthView;"), [1]);
+        assert_eq!(lines("crates/apply/src/put.rs", "use quorate_server::config::Config;"), [1]);
     }
 
-    /// Parts of the state never import each other, nor do handlers and background loops.
+    /// State components never import each other, nor do request handlers and background tasks.
     #[test]
-    fn sideways_is_caught() {
-        assert_eq!(lines("state/src/auth/view.rs", "use crate::{clock::X, lease::L};"), [1]);
-        assert_eq!(lines("mvcc/src/put.rs", "use quorate_state::{clock::X, lease::L};"), [1]);
+    fn imports_within_a_layer_are_caught() {
+        assert_eq!(lines("crates/state/src/auth/view.rs", "use crate::{clock::X, lease::L};"), [1]);
+        assert_eq!(
+            lines("crates/mvcc/src/put.rs", "use quorate_state::{clock::X, lease::L};"),
+            [1]
+        );
         assert_eq!(lines("server/src/tasks/tick.rs", "use crate::api::Kv;"), [1]);
     }
 
-    /// A leaf imports nothing at all.
     #[test]
     fn a_leaf_that_imports_is_caught() {
-        assert_eq!(lines("state/src/clock.rs", "use crate::types::Time;"), [1]);
+        assert_eq!(lines("crates/state/src/clock.rs", "use crate::types::Time;"), [1]);
     }
 
-    /// A chain of `super` that climbs out of its part counts, one that stays inside does not.
+    /// A `super::` chain counts only if it leaves its component.
     #[test]
     fn super_is_followed() {
-        assert_eq!(lines("state/src/auth/view.rs", "use super::super::lease::L;"), [1]);
-        assert!(lines("state/src/auth/view.rs", "use super::lease::L;").is_empty());
-        assert_eq!(lines("state/src/auth/mod.rs", "use super::lease::L;"), [1]);
+        assert_eq!(lines("crates/state/src/auth/view.rs", "use super::super::lease::L;"), [1]);
+        assert!(lines("crates/state/src/auth/view.rs", "use super::lease::L;").is_empty());
+        assert_eq!(lines("crates/state/src/auth/mod.rs", "use super::lease::L;"), [1]);
     }
 
-    /// A part that nobody planned is asked about.
     #[test]
-    fn an_unplanned_part_is_caught() {
+    fn an_unlisted_component_is_caught() {
         assert_eq!(lines("server/src/cache/mod.rs", "//! x"), [0]);
     }
 
-    /// A crate is a part like any other, by whichever name it is imported.
     #[test]
-    fn crates_are_parts() {
+    fn whole_crates_are_components() {
         assert!(lines("server/src/api/pages.rs", "use quorate_metrics::Metrics;").is_empty());
         assert_eq!(lines("server/src/config/parse.rs", "use quorate_storage::Batch;"), [1]);
-        assert_eq!(lines("metrics/src/set.rs", "use quorate_storage::Batch;"), [1]);
-        assert!(lines("metrics/src/set.rs", "use crate::raft::Lag;").is_empty());
+        assert_eq!(lines("crates/metrics/src/set.rs", "use quorate_storage::Batch;"), [1]);
+        assert!(lines("crates/metrics/src/set.rs", "use crate::raft::Lag;").is_empty());
     }
 
-    /// Words in comments and strings are no imports.
     #[test]
-    fn prose_is_not_an_import() {
+    fn comments_and_strings_are_not_imports() {
         assert!(
             lines("server/src/tasks/tick.rs", "// crate::node::run\nlet a = \"crate::api\";")
                 .is_empty()

@@ -1,39 +1,32 @@
-//! Which of our crates may depend on which, and that every crate keeps the workspace's lints.
+//! Checks the dependencies between workspace crates, and that every crate inherits the workspace's lints.
 
 use std::collections::BTreeSet;
 
 use super::source::Violation;
 
-/// Crate folder → our crates it may have in `[dependencies]`. Arrows run one way; tests stand outside.
-const ALLOWED: [(&str, &[&str]); 30] = [
+/// Each crate's directory, with the workspace crates that it may list in `[dependencies]`. Dev-dependencies are not restricted.
+const ALLOWED: [(&str, &[&str]); 29] = [
     ("proto", &[]),
-    ("input", &[]),
-    ("files", &[]),
-    ("host", &[]),
-    ("budget", &[]),
-    ("threads", &[]),
-    ("openraft-histogram", &[]),
-    ("sled-sync", &[]),
-    ("v2", &["quorate-proto"]),
-    ("etcd-files", &["quorate-proto", "quorate-input", "quorate-files", "quorate-v2"]),
-    ("client", &["quorate-proto", "quorate-input", "quorate-host"]),
-    ("cluster", &["quorate-proto", "quorate-input", "quorate-files", "quorate-client"]),
-    ("storage", &["quorate-files", "quorate-etcd-files", "quorate-sled-sync", "quorate-threads"]),
-    ("metrics", &["quorate-proto"]),
-    ("tls", &["quorate-metrics", "quorate-host"]),
+    ("crates/input", &[]),
+    ("crates/files", &[]),
+    ("crates/host", &[]),
+    ("crates/threads", &[]),
+    ("crates/openraft-histogram", &[]),
+    ("crates/sled-sync", &[]),
+    ("crates/v2", &["quorate-proto"]),
+    ("crates/etcd-files", &["quorate-proto", "quorate-input", "quorate-files", "quorate-v2"]),
+    ("crates/client", &["quorate-proto", "quorate-input", "quorate-host"]),
+    ("crates/cluster", &["quorate-proto", "quorate-input", "quorate-files", "quorate-client"]),
     (
-        "mvcc",
-        &[
-            "quorate-proto",
-            "quorate-budget",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-threads",
-        ],
+        "crates/storage",
+        &["quorate-files", "quorate-etcd-files", "quorate-sled-sync", "quorate-threads"],
     ),
-    ("state", &["quorate-proto", "quorate-etcd-files", "quorate-storage"]),
+    ("crates/metrics", &["quorate-proto"]),
+    ("crates/tls", &["quorate-metrics", "quorate-host"]),
+    ("crates/mvcc", &["quorate-proto", "quorate-etcd-files", "quorate-storage", "quorate-threads"]),
+    ("crates/state", &["quorate-proto", "quorate-etcd-files", "quorate-storage"]),
     (
-        "raft",
+        "crates/raft",
         &[
             "quorate-proto",
             "quorate-etcd-files",
@@ -44,7 +37,7 @@ const ALLOWED: [(&str, &[&str]); 30] = [
         ],
     ),
     (
-        "apply",
+        "crates/apply",
         &[
             "quorate-proto",
             "quorate-etcd-files",
@@ -56,7 +49,7 @@ const ALLOWED: [(&str, &[&str]); 30] = [
             "quorate-threads",
         ],
     ),
-    ("http", &["quorate-proto", "quorate-budget", "quorate-metrics", "quorate-tls"]),
+    ("crates/http", &["quorate-proto", "quorate-threads", "quorate-metrics", "quorate-tls"]),
     (
         "server",
         &[
@@ -113,9 +106,9 @@ const ALLOWED: [(&str, &[&str]); 30] = [
             "quorate-cluster",
         ],
     ),
-    ("fuzz", &["quorate-proto", "quorate-etcd-files", "quorate-http"]),
+    ("testing/fuzz", &["quorate-proto", "quorate-etcd-files", "quorate-http"]),
     (
-        "simulator",
+        "testing/simulator",
         &[
             "quorate-proto",
             "quorate-etcd-files",
@@ -124,7 +117,7 @@ const ALLOWED: [(&str, &[&str]); 30] = [
             "quorate-threads",
         ],
     ),
-    ("testbed", &[]),
+    ("testing/testbed", &[]),
     ("packaging/licences", &[]),
     ("xtask/launcher", &[]),
     (
@@ -133,45 +126,45 @@ const ALLOWED: [(&str, &[&str]); 30] = [
     ),
 ];
 
-/// What stands for other people's programs: no crate of ours, and no workspace member.
-const THEIRS: &str = "server/tests/clients/";
+/// Test programs for third-party clients, which are not workspace members.
+const THIRD_PARTY: &str = "server/tests/clients/";
 
-/// How the comment begins over lints that differ from the workspace's.
+/// The start of the comment that justifies crate-specific lints.
 const OWN_LINTS: &str = "# The workspace's lints, but";
 
 /// `manifests`: the path and text of each crate's `Cargo.toml`.
 pub fn check(manifests: &[(String, String)]) -> Vec<Violation> {
-    let ours = manifests.iter().filter(|(path, _)| !path.starts_with(THEIRS));
+    let ours = manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY));
     ours.flat_map(|(path, text)| crate_manifest(path, text)).collect()
 }
 
 fn crate_manifest(path: &str, text: &str) -> Vec<Violation> {
     let folder = path.trim_end_matches("/Cargo.toml");
     let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| *name == folder) else {
-        let says = "the crate is not in docs/ARCHITECTURE.md. Give it a row there and in xtask/src/check/manifests.rs.";
-        return vec![Violation::new(path, 0, says)];
+        let message = "the crate is not in docs/ARCHITECTURE.md. Add a row there and in xtask/src/check/manifests.rs.";
+        return vec![Violation::new(path, 0, message)];
     };
     let mut found = Vec::new();
     for (line, name) in entries(text, "[dependencies]") {
         if name.starts_with("quorate-") && !allowed.contains(&name.as_str()) {
-            let says = format!(
-                "`{folder}` may not depend on `{name}`: arrows between crates run one way."
+            let message = format!(
+                "`{folder}` may not depend on `{name}`; see the layering in docs/ARCHITECTURE.md."
             );
-            found.push(Violation::new(path, line, says));
+            found.push(Violation::new(path, line, message));
         }
     }
     let takes_lints = entries(text, "[lints]").iter().any(|(_, name)| name == "workspace");
     let has_reason = text.lines().any(|line| line.starts_with(OWN_LINTS));
     if !takes_lints && !has_reason {
-        let says = format!(
-            "the crate does not take the workspace's lints, nor says why: `{OWN_LINTS} …`."
+        let message = format!(
+            "the crate does not inherit the workspace's lints. Inherit them, or add a comment: `{OWN_LINTS} …`."
         );
-        found.push(Violation::new(path, 0, says));
+        found.push(Violation::new(path, 0, message));
     }
     found
 }
 
-/// What each crate stands on, as the table of `docs/ARCHITECTURE.md` tells it, against its `Cargo.toml`.
+/// Checks the dependency column of the crate table in `docs/ARCHITECTURE.md` against each `Cargo.toml`.
 pub fn plan(plan: &str, manifests: &[(String, String)]) -> Vec<Violation> {
     let short = |name: &str| name.trim_start_matches("quorate-").to_owned();
     let is_ours = |name: &String| name.starts_with("quorate-") || name == "testbed";
@@ -180,7 +173,7 @@ pub fn plan(plan: &str, manifests: &[(String, String)]) -> Vec<Violation> {
         plan.lines().enumerate().find(|(_, line)| line.starts_with(&begin))
     };
     let mut found = Vec::new();
-    for (path, text) in manifests.iter().filter(|(path, _)| !path.starts_with(THEIRS)) {
+    for (path, text) in manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY)) {
         let folder = path.trim_end_matches("/Cargo.toml");
         let entries = entries(text, "[dependencies]").into_iter().map(|(_, name)| name);
         let real: BTreeSet<String> = entries.filter(is_ours).map(|name| short(&name)).collect();
@@ -189,14 +182,14 @@ pub fn plan(plan: &str, manifests: &[(String, String)]) -> Vec<Violation> {
         let told: BTreeSet<String> = cell.split('`').skip(1).step_by(2).map(short).collect();
         if line.is_empty() || told != real {
             let real = Vec::from_iter(real).join(", ");
-            let says = format!("`{folder}` stands on: {real}. Say so in its row.");
-            found.push(Violation::new("docs/ARCHITECTURE.md", n + 1, says));
+            let message = format!("`{folder}` depends on: {real}. Update its row.");
+            found.push(Violation::new("docs/ARCHITECTURE.md", n + 1, message));
         }
     }
     found
 }
 
-/// The names of the entries of one section with their lines; a dotted name counts by its first part.
+/// The keys of a TOML section, with line numbers. For a dotted key, only the first segment.
 pub fn entries(text: &str, section: &str) -> Vec<(usize, String)> {
     let mut inside = false;
     let mut found = Vec::new();
@@ -219,30 +212,28 @@ mod tests {
         check(&[(path.to_owned(), text.to_owned())]).iter().map(|found| found.line).collect()
     }
 
-    /// A tool that links the server, or a format crate that links the client, is caught; a test may.
     #[test]
     fn arrows_run_one_way() {
         let good = "[lints]\nworkspace = true\n[dependencies]\nquorate-proto.workspace = true\n";
-        assert!(lines("etcd-files/Cargo.toml", good).is_empty());
+        assert!(lines("crates/etcd-files/Cargo.toml", good).is_empty());
         let bad = good.replace("quorate-proto", "quorate-client");
-        assert_eq!(lines("etcd-files/Cargo.toml", &bad), [4]);
+        assert_eq!(lines("crates/etcd-files/Cargo.toml", &bad), [4]);
         let tests = format!("{good}[dev-dependencies]\nquorate-server.workspace = true\n");
         assert!(lines("ctl/Cargo.toml", &tests).is_empty());
     }
 
-    /// A row that names too little or too much, and a crate without a row, are caught.
     #[test]
     fn the_plan_tells_what_crates_stand_on() {
         let text = "[dependencies]\nquorate-proto.workspace = true\nbytes.workspace = true\n";
-        let found =
-            |table: &str| plan(table, &[("tls/Cargo.toml".to_owned(), text.to_owned())]).len();
-        assert_eq!(found("| `tls` | `quorate-tls` | `proto` | certificates |"), 0);
-        assert_eq!(found("| `tls` | `quorate-tls` | – | certificates |"), 1);
-        assert_eq!(found("| `tls` | `quorate-tls` | `proto`, `input` | certificates |"), 1);
-        assert_eq!(found("| `mvcc` | `quorate-mvcc` | `proto` | keys |"), 1);
+        let found = |table: &str| {
+            plan(table, &[("crates/tls/Cargo.toml".to_owned(), text.to_owned())]).len()
+        };
+        assert_eq!(found("| `crates/tls` | `quorate-tls` | `proto` | certificates |"), 0);
+        assert_eq!(found("| `crates/tls` | `quorate-tls` | – | certificates |"), 1);
+        assert_eq!(found("| `crates/tls` | `quorate-tls` | `proto`, `input` | certificates |"), 1);
+        assert_eq!(found("| `crates/mvcc` | `quorate-mvcc` | `proto` | keys |"), 1);
     }
 
-    /// A crate without the workspace's lints, and a crate nobody planned, are caught.
     #[test]
     fn crates_are_planned_and_linted() {
         assert_eq!(lines("ctl/Cargo.toml", "[dependencies]\n"), [0]);

@@ -1,23 +1,21 @@
-//! `cargo xtask check`: the read-only button. Formatting, clippy and the house rules of `docs/ARCHITECTURE.md`.
+//! `cargo xtask check`: formatting, clippy and the house rules of `docs/ARCHITECTURE.md`. It changes no files.
 //!
-//! Every rule is a plain function over the files' text, shown by a test to catch a planted violation; the test
-//! `this_tree_keeps_the_house_rules` runs them all, so `cargo test` alone already holds the house.
+//! Each rule is a pure function of the source text, with a unit test that shows it catching a violation.
 
 mod command;
 mod confined;
+mod docs;
 mod flag_page;
 mod headers;
 mod interface;
-mod known;
 mod layers;
 mod manifests;
-mod paper;
+mod names;
+mod platforms;
 mod scripts;
 mod sizes;
 mod source;
 mod strip;
-mod systems;
-mod words;
 
 pub use command::{Options, run};
 pub use flag_page::{FlagLine, server_flags, write as write_flag_page};

@@ -1,4 +1,4 @@
-//! The files that the rules look at, read once, and what a rule says of one.
+//! Loads the source files that the rules inspect, and defines the violations that they report.
 
 use std::fmt;
 use std::fs;
@@ -10,12 +10,11 @@ use anyhow::{Context, Result};
 use super::strip;
 use crate::repo;
 
-/// One Rust file.
 pub struct Source {
-    /// From the root of the work tree, with `/`.
+    /// Relative to the repository root, with `/` as the separator.
     pub path: String,
     pub text: String,
-    /// `text` without comments and the insides of literals; tests included.
+    /// `text` with comments and literals blanked out. Includes tests.
     pub code: String,
     /// `code` without `#[cfg(test)]` items; empty for a file that only tests use.
     pub product: String,
@@ -28,14 +27,14 @@ impl Source {
         Self { path: path.to_owned(), text: text.to_owned(), code, product }
     }
 
-    /// The lines of `part` (`code` or `product`) on which `word` stands as a word of its own, from 1.
+    /// The 1-based numbers of the lines of `part` (`code` or `product`) that contain `word` as a whole word.
     pub fn lines_with(part: &str, word: &str) -> Vec<usize> {
         let has = |line: &str| has_word(line, word);
         part.lines().enumerate().filter(|(_, line)| has(line)).map(|(n, _)| n + 1).collect()
     }
 }
 
-/// Whether `word` stands in `line` and does not continue a longer identifier.
+/// Whether `line` contains `word`, other than as part of a longer identifier.
 pub fn has_word(line: &str, word: &str) -> bool {
     let is_part = |c: char| c.is_alphanumeric() || c == '_';
     let (opens, closes) = (word.starts_with(is_part), word.ends_with(is_part));
@@ -53,31 +52,30 @@ fn is_test_path(path: &str) -> bool {
     path.contains("/tests/") || file == "tests.rs" || file.ends_with("_tests.rs")
 }
 
-/// A broken rule: where, and what to do.
 #[derive(Debug, PartialEq, Eq)]
 pub struct Violation {
     pub path: String,
-    /// From 1; 0 when the file as a whole is meant.
+    /// 1-based, or 0 for the whole file.
     pub line: usize,
-    pub says: String,
+    pub message: String,
 }
 
 impl Violation {
-    pub fn new(path: &str, line: usize, says: impl Into<String>) -> Self {
-        Self { path: path.to_owned(), line, says: says.into() }
+    pub fn new(path: &str, line: usize, message: impl Into<String>) -> Self {
+        Self { path: path.to_owned(), line, message: message.into() }
     }
 }
 
 impl fmt::Display for Violation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.line {
-            0 => write!(formatter, "{}: {}", self.path, self.says),
-            line => write!(formatter, "{}:{line}: {}", self.path, self.says),
+            0 => write!(formatter, "{}: {}", self.path, self.message),
+            line => write!(formatter, "{}:{line}: {}", self.path, self.message),
         }
     }
 }
 
-/// The work tree's Rust files, committed or not, but none that git ignores.
+/// All Rust files that git does not ignore, including uncommitted ones.
 pub fn rust_files() -> Result<Vec<Source>> {
     let mut sources = Vec::new();
     for path in listed("*.rs")? {
@@ -87,7 +85,7 @@ pub fn rust_files() -> Result<Vec<Source>> {
     Ok(sources)
 }
 
-/// Paths that git knows or would add, for a pattern.
+/// The tracked and untracked paths that match `pattern`, without ignored files.
 pub fn listed(pattern: &str) -> Result<Vec<String>> {
     let mut git = Command::new("git");
     git.current_dir(repo::root()).args(["ls-files", "--cached", "--others", "--exclude-standard"]);
@@ -97,13 +95,13 @@ pub fn listed(pattern: &str) -> Result<Vec<String>> {
     Ok(listing.lines().filter(there).map(str::to_owned).collect())
 }
 
-/// A file of the work tree.
+/// Reads a file, given its path from the repository root.
 pub fn text(path: &str) -> Result<String> {
     let path = repo::root().join(Path::new(path));
     fs::read_to_string(&path).with_context(|| path.display().to_string())
 }
 
-/// A file that is only reached by `#[cfg(test)] mod name;` is a test, whatever it is called.
+/// Treats a file declared with `#[cfg(test)] mod name;` as test code, whatever its name.
 fn mark_test_modules(sources: &mut [Source]) {
     let mut test_paths = Vec::new();
     for source in sources.iter() {
@@ -130,14 +128,12 @@ fn mark_test_modules(sources: &mut [Source]) {
 mod tests {
     use super::*;
 
-    /// `redb` is not found in `quorate_redb` nor in `redbx`, but it is in `redb::`.
     #[test]
     fn words_are_whole() {
         assert!(has_word("use redb::Database;", "redb"));
         assert!(!has_word("use quorate_redb::x; redbx", "redb"));
     }
 
-    /// Where a file is only reached from a test, nothing of it counts as product.
     #[test]
     fn test_modules_in_files_are_not_product() {
         let mut sources = vec![

@@ -1,7 +1,6 @@
-//! Blanks what is not code: comments, the insides of strings, and test modules. Lines and columns stay where they
-//! were, so a rule that looks for a word can name the line. Not a Rust parser: it knows no more than it needs.
+//! Blanks out comments, literals and test modules while preserving line and column numbers. This is not a full Rust parser.
 
-/// The text with comments and the insides of string and character literals turned into spaces.
+/// Replaces comments, string literals and character literals with spaces.
 pub fn comments_and_strings(text: &str) -> String {
     let chars: Vec<char> = text.chars().collect();
     let mut out = String::with_capacity(text.len());
@@ -19,7 +18,7 @@ pub fn comments_and_strings(text: &str) -> String {
     out
 }
 
-/// Where the comment or literal that begins at `at` ends; `at` itself when none begins there.
+/// The end of the comment or literal that starts at `at`, or `at` if none starts there.
 fn literal_end(chars: &[char], at: usize) -> usize {
     let next = chars.get(at + 1).copied();
     match chars[at] {
@@ -33,7 +32,7 @@ fn literal_end(chars: &[char], at: usize) -> usize {
 }
 
 fn follows_a_word(chars: &[char], at: usize) -> bool {
-    // `br"…"` is a raw string too, and its `b` is no word.
+    // The `b` of a raw byte string `br"…"` is not an identifier.
     let before = at.checked_sub(1).map(|i| chars[i]);
     let further = at.checked_sub(2).map(|i| chars[i]);
     match before {
@@ -113,7 +112,7 @@ pub fn test_items(code: &str) -> String {
     out
 }
 
-/// Where the item that starts after `from` ends: at its `;`, or at the brace that closes it.
+/// The end of the item that starts after `from`: its `;` or its closing brace.
 pub fn item_end(code: &str, from: usize) -> usize {
     let mut depth = 0_usize;
     for (at, c) in code[from..].char_indices() {
@@ -136,7 +135,6 @@ pub fn item_end(code: &str, from: usize) -> usize {
 mod tests {
     use super::*;
 
-    /// Words in comments and literals vanish, code and line numbers stay.
     #[test]
     fn only_code_is_left() {
         let text =
@@ -147,7 +145,6 @@ mod tests {
         assert_eq!(code.lines().count(), 2);
     }
 
-    /// A lifetime is no literal.
     #[test]
     fn lifetimes_are_code() {
         let code = comments_and_strings("fn f<'a>(x: &'a str, y: &'a str) -> char { 'y' }");
@@ -155,7 +152,6 @@ mod tests {
         assert!(!code.contains("'y'"));
     }
 
-    /// A test module is blanked to its closing brace, and what follows is kept.
     #[test]
     fn test_modules_are_blanked() {
         let code = "fn a() {}\n#[cfg(test)]\nmod tests { fn b() { x[1]; } }\nfn c() {}";

@@ -1,4 +1,4 @@
-//! The command itself: whether the cache has a program, and linking it to where tests look for it.
+//! Builds the client programs into the cache, and links them to where the tests expect them.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -13,12 +13,11 @@ use crate::{reference, repo};
 
 #[derive(clap::Args, Default)]
 pub struct Options {
-    /// Make them anew though the cache has them
+    /// Rebuild even if they are cached
     #[arg(long)]
     force: bool,
 }
 
-/// Makes sure that every program is in place, and says where.
 pub fn run(options: &Options) -> Result<()> {
     for client in Client::ALL {
         let start = Instant::now();
@@ -29,11 +28,11 @@ pub fn run(options: &Options) -> Result<()> {
     ensure_prometheus(options.force)
 }
 
-/// Whatever version this Debian has: its rules and queries have long been the same.
+/// Uses Debian's version, because the rule and query syntax has long been stable.
 fn ensure_prometheus(force: bool) -> Result<()> {
     let cached = repo::cache_dir().join("clients/prometheus");
     if force || !cached.exists() {
-        println!("client prometheus: taking it from two Debian packages");
+        println!("client prometheus: unpacking two Debian packages");
         reference::replace(&cached, make::prometheus)?;
     }
     link(&cached, &prometheus_folder())
@@ -43,16 +42,16 @@ fn ensure(client: Client, force: bool) -> Result<()> {
     let name = client.folder_name()?;
     let (cached, target) = (repo::cache_dir().join("clients").join(&name), client.folder()?);
     if force || !cached.join("client").exists() {
-        println!("client {}: making it ({})", client.name(), make::recipe(client));
+        println!("client {}: building ({})", client.name(), make::recipe(client));
         reference::replace(&cached, |fresh| make::into(client, fresh))?;
     }
     link(&cached, &target)
 }
 
-/// A link, since a client may be a whole folder of modules; those of earlier sources go.
+/// Uses a symlink, because a client can be a whole directory of modules.
 fn link(cached: &Path, target: &Path) -> Result<()> {
     let shown = || target.display().to_string();
-    let home = target.parent().context("a target folder has a parent")?;
+    let home = target.parent().context("target path has no parent")?;
     fs::create_dir_all(home).with_context(shown)?;
     if target.is_symlink() {
         fs::remove_file(target).with_context(shown)?;

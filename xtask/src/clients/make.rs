@@ -1,4 +1,4 @@
-//! How each program is made: with its language's own tool, from the registry's copy of the library, at pinned versions.
+//! Builds each client program with its language's toolchain and pinned library versions.
 
 use std::fs;
 use std::path::Path;
@@ -9,24 +9,24 @@ use testbed::Client;
 
 use crate::{reference, repo};
 
-/// A build without it calls itself 0.0.0, and takes no configuration of a real version.
+/// Without this, kubeadm reports version 0.0.0 and rejects configurations for real versions.
 const KUBEADM_VERSION: &str = "-ldflags=-X k8s.io/component-base/version.gitVersion=v1.37.2";
 
-/// What making it takes, for the one who waits.
+/// Describes the build for the progress message.
 pub fn recipe(client: Client) -> &'static str {
     match client {
         Client::Go37 | Client::Go35 => "a Go build of about half a minute",
         Client::Python => "six wheels from PyPI",
         Client::PythonV2 => "three packages from PyPI",
         Client::Rust => "a cargo build of about a minute",
-        Client::Java => "some forty packages from Maven Central",
-        Client::Node => "some forty packages from npm",
-        Client::Kubernetes | Client::Kubeadm | Client::K3s => "a Go build of some minutes",
-        Client::H2spec | Client::Grafana => "a Go build of some seconds",
+        Client::Java => "about forty packages from Maven Central",
+        Client::Node => "about forty packages from npm",
+        Client::Kubernetes | Client::Kubeadm | Client::K3s => "a Go build of a few minutes",
+        Client::H2spec | Client::Grafana => "a Go build of a few seconds",
     }
 }
 
-/// Puts the program `client`, and what it needs, into an empty folder.
+/// Builds the executable `client` and its dependencies into an empty directory.
 pub fn into(client: Client, folder: &Path) -> Result<()> {
     match client {
         Client::Go37 | Client::Kubernetes | Client::H2spec | Client::K3s | Client::Grafana => {
@@ -48,7 +48,7 @@ fn go(client: Client, folder: &Path, flags: &[&str]) -> Result<()> {
     repo::run(build.arg("."))
 }
 
-/// The sources as they are. What they need is put into a folder beside them: nothing is installed.
+/// Dependencies are later downloaded next to the copy, so nothing is installed system-wide.
 fn copy_sources(client: Client, folder: &Path) -> Result<()> {
     for entry in fs::read_dir(client.sources())? {
         let path = entry?.path();
@@ -67,9 +67,9 @@ fn python(client: Client, folder: &Path) -> Result<()> {
     repo::output(pip.arg("--requirement").arg(folder.join("requirements.txt"))).map(drop)
 }
 
-/// Built apart from the workspace. The library's build asks for `protoc`.
+/// Built outside the workspace. The library needs `protoc`.
 fn rust(client: Client, folder: &Path) -> Result<()> {
-    // Kept, so that an edit of the program does not build the library anew.
+    // Cached, so that editing the program does not rebuild the library.
     let target = repo::cache_dir().join("clients/rust-target");
     let mut build = repo::cargo();
     build.current_dir(client.sources()).env("CARGO_TARGET_DIR", &target);
@@ -78,7 +78,7 @@ fn rust(client: Client, folder: &Path) -> Result<()> {
     Ok(())
 }
 
-/// Maven brings the library; a compiler plugin of its own would be forty packages more.
+/// Maven only downloads the library. Its compiler plugin would need forty more packages.
 fn java(client: Client, folder: &Path) -> Result<()> {
     copy_sources(client, folder)?;
     let mut maven = Command::new("mvn");
@@ -96,7 +96,7 @@ fn java(client: Client, folder: &Path) -> Result<()> {
     repo::run(compiler.args(sources))
 }
 
-/// At the versions of the lock file, whose scripts stay unrun.
+/// Installs the locked versions without running their install scripts.
 fn node(client: Client, folder: &Path) -> Result<()> {
     copy_sources(client, folder)?;
     let mut npm = Command::new("npm");
@@ -104,7 +104,7 @@ fn node(client: Client, folder: &Path) -> Result<()> {
     repo::output(&mut npm).map(drop)
 }
 
-/// The programs of Prometheus, unpacked only: its packages start services.
+/// Unpacks the Prometheus packages without installing them, which would start services.
 pub fn prometheus(folder: &Path) -> Result<()> {
     let work = tempfile::tempdir()?;
     reference::unpack_debian(&["prometheus", "prometheus-node-exporter"], work.path())?;

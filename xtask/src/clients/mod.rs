@@ -1,5 +1,4 @@
-//! `cargo xtask clients`: programs made with other people's client libraries, for the test that runs them against Quorate.
-//! Each is made once into the cache and linked beside real etcd; the sources lie in `server/tests/clients`.
+//! `cargo xtask clients`: builds the test programs in `server/tests/clients`, which use third-party client libraries.
 
 mod command;
 mod make;

@@ -1,4 +1,4 @@
-//! The command itself: builds, sets the stage, and plays either to a person or to a log.
+//! Builds the binaries, starts the demo environment, and runs the interactive or the headless demo.
 
 use std::path::PathBuf;
 use std::process::{Child, Command};
@@ -7,30 +7,30 @@ use std::time::Duration;
 use anyhow::{Context, Result, bail};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::acts;
-use super::stage::{Programs, Stage};
-use super::story::Story;
+use super::environment::{Environment, Programs};
+use super::headless;
+use super::tour::Tour;
 use crate::repo;
 use crate::test;
 
-/// How often it is looked whether the dashboard was left.
+/// How often to check whether the dashboard has exited.
 const LOOK_EVERY: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Without a terminal: play for this long, kill the leader, back up, restore, check, and end with 0 if all worked
+    /// Run without the dashboard for this long: kill the leader, back up, restore and verify. Exits 0 on success
     #[arg(long, value_name = "SECONDS")]
     headless: Option<u64>,
-    /// Build with the release profile: slower to build, faster to watch
+    /// Build with the release profile: slower to build, faster to run
     #[arg(long)]
     release: bool,
-    /// Another server program in Quorate's place, for example real etcd
+    /// Use this server binary instead of Quorate's, for example etcd
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Let nothing happen to the cluster while the dashboard is open
+    /// Inject no failures while the dashboard is open
     #[arg(long)]
     calm: bool,
-    /// The programs are built already
+    /// Use the existing binaries without building
     #[arg(long)]
     no_build: bool,
 }
@@ -39,53 +39,56 @@ pub fn run(options: &Options) -> Result<()> {
     let profile = if options.release { "release" } else { "debug" };
     if !options.no_build {
         test::install("demo", &[test::MAKE])?;
-        println!("demo: building; the first time this takes some minutes");
+        println!("demo: building (the first build takes a few minutes)");
         let binaries = ["quorate-server", "quorate-backup-agent", "quorate-tui"];
         repo::build_binaries(&binaries, options.release)?;
     }
     let programs = Programs::in_folder(&repo::target_dir().join(profile), options.server.clone());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
-        // Whatever ends the play, the stage is dropped, and with it every process and the folder.
+        // However the demo ends, dropping the environment kills its processes and removes its directory.
         tokio::select! {
-            outcome = play(programs, options.headless, !options.calm) => outcome,
+            outcome = run_demo(programs, options.headless, !options.calm) => outcome,
             name = interrupted() => bail!("stopped by {}", name?),
         }
     })
 }
 
-async fn play(programs: Programs, headless: Option<u64>, with_story: bool) -> Result<()> {
-    let mut stage = Stage::set(programs).await?;
+async fn run_demo(programs: Programs, headless: Option<u64>, with_tour: bool) -> Result<()> {
+    let mut env = Environment::start(programs).await?;
     let outcome = match headless {
-        Some(seconds) => acts::play(&mut stage, Duration::from_secs(seconds)).await,
-        None => dashboard(&mut stage, with_story).await,
+        Some(seconds) => headless::run_demo(&mut env, Duration::from_secs(seconds)).await,
+        None => dashboard(&mut env, with_tour).await,
     };
-    let count = stage.ledger.count();
-    let cleared = stage.clear().await;
+    let count = env.ledger.count();
+    let cleared = env.clear().await;
     outcome?;
     cleared?;
-    println!("demo: {} writes were acknowledged; all is stopped and removed", count.acknowledged);
+    println!(
+        "demo: {} writes were acknowledged; stopped all processes and removed the data",
+        count.acknowledged
+    );
     Ok(())
 }
 
-/// The dashboard owns the terminal until it is left.
-async fn dashboard(stage: &mut Stage, with_story: bool) -> Result<()> {
+/// Runs the dashboard until the user quits it.
+async fn dashboard(env: &mut Environment, with_tour: bool) -> Result<()> {
     if !std::io::IsTerminal::is_terminal(&std::io::stdout()) {
-        bail!("there is no terminal for the dashboard. Give --headless SECONDS.");
+        bail!("the dashboard needs a terminal. Use --headless SECONDS to run without one.");
     }
-    let program = &stage.programs.dashboard;
+    let program = &env.programs.dashboard;
     let mut command = Command::new(program);
-    command.arg("--endpoints").arg(stage.cluster.client_urls().join(","));
-    let notes = stage.folder().join("notes");
-    let story = with_story.then(|| Story::new(notes.clone())).transpose()?;
-    if story.is_some() {
+    command.arg("--endpoints").arg(env.cluster.client_urls().join(","));
+    let notes = env.folder().join("notes");
+    let tour = with_tour.then(|| Tour::new(notes.clone())).transpose()?;
+    if tour.is_some() {
         command.arg("--notes").arg(&notes);
     }
     let child = command.spawn().with_context(|| program.display().to_string())?;
     let guard = Dashboard { child };
     let told = async {
-        if let Some(story) = story {
-            story.tell(stage).await;
+        if let Some(tour) = tour {
+            tour.run(env).await;
         }
         std::future::pending().await
     };
@@ -95,7 +98,7 @@ async fn dashboard(stage: &mut Stage, with_story: bool) -> Result<()> {
     }
 }
 
-/// Asks the dashboard to leave when the demo is interrupted: it has to put the terminal back.
+/// Stops the dashboard with SIGTERM on drop, so that it can restore the terminal.
 struct Dashboard {
     child: Child,
 }
@@ -105,7 +108,7 @@ impl Dashboard {
         loop {
             if let Some(status) = self.child.try_wait()? {
                 if !status.success() {
-                    bail!("the dashboard ended with {status}");
+                    bail!("the dashboard failed with {status}");
                 }
                 return Ok(());
             }
@@ -118,7 +121,7 @@ impl Drop for Dashboard {
     fn drop(&mut self) {
         let pid = i32::try_from(self.child.id()).ok().and_then(rustix::process::Pid::from_raw);
         if let (Ok(None), Some(pid)) = (self.child.try_wait(), pid) {
-            // If it cannot be asked it is gone already.
+            // The signal fails only if the process has already exited.
             rustix::process::kill_process(pid, rustix::process::Signal::TERM).ok();
             self.child.wait().ok();
         }

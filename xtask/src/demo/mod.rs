@@ -1,10 +1,10 @@
-//! `cargo xtask demo`: the whole product on one machine with one command, and gone without a trace afterwards.
-//! With a terminal it ends in the dashboard; with `--headless` it does the acts itself and checks each.
+//! `cargo xtask demo`: runs the whole product locally, and cleans up afterwards. By default it opens the dashboard. With
+//! `--headless` it runs a fixed sequence of steps and verifies each.
 
-mod acts;
 mod command;
+mod environment;
+mod headless;
 mod object_store;
-mod stage;
-mod story;
+mod tour;
 
 pub use command::{Options, run};

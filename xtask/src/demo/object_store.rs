@@ -1,4 +1,4 @@
-//! An S3 server on loopback, in this process: what a bucket in a cloud would be to the backup agent.
+//! An in-process S3 server on loopback, for the demo's backups.
 
 use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -15,18 +15,18 @@ use tokio::task::JoinHandle;
 
 /// The bucket that the demo's backups go to.
 pub const BUCKET: &str = "backups";
-/// Keys of a store that lives as long as the demo and listens on loopback only.
+/// Not secret: the server is temporary and listens only on loopback.
 pub const ACCESS_KEY: &str = "demo-access-key";
 pub const SECRET_KEY: &str = "demo-secret-key";
 
-/// The server; it ends when it is dropped.
+/// Stops on drop.
 pub struct ObjectStore {
     pub url: String,
     accepting: JoinHandle<()>,
 }
 
 impl ObjectStore {
-    /// Serves the objects under `folder`, where the bucket is made.
+    /// Creates the bucket under `folder` and serves it.
     pub async fn start(folder: &Path) -> Result<Self> {
         fs::create_dir_all(folder.join(BUCKET)).with_context(|| folder.display().to_string())?;
         let files = FileSystem::new(folder)
@@ -47,14 +47,14 @@ impl Drop for ObjectStore {
 }
 
 async fn accept(listener: TcpListener, service: S3Service) {
-    // A failed accept is a client that went away; the next one is not its fault.
+    // A failed accept affects only that client.
     loop {
         if let Ok((socket, _)) = listener.accept().await {
             let service = service.clone();
             tokio::spawn(async move {
                 let builder = Builder::new(TokioExecutor::new());
                 let connection = builder.serve_connection(TokioIo::new(socket), service);
-                // A broken connection is told to its client, which retries; nobody reads it here.
+                // The client sees the error and retries.
                 connection.await.ok();
             });
         }

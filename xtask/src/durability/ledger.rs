@@ -1,5 +1,7 @@
-//! What was acknowledged, so that it can be asked for afterwards. Values are counters that only rise: a put whose
-//! answer was lost may have happened or not, so a key must hold its last acknowledged value or a later one.
+//! Records acknowledged writes, so that they can be verified later.
+//!
+//! Values are increasing counters. A put whose response was lost may or may not have been applied, so each key must hold its
+//! last acknowledged value or a later one.
 
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -20,12 +22,11 @@ struct Written {
     unknown: u64,
 }
 
-/// How many writes had which end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Count {
     pub keys: usize,
     pub acknowledged: u64,
-    /// Ended in an error: they may have happened.
+    /// Puts that returned an error, but may have been applied.
     pub unknown: u64,
 }
 
@@ -56,7 +57,7 @@ impl Ledger {
     }
 }
 
-/// Compares what must be there with what is there; names the first keys that are missing or older.
+/// Fails if a key in `wanted` is missing from `found` or older there, and names the first few.
 pub fn nothing_lost(wanted: &BTreeMap<String, u64>, found: &BTreeMap<String, u64>) -> Result<()> {
     let is_lost = |(key, counter): &(&String, &u64)| found.get(*key) < Some(*counter);
     let lost: Vec<String> = wanted
@@ -79,9 +80,8 @@ mod tests {
         pairs.iter().map(|(key, n)| ((*key).to_owned(), *n)).collect()
     }
 
-    /// A missing key and an older value are losses; a later value is not.
     #[test]
-    fn losses_are_seen() {
+    fn missing_and_older_values_are_losses() {
         let wanted = map(&[("a", 3), ("b", 5)]);
         assert!(nothing_lost(&wanted, &map(&[("a", 3), ("b", 6), ("c", 1)])).is_ok());
         assert!(nothing_lost(&wanted, &map(&[("a", 3)])).is_err());

@@ -1,4 +1,4 @@
-//! Writers that put one key after the other, rest in between, and go to another member when one does not answer.
+//! Paced writers that switch to another member after an error.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -12,30 +12,28 @@ use tonic::transport::{Channel, Endpoint};
 
 use super::ledger::Ledger;
 
-/// Where the writers' keys lie.
 pub const PREFIX: &str = "ledger/";
 /// Keys of each writer, written in turn.
 const KEYS_PER_WRITER: u64 = 100;
-/// How long an answer may take before the outcome counts as unknown.
+/// After this timeout, a put's outcome is unknown.
 const ANSWER_MAX: Duration = Duration::from_secs(2);
 
-/// How many write, and how long each rests between two puts.
+/// The number of writers, and the pause between each one's puts.
 #[derive(Clone, Copy, Debug)]
 pub struct Pace {
     pub writers: usize,
     pub rest: Duration,
-    /// Counters begin above this; whoever starts a second load on a ledger goes on above the first.
+    /// Counters start above this. A second load on the same ledger must start above the first one's counters.
     pub first: u64,
 }
 
-/// Writers at work.
 pub struct Load {
     is_over: Arc<AtomicBool>,
     tasks: JoinSet<()>,
 }
 
 impl Load {
-    /// Starts the writers; what they get acknowledged goes into the ledger.
+    /// Starts the writers, which record acknowledged puts in the ledger.
     pub fn start(urls: &[String], ledger: &Arc<Ledger>, pace: Pace) -> Result<Self> {
         let is_over = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();

@@ -1,5 +1,4 @@
-//! Writers that remember what was acknowledged to them, and the questions by which it is asked for afterwards. What
-//! `demo` and `soak` share.
+//! A write load that records acknowledged writes, and the reads that verify them. Used by `demo` and `soak`.
 
 mod ledger;
 mod load;

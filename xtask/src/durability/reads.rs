@@ -1,4 +1,4 @@
-//! What is asked of a cluster afterwards: who leads, what is in it, and whether its members agree.
+//! Queries a cluster for its leader, its keys and the consistency of its members.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ async fn status(url: &str) -> Result<StatusResponse> {
     Ok(client.status(StatusRequest::default()).await?.into_inner())
 }
 
-/// The client URL of the member that says it leads; waits for one within the limit.
+/// Waits up to `limit` for a leader, and returns its client URL.
 pub async fn leader(urls: &[String], limit: Duration) -> Result<String> {
     let start = Instant::now();
     loop {
@@ -36,16 +36,16 @@ pub async fn leader(urls: &[String], limit: Duration) -> Result<String> {
             }
         }
         if start.elapsed() > limit {
-            bail!("no member of {} leads after {limit:?}", urls.join(", "));
+            bail!("no leader among {} after {limit:?}", urls.join(", "));
         }
         tokio::time::sleep(LOOK_EVERY).await;
     }
 }
 
-/// All keys under a prefix, as they were at a revision (0: now), by a linearizable read.
+/// A linearizable read of all keys under `prefix` at `revision` (0 for the current one).
 pub async fn keys(url: &str, prefix: &str, revision: i64) -> Result<Vec<KeyValue>> {
     let mut end = prefix.as_bytes().to_vec();
-    *end.last_mut().context("a prefix is not empty")? += 1;
+    *end.last_mut().context("empty prefix")? += 1;
     let range = RangeRequest {
         key: prefix.to_owned().into(),
         range_end: end.into(),
@@ -56,7 +56,7 @@ pub async fn keys(url: &str, prefix: &str, revision: i64) -> Result<Vec<KeyValue
     Ok(client.range(range).await?.into_inner().kvs)
 }
 
-/// The counters that keys hold.
+/// Parses the values as counters.
 pub fn counters(keys: &[KeyValue]) -> Result<BTreeMap<String, u64>> {
     let pair = |kv: &KeyValue| {
         let key = String::from_utf8(kv.key.to_vec())?;

@@ -1,7 +1,7 @@
-//! The command itself: links the programs under etcd's names, has Go fetch and build the suites, runs test after test.
+//! Links the binaries under etcd's names, builds etcd's suites with Go, and runs their tests.
 //!
-//! Each test is a process of its own, since some end theirs (a panic), in a network of its own, since all use the same
-//! ports (20000 and up). What fails beside others is tried again by itself: some of them measure times.
+//! Each test gets a separate process, because some panic, and a separate network namespace, because all use ports 20000 and up.
+//! A test that fails in parallel with others is retried in isolation, because some are sensitive to timing.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -18,29 +18,29 @@ use super::outcome::{Outcome, Summary, known};
 use crate::test::network;
 use crate::{reference, repo};
 
-/// The published Go module with etcd's tests, of the release that Quorate equals.
+/// The published Go module with etcd's tests.
 const MODULE: &str = "go.etcd.io/etcd/tests/v3";
 const RELEASE: &str = "v3.7.4";
-/// etcd's black-box suites: folders of that module.
+/// etcd's black-box suites, which are directories of that module.
 const SUITES: [&str; 2] = ["common", "e2e"];
-/// A test that takes longer hangs; etcd's own slowest takes a minute.
+/// etcd's slowest test takes a minute, so one that takes this long has hung.
 const TEST_TIME_MAX: &str = "400s";
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Only tests whose name this pattern finds
+    /// Run only tests whose name matches this regex
     #[arg(long, default_value = ".")]
     run: String,
-    /// Only this suite: common or e2e
+    /// Run only this suite: common or e2e
     #[arg(long)]
     suite: Option<String>,
-    /// Stand quoratectl in etcdctl's and etcdutl's place too, not real etcd's tools
+    /// Also use quoratectl in place of etcdctl and etcdutl
     #[arg(long)]
     own_tools: bool,
-    /// Another program in the server's place
+    /// Use this server binary instead of Quorate's
     #[arg(long)]
     server: Option<PathBuf>,
-    /// Tests that run at once; more than one needs root, who can give each a network of its own
+    /// Tests to run in parallel. More than one needs root, for network namespaces
     #[arg(long, default_value_t = 3)]
     jobs: usize,
 }
@@ -71,7 +71,7 @@ pub fn run(options: &Options) -> Result<()> {
         let reason = known.get(test).map(String::as_str);
         if outcome == Outcome::Failed && reason.is_none() && folders.len() > 1 {
             outcome = suite.run(test, &programs, &folders[0])?;
-            println!("by itself: {outcome} {test}");
+            println!("retried in isolation: {outcome} {test}");
         }
         summary.add(test, outcome, reason);
     }
@@ -83,7 +83,7 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Runs the tests, as many at once as there are folders. The outcomes are in the order of the tests.
+/// Runs one worker per directory. Returns the outcomes in the order of `tests`.
 fn run_all(
     tests: &[(&Suite, String)],
     folders: &[PathBuf],
@@ -102,14 +102,14 @@ fn run_all(
     };
     thread::scope(|scope| {
         let workers: Vec<_> = folders.iter().map(|folder| scope.spawn(|| work(folder))).collect();
-        workers.into_iter().try_for_each(|worker| {
-            worker.join().map_err(|_| anyhow!("a thread that runs tests has ended"))?
-        })
+        workers
+            .into_iter()
+            .try_for_each(|worker| worker.join().map_err(|_| anyhow!("a test worker panicked"))?)
     })?;
     Ok(outcomes.into_inner())
 }
 
-/// A folder with the programs under the names that the suites look for.
+/// Returns a directory with links to the binaries, under the names that the suites expect.
 fn link_programs(options: &Options, home: &Path) -> Result<PathBuf> {
     let built = repo::target_dir().join("debug");
     if options.server.is_none() || options.own_tools {
@@ -133,11 +133,11 @@ fn link_programs(options: &Options, home: &Path) -> Result<PathBuf> {
     folder.canonicalize().with_context(|| folder.display().to_string())
 }
 
-/// The module that asks for etcd's tests, as any Go program would for a library.
+/// A Go module that depends on etcd's tests.
 struct Module {
-    /// Where its `go.mod` is.
+    /// The directory with its `go.mod`.
     folder: PathBuf,
-    /// Where Go keeps the tests' files.
+    /// The tests' directory in Go's module cache.
     source: PathBuf,
 }
 
@@ -156,11 +156,11 @@ impl Module {
         Ok(Module { folder, source: PathBuf::from(found.trim()) })
     }
 
-    /// A copy of the tests' files for those that run after one another: they look for certificates beside them, and write there too.
+    /// Copies the tests' files for one worker, because tests read certificates from their directory and also write there.
     fn copy_files(&self, home: &Path, job: usize) -> Result<PathBuf> {
         let files = home.join(format!("files-{job}"));
         reference::replace(&files, |fresh| {
-            // Files of Go's cache cannot be written to; these must be.
+            // Go's module cache is read-only.
             let mut copy = Command::new("cp");
             copy.args(["-r", "--no-preserve=mode"]).arg(self.source.join(".")).arg(fresh);
             repo::run(&mut copy)
@@ -200,7 +200,7 @@ impl Suite {
         Ok(names.lines().filter(|name| name.starts_with("Test")).map(str::to_owned).collect())
     }
 
-    /// Runs a test among the given copy of its files.
+    /// Runs a test in the worker's copy of the files.
     fn run(&self, test: &str, programs: &Path, files: &Path) -> Result<Outcome> {
         let log = self.logs.join(format!("{test}.log"));
         let shown = || log.display().to_string();

@@ -1,5 +1,4 @@
-//! `cargo xtask etcd-suites`: etcd's own black-box tests, from etcd's source, against Quorate's programs. Nothing of
-//! etcd's source is kept here.
+//! `cargo xtask etcd-suites`: runs etcd's black-box tests against Quorate's binaries. The tests are downloaded, not vendored.
 
 mod command;
 mod outcome;

@@ -1,20 +1,17 @@
-//! What a test of etcd's said, what was expected of it, and the summary.
+//! Parses the results of etcd's tests, and compares them with the known failures.
 
 use std::collections::BTreeMap;
 use std::fmt;
 
-/// How a test ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Outcome {
     Passed,
-    /// It says itself that it needs something that is not there.
     Skipped,
     Failed,
 }
 
 impl Outcome {
-    /// From what a test program printed with `-test.v`. Its exit code says less: it is a failure too where a test that
-    /// passed left something running.
+    /// Parses `-test.v` output. The exit code is unreliable, because it is also non-zero if a passing test leaked something.
     pub fn of(test: &str, printed: &str) -> Outcome {
         let said = |word: &str| printed.contains(&format!("--- {word}: {test} "));
         if said("PASS") {
@@ -37,7 +34,7 @@ impl fmt::Display for Outcome {
     }
 }
 
-/// Tests that cannot pass, with the reason: the rows of `docs/etcd-suites.md` that begin with a test's name.
+/// The known failures and their reasons, from the table rows in `docs/etcd-suites.md` that start with a test name.
 pub fn known(page: &str) -> BTreeMap<String, String> {
     let row = |line: &str| {
         let (name, reason) = line.strip_prefix("| `Test")?.split_once("` | ")?;
@@ -47,7 +44,7 @@ pub fn known(page: &str) -> BTreeMap<String, String> {
     page.lines().filter_map(row).collect()
 }
 
-/// Counts, and the tests that failed and are not on the page.
+/// The counts, and the names of unexpected failures.
 #[derive(Debug, Default)]
 pub struct Summary {
     pub passed: usize,
@@ -59,7 +56,7 @@ pub struct Summary {
 impl Summary {
     pub fn add(&mut self, test: &str, outcome: Outcome, reason: Option<&str>) {
         match (outcome, reason) {
-            // One that is on the page may pass too: some fail with real etcd's tools only.
+            // A known failure may pass, because some fail only with etcd's own tools.
             (Outcome::Passed, _) => self.passed += 1,
             (Outcome::Skipped, _) => self.skipped += 1,
             (Outcome::Failed, Some(_)) => self.known += 1,
@@ -72,7 +69,7 @@ impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Summary { passed, skipped, known, surprises } = self;
         let n = surprises.len();
-        write!(f, "{passed} pass, {skipped} are skipped, {known} fail as the page says, {n} fail")
+        write!(f, "{passed} passed, {skipped} skipped, {known} known failures, {n} failed")
     }
 }
 
@@ -80,27 +77,25 @@ impl fmt::Display for Summary {
 mod tests {
     use super::*;
 
-    /// Tests of the page are found with their reasons; other rows and prose are none.
     #[test]
-    fn rows_of_the_page() {
+    fn known_failures_are_read_from_the_table() {
         let page = "# x\n| test | why |\n|---|---|\n| `TestA` | it opens bbolt |\n| `flag` | no |\n`TestB`\n";
         let known = known(page);
         assert_eq!(known.len(), 1);
         assert_eq!(known["TestA"], "it opens bbolt");
     }
 
-    /// A test says its outcome itself; a subtest's is not its own, and who says nothing has ended the process.
+    /// A subtest's result does not count, and a missing result means that the process crashed.
     #[test]
-    fn a_test_speaks_for_itself() {
+    fn outcomes_are_parsed_from_the_output() {
         assert_eq!(Outcome::of("TestA", "--- PASS: TestA (0.1s)\n"), Outcome::Passed);
         assert_eq!(Outcome::of("TestA", "--- SKIP: TestA (0.0s)\nPASS\n"), Outcome::Skipped);
         assert_eq!(Outcome::of("TestA", "    --- PASS: TestA/b (0.0s)\n"), Outcome::Failed);
         assert_eq!(Outcome::of("TestA", "--- FAIL: TestA (0.1s)\n"), Outcome::Failed);
     }
 
-    /// Only a failure that the page does not name is a surprise.
     #[test]
-    fn surprises() {
+    fn only_unlisted_failures_are_unexpected() {
         let mut summary = Summary::default();
         summary.add("TestA", Outcome::Failed, Some("bbolt"));
         summary.add("TestB", Outcome::Passed, None);
@@ -108,6 +103,6 @@ mod tests {
         assert!(summary.surprises.is_empty());
         summary.add("TestD", Outcome::Failed, None);
         assert_eq!(summary.surprises, ["TestD"]);
-        assert_eq!(summary.to_string(), "2 pass, 0 are skipped, 1 fail as the page says, 1 fail");
+        assert_eq!(summary.to_string(), "2 passed, 0 skipped, 1 known failures, 1 failed");
     }
 }

@@ -1,7 +1,7 @@
-//! Builds the fuzzers with coverage counters, which the stable compiler can, and runs each for a while.
+//! Builds the fuzzers with coverage instrumentation on stable Rust, and runs each for a fixed time.
 //!
-//! The counters come from LLVM's own pass (`-Cpasses=sancov-module`), the search from libFuzzer: neither needs a nightly
-//! toolchain nor `RUSTC_BOOTSTRAP`. Address checks would; the code that is fuzzed forbids `unsafe`.
+//! Coverage comes from LLVM's `sancov-module` pass and the search from libFuzzer, so neither nightly nor `RUSTC_BOOTSTRAP` is
+//! needed. AddressSanitizer would need them, but the fuzzed code forbids `unsafe`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,7 +10,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::repo;
 
-/// One fuzzer each, and the longest input that is worth trying, in bytes.
+/// Each target with its maximum input length in bytes.
 const TARGETS: [(&str, u32); 5] = [
     ("bbolt", 64 << 10),
     ("wal", 16 << 10),
@@ -18,9 +18,9 @@ const TARGETS: [(&str, u32); 5] = [
     ("trailer", 48 << 10),
     ("http2", 4 << 10),
 ];
-/// A run that takes more memory than this has found something, in MiB.
+/// In MiB. Exceeding it is a finding.
 const MEMORY_MAX: u32 = 512;
-/// An input that takes longer than this has found something, in seconds; tests share their machine.
+/// In seconds per input. Exceeding it is a finding. The limit is generous because the host may be busy.
 const INPUT_TIME_MAX: u32 = 20;
 const COUNTERS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
@@ -31,10 +31,10 @@ pub struct Options {
     /// How long each fuzzer runs
     #[arg(long, default_value_t = 60)]
     pub seconds: u32,
-    /// Only this fuzzer
+    /// Run only this fuzzer: bbolt, wal, snap, trailer or http2
     #[arg(long)]
     pub target: Option<String>,
-    /// Keep inputs that reach new code here, and begin with those of earlier runs
+    /// Directory in which to keep the generated corpus between runs
     #[arg(long)]
     pub corpus: Option<PathBuf>,
 }
@@ -46,7 +46,7 @@ pub fn run(options: &Options) -> Result<()> {
         let names = TARGETS.map(|(name, _)| name).join(", ");
         bail!("no such fuzzer. Choose one of {names}.");
     }
-    let folder = repo::root().join("fuzz");
+    let folder = repo::root().join("testing/fuzz");
     let programs = build(&folder)?;
     let at_once = std::thread::available_parallelism().map_or(1, usize::from);
     let mut found = Vec::new();
@@ -59,18 +59,20 @@ pub fn run(options: &Options) -> Result<()> {
                 })
                 .collect();
             for fuzzer in running {
-                found.extend(fuzzer.join().map_err(|_| anyhow::anyhow!("a thread ended"))??);
+                found.extend(
+                    fuzzer.join().map_err(|_| anyhow::anyhow!("a fuzzer thread panicked"))??,
+                );
             }
             anyhow::Ok(())
         })?;
     }
     if !found.is_empty() {
-        bail!("an input that breaks a reader was found. {}", found.join("; "));
+        bail!("the fuzzers found failing inputs: {}", found.join("; "));
     }
     Ok(())
 }
 
-/// Runs one fuzzer; says where an input lies that broke a reader.
+/// Runs one fuzzer. If it finds a failing input, returns a message with the input's location.
 fn fuzz(
     options: &Options,
     folder: &Path,
@@ -101,8 +103,8 @@ fn fuzz(
     Ok(is_broken.then(|| format!("{name}: see {}", artifacts.display())))
 }
 
-/// Whether a run ended only because the machine gave it no time: the inputs that were too slow are not when they run alone.
-/// They are deleted then. Any other finding stands.
+/// Whether the run failed only because the host was busy: all findings are timeouts, and none reproduces in isolation. If so,
+/// deletes them.
 fn was_starved(fuzzer: &Path, artifacts: &Path) -> Result<bool> {
     let mut slow = Vec::new();
     for entry in std::fs::read_dir(artifacts)? {
@@ -121,19 +123,19 @@ fn was_starved(fuzzer: &Path, artifacts: &Path) -> Result<bool> {
         }
     }
     for path in &slow {
-        println!("fuzz: {} takes no time when it runs alone: the machine was busy", path.display());
+        println!("fuzz: {} is fast in isolation; the host was busy", path.display());
         std::fs::remove_file(path)?;
     }
     Ok(!slow.is_empty())
 }
 
-/// The folder with the programs.
+/// Returns the directory with the fuzzer binaries.
 fn build(folder: &Path) -> Result<PathBuf> {
     let target_dir = repo::target_dir().join("fuzz");
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let mut build = repo::cargo();
     build.current_dir(folder).env("CARGO_TARGET_DIR", &target_dir).env("RUSTFLAGS", COUNTERS);
-    // With a target named, build scripts and macros are compiled without counters.
+    // With an explicit target, build scripts and proc macros are not instrumented.
     repo::run(build.args(["build", "--release", "--locked", "--target", &triple]))?;
     Ok(target_dir.join(triple).join("release"))
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask fuzz`: the coverage-guided fuzzers over the readers of etcd's files and of HTTP/2. What they check is in `fuzz/`.
+//! `cargo xtask fuzz`: runs the coverage-guided fuzzers in `testing/fuzz`.
 
 mod command;
 

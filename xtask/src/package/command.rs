@@ -1,4 +1,4 @@
-//! The command itself: builds the programs, then every package in both formats, and installs them where that is asked for.
+//! Builds the binaries and every package in both formats, and optionally tests their installation.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -7,26 +7,26 @@ use anyhow::{Context, Result};
 use licences::Licences;
 
 use super::contents::{Built, PACKAGES};
-use super::papers::Release;
+use super::legal::Release;
 use super::symbols::{self, Split};
-use super::{deb, pages, redhat, trial};
+use super::{deb, generated, install_test, redhat};
 use crate::repo;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Where the packages go (default: target/package)
+    /// Output directory [default: target/package]
     #[arg(long)]
     to: Option<PathBuf>,
-    /// Take the unoptimised programs: for trying the packages, not for shipping them
+    /// Use debug binaries, for testing the packages only
     #[arg(long)]
     dev: bool,
-    /// Take the programs of this folder; as --dev, for trying
-    #[arg(long, value_name = "FOLDER", conflicts_with = "dev")]
+    /// Use the binaries in this directory, for testing the packages only
+    #[arg(long, value_name = "DIR", conflicts_with = "dev")]
     programs: Option<PathBuf>,
-    /// Who answers for the packages: NAME <MAIL>
+    /// Package maintainer, as NAME <EMAIL>
     #[arg(long, default_value = "The Quorate developers <quorate@localhost>")]
     maintainer: String,
-    /// Check all with lintian and rpmlint, then install all in a small Debian that is thrown away, under a running systemd: start, upgrade, remove, purge. Takes root
+    /// Run lintian and rpmlint, then test install, start, upgrade, remove and purge in a throwaway Debian with systemd. Needs root
     #[arg(long = "try")]
     is_tried: bool,
 }
@@ -39,7 +39,7 @@ pub fn run(options: &Options) -> Result<()> {
     let folder = options.to.clone().unwrap_or_else(|| repo::root().join("target/package"));
     let made = tempfile::Builder::new().prefix("quorate-package-").tempdir()?;
     let pages = made.path().join("pages");
-    pages::write(&programs, &pages)?;
+    generated::write(&programs, &pages)?;
     let Split { programs, symbols } = symbols::split(&programs, made.path())?;
     let is_quick = options.dev || options.programs.is_some();
     let release = &Release::of_this_tree(&options.maintainer)?;
@@ -56,10 +56,10 @@ pub fn run(options: &Options) -> Result<()> {
     for file in &files {
         println!("{} ({} KiB)", file.display(), fs::metadata(file)?.len() / 1024);
     }
-    if options.is_tried { trial::run(&files, &programs) } else { Ok(()) }
+    if options.is_tried { install_test::run(&files, &programs) } else { Ok(()) }
 }
 
-/// The folder with the programs, built for shipping, or as the tests have built them already.
+/// Builds the binaries with the `dist` or the `dev` profile, and returns their directory.
 fn built_programs(dev: bool) -> Result<PathBuf> {
     if dev {
         repo::build_all()?;
@@ -69,7 +69,6 @@ fn built_programs(dev: bool) -> Result<PathBuf> {
     Ok(repo::target_dir().join("dist"))
 }
 
-/// Builds every package from programs and pages that are already built.
 fn build_all(built: &Built<'_>, folder: &Path) -> Result<Vec<PathBuf>> {
     fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
     let mut files = Vec::new();
@@ -85,9 +84,9 @@ mod tests {
     use std::process::Command;
 
     use super::*;
-    use crate::package::pages::SETTINGS;
+    use crate::package::generated::SETTINGS;
 
-    /// Packages of planted programs (any ELF file will do), in a folder of their own.
+    /// Builds the packages in a temporary directory, with `/bin/true` standing in for the binaries.
     fn packages() -> (tempfile::TempDir, Vec<PathBuf>) {
         let folder = tempfile::tempdir().unwrap();
         let programs = folder.path().join("built");
@@ -136,7 +135,6 @@ mod tests {
         files.iter().find(is_it).unwrap()
     }
 
-    /// dpkg reads the package: its fields, its files with their modes and owner, its settings file, its scripts.
     #[test]
     fn dpkg_reads_the_deb() {
         let (_folder, files) = packages();
@@ -157,7 +155,6 @@ mod tests {
         line("./usr/share/zsh/vendor-completions/_quorate-server");
     }
 
-    /// The RPM parses, requires the C library it was linked with, and keeps edited settings.
     #[test]
     fn the_rpm_parses() {
         let (_folder, files) = packages();
@@ -178,13 +175,12 @@ mod tests {
         assert!(settings.unwrap().flags().contains(rpm::FileFlags::NOREPLACE));
     }
 
-    /// `rpm` itself, as its users run it, lists the files and finds the digests right.
     #[test]
     fn rpm_reads_the_rpm() {
         let (_folder, files) = packages();
         let tools = ending(&files, "quorate-tools", ".rpm");
         if !repo::has_program("rpm") {
-            // `cargo xtask test` installs it; the test above needs no program.
+            // `cargo xtask test` installs rpm. The test above covers hosts without it.
             return;
         }
         let rpm =

@@ -10,10 +10,10 @@ use anyhow::{Context, Result};
 
 use super::contents::{Built, Format, Package, Placed};
 use super::glibc;
-use super::papers::Release;
+use super::legal::Release;
 use crate::repo;
 
-/// Builds `package` and gives the file's path.
+/// Returns the path of the `.deb`.
 pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<PathBuf> {
     let stage = tempfile::Builder::new().prefix("quorate-deb-").tempdir()?;
     let root = stage.path();
@@ -43,14 +43,14 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
     let (architecture, version) = (architecture(package), &built.release.version);
     let file = folder.join(format!("{}_{version}-1_{architecture}.deb", package.name));
     let mut build = Command::new("dpkg-deb");
-    // xz is what every Debian reads; root owns the files whoever builds them.
+    // Every Debian release reads xz.
     let compression: &[&str] = if built.is_quick { &["-Zgzip", "-z1"] } else { &["-Zxz"] };
     build.arg("--root-owner-group").args(compression).arg("--build").arg(root).arg(&file);
     repo::output(&mut build)?;
     Ok(file)
 }
 
-/// Where the built programs of a package are.
+/// The paths of the package's binaries in `folder`.
 pub fn paths(package: &Package, folder: &Path) -> Vec<PathBuf> {
     package.programs().map(|name| folder.join(name)).collect()
 }

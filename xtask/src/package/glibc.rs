@@ -1,4 +1,4 @@
-//! The oldest C library that a program runs on, read from the symbol versions it names.
+//! Determines the minimum glibc version of a binary from its symbol versions.
 
 use std::path::Path;
 use std::process::Command;
@@ -29,7 +29,6 @@ fn minor_in(needs: &str) -> u32 {
 mod tests {
     use super::*;
 
-    /// The newest version counts, not the last.
     #[test]
     fn the_newest_symbol_counts() {
         assert_eq!(minor_in("Name: GLIBC_2.2.5  Flags\nName: GLIBC_2.34\nName: GLIBC_2.17"), 34);

@@ -3,11 +3,11 @@
 mod command;
 mod contents;
 mod deb;
+mod generated;
 mod glibc;
-mod pages;
-mod papers;
+mod install_test;
+mod legal;
 mod redhat;
 mod symbols;
-mod trial;
 
 pub use command::{Options, run};

@@ -6,10 +6,10 @@ use anyhow::Result;
 use rpm::{BuildConfig, CompressionType, Dependency, FileOptions, PackageBuilder};
 
 use super::contents::{Built, Format, Package};
-use super::papers::Release;
+use super::legal::Release;
 use super::{deb, glibc};
 
-/// Builds `package` and gives the file's path.
+/// Returns the path of the `.rpm`.
 pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<PathBuf> {
     let architecture = if package.is_for_one_machine() { std::env::consts::ARCH } else { "noarch" };
     let Release { version, maintainer, seconds } = built.release;
@@ -24,11 +24,11 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
         .packager(maintainer)
         .add_changelog_entry(
             format!("{maintainer} - {version}-1"),
-            "- Package this version; CHANGELOG.md has what is new",
+            "- New upstream version. See CHANGELOG.md",
             *seconds,
         )
         .build_host("localhost");
-    // A folder that no package owns stays behind when its files are removed.
+    // rpm removes only the directories that a package owns.
     let mut folders =
         ["doc", "licenses"].map(|papers| format!("/usr/share/{papers}/{}", package.name)).to_vec();
     let files = package.files(built, Format::Rpm)?;
@@ -72,13 +72,13 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
     Ok(file)
 }
 
-/// With a capital, as readers of `rpm -qi` are used to; `dpkg`'s want none.
+/// RPM summaries start with a capital letter, while Debian's do not.
 fn summary(package: &Package) -> String {
     let (first, rest) = package.summary.split_at(1);
     first.to_uppercase() + rest
 }
 
-/// What it needs, what it takes the place of, and the C library that its programs were linked with.
+/// Declares dependencies, replaced packages and the minimum glibc.
 fn depend(builder: &mut PackageBuilder, package: &Package, built: &Built<'_>) -> Result<()> {
     let version = &built.release.version;
     for name in package.needs {

@@ -1,5 +1,5 @@
-//! Programs without their debug symbols, and the symbols as files of their own, where debuggers, `coredumpctl` and Rust's own
-//! backtraces look for them: by the build id that the linker gave the program.
+//! Splits debug symbols from the binaries. They are installed by build ID, where debuggers, `coredumpctl` and Rust's backtraces
+//! look for them.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -8,21 +8,18 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use super::contents::PACKAGES;
-use super::pages::Page;
+use super::generated::Page;
 use crate::repo;
 
-/// Where a system keeps the symbols of its programs.
 pub const HOME: &str = "/usr/lib/debug/.build-id";
 
-/// The packages' programs, taken apart.
 pub struct Split {
-    /// The folder with the stripped programs.
+    /// The directory with the stripped binaries.
     pub programs: PathBuf,
-    /// The folder with their symbols, as [`HOME`] holds them.
+    /// The directory with their symbols, laid out like [`HOME`].
     pub symbols: PathBuf,
 }
 
-/// Takes every packaged program of a folder apart.
 pub fn split(programs: &Path, into: &Path) -> Result<Split> {
     let split = Split { programs: into.join("bin"), symbols: into.join("symbols") };
     fs::create_dir_all(&split.programs)?;
@@ -30,7 +27,7 @@ pub fn split(programs: &Path, into: &Path) -> Result<Split> {
         let program = programs.join(name);
         let id = build_id(&program)?;
         let symbols = split.symbols.join(&id[..2]).join(format!("{}.debug", &id[2..]));
-        fs::create_dir_all(symbols.parent().context("it has a folder")?)?;
+        fs::create_dir_all(symbols.parent().context("symbol path has no parent")?)?;
         let mut keep = Command::new("objcopy");
         keep.args(["--only-keep-debug", "--compress-debug-sections"]);
         repo::output(keep.arg(&program).arg(&symbols))?;
@@ -41,7 +38,7 @@ pub fn split(programs: &Path, into: &Path) -> Result<Split> {
     Ok(split)
 }
 
-/// Every file with symbols, and where it goes.
+/// Every symbol file, with its install path.
 pub fn files(symbols: &Path) -> Result<Vec<Page>> {
     let mut files = Vec::new();
     for folder in fs::read_dir(symbols).with_context(|| symbols.display().to_string())? {

@@ -1,4 +1,4 @@
-//! The command itself: which versions are wanted, whether the cache has them, and linking them into place.
+//! Installs the requested etcd versions, from the cache if possible.
 
 use std::path::PathBuf;
 use std::time::Instant;
@@ -10,15 +10,14 @@ use super::place;
 
 #[derive(clap::Args, Default)]
 pub struct Options {
-    /// Only these versions (default: all)
+    /// Install only these versions [default: all]
     #[arg(long, value_delimiter = ',')]
     only: Vec<Version>,
-    /// Make them anew though the cache has them
+    /// Rebuild even if they are cached
     #[arg(long)]
     force: bool,
 }
 
-/// Makes sure that every wanted version is in place, and says where.
 pub fn run(options: &Options) -> Result<()> {
     let wanted = if options.only.is_empty() { Version::ALL.to_vec() } else { options.only.clone() };
     for version in wanted {
@@ -30,7 +29,7 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-/// Makes sure that one version is in place and gives its folder.
+/// Installs one version if needed, and returns its directory.
 pub fn ensure(version: Version, force: bool) -> Result<PathBuf> {
     let target = place::folder(version);
     if !force && place::is_whole(version, &target) {
@@ -38,7 +37,7 @@ pub fn ensure(version: Version, force: bool) -> Result<PathBuf> {
     }
     let cached = place::cached(version)?;
     if force || !place::is_whole(version, &cached) {
-        println!("etcd {version}: making it ({})", version.recipe());
+        println!("etcd {version}: installing ({})", version.recipe());
         place::replace(&cached, |fresh| obtain::into(version, fresh))?;
     }
     place::link(version, &cached, &target)?;

@@ -1,7 +1,7 @@
-//! `cargo xtask reference`: real etcd, in three versions, for the tests and the benchmark to compare with.
+//! `cargo xtask reference`: installs three versions of etcd for the tests and benchmarks to compare with.
 //!
-//! Each version is built or unpacked once into the cache and then linked into `target/reference/VERSION/`, so a
-//! fresh clone on the same machine needs seconds. `QUORATE_REFERENCE_DIR` names another place to put them.
+//! Each version is built or unpacked into the cache once, then linked into `target/reference/VERSION/`, so a fresh clone on the
+//! same host needs only seconds. `QUORATE_REFERENCE_DIR` overrides the destination.
 
 mod command;
 mod obtain;

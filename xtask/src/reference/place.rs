@@ -1,4 +1,4 @@
-//! Where each version lies, in the cache and under `target/`, and how a folder is put there whole or not at all.
+//! The directories of each etcd version, in the cache and under `target/`, and their atomic replacement.
 
 use std::fs;
 use std::hash::{DefaultHasher, Hasher};
@@ -11,12 +11,11 @@ use testbed::reference_home;
 use super::obtain::Version;
 use crate::repo;
 
-/// The folder with one version's programs.
 pub fn folder(version: Version) -> PathBuf {
     reference_home().join(version.to_string())
 }
 
-/// The cache's folder for a version. What it is made from is part of its name, so an edit of the recipe is a new entry.
+/// The cache directory. Its name includes a hash of the build's sources, so changing them triggers a rebuild.
 pub fn cached(version: Version) -> Result<PathBuf> {
     let mut hash = DefaultHasher::new();
     for file in version.sources() {
@@ -27,7 +26,7 @@ pub fn cached(version: Version) -> Result<PathBuf> {
     Ok(repo::cache_dir().join("reference").join(name))
 }
 
-/// Whether all programs of a version are there and can be run.
+/// Whether all binaries of the version exist and are executable.
 pub fn is_whole(version: Version, folder: &Path) -> bool {
     version.programs().iter().all(|name| {
         fs::metadata(folder.join(name))
@@ -35,9 +34,9 @@ pub fn is_whole(version: Version, folder: &Path) -> bool {
     })
 }
 
-/// Fills a temporary folder and renames it to `target`: a run that is killed half-way leaves nothing that looks whole.
+/// Fills a temporary directory and renames it to `target`, so that an interrupted run leaves no partial result.
 pub fn replace(target: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<()> {
-    let parent = target.parent().context("a target folder has a parent")?;
+    let parent = target.parent().context("target path has no parent")?;
     fs::create_dir_all(parent).with_context(|| parent.display().to_string())?;
     let fresh = tempfile::Builder::new().prefix(".making-").tempdir_in(parent)?;
     fill(fresh.path())?;
@@ -48,7 +47,7 @@ pub fn replace(target: &Path, fill: impl FnOnce(&Path) -> Result<()>) -> Result<
     fs::rename(fresh.keep(), target).with_context(|| target.display().to_string())
 }
 
-/// Hard-links a cached version into `target`, or copies it where the two are on different file systems.
+/// Hard-links a cached version into `target`, or copies it if the two are on different file systems.
 pub fn link(version: Version, cached: &Path, target: &Path) -> Result<()> {
     replace(target, |fresh| {
         for name in version.programs() {
@@ -72,9 +71,8 @@ mod tests {
         }
     }
 
-    /// A folder that lacks a program, or whose program cannot be run, is not taken for whole.
     #[test]
-    fn half_a_version_is_not_whole() {
+    fn missing_or_non_executable_binaries_are_detected() {
         let folder = tempfile::tempdir().unwrap();
         plant(folder.path(), &["etcd"]);
         assert!(!is_whole(Version::V3_4_23, folder.path()));
@@ -85,9 +83,8 @@ mod tests {
         assert!(!is_whole(Version::V3_4_23, folder.path()));
     }
 
-    /// A recipe that fails leaves the place as it was.
     #[test]
-    fn a_failed_recipe_leaves_nothing() {
+    fn a_failed_build_leaves_nothing() {
         let home = tempfile::tempdir().unwrap();
         let target = home.path().join("3.4.23");
         assert!(replace(&target, |_| anyhow::bail!("no network")).is_err());
@@ -95,7 +92,6 @@ mod tests {
         assert_eq!(fs::read_dir(home.path()).unwrap().count(), 0);
     }
 
-    /// Linking gives programs that run from the target folder.
     #[test]
     fn a_cached_version_is_linked() {
         let home = tempfile::tempdir().unwrap();

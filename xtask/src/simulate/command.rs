@@ -1,4 +1,4 @@
-//! The command line. The simulator itself is the crate `simulator`.
+//! Builds and runs the simulator in `testing/simulator`.
 
 use std::path::Path;
 use std::process::Command;
@@ -25,7 +25,7 @@ pub struct Options {
     /// Continue after a failure, and list all seeds that fail
     #[arg(long)]
     keep_going: bool,
-    /// Build with the release profile, which pays from a few thousand seeds on
+    /// Build with the release profile, which pays off above a few thousand seeds
     #[arg(long)]
     release: bool,
     /// Plant known bugs in a copy of the source, and report how many seeds it takes to find each

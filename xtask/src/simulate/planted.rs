@@ -1,5 +1,5 @@
-//! Known bugs that the simulator must find. They are planted in a copy of the source, each behind a switch, so that one
-//! build serves for all and the shipped code contains none of them.
+//! Known bugs that the simulator must find. They are planted in a copy of the source, so the shipped code contains none of them.
+//! Each has a run-time switch, so one build covers them all.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -31,21 +31,21 @@ const EDITS: &[Edit] = &[
     },
     Edit {
         bug: "raft's thread waits for the WAL sync",
-        file: "raft/src/log/store.rs",
+        file: "crates/raft/src/log/store.rs",
         correct: "self.writer.push(Op::Append { entries, first_sequence, done });",
         faulty: "CORRECT
             while BUG && self.unsynced_bytes() > 0 { quorate_threads::sleep(std::time::Duration::from_millis(1)); }",
     },
     Edit {
         bug: "a removed leader reads as the only member",
-        file: "raft/src/read.rs",
+        file: "crates/raft/src/read/read_index.rs",
         correct: "members.keys().eq([&own]);",
         faulty: "CORRECT
             let is_alone = is_alone || BUG && self.is_leader() && self.progress.membership.borrow().membership.members.len() == 1;",
     },
     Edit {
         bug: "a leader with a hung disk keeps leading",
-        file: "raft/src/disk_health/step_down.rs",
+        file: "crates/raft/src/disk_health/step_down.rs",
         correct: "let stalled = *stall.borrow_and_update();",
         faulty: "CORRECT let stalled = stalled.filter(|_| !BUG);",
     },
@@ -57,31 +57,31 @@ const EDITS: &[Edit] = &[
     },
     Edit {
         bug: "entries are acknowledged before the sync",
-        file: "raft/src/log/group.rs",
+        file: "crates/raft/src/log/group.rs",
         correct: "if !group.needs_sync {",
         faulty: "if BUG { group.appended.drain(..).for_each(|done| done.io_completed(Ok(()))); } CORRECT",
     },
     Edit {
         bug: "a read index needs no quorum",
-        file: "raft/src/leading.rs",
+        file: "crates/raft/src/leadership/leader_ops.rs",
         correct: "if is_majority(",
         faulty: "if BUG || is_majority(",
     },
     Edit {
         bug: "a vote is not synced",
-        file: "raft/src/log/group.rs",
+        file: "crates/raft/src/log/group.rs",
         correct: "group.is_state_due = true;\n                group.needs_sync = true;",
         faulty: "group.is_state_due = true; group.needs_sync |= !BUG;",
     },
     Edit {
         bug: "a read does not wait for its index to be applied",
-        file: "raft/src/read.rs",
+        file: "crates/raft/src/read/read_index.rs",
         correct: "Ok(point) if shared",
         faulty: "Ok(point) if BUG || shared",
     },
     Edit {
         bug: "a watcher that catches up skips a revision",
-        file: "mvcc/src/watch/catch_up.rs",
+        file: "crates/mvcc/src/watch/catch_up.rs",
         correct: "from: watcher.next,",
         faulty: "from: watcher.next + i64::from(BUG && state.served - watcher.next > 3),",
     },
@@ -93,7 +93,7 @@ const EDITS: &[Edit] = &[
     },
     Edit {
         bug: "a renewal does not move the deadline",
-        file: "state/src/lease/lessor.rs",
+        file: "crates/state/src/lease/lessor.rs",
         correct: "table.set_deadline(id, Some(deadline));\n        renewal",
         faulty: "if !BUG { table.set_deadline(id, Some(deadline)); } renewal",
     },
@@ -107,7 +107,7 @@ fn plant(edit: &Edit, source: &str) -> Result<String> {
     Ok(source.replace(correct, &faulty.replace("BUG", &switch).replace("CORRECT", correct)))
 }
 
-/// Copies the tracked files and plants the bugs. Unchanged files keep their dates, so that cargo rebuilds little.
+/// Copies the tracked files and plants the bugs. Unchanged files keep their mtimes, so that cargo rebuilds little.
 pub(super) fn copy_with_bugs() -> Result<PathBuf> {
     let copy = repo::target_dir().join("planted/source");
     let files = repo::output(Command::new("git").arg("ls-files").current_dir(repo::root()))?;

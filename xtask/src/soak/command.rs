@@ -1,4 +1,4 @@
-//! The command itself: harm, heal, and after every few rounds let the cluster rest and ask it for everything.
+//! Injects one fault per round, and every few rounds pauses the load and verifies the data.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -6,37 +6,38 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 
-use super::fault::Harm;
+use super::fault::Injection;
 use crate::durability::{Ledger, Load, PREFIX, Pace, nothing_lost, reads};
 use crate::{reference, repo};
 use testbed::{Cluster, Plan};
 
-/// Rounds between two questions.
 const ROUNDS_PER_CHECK: u64 = 5;
-/// How long members may take to agree once the writers rest.
+/// How long members may take to converge after the writers stop.
 const AGREE_MAX: Duration = Duration::from_secs(30);
-/// Counters of one stretch of writing stay below this.
+/// The counter range of the load between two checks.
 const COUNTERS_PER_STRETCH: u64 = 1_000_000_000;
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Instead of harm to a cluster of Quorate: clusters of real etcd, killed under load and taken over, again and again
+    /// Test in-place migration instead: repeatedly kill etcd clusters under load, and start Quorate on their data
     #[arg(long)]
     takeover: bool,
-    /// Rounds of harm
+    /// Number of faults to inject
     #[arg(long, default_value_t = 200)]
     rounds: u64,
+    /// Number of cluster members
     #[arg(long, default_value_t = 3)]
     members: usize,
+    /// Number of concurrent writers
     #[arg(long, default_value_t = 16)]
     writers: usize,
-    /// Seed of the harm; the same seed gives the same rounds
+    /// Seed for the faults. The same seed gives the same rounds [default: the PID]
     #[arg(long)]
     seed: Option<u64>,
     /// A flag for the server, for example `--server-flag=--storage-engine=sled`
     #[arg(long = "server-flag")]
     server_flags: Vec<String>,
-    /// Another server program, for example real etcd; nothing is built then
+    /// Use this server binary instead of building Quorate's, for example etcd
     #[arg(long)]
     server: Option<PathBuf>,
     /// Build with the release profile
@@ -67,10 +68,10 @@ pub fn run(options: &Options) -> Result<()> {
     outcome.with_context(|| format!("repeat with --seed {seed}"))
 }
 
-/// The random tests of the take-over suite, for so many rounds.
+/// Runs the migration suite's randomised tests.
 fn take_over(rounds: u64) -> Result<()> {
     let mut test = repo::cargo();
-    // The whole workspace, so that what the tests have built already is taken.
+    // Selecting the whole workspace reuses the normal test build.
     test.args(["test", "--locked", "--workspace", "--test", "takeover", "--"]);
     test.args(["--nocapture", "--test-threads=1", "three_of_", "a_killed_etcd_"]);
     test.env("TAKEOVER_ROUNDS", rounds.to_string());
@@ -100,19 +101,19 @@ impl Soak<'_> {
             let pace = Pace { writers: self.options.writers, rest, first };
             let load = Load::start(&urls, &self.ledger, pace)?;
             for &round in rounds {
-                let harm = Harm::draw(self.seed, round, self.options.members);
-                println!("soak: round {round}: {harm}");
+                let injection = Injection::draw(self.seed, round, self.options.members);
+                println!("soak: round {round}: {injection}");
                 let cluster = &mut self.cluster;
-                tokio::task::block_in_place(|| harm.inflict(cluster))?;
+                tokio::task::block_in_place(|| injection.inject(cluster))?;
                 tokio::time::sleep(Duration::from_millis(500)).await;
             }
             load.stop().await;
-            self.ask(start).await?;
+            self.verify(start).await?;
         }
         self.cluster.stop()
     }
 
-    async fn ask(&mut self, start: Instant) -> Result<()> {
+    async fn verify(&mut self, start: Instant) -> Result<()> {
         let urls = self.cluster.client_urls();
         let wanted = self.ledger.keys();
         for url in &urls {
@@ -121,13 +122,13 @@ impl Soak<'_> {
         }
         let revision = reads::members_agree(&urls, AGREE_MAX).await?;
         let count = self.ledger.count();
-        // A cluster is born at revision 1, and every put is one revision: no gap, nothing done twice.
+        // A cluster starts at revision 1 and each put adds one, so this detects lost and duplicated puts.
         let puts = u64::try_from(revision - 1).unwrap_or(0);
         if puts < count.acknowledged || puts > count.acknowledged + count.unknown {
-            bail!("revision {revision} does not fit the {count:?} puts");
+            bail!("revision {revision} does not match the number of puts: {count:?}");
         }
         println!(
-            "soak: after {:.0?}: {} acknowledged, {} of unknown outcome, revision {revision}; all there, all members \
+            "soak: after {:.0?}: {} acknowledged, {} of unknown outcome, revision {revision}; nothing lost, all members \
              agree, {} MB of memory",
             start.elapsed(),
             count.acknowledged,

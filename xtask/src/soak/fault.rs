@@ -1,4 +1,4 @@
-//! What a round does to the cluster, drawn from a seed that can be given again.
+//! The fault of each round, derived from the seed.
 
 use std::fmt;
 use std::time::Duration;
@@ -12,28 +12,27 @@ use testbed::Cluster;
 const READY_MAX: Duration = Duration::from_secs(60);
 const STOP_MAX: Duration = Duration::from_secs(10);
 
-/// One kind of harm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Fault {
-    /// kill -9, and started again a little later.
+    /// SIGKILL, then a restart.
     Kill,
     /// kill -9 of all members at once.
     KillAll,
     /// SIGSTOP, and SIGCONT a little later.
     Pause,
-    /// SIGTERM, and started again.
+    /// SIGTERM, then a restart.
     Stop,
 }
 
-/// A fault, whom it hits and how long it lasts.
+/// A fault with its target and duration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Harm {
+pub struct Injection {
     pub fault: Fault,
     pub victim: usize,
     pub lasts: Duration,
 }
 
-impl fmt::Display for Harm {
+impl fmt::Display for Injection {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let n = self.victim + 1;
         match self.fault {
@@ -45,8 +44,8 @@ impl fmt::Display for Harm {
     }
 }
 
-impl Harm {
-    /// The harm of one round: most often a kill, since that is what loses data.
+impl Injection {
+    /// Kills are the most likely, because they are what can lose data.
     pub fn draw(seed: u64, round: u64, members: usize) -> Self {
         let mut random = Random(seed ^ round.wrapping_mul(0x2545_f491_4f6c_dd1d));
         let fault = match random.below(10) {
@@ -59,8 +58,8 @@ impl Harm {
         Self { fault, victim, lasts: Duration::from_millis(100 + random.below(2_000)) }
     }
 
-    /// Does it, and heals it: every member takes requests again when this returns.
-    pub fn inflict(self, cluster: &mut Cluster) -> Result<()> {
+    /// Injects the fault and then recovers from it. All members are ready when this returns.
+    pub fn inject(self, cluster: &mut Cluster) -> Result<()> {
         let is_hit = |n: &usize| *n == self.victim || self.fault == Fault::KillAll;
         let victims: Vec<usize> = (0..cluster.members.len()).filter(is_hit).collect();
         for &n in &victims {
@@ -92,15 +91,15 @@ impl Harm {
 mod tests {
     use super::*;
 
-    /// The same seed and round give the same harm; every kind comes up; victims are members.
     #[test]
-    fn harm_is_drawn_from_the_seed() {
-        let harms: Vec<Harm> = (0..200).map(|round| Harm::draw(7, round, 3)).collect();
-        assert_eq!(harms[5], Harm::draw(7, 5, 3));
+    fn faults_are_repeatable_and_cover_all_kinds_and_members() {
+        let injections: Vec<Injection> =
+            (0..200).map(|round| Injection::draw(7, round, 3)).collect();
+        assert_eq!(injections[5], Injection::draw(7, 5, 3));
         for fault in [Fault::Kill, Fault::KillAll, Fault::Pause, Fault::Stop] {
-            assert!(harms.iter().any(|harm| harm.fault == fault));
+            assert!(injections.iter().any(|injection| injection.fault == fault));
         }
-        assert!((0..3).all(|n| harms.iter().any(|harm| harm.victim == n)));
-        assert!(harms.iter().all(|harm| harm.victim < 3));
+        assert!((0..3).all(|n| injections.iter().any(|injection| injection.victim == n)));
+        assert!(injections.iter().all(|injection| injection.victim < 3));
     }
 }

@@ -1,4 +1,4 @@
-//! `cargo xtask soak`: long crash rounds on a whole cluster under writes. The tests do fifty; this does as many as asked.
+//! `cargo xtask soak`: crashes members repeatedly under write load, for more rounds than the tests do.
 
 mod command;
 mod fault;

@@ -1,4 +1,4 @@
-//! The command itself: whether the cache has the server, making it with the ordinary Go client, linking it into place.
+//! Builds versitygw into the cache with `go install`, and links it to where the tests expect it.
 
 use std::fs;
 use std::os::unix::fs::symlink;
@@ -12,17 +12,16 @@ use crate::{reference, repo};
 
 #[derive(clap::Args, Default)]
 pub struct Options {
-    /// Make it anew though the cache has it
+    /// Rebuild even if it is cached
     #[arg(long)]
     force: bool,
 }
 
-/// Makes sure that the server is in place, and says where.
 pub fn run(options: &Options) -> Result<()> {
     let start = Instant::now();
     let cached = repo::cache_dir().join("stores").join(format!("versitygw-{VERSITYGW}"));
     if options.force || !cached.join("versitygw").exists() {
-        println!("versitygw {VERSITYGW}: making it (a Go build of some minutes)");
+        println!("versitygw {VERSITYGW}: building (takes a few minutes)");
         reference::replace(&cached, install)?;
     }
     let target = versitygw_folder();
@@ -41,7 +40,7 @@ fn install(folder: &Path) -> Result<()> {
 
 fn link(cached: &Path, target: &Path) -> Result<()> {
     let shown = || target.display().to_string();
-    fs::create_dir_all(target.parent().context("a target folder has a parent")?)
+    fs::create_dir_all(target.parent().context("target path has no parent")?)
         .with_context(shown)?;
     if target.is_symlink() {
         fs::remove_file(target).with_context(shown)?;

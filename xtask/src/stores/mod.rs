@@ -1,5 +1,4 @@
-//! `cargo xtask stores`: other people's object stores, for the tests of the backup agent. Made once into the cache and linked
-//! beside real etcd.
+//! `cargo xtask stores`: installs third-party object stores for the backup agent's tests.
 
 mod command;
 

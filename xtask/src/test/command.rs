@@ -1,44 +1,44 @@
-//! The steps, each with its time, and one closing account. A failed step does not hide the ones after it.
+//! Runs the test steps in order and prints a summary with timings. Later steps still run after a failure.
 
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-use super::{needs, network, suites};
+use super::{network, prerequisites, suites};
 use crate::{check, clients, fuzz, reference, repo, stores};
 
-/// How long each fuzzer runs here; what a longer run has found is in the corpus.
+/// Per fuzzer. Findings of longer runs are in the committed corpus.
 const FUZZ_SECONDS: u32 = 8;
-/// What the whole run may take on the two cores of CI, its cold build included; longer is told, not failed.
+/// The target duration on CI's two cores, including a cold build. Exceeding it prints a warning.
 const RUN_WANTED: Duration = Duration::from_secs(40 * 60);
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Leave out formatting, clippy and the house rules
+    /// Skip formatting, clippy and the house rules
     #[arg(long)]
     skip_check: bool,
-    /// Only the tests beside the code: no clusters, no real etcd
+    /// Run only unit tests, which need no clusters and no etcd
     #[arg(long)]
     unit: bool,
-    /// All rounds and releases of the tests that CI takes a sample of
+    /// Run every round and etcd release, where CI runs only a sample
     #[arg(long)]
     full: bool,
-    /// Only tests whose name holds this
+    /// Run only tests whose name contains this text
     filter: Option<String>,
 }
 
-struct Account {
+struct Summary {
     start: Instant,
     lines: Vec<String>,
     failures: Vec<(&'static str, anyhow::Error)>,
 }
 
-impl Account {
+impl Summary {
     fn step(&mut self, name: &'static str, work: impl FnOnce() -> Result<()>) {
         println!("\ntest: == {name}");
         let start = Instant::now();
         let outcome = work();
-        let word = if outcome.is_ok() { "fine" } else { "FAILED" };
+        let word = if outcome.is_ok() { "ok" } else { "FAILED" };
         if let Err(error) = outcome {
             self.failures.push((name, error));
         }
@@ -47,32 +47,32 @@ impl Account {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let mut account = Account { start: Instant::now(), lines: Vec::new(), failures: Vec::new() };
+    let mut summary = Summary { start: Instant::now(), lines: Vec::new(), failures: Vec::new() };
     if !options.unit {
-        account.step("what the machine lacks", needs::install_missing);
-        account.step("real etcd", || reference::run(&reference::Options::default()));
+        summary.step("system packages", prerequisites::install_missing);
+        summary.step("reference etcd", || reference::run(&reference::Options::default()));
         let clients = || clients::run(&clients::Options::default());
-        account.step("other people's clients", clients);
-        account.step("a strict S3 server", || stores::run(&stores::Options::default()));
+        summary.step("third-party clients", clients);
+        summary.step("S3 server", || stores::run(&stores::Options::default()));
     }
-    account.step("build", repo::build_all);
+    summary.step("build", repo::build_all);
     if !options.skip_check {
-        account.step("check", || check::run(&check::Options::default()));
+        summary.step("check", || check::run(&check::Options::default()));
     }
     let filter = options.filter.as_deref();
-    account.step("tests beside the code", || unit_tests(filter));
+    summary.step("unit tests", || unit_tests(filter));
     if !options.unit {
-        account.step("tests with whole programs", || suites::run(filter, options.full));
+        summary.step("integration tests", || suites::run(filter, options.full));
         if filter.is_none() {
             let short = fuzz::Options { seconds: FUZZ_SECONDS, target: None, corpus: None };
-            account.step("fuzzers, for a moment", || fuzz::run(&short));
+            summary.step("fuzzers", || fuzz::run(&short));
         }
     }
-    close(&account)
+    print_summary(&summary)
 }
 
 fn unit_tests(filter: Option<&str>) -> Result<()> {
-    // Clusters in one process wait for elections most of the time.
+    // In-process clusters mostly wait for elections, so use more threads than CPUs.
     let processors = std::thread::available_parallelism().map_or(1, usize::from);
     let mut cargo = network::cargo_inside();
     cargo
@@ -82,22 +82,22 @@ fn unit_tests(filter: Option<&str>) -> Result<()> {
     repo::run(&mut cargo)
 }
 
-fn close(account: &Account) -> Result<()> {
-    let all = account.start.elapsed();
-    // Last, where whoever reads only the end of a long log finds it.
-    for (name, error) in &account.failures {
+fn print_summary(summary: &Summary) -> Result<()> {
+    let all = summary.start.elapsed();
+    // Print failures last, so that they appear at the end of a long log.
+    for (name, error) in &summary.failures {
         println!("\ntest: == {name} failed\n{error:#}");
     }
     println!("\ntest: == times");
-    for line in &account.lines {
+    for line in &summary.lines {
         println!("{line}");
     }
-    println!("{:>7.1} s  all", all.as_secs_f64());
+    println!("{:>7.1} s  total", all.as_secs_f64());
     if all > RUN_WANTED {
-        println!("test: longer than the {} minutes it is meant to take", RUN_WANTED.as_secs() / 60);
+        println!("test: exceeded the target of {} minutes", RUN_WANTED.as_secs() / 60);
     }
-    if !account.failures.is_empty() {
-        let names: Vec<_> = account.failures.iter().map(|(name, _)| *name).collect();
+    if !summary.failures.is_empty() {
+        let names: Vec<_> = summary.failures.iter().map(|(name, _)| *name).collect();
         bail!("failed: {}", names.join(", "));
     }
     Ok(())

@@ -1,11 +1,11 @@
-//! `cargo xtask test`: everything that CI runs, in the order that tells soonest what is wrong.
+//! `cargo xtask test`: everything that CI runs, fastest feedback first.
 
 mod command;
 #[cfg(test)]
 mod environment_tests;
-mod needs;
 pub mod network;
+mod prerequisites;
 mod suites;
 
 pub use command::{Options, run};
-pub use needs::{MAKE, Need, install};
+pub use prerequisites::{MAKE, Need, install};

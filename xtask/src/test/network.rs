@@ -1,5 +1,5 @@
-//! The network that the tests run in: one of their own, in which nothing but this run exists. A client that still asks
-//! after its servers are gone, or a program that looks for its cloud, then reaches nobody.
+//! Runs tests in a private network namespace. A client that outlives its servers, or a program that probes for cloud metadata,
+//! then cannot reach anything.
 
 use std::path::Path;
 use std::process::{Command, Stdio};
@@ -7,10 +7,10 @@ use std::sync::LazyLock;
 
 use crate::repo;
 
-/// Goes on as the program that follows, in a new network, whose loopback is down at first.
+/// `unshare` arguments that create a network namespace, bring up its loopback and exec the command.
 const NETWORK: &[&str] = &["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"];
-/// The same among processes of its own, which end with it. The shell stays, since the first of them has to collect the others;
-/// its last line is the CPU time that they took, of users and of the system.
+/// Also creates a PID namespace, so that all child processes exit with the test. The shell stays as PID 1 to reap them, and
+/// finally prints their user and system CPU time.
 const NETWORK_AND_PROCESSES: &[&str] = &[
     "--net",
     "--pid",
@@ -26,12 +26,12 @@ const NETWORK_AND_PROCESSES: &[&str] = &[
 static HAS_NETWORK: LazyLock<bool> = LazyLock::new(|| {
     let may = may_enter(NETWORK);
     if !may {
-        println!("test: only root can give the tests a network of their own: they use this one");
+        println!("test: network namespaces need root; using the host's network");
     }
     may
 });
 
-/// How a single test is kept apart, as far as this user and this machine allow it.
+/// The strongest isolation for a single test that this user and host allow.
 static ALONE: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
     if *HAS_NETWORK && may_enter(NETWORK_AND_PROCESSES) {
         return Some(NETWORK_AND_PROCESSES);
@@ -45,12 +45,12 @@ fn may_enter(way: &[&str]) -> bool {
     attempt.status().is_ok_and(|status| status.success())
 }
 
-/// Whether this user can give each test a network of its own.
+/// Whether this user can create network namespaces.
 pub fn has_own() -> bool {
     *HAS_NETWORK
 }
 
-/// Cargo, in a network of its own where this user may make one.
+/// A cargo command, in a network namespace if possible.
 pub fn cargo_inside() -> Command {
     let cargo = repo::cargo();
     if !*HAS_NETWORK {
@@ -58,12 +58,12 @@ pub fn cargo_inside() -> Command {
     }
     let mut inside = Command::new("unshare");
     inside.args(NETWORK).arg(cargo.get_program()).current_dir(repo::root());
-    // What the build needs is here by now.
+    // The build has already downloaded all crates.
     inside.env("CARGO_NET_OFFLINE", "true");
     inside
 }
 
-/// A program kept apart from all others.
+/// A command that runs `program` in its own namespaces, if possible.
 pub fn alone(program: &Path) -> Command {
     let Some(way) = *ALONE else { return Command::new(program) };
     let mut alone = Command::new("unshare");

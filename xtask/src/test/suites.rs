@@ -1,5 +1,5 @@
-//! The tests that start whole programs. Each is a process of its own, in a network and among processes of its own: no port is
-//! taken twice, and nothing that a test leaves running outlives it.
+//! Runs the integration tests. Each gets its own process, network namespace and PID namespace, so ports never collide and no
+//! child outlives its test.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -15,17 +15,16 @@ use testbed::FULL_TESTS;
 use super::network;
 use crate::{reference, repo};
 
-/// So many run at once in any case. More would wait for each other, unless those that run wait for elections and intervals.
+/// This many tests always run in parallel. More would compete for CPU, unless they are waiting for elections or timers.
 const AT_ONCE: usize = 4;
-/// So many while the processors have nothing to do for this share of the time.
+/// Up to this many run while the CPUs are idle for more than `IDLE_WANTED` of the time.
 const AT_ONCE_MAX: usize = 8;
 const IDLE_WANTED: f64 = 0.3;
-const LOOK_TIME: Duration = Duration::from_secs(2);
+const CPU_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The slowest takes three or four minutes.
 const TIME_MAX: Duration = Duration::from_secs(15 * 60);
-/// Suites, and modules of others, that judge whether data is lost or wrong. What they find once is found, however rarely it
-/// happens.
-const NEVER_AGAIN: [&str; 15] = [
+/// Suites and modules that detect lost or wrong data. They are never retried, because even a rare failure is a real bug.
+const NEVER_RETRIED: [&str; 15] = [
     "faults",
     "released",
     "takeover",
@@ -42,12 +41,12 @@ const NEVER_AGAIN: [&str; 15] = [
     "restore",
     "saved",
 ];
-/// So many tests may need a second attempt; more than that is no longer the machine's fault.
+/// If more tests than this fail, a busy host is not the cause, and none is retried.
 const SECOND_ATTEMPTS_MAX: usize = 4;
-/// How much of a failed test's output is shown: its end, where the reason is.
+/// How many trailing lines of a failed test's output are printed.
 const LINES_SHOWN: usize = 60;
 
-/// A program full of tests, as cargo built it.
+/// A test binary.
 struct Suite {
     name: String,
     program: PathBuf,
@@ -70,18 +69,17 @@ impl Test<'_> {
         format!("{} {}", self.suite.name, self.name)
     }
 
-    /// Whether its first failure counts.
-    fn judges_data(&self) -> bool {
+    fn is_never_retried(&self) -> bool {
         let module = self.name.split("::").next().unwrap_or_default();
-        [self.suite.name.as_str(), module].iter().any(|name| NEVER_AGAIN.contains(name))
+        [self.suite.name.as_str(), module].iter().any(|name| NEVER_RETRIED.contains(name))
     }
 
-    /// What it printed the last time.
+    /// The file with the output of its latest run.
     fn log(&self) -> PathBuf {
         logs().join(format!("{}.log", self.id().replace([' ', ':'], "-")))
     }
 
-    /// Runs it; `Err` is the end of what it printed.
+    /// On failure, returns the tail of the output.
     fn run(&self) -> Result<(), String> {
         let mut command = network::alone(&self.suite.program);
         command.args(["--exact", &self.name, "--nocapture"]).current_dir(&self.suite.folder);
@@ -98,7 +96,7 @@ fn logs() -> PathBuf {
     repo::target_dir().join("test-logs")
 }
 
-/// Runs all of them whose name holds `filter`, the longest first.
+/// Runs the tests whose name contains `filter`, slowest first.
 pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
     let suites = suites()?;
     let mut tests = Vec::new();
@@ -113,16 +111,16 @@ pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
     let mut times = Times::read();
     tests.sort_by_key(|test| std::cmp::Reverse(times.of(&test.id())));
 
-    let room = Room::default();
+    let admission = Admission::default();
     let (next, found) = (AtomicUsize::new(0), Mutex::new((Vec::new(), &mut times)));
     thread::scope(|scope| {
         for _ in 0..AT_ONCE_MAX {
             scope.spawn(|| {
                 while let Some(test) = tests.get(next.fetch_add(1, Ordering::Relaxed)) {
-                    room.enter();
+                    admission.enter();
                     let start = Instant::now();
                     let outcome = test.run();
-                    room.leave();
+                    admission.leave();
                     let mut found = found.lock();
                     found.1.note(&test.id(), start.elapsed());
                     let word = if outcome.is_ok() { "ok" } else { "FAILED" };
@@ -135,26 +133,25 @@ pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
     let (failures, times) = found.into_inner();
     times.write();
     println!("test: {} tests, {} failed", tests.len(), failures.len());
-    println!("test: what each printed is in {}", logs().display());
-    judge(failures)
+    println!("test: logs are in {}", logs().display());
+    retry_failures(failures)
 }
 
-/// How many tests run, and who may begin the next.
+/// Limits how many tests run in parallel.
 #[derive(Default)]
-struct Room {
+struct Admission {
     running: AtomicUsize,
     next: Mutex<()>,
 }
 
-impl Room {
-    /// Comes back when one more may run, and counts it among those that do. One waits here at a time, so that each sees what the last
-    /// one takes.
+impl Admission {
+    /// Blocks until another test may start. Callers wait one at a time, so that each sees the CPU load of the previous test.
     fn enter(&self) {
         let _next = self.next.lock();
         let mut looked = (Instant::now(), processor_times());
         while self.running.load(Ordering::Relaxed) >= AT_ONCE {
             thread::sleep(Duration::from_millis(50));
-            if looked.0.elapsed() < LOOK_TIME {
+            if looked.0.elapsed() < CPU_SAMPLE_INTERVAL {
                 continue;
             }
             let now = processor_times();
@@ -175,7 +172,7 @@ fn idle_share(from: (f64, f64), to: (f64, f64)) -> f64 {
     (to.0 - from.0) / (to.1 - from.1).max(1.0)
 }
 
-/// Time spent idle, and all time, since the machine was started.
+/// Idle and total CPU time since boot.
 fn processor_times() -> Option<(f64, f64)> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     let times: Vec<f64> =
@@ -183,15 +180,18 @@ fn processor_times() -> Option<(f64, f64)> {
     Some((times.get(3)? + times.get(4)?, times.iter().sum()))
 }
 
-/// Gives tests that may have failed for want of time another attempt, with the machine to themselves.
-fn judge(failures: Vec<Failure<'_>>) -> Result<()> {
+/// Retries failed tests once, in isolation, in case they only timed out on a busy host.
+fn retry_failures(failures: Vec<Failure<'_>>) -> Result<()> {
     let may_again = failures.len() <= SECOND_ATTEMPTS_MAX;
     let mut reasons = Vec::new();
     for Failure { test, output } in failures {
-        let is_final = !may_again || test.judges_data();
+        let is_final = !may_again || test.is_never_retried();
         match if is_final { Err(output.clone()) } else { test.run() } {
             Ok(()) => {
-                println!("test: UNSTEADY {}: passed only by itself. At first:\n{output}", test.id())
+                println!(
+                    "test: FLAKY {}: passed when retried in isolation. First attempt:\n{output}",
+                    test.id()
+                )
             }
             Err(output) => reasons.push(format!("{}:\n{output}", test.id())),
         }
@@ -202,7 +202,7 @@ fn judge(failures: Vec<Failure<'_>>) -> Result<()> {
     Ok(())
 }
 
-/// What cargo built, asked of cargo.
+/// Asks cargo for the integration test binaries.
 fn suites() -> Result<Vec<Suite>> {
     let mut cargo = repo::cargo();
     cargo.args(["test", "--workspace", "--locked", "--no-run", "--quiet", "--message-format=json"]);
@@ -210,17 +210,18 @@ fn suites() -> Result<Vec<Suite>> {
     let messages = repo::output(&mut cargo)?;
     let mut suites = Vec::new();
     for line in messages.lines() {
-        let message: serde_json::Value = serde_json::from_str(line).context("cargo's messages")?;
+        let message: serde_json::Value =
+            serde_json::from_str(line).context("cannot parse cargo's output")?;
         let Some(program) =
             message["executable"].as_str().filter(|_| message["profile"]["test"] == true)
         else {
             continue;
         };
         let text = |value: &serde_json::Value| {
-            value.as_str().map(str::to_owned).context("cargo's messages")
+            value.as_str().map(str::to_owned).context("cannot parse cargo's output")
         };
         let manifest = PathBuf::from(text(&message["manifest_path"])?);
-        let folder = manifest.parent().context("a manifest is in a folder")?.to_owned();
+        let folder = manifest.parent().context("manifest path has no parent")?.to_owned();
         suites.push(Suite {
             name: text(&message["target"]["name"])?,
             program: program.into(),
@@ -236,7 +237,7 @@ fn listed(program: &Path, args: &[&str]) -> Result<Vec<String>> {
     Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
 }
 
-/// Runs it to its end, or to the end of our patience.
+/// Runs the command until it exits or `TIME_MAX` has passed.
 fn finish(command: &mut Command, log: &Path) -> Result<()> {
     let printed = fs::File::create(log).with_context(|| log.display().to_string())?;
     let mut child = command
@@ -244,7 +245,7 @@ fn finish(command: &mut Command, log: &Path) -> Result<()> {
         .stdout(printed.try_clone()?)
         .stderr(printed.try_clone()?)
         .spawn()
-        .context("the test could not be started")?;
+        .context("cannot start the test")?;
     let start = Instant::now();
     let status = loop {
         if let Some(status) = child.try_wait()? {
@@ -253,7 +254,7 @@ fn finish(command: &mut Command, log: &Path) -> Result<()> {
         if start.elapsed() > TIME_MAX {
             child.kill()?;
             child.wait()?;
-            break format!("ended after {} minutes", TIME_MAX.as_secs() / 60);
+            break format!("timed out after {} minutes", TIME_MAX.as_secs() / 60);
         }
         thread::sleep(Duration::from_millis(20));
     };
@@ -267,7 +268,7 @@ fn finish(command: &mut Command, log: &Path) -> Result<()> {
     bail!("{}\n{status}", end.join("\n"))
 }
 
-/// How long each test took the last time, in ms: the longest begin first, so that none is waited for alone at the end.
+/// The last duration of each test in ms. Starting the slowest first avoids waiting for a single test at the end.
 struct Times(BTreeMap<String, u64>);
 
 impl Times {
@@ -280,7 +281,7 @@ impl Times {
         Self(serde_json::from_str(&text).unwrap_or_default())
     }
 
-    /// A test never seen may be a long one.
+    /// Assumes that an unknown test is slow.
     fn of(&self, id: &str) -> u64 {
         self.0.get(id).copied().unwrap_or(u64::MAX)
     }
@@ -290,7 +291,7 @@ impl Times {
     }
 
     fn write(&self) {
-        // Only the order of the next run hangs on it.
+        // Errors are ignored: the file only affects the order of the next run.
         if let Ok(text) = serde_json::to_string(&self.0) {
             let _ = fs::create_dir_all(repo::cache_dir());
             let _ = fs::write(Self::path(), text);

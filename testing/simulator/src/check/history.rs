@@ -1,4 +1,4 @@
-//! Everything that a run has observed. The other files of this module each add the part that they check.
+//! Everything that a run has observed. Each sibling module adds methods for the part that it checks.
 
 use std::sync::LazyLock;
 
@@ -26,7 +26,7 @@ pub struct History {
     pub(super) deliveries: Vec<Delivery>,
 }
 
-/// Fails the run if the history is not one of a correct server.
+/// Fails the run if a correct server could not have produced the history.
 pub fn check() {
     let history = HISTORY.lock();
     history.check_kv();

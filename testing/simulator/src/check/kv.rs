@@ -1,4 +1,4 @@
-//! Linearizability of the key-value requests: no stale read, no lost or repeated write, no write out of nowhere.
+//! Checks that key-value requests are linearizable: no stale reads, and no lost, duplicated or unrequested writes.
 
 use std::collections::BTreeMap;
 
@@ -58,7 +58,7 @@ pub(super) struct KvOperation {
     request: KvRequest,
     /// The highest revision that existed when it was sent.
     floor: i64,
-    /// With its time. Without one, the request may or may not have taken effect.
+    /// The response and its time. Without one, the request may or may not have taken effect.
     outcome: Option<(u64, KvOutcome)>,
 }
 
@@ -145,7 +145,7 @@ impl History {
                 .all(|event| (event.r#type(), pair_of(event).value.clone()) == effect)
     }
 
-    /// Whether the state at the outcome's revision gives this outcome of a request that changed nothing.
+    /// Whether the state at the outcome's revision matches the outcome of this read-only request.
     fn explains_read(&self, request: KvRequest, outcome: &KvOutcome) -> bool {
         let revision = outcome.revision;
         let pairs = self.pairs_at(revision).values().filter(|pair| pair.key.starts_with(PREFIX));

@@ -1,4 +1,4 @@
-//! A lease lives as long as its holder was promised, stays dead once it has ended, and a lock has one holder at a time.
+//! Checks that a lease lasts as long as promised and is never revived, and that a lock has one holder at a time.
 
 use bytes::Bytes;
 
@@ -24,7 +24,7 @@ pub struct LeaseRecord {
     ttl: u64,
     /// When each successful grant or renewal was sent.
     pub confirmed: Vec<u64>,
-    /// When each request was sent whose response said that the lease exists.
+    /// The send time of each request whose response showed that the lease exists.
     pub seen_alive: Vec<u64>,
     /// When a client first asked to revoke it.
     pub given_up_at: Option<u64>,
@@ -37,7 +37,7 @@ impl LeaseRecord {
         self.ended_at.get_or_insert(now());
     }
 
-    /// Until when its holder may rely on it, allowing for the fastest clock and for its rounding.
+    /// The time until which the holder may rely on the lease, allowing for clock drift and rounding.
     fn promised_until(&self) -> u64 {
         let ttl = self.ttl * 1_000_000 / (1000 + CLOCK_DRIFT) - 2;
         let promised = self.confirmed.iter().max().map_or(0, |sent| sent + ttl);
@@ -67,7 +67,7 @@ impl History {
         self.lease(id).ended_at.is_some()
     }
 
-    /// Only the end of its lease deletes a [`lease_key`].
+    /// A [`lease_key`] is deleted only when its lease ends.
     pub(super) fn note_deleted(&mut self, key: &[u8]) {
         let id = std::str::from_utf8(key)
             .ok()

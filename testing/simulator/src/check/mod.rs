@@ -1,4 +1,4 @@
-//! What the clients saw, and whether a correct server could have shown it.
+//! Checks that a correct server could have produced what the clients observed.
 //!
 //! The revisions that members apply are the claimed order of all writes. Every response names its revision, so checking
 //! linearizability needs no search: the order must explain each response, and agree with real time.

@@ -1,4 +1,4 @@
-//! The sequence of revisions, as the members apply it. All of them must apply the same.
+//! Records the sequence of revisions, and checks that all members apply the same one.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

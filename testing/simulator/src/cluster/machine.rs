@@ -35,12 +35,12 @@ pub struct Machine {
     server: Mutex<Server>,
 }
 
-/// The latest process, and as much of it as has started.
+/// The latest process, with the components that have started so far.
 #[derive(Clone)]
 pub(super) struct Server {
     pub(super) process: &'static Process,
     pub(super) context: Option<SharedContext>,
-    /// Set once the member has joined, as the client port then opens.
+    /// Set once the member has joined, which is when the client port opens.
     pub(super) router: Option<Router>,
 }
 

@@ -49,7 +49,7 @@ impl Settings {
             "--heartbeat-interval=100",
             "--data-dir=/simulated",
             "--enable-grpc-gateway=false",
-            // Unsafe changes are wanted, and five seconds between them are not.
+            // The operator makes unsafe membership changes on purpose, without the five-second wait between them.
             "--strict-reconfig-check=false",
             "--max-learners=2",
             // These warnings compare real time.

@@ -1,4 +1,4 @@
-//! Starts and stops the clients of a run, and holds what they have in common.
+//! Starts and stops the clients of a run, and provides their shared helpers.
 
 use std::fmt::Debug;
 
@@ -39,7 +39,7 @@ pub(super) fn patience() -> u64 {
     pick(&[300, 1000, 3500])
 }
 
-/// Runs a request to `machine` and writes it to the trace, with what `summary` makes of its response.
+/// Runs a request to `machine`, and traces it with a `summary` of its response.
 pub(super) async fn traced<T, S: Debug>(
     machine: &Machine,
     what: String,

@@ -27,7 +27,7 @@ pub(super) async fn run() {
             _ => KvRequest::Swap { key, expected: HISTORY.lock().mod_revision(key) },
         };
         let result = perform(CLUSTER.wait().any(), request, patience()).await;
-        // A stale member is most likely to show right after a write. These reads do not hold the client up.
+        // A stale read is most likely right after a write. These reads run in the background.
         if result.is_ok() && request != KvRequest::Read && chance(30) {
             for machine in CLUSTER.wait().machines() {
                 tokio::spawn(perform(machine, KvRequest::Read, patience()));

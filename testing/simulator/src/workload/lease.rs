@@ -29,7 +29,7 @@ pub(super) async fn run() {
         if lease.attach_key(any()).await.is_err() {
             continue;
         }
-        // Each lease lives on by itself, so that old ones are still around when leadership moves.
+        // Each lease has a separate task, so that old leases still exist when leadership changes.
         tokio::spawn(async move {
             for _ in 0..between(0..=2) {
                 // Some renewals arrive just around the deadline.

@@ -1,4 +1,4 @@
-//! The clients. They use the public gRPC API only, and record what they ask and learn for `check`.
+//! The clients. They use only the public gRPC API, and record their requests and responses for `check`.
 
 mod admin;
 mod clients;

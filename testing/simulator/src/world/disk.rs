@@ -65,7 +65,7 @@ impl SimulatedDisk {
         self.faults[device as usize][fault as usize].load(Relaxed) > 0
     }
 
-    /// Blocks the calling thread for as long as a sync takes. A crash in the meantime finds the writes unsynced.
+    /// Blocks the calling thread for the duration of a sync. If the machine crashes meanwhile, the writes are still unsynced.
     fn wait_for_sync(&self, device: Device) {
         require_worker_thread("synced the disk");
         let latency = if self.has(device, DiskFault::Slow) { 20..=200 } else { 0..=3 };
@@ -75,7 +75,7 @@ impl SimulatedDisk {
         }
     }
 
-    /// Fails some of the writes to a full disk: others overwrite blocks that are already allocated.
+    /// On a full disk, fails only some writes, because others overwrite blocks that are already allocated.
     fn allocate(&self, device: Device) -> io::Result<()> {
         require_worker_thread("wrote to the disk");
         match self.has(device, DiskFault::Full) && random::chance(30) {

@@ -72,7 +72,7 @@ pub fn reset(one: usize, other: usize) {
     }
 }
 
-/// Makes every waiting stream look at the faults and at its peer again.
+/// Wakes every waiting stream, so that it rechecks the faults and its peer.
 pub(super) fn changed() {
     links().into_iter().for_each(Wake::wake);
 }

@@ -94,7 +94,7 @@ impl Process {
         (duration.as_micros() as u64).div_ceil(self.rate)
     }
 
-    /// Makes the calling thread one of this process's, with its clock.
+    /// Attaches the calling thread to this process and its clock.
     pub(super) fn adopt_thread(&'static self) -> EnterGuard<'static> {
         CURRENT.set(Some(self));
         self.runtime.enter()

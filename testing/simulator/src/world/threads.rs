@@ -57,7 +57,7 @@ impl Wake for Thread {
     }
 }
 
-/// Usually none, as on an idle machine; sometimes long, as on a busy one.
+/// Usually zero, as on an idle host, but sometimes long, as on a busy one.
 fn scheduling_delay() -> u64 {
     match random::between(0..=999) {
         0..=1 => random::between(10..=80),

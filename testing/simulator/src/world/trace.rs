@@ -1,4 +1,4 @@
-//! The record of a run, and its verdict: faults, requests, responses and the members' own log lines.
+//! The trace of a run (faults, requests, responses and the members' logs) and its final result.
 
 use std::fmt::{self, Write as _};
 use std::hash::{DefaultHasher, Hash, Hasher};

@@ -1,30 +1,30 @@
-//! The command itself: each server in turn with each size, then the table.
+//! Measures each server at each size, and prints the tables.
 
 use std::path::PathBuf;
 
 use anyhow::Result;
 
-use super::crowds::{self, Crowd};
-use super::figures::{Column, Figures, table};
 use super::keys;
+use super::results::{Column, Figures, table};
+use super::watchers_and_leases::{self, Crowd};
 use crate::bench::command::run_optimised;
 use crate::{reference, repo};
 
 #[derive(clap::Args)]
 pub struct Options {
-    /// Numbers of keys
+    /// Key counts to measure
     #[arg(long, value_delimiter = ',', default_values_t = [100_000, 1_000_000, 10_000_000])]
     keys: Vec<u64>,
-    /// Numbers of watchers, and then as many leases
+    /// Watcher and lease counts to measure
     #[arg(long, value_delimiter = ',', default_values_t = [10, 1_000, 100_000])]
     crowds: Vec<u64>,
-    /// Measure Quorate alone
+    /// Measure only Quorate
     #[arg(long)]
     skip_etcd: bool,
-    /// Another server program in Quorate's place; nothing is built for it
+    /// Use this server binary instead of building Quorate's
     #[arg(long)]
     server: Option<PathBuf>,
-    /// This program is already the optimised one
+    /// This process is already the release build
     #[arg(long, hide = true)]
     built: bool,
 }
@@ -63,7 +63,7 @@ pub fn run(options: &Options) -> Result<()> {
     })?;
     for crowd in [Crowd::Watchers, Crowd::Leases] {
         measure(crowd.name(), &options.crowds, &|program, size| {
-            runtime.block_on(crowds::measure(program, crowd, size))
+            runtime.block_on(watchers_and_leases::measure(program, crowd, size))
         })?;
     }
     Ok(())

@@ -1,4 +1,5 @@
-//! A second member that comes to one with many keys. A voter: etcd 3.7.4 leaves a learner that begins with a snapshot behind.
+//! Measures how long a second member takes to join. It joins as a voter, because an etcd 3.7.4 learner that starts from a
+//! snapshot does not catch up.
 
 use std::time::{Duration, Instant};
 
@@ -12,7 +13,7 @@ use crate::bench::operation::connect;
 
 const JOIN_MAX: Duration = Duration::from_secs(600);
 
-/// How long it takes from its start until it has applied what the leader had then. It ends with this.
+/// The time from the new member's start until it has applied the leader's index at that moment. The member is then killed.
 pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     let ports = free_ports(2)?;
     let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
@@ -20,8 +21,8 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     let add = MemberAddRequest { peer_ur_ls: vec![peer.clone()], is_learner: false };
     let members = ClusterClient::new(channel.clone()).member_add(add).await?.into_inner().members;
     let first = members.iter().find(|member| !member.name.is_empty());
-    let first = first.context("the member that was there has no name")?;
-    let first_peer = first.peer_ur_ls.first().context("a member without a peer URL")?;
+    let first = first.context("the existing member has no name")?;
+    let first_peer = first.peer_ur_ls.first().context("the existing member has no peer URL")?;
     let flags = [
         ("name", "joining".to_owned()),
         ("data-dir", plan.folder.join("joining").to_string_lossy().into_owned()),
@@ -43,8 +44,12 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
         if applied(&client).await.is_ok_and(|applied| applied >= wanted) {
             return Ok(start.elapsed());
         }
-        ensure!(process.is_running(), "the new member ended\n{}", process.log_end());
-        ensure!(start.elapsed() < JOIN_MAX, "the new member lags\n{}", process.log_end());
+        ensure!(process.is_running(), "the new member exited\n{}", process.log_end());
+        ensure!(
+            start.elapsed() < JOIN_MAX,
+            "the new member did not catch up\n{}",
+            process.log_end()
+        );
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
 }

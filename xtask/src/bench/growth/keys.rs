@@ -1,4 +1,4 @@
-//! One member with many keys: writing, memory, upkeep, and coming back.
+//! Measures one member with many keys: writes, memory, restart, maintenance and joining.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -12,14 +12,14 @@ use quorate_proto::etcdserverpb::{
 use testbed::{Cluster, Plan};
 use tonic::transport::Channel;
 
-use super::figures::Figures;
 use super::joining::join;
-use super::load::{beside_reads, load, name, puts};
+use super::load::{load, name, puts, with_reads};
+use super::results::Figures;
 use crate::bench::operation::connect;
 
-/// Room for ten million keys with their history, in both.
+/// Enough for ten million keys and their history on either server.
 const QUOTA_FLAG: &str = "--quota-backend-bytes=34359738368";
-/// What a member that has just written much may still tidy before its memory is read.
+/// Lets background work finish before memory is measured.
 const REST: Duration = Duration::from_secs(3);
 /// A start with ten million keys may take this long.
 const START_MAX: Duration = Duration::from_secs(600);
@@ -35,7 +35,7 @@ pub async fn measure(program: &Path, n: u64) -> Result<Figures> {
     let start = Instant::now();
     load(&urls, n).await?;
     let rate = n as f64 / start.elapsed().as_secs_f64();
-    figures.note("keys loaded a second, 100 to a txn", format!("{rate:.0}"));
+    figures.note("keys loaded per second, 100 per txn", format!("{rate:.0}"));
     puts(&urls, n, &mut figures, &|| Ok(cluster.usage()?.cpu)).await?;
     tokio::time::sleep(REST).await;
     figures.megabytes("resident memory, MB", cluster.usage()?.rss_bytes);
@@ -46,16 +46,16 @@ pub async fn measure(program: &Path, n: u64) -> Result<Figures> {
     cluster.members[0].process.wait_ready(START_MAX)?;
     first_read(&urls).await?;
     figures.seconds("start after kill -9, s", start.elapsed());
-    figures.megabytes("resident memory after it, MB", cluster.usage()?.rss_bytes);
+    figures.megabytes("resident memory after restart, MB", cluster.usage()?.rss_bytes);
 
-    upkeep(&urls, n, &mut figures).await?;
+    maintenance_tasks(&urls, n, &mut figures).await?;
     let took = join(&plan, &urls[0]).await?;
-    figures.seconds("new member has all, s", took);
+    figures.seconds("new member catch-up, s", took);
     cluster.stop()?;
     Ok(figures)
 }
 
-/// Until a linearizable read is answered.
+/// Waits until a linearizable read succeeds.
 async fn first_read(urls: &[String]) -> Result<()> {
     let mut kv = KvClient::new(connect(urls, 1).await?.remove(0));
     let deadline = Instant::now() + START_MAX;
@@ -71,30 +71,30 @@ async fn first_read(urls: &[String]) -> Result<()> {
     }
 }
 
-/// What an operator does to a member, each beside a client that reads.
-async fn upkeep(urls: &[String], n: u64, figures: &mut Figures) -> Result<()> {
-    // A tenth of the keys has a past to forget.
+/// Measures compaction, defragmentation and a snapshot, each with a concurrent reader.
+async fn maintenance_tasks(urls: &[String], n: u64, figures: &mut Figures) -> Result<()> {
+    // Rewrite a tenth of the keys, so that there is history to compact.
     load(urls, n / 10).await?;
     let channel = connect(urls, 1).await?.remove(0);
     let mut maintenance = MaintenanceClient::new(channel.clone());
     let status = maintenance.status(StatusRequest::default()).await?.into_inner();
-    let revision = status.header.context("an answer without a header")?.revision;
+    let revision = status.header.context("the response has no header")?.revision;
     let mut kv = KvClient::new(channel.clone());
     let compaction = CompactionRequest { revision, physical: true };
-    let (took, reads) = beside_reads(urls, n, async { Ok(kv.compact(compaction).await?) }).await?;
+    let (took, reads) = with_reads(urls, n, async { Ok(kv.compact(compaction).await?) }).await?;
     figures.seconds("compaction, s", took);
-    figures.millis("gets meanwhile: p99, ms", reads.percentile(0.99));
-    figures.millis("gets meanwhile: longest, ms", reads.percentile(1.0));
+    figures.millis("gets during compaction: p99, ms", reads.percentile(0.99));
+    figures.millis("gets during compaction: max, ms", reads.percentile(1.0));
     let work = async { Ok(maintenance.defragment(DefragmentRequest {}).await?) };
-    let (took, reads) = beside_reads(urls, n, work).await?;
+    let (took, reads) = with_reads(urls, n, work).await?;
     figures.seconds("defragment, s", took);
-    figures.millis("gets meanwhile: longest, ms ", reads.percentile(1.0));
-    let (took, _) = beside_reads(urls, n, snapshot(channel)).await?;
+    figures.millis("gets during defragmentation: max, ms", reads.percentile(1.0));
+    let (took, _) = with_reads(urls, n, snapshot(channel)).await?;
     figures.seconds("snapshot, s", took);
     Ok(())
 }
 
-/// Reads a snapshot to its end and keeps nothing.
+/// Downloads and discards a snapshot.
 async fn snapshot(channel: Channel) -> Result<()> {
     let mut maintenance = MaintenanceClient::new(channel).max_decoding_message_size(64 << 20);
     let mut stream = maintenance.snapshot(SnapshotRequest {}).await?.into_inner();

@@ -1,4 +1,4 @@
-//! The keys of a growing member, and the clients that write and read them.
+//! The keys and the clients of the scaling benchmarks.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -11,22 +11,22 @@ use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use tokio::task::JoinSet;
 
-use super::figures::Figures;
+use super::results::Figures;
 use crate::bench::drive::Phase;
 use crate::bench::histogram::Histogram;
 use crate::bench::operation::{connect, put, value};
 use crate::random::scattered;
 
-/// Keys to a transaction: etcd takes 128.
+/// etcd's limit is 128.
 const KEYS_PER_TXN: u64 = 100;
 const LOADERS: usize = 32;
 const WRITERS: u64 = 64;
 const CONNECTIONS: usize = 8;
 const WINDOW: Duration = Duration::from_secs(3);
-/// Between two reads of the client that reads beside other work.
+/// The pause between the background reader's requests.
 const READ_PAUSE: Duration = Duration::from_millis(5);
 
-/// The name of the `n`th key, like one of Kubernetes: long, with few beginnings, in no order.
+/// The `n`th key. Like Kubernetes keys, they are long, share few prefixes and are written in no order.
 pub fn name(n: u64) -> Bytes {
     format!("/registry/pods/namespace-{:04}/application-{:016x}", n % 1000, scattered(n)).into()
 }
@@ -56,7 +56,7 @@ pub async fn load(urls: &[String], n: u64) -> Result<()> {
     Ok(())
 }
 
-/// Clients that put some of the first `n` keys for a while: rate, latency and what a put costs the server.
+/// Puts random keys among the first `n`, and records throughput, latency and server CPU time.
 pub async fn puts(
     urls: &[String],
     n: u64,
@@ -90,15 +90,14 @@ pub async fn puts(
         latencies.merge(&ended??);
     }
     let count = latencies.count() as f64;
-    figures.note("puts a second, 64 clients", format!("{:.0}", count / elapsed.as_secs_f64()));
-    figures.millis("their p99, ms", latencies.percentile(0.99));
-    figures
-        .note("server's µs of processor a put", format!("{:.1}", used.as_secs_f64() * 1e6 / count));
+    figures.note("puts per second, 64 clients", format!("{:.0}", count / elapsed.as_secs_f64()));
+    figures.millis("put p99, ms", latencies.percentile(0.99));
+    figures.note("server CPU per put, µs", format!("{:.1}", used.as_secs_f64() * 1e6 / count));
     Ok(())
 }
 
-/// Runs `work` while one client reads keys one after the other; gives how long the work took, and the reads.
-pub async fn beside_reads<T>(
+/// Runs `work` with a concurrent reader. Returns the work's duration and the read latencies.
+pub async fn with_reads<T>(
     urls: &[String],
     n: u64,
     work: impl Future<Output = Result<T>>,

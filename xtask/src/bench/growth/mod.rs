@@ -1,10 +1,10 @@
-//! `cargo xtask bench-growth`: what becomes of one member as its keys, its watchers or its leases grow tenfold and again.
+//! `cargo xtask bench-growth`: measures how one member scales with the number of keys, watchers and leases.
 
 mod command;
-mod crowds;
-mod figures;
 mod joining;
 mod keys;
 mod load;
+mod results;
+mod watchers_and_leases;
 
 pub use command::{Options, run};

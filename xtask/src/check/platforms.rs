@@ -1,6 +1,6 @@
-//! Whether the operator's tools still compile for the systems of operators' laptops.
+//! Checks that the tools still compile for macOS and Windows.
 //!
-//! Only types are checked, so no compiler for those systems is needed: what crates have in C is replaced by nothing.
+//! This only type-checks, so it needs no cross compiler: C sources are compiled to empty objects.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
@@ -22,7 +22,7 @@ const SYSTEMS: [System; 2] = [
     System { target: "x86_64-pc-windows-gnu", tools: &["quoratectl", "quorate-tui"] },
 ];
 
-/// A C compiler whose objects are empty. `cc -?` fails, by which build scripts tell it from Microsoft's.
+/// A fake C compiler that emits empty objects. It fails on `-?`, which is how build scripts rule out MSVC.
 const NO_COMPILER: &str = r#"#!/bin/sh
 output=
 for word in "$@"; do
@@ -33,7 +33,7 @@ done
 [ -z "$output" ] || exec cc -c -x c /dev/null -o "$output"
 "#;
 
-/// Checks the tools for each system whose standard library rustup has or gets.
+/// Skips a target whose standard library rustup cannot install.
 pub fn check() -> Result<()> {
     let compiler = repo::target_dir().join("no-compiler");
     let shown = || compiler.display().to_string();
@@ -42,7 +42,7 @@ pub fn check() -> Result<()> {
     for System { target, tools } in &SYSTEMS {
         let mut rustup = std::process::Command::new("rustup");
         if let Err(error) = repo::output(rustup.args(["target", "add", target])) {
-            println!("check: not for {target}, since its standard library is missing: {error:#}");
+            println!("check: skipping {target}: cannot install its standard library: {error:#}");
             continue;
         }
         let mut cargo = repo::cargo();

@@ -1,4 +1,4 @@
-//! A cluster of members: how it is laid out, started together and stopped.
+//! Configures, starts and stops a cluster of server processes.
 
 use std::path::Path;
 use std::time::Duration;
@@ -7,39 +7,34 @@ use anyhow::{Context, Result};
 
 use super::{Pki, Process, Usage, free_ports};
 
-/// How long a start may take. Tools of etcd's users give ten seconds on idle machines.
+/// Generous, because the host may be busy. etcd's users typically allow ten seconds on an idle one.
 const READY_MAX: Duration = Duration::from_secs(60);
-/// How long a member may take to end after SIGTERM before it is killed.
+/// How long a member may take to exit after SIGTERM before it is killed.
 const STOP_MAX: Duration = Duration::from_secs(10);
 
-/// What to start: any program that takes etcd's flags.
+/// The cluster to start.
 pub struct Plan<'a> {
-    /// The server program.
+    /// Any binary that accepts etcd's flags.
     pub program: &'a Path,
-    /// How many members.
     pub members: usize,
-    /// Data and logs go here.
+    /// The directory for data and logs.
     pub folder: &'a Path,
-    /// Flags beside those of the layout.
+    /// Additional flags for every member.
     pub extra: &'a [String],
 }
 
-/// One member: its process and where it is found.
 pub struct Member {
-    /// Its process.
     pub process: Process,
-    /// Where clients reach it.
     pub client_url: String,
 }
 
-/// Members that were started together.
 pub struct Cluster {
-    /// In the order of their names.
+    /// Sorted by name.
     pub members: Vec<Member>,
 }
 
 impl Cluster {
-    /// Starts all members and waits until each takes requests.
+    /// Starts all members and waits until they are ready.
     pub fn start(plan: &Plan<'_>) -> Result<Self> {
         Self::lay_out(plan, "http")?.started()
     }
@@ -56,8 +51,8 @@ impl Cluster {
         Self { members: members.collect() }.started()
     }
 
-    /// The same with TLS: clients and peers must show a certificate of `pki`'s authority. `plan.extra` comes behind the
-    /// TLS flags, so that it can change them. See [`Pki`] for what clients need.
+    /// Like [`Cluster::start`], with mutual TLS for clients and peers. `plan.extra` comes after the TLS flags and can override
+    /// them. See [`Pki`] for client certificates.
     pub fn start_tls(plan: &Plan<'_>, pki: &Pki) -> Result<Self> {
         let extra = [pki.server_flags()?, plan.extra.to_vec()].concat();
         Self::lay_out(&Plan { extra: &extra, ..*plan }, "https")?.started()
@@ -72,7 +67,7 @@ impl Cluster {
         Ok(cluster)
     }
 
-    /// The members with their command lines, none started.
+    /// Builds the members' command lines without starting them.
     fn lay_out(plan: &Plan<'_>, scheme: &str) -> Result<Self> {
         let ports = free_ports(2 * plan.members)?;
         let (client_ports, peer_ports) = ports.split_at(plan.members);
@@ -103,7 +98,6 @@ impl Cluster {
         Ok(Self { members: (0..plan.members).map(member).collect() })
     }
 
-    /// Waits until each member takes requests.
     pub fn wait_ready(&mut self) -> Result<()> {
         for member in &mut self.members {
             member.process.wait_ready(READY_MAX)?;
@@ -111,18 +105,16 @@ impl Cluster {
         Ok(())
     }
 
-    /// Client URLs of all members.
     pub fn client_urls(&self) -> Vec<String> {
         self.members.iter().map(|member| member.client_url.clone()).collect()
     }
 
-    /// The member behind a client URL.
     pub fn by_url(&mut self, url: &str) -> Result<&mut Member> {
         let found = self.members.iter_mut().find(|member| member.client_url == url);
         found.with_context(|| format!("no member has the client URL {url}"))
     }
 
-    /// What all members have used together.
+    /// The combined resource usage of all members.
     pub fn usage(&self) -> Result<Usage> {
         let mut all = Usage::default();
         for member in &self.members {
@@ -131,7 +123,7 @@ impl Cluster {
         Ok(all)
     }
 
-    /// SIGTERM to one after the other; says which did not obey.
+    /// Stops the members one by one with SIGTERM. Fails if one had to be killed.
     pub fn stop(&mut self) -> Result<()> {
         let mut outcome = Ok(());
         for member in &mut self.members {

@@ -1,14 +1,14 @@
-//! Named figures of one server at one size, and the table in which they stand side by side.
+//! The measurements of one server at one size, and the table that compares them.
 
 use std::fmt::Write as _;
 use std::time::Duration;
 
-/// Figures in the order in which they were taken.
+/// Named measurements, in the order taken.
 #[derive(Default)]
 pub struct Figures(Vec<(&'static str, String)>);
 
 impl Figures {
-    /// Notes a figure, and tells whoever waits for a long run.
+    /// Records a measurement, and prints it as progress.
     pub fn note(&mut self, what: &'static str, value: String) {
         eprintln!("bench:   {what}: {value}");
         self.0.push((what, value));
@@ -34,7 +34,7 @@ pub struct Column<'a> {
     pub figures: Figures,
 }
 
-/// A table as the docs have it.
+/// A Markdown table for the docs.
 pub fn table(what: &str, columns: &[Column<'_>]) -> String {
     let mut out = format!("\n| {what} |");
     for column in columns {
@@ -57,9 +57,8 @@ pub fn table(what: &str, columns: &[Column<'_>]) -> String {
 mod tests {
     use super::*;
 
-    /// A figure that one server lacks is a dash, and no column slips.
     #[test]
-    fn columns_stay_in_line() {
+    fn missing_values_are_shown_as_dashes() {
         let (mut full, mut less) = (Figures::default(), Figures::default());
         full.seconds("start", Duration::from_millis(1500));
         full.megabytes("memory", 2_000_000);

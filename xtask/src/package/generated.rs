@@ -1,5 +1,5 @@
-//! Man pages, completion scripts and settings files of the packages. The tools write their own, from the definitions that their parsers use; the
-//! server's are made from its tables of flags, which are not clap's.
+//! Generates man pages, shell completions and config files. The tools generate their own from their clap definitions. The
+//! server does not use clap, so its files are generated here from its flag tables.
 
 use std::fmt::Write as _;
 use std::io::Write as _;
@@ -15,16 +15,16 @@ use super::contents::Format;
 use crate::check::{FlagLine, server_flags};
 use crate::repo;
 
-/// The name of a program's settings file among its pages.
+/// The name of the generated config file in a binary's output directory.
 pub const SETTINGS: &str = "settings";
 
-/// A file that was made, and where it goes.
+/// A generated file and its install path.
 pub struct Page {
     pub from: PathBuf,
     pub to: String,
 }
 
-/// Has every program write its pages, each into a folder of its own name.
+/// Generates each binary's files into `into/NAME`.
 pub fn write(programs: &Path, into: &Path) -> Result<()> {
     server(&into.join("quorate-server"))?;
     let generate = [
@@ -40,10 +40,10 @@ pub fn write(programs: &Path, into: &Path) -> Result<()> {
     settings("agent", "quorate-backup-agent", &agent_keys(&toml), into)
 }
 
-/// A key of a settings file: what it is for, its variable and its default.
+/// A config entry: help text, variable name and default.
 type Key = (String, String, String);
 
-/// Writes a settings file: what `packaging/FOLDER` has by hand, then every other key, commented out.
+/// Writes a config file: the template in `packaging/FOLDER`, followed by all other variables, commented out.
 fn settings(folder: &str, program: &str, keys: &[Key], into: &Path) -> Result<()> {
     let head = repo::root().join(format!("packaging/{folder}/{program}.default"));
     let head = std::fs::read_to_string(&head).with_context(|| head.display().to_string())?;
@@ -52,7 +52,7 @@ fn settings(folder: &str, program: &str, keys: &[Key], into: &Path) -> Result<()
             head.lines().filter_map(|line| line.trim_start_matches('#').split_once('='));
         names.any(|(name, _)| name == variable)
     };
-    let mut text = format!("{head}\n# Everything else, with its default.\n");
+    let mut text = format!("{head}\n# All other settings, with their defaults.\n");
     for (help, variable, default) in keys.iter().filter(|(_, variable, _)| !is_in_head(variable)) {
         let _ = write!(text, "\n# {help}\n#{variable}={default}\n");
     }
@@ -63,7 +63,7 @@ fn variable(prefix: &str, flag: &str) -> String {
     format!("{prefix}_{}", flag.to_uppercase().replace('-', "_"))
 }
 
-/// The keys of the agent's own settings file, a commented TOML, as variables.
+/// Converts the agent's commented TOML config into environment variables.
 fn agent_keys(toml: &str) -> Vec<Key> {
     let mut help = "";
     let mut keys = Vec::new();
@@ -93,22 +93,22 @@ fn server(into: &Path) -> Result<()> {
     }
     let keys = server_flags()?.into_iter();
     let keys = keys.map(|flag| (flag.help, variable("ETCD", &flag.name), flag.default));
-    let root = into.parent().context("the pages have a folder")?;
+    let root = into.parent().context("output path has no parent")?;
     settings("server", "quorate-server", &keys.collect::<Vec<Key>>(), root)
 }
 
-/// The server's command line as clap would have it, for its pages only.
+/// The server's flags as a clap command, used only to generate its man page and completions.
 fn server_command() -> Result<clap::Command> {
     let mut command = clap::Command::new("quorate-server")
         .version(env!("CARGO_PKG_VERSION"))
-        .about("Replicated key-value store that is a drop-in for etcd")
+        .about("Replicated key-value store compatible with etcd")
         .long_about(
-            "One member of a cluster that speaks etcd v3.7.4's API, with etcd's flags. Every flag may also be given as the \
-             variable ETCD_ and its name in upper case with _ for -, or as a key of --config-file, which replaces both.",
+            "Runs one cluster member, with the API and flags of etcd v3.7.4. Every flag can also be set as an environment variable \
+             (--data-dir is ETCD_DATA_DIR) or as a key in --config-file. If a config file is given, flags and variables are ignored.",
         )
-        .after_help("quorate-server restore FILE makes a data directory from a snapshot; see quorate-server restore --help.");
+        .after_help("quorate-server restore FILE creates a data directory from a snapshot; see quorate-server restore --help.");
     for FlagLine { group, name, default, help, .. } in server_flags()? {
-        // clap keeps names as long as the program runs, and this one ends soon.
+        // clap needs 'static strings. Leaking them is harmless in this short-lived process.
         let [name, group, default] = [name, group, default].map(|text| &*text.leak());
         let mut flag = Arg::new(name).long(name).help(help).help_heading(group);
         flag = flag.action(ArgAction::Set).value_name("VALUE");
@@ -120,7 +120,7 @@ fn server_command() -> Result<clap::Command> {
     Ok(command)
 }
 
-/// The pages of a program, gzipped where the system wants them so, and where they go in packages of this format.
+/// A binary's gzipped man pages and its completions, with their install paths for `format`.
 pub fn of(program: &str, made: &Path, format: Format) -> Result<Vec<Page>> {
     let folder = made.join(program);
     let mut pages = Vec::new();
@@ -157,7 +157,7 @@ fn files(folder: &Path) -> Result<Vec<PathBuf>> {
     Ok(files)
 }
 
-/// Beside the page, without a name or a time in it, so that the same page gives the same bytes.
+/// Writes `PAGE.gz` next to the page, and returns its path.
 fn gzip(page: &Path) -> Result<PathBuf> {
     let mut to = page.as_os_str().to_owned();
     to.push(".gz");
@@ -166,7 +166,7 @@ fn gzip(page: &Path) -> Result<PathBuf> {
     Ok(to)
 }
 
-/// Writes a compressed file that has no name and no time in it.
+/// Omits the file name and timestamp, so that the output is reproducible.
 pub fn write_gzip(content: &[u8], to: &Path) -> Result<()> {
     let file = std::fs::File::create(to).with_context(|| to.display().to_string())?;
     let mut encoder = GzBuilder::new().mtime(0).write(file, Compression::best());
@@ -179,7 +179,6 @@ pub fn write_gzip(content: &[u8], to: &Path) -> Result<()> {
 mod tests {
     use super::*;
 
-    /// The server's page holds its flags with their defaults and meanings, and bash completes them.
     #[test]
     fn the_server_has_pages() {
         let folder = tempfile::tempdir().unwrap();
@@ -201,7 +200,6 @@ mod tests {
         assert!(script.contains("--initial-cluster-token"));
     }
 
-    /// The server's settings name every flag once, and only as comments.
     #[test]
     fn settings_have_every_key_once() {
         let folder = tempfile::tempdir().unwrap();

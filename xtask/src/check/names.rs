@@ -1,8 +1,8 @@
-//! Names that say nothing: files and modules called util, common, misc and the like.
+//! Rejects vague file and module names such as `util`, `common` and `misc`.
 
 use super::source::{Source, Violation};
 
-const EMPTY_NAMES: [&str; 8] =
+const VAGUE_NAMES: [&str; 8] =
     ["util", "utils", "common", "misc", "helper", "helpers", "stuff", "shared"];
 
 pub fn check(sources: &[Source]) -> Vec<Violation> {
@@ -11,29 +11,28 @@ pub fn check(sources: &[Source]) -> Vec<Violation> {
 
 fn path(source: &Source) -> Option<Violation> {
     let stem = source.path.trim_end_matches(".rs");
-    let part = stem.split('/').find(|part| EMPTY_NAMES.contains(part))?;
-    let says = format!("`{part}` says nothing. Name the file after what it owns.");
-    Some(Violation::new(&source.path, 0, says))
+    let part = stem.split('/').find(|part| VAGUE_NAMES.contains(part))?;
+    let message = format!("`{part}` is too vague. Name the file after its contents.");
+    Some(Violation::new(&source.path, 0, message))
 }
 
 fn modules(source: &Source) -> Vec<Violation> {
-    let named = EMPTY_NAMES.iter().flat_map(|name| {
+    let named = VAGUE_NAMES.iter().flat_map(|name| {
         let lines = Source::lines_with(&source.code, &format!("mod {name}"));
         lines.into_iter().map(move |line| (line, name))
     });
-    let says = |(line, name)| {
-        Violation::new(&source.path, line, format!("the module name `{name}` says nothing."))
+    let message = |(line, name)| {
+        Violation::new(&source.path, line, format!("the module name `{name}` is too vague."))
     };
-    named.map(says).collect()
+    named.map(message).collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// A file, a folder and an inline module of such a name are caught.
     #[test]
-    fn empty_names_are_caught() {
+    fn vague_names_are_caught() {
         assert_eq!(check(&[Source::new("ctl/src/utils.rs", "")]).len(), 1);
         assert_eq!(check(&[Source::new("ctl/src/common/a.rs", "")]).len(), 1);
         assert_eq!(check(&[Source::new("ctl/src/a.rs", "mod helpers {}")]).len(), 1);

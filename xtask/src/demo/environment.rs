@@ -1,5 +1,4 @@
-//! What the demo is played on: three members, an S3 store, the backup agent and the load, all in one temporary folder
-//! that vanishes with the stage.
+//! The demo environment: three members, an S3 server, the backup agent and a write load, in one temporary directory.
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -13,14 +12,13 @@ use crate::durability::{Ledger, Load, Pace};
 use testbed::{Cluster, Plan, Process};
 
 const MEMBERS: usize = 3;
-/// About 40 puts a second: something moves on the dashboard, and the machine stays quiet.
+/// About 40 puts per second: visible on the dashboard, but light on the host.
 const GENTLE: Pace = Pace { writers: 4, rest: Duration::from_millis(100), first: 0 };
-/// Small enough to be filled while somebody looks on.
+/// Small enough to fill up during the demo.
 const QUOTA_BYTES: u64 = 64 << 20;
-/// How long the agent may take to end after SIGTERM.
+/// How long the agent may take to exit after SIGTERM.
 const AGENT_STOP_MAX: Duration = Duration::from_secs(10);
 
-/// The programs that play.
 pub struct Programs {
     pub server: PathBuf,
     pub agent: PathBuf,
@@ -28,7 +26,7 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// Those built into a folder, the server possibly another one.
+    /// The binaries in `folder`. `server` overrides the server's.
     pub fn in_folder(folder: &Path, server: Option<PathBuf>) -> Self {
         Self {
             server: server.unwrap_or_else(|| folder.join("quorate-server")),
@@ -38,20 +36,20 @@ impl Programs {
     }
 }
 
-/// Everything that runs. Dropping it kills the processes and removes the folder.
-pub struct Stage {
+/// Dropping it kills all processes and removes the directory.
+pub struct Environment {
     pub cluster: Cluster,
     pub ledger: Arc<Ledger>,
     pub programs: Programs,
     agent: Process,
     load: Option<Load>,
     store: ObjectStore,
-    // Last, so that the folder goes after those that write into it.
+    // Last, so that it is dropped after everything that writes to it.
     folder: TempDir,
 }
 
-impl Stage {
-    pub async fn set(programs: Programs) -> Result<Self> {
+impl Environment {
+    pub async fn start(programs: Programs) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
         let extra = [format!("--quota-backend-bytes={QUOTA_BYTES}")];
         let plan = Plan {
@@ -74,7 +72,7 @@ impl Stage {
 
         let ledger = Arc::new(Ledger::default());
         let load = Some(Load::start(&urls, &ledger, GENTLE)?);
-        println!("demo: a gentle load puts about 40 keys a second");
+        println!("demo: writing about 40 keys per second");
         Ok(Self { cluster, ledger, programs, agent, load, store, folder })
     }
 
@@ -82,31 +80,31 @@ impl Stage {
         self.folder.path()
     }
 
-    /// A run of the backup agent beside the scheduled one, with the cluster and the store as flags.
+    /// Prepares a one-off run of the backup agent against the demo's cluster and store.
     pub fn agent(&self, name: &str, flags: &[String]) -> Process {
         let urls = self.cluster.client_urls();
         agent(&self.programs, name, self.folder.path(), &urls, &self.store, flags)
     }
 
-    /// Ends the load; what was asked is answered first.
-    pub async fn rest(&mut self) {
+    /// Stops the load and waits for its pending requests.
+    pub async fn stop_load(&mut self) {
         if let Some(load) = self.load.take() {
             load.stop().await;
         }
     }
 
-    /// Stops all in the order in which nothing complains, and removes the folder.
+    /// Stops everything in dependency order, and removes the directory.
     pub async fn clear(mut self) -> Result<()> {
-        self.rest().await;
+        self.stop_load().await;
         let agent = if self.agent.is_running() {
             self.agent.stop(AGENT_STOP_MAX).map(drop)
         } else {
-            Err(anyhow::anyhow!("the backup agent ended by itself:\n{}", self.agent.log_end()))
+            Err(anyhow::anyhow!("the backup agent exited unexpectedly:\n{}", self.agent.log_end()))
         };
         let cluster = self.cluster.stop();
         drop(self.store);
         let path = self.folder.path().display().to_string();
-        self.folder.close().with_context(|| format!("{path} could not be removed"))?;
+        self.folder.close().with_context(|| format!("cannot remove {path}"))?;
         agent.and(cluster)
     }
 }
@@ -119,7 +117,7 @@ fn agent(
     store: &ObjectStore,
     flags: &[String],
 ) -> Process {
-    // Secrets and places go by environment: an argument could be read by every user of the machine.
+    // Use environment variables, because other users can read a process's arguments.
     let variables = [
         ("QUORATE_BACKUP_ENDPOINTS", urls.join(",")),
         ("QUORATE_BACKUP_STORE", format!("s3://{BUCKET}/demo")),

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# A package's whole life under a running systemd: installed, started, upgraded, removed, purged; and what is there after each step.
-# Run by packaging/try.sh in a Debian that is thrown away: trial.sh deb|rpm, with the packages in /packages.
+# Tests the package lifecycle under systemd: install, start, upgrade, remove and purge.
+# Usage: lifecycle.sh deb|rpm, with the packages in /packages. packaging/try.sh runs this inside a throwaway Debian.
 set -euo pipefail
 format=$1
 say() { echo "package: $format: $*"; }
@@ -15,12 +15,12 @@ has() { # path, mode, owner
     [ "$found" = "$2 $3" ] || fail "$1 is $found, not $2 $3"
 }
 install_all() { if [ "$format" = deb ]; then dpkg -i /packages/*.deb; else rpm -U --force --nodeps /packages/*.rpm; fi; }
-active() { systemctl is-active --quiet "$1" || fail "$1 does not run"; }
+active() { systemctl is-active --quiet "$1" || fail "$1 is not running"; }
 value() { [ "$(quoratectl get "$1" --print-value-only)" = "$2" ] || fail "$1 is not $2"; }
 process() { systemctl show --property MainPID --value "$1"; }
 
 if [ "$format" = deb ]; then
-    say "the first release's server with its data is upgraded while it runs"
+    say "upgrading a running server from the first release"
     dpkg -i /released/quorate-server.deb
     cp -r /released/one-redb-killed/m1 /var/lib/quorate/data
     chown -R quorate: /var/lib/quorate/data
@@ -28,24 +28,24 @@ if [ "$format" = deb ]; then
     before=$(process quorate-server)
     install_all
     active quorate-server
-    [ "$(process quorate-server)" != "$before" ] || fail "the old program still runs"
-    quoratectl endpoint hashkv --write-out json | grep "\"hash\":$(cat /released/hash)\b" > /dev/null || fail "the data is another"
+    [ "$(process quorate-server)" != "$before" ] || fail "the old process is still running"
+    quoratectl endpoint hashkv --write-out json | grep "\"hash\":$(cat /released/hash)\b" > /dev/null || fail "the data hash changed"
     dpkg -P quorate-as-etcd quorate-backup-agent quorate-server
-    systemctl is-active --quiet quorate-server && fail "a removed server runs"
+    systemctl is-active --quiet quorate-server && fail "the server is running after removal"
     mv /var/lib/quorate/data /var/lib/quorate/released
 else
     rpm --initdb
 fi
 
 install_all
-say "installed: files, modes, owners, account; nothing runs"
+say "checking files, modes, owners and the account, and that nothing was started"
 for program in quorate-server quoratectl quorate-tui quorate-backup-agent; do
     has "/usr/bin/$program" 755 root:root
     "$program" --version > /dev/null
     bash -n "/usr/share/bash-completion/completions/$program"
     page=$(ls "/usr/share/man/man1/$program.1.gz" "/usr/share/man/man8/$program.8.gz" 2> /dev/null) || true
     [ -n "$page" ] || fail "$program has no man page"
-    gunzip -c "$page" | grep '^\.SH SYNOPSIS' > /dev/null || fail "$page is no man page"
+    gunzip -c "$page" | grep '^\.SH SYNOPSIS' > /dev/null || fail "$page is not a man page"
     has "/usr/share/fish/vendor_completions.d/$program.fish" 644 root:root
     zsh=/usr/share/zsh/vendor-completions
     [ "$format" = deb ] || zsh=/usr/share/zsh/site-functions
@@ -56,16 +56,16 @@ has /var/lib/quorate 700 quorate:quorate
 getent passwd quorate | grep ':/var/lib/quorate:.*nologin' > /dev/null || fail "no account quorate without a shell"
 for service in quorate-server quorate-backup-agent; do
     has "/etc/default/$service" 640 root:root
-    [ "$(systemctl is-enabled "$service")" = disabled ] || fail "$service is enabled unasked"
-    systemctl is-active --quiet "$service" && fail "$service runs unasked"
-    systemd-analyze verify --man=no "$service.service" 2>&1 | grep -i "$service" && fail "the unit of $service is not sound"
-    # Of 100, where 0 is what can do nothing at all.
-    systemd-analyze security --no-pager --threshold=25 "$service" > /tmp/exposure || { cat /tmp/exposure; fail "$service may do too much"; }
+    [ "$(systemctl is-enabled "$service")" = disabled ] || fail "$service was enabled by the installation"
+    systemctl is-active --quiet "$service" && fail "$service was started by the installation"
+    systemd-analyze verify --man=no "$service.service" 2>&1 | grep -i "$service" && fail "the unit of $service is invalid"
+    # The exposure score ranges from 0 (fully sandboxed) to 100.
+    systemd-analyze security --no-pager --threshold=25 "$service" > /tmp/exposure || { cat /tmp/exposure; fail "$service is not sandboxed enough"; }
 done
 
-say "the server serves with the settings of the package, the agent with its own"
+say "starting the server with the default config, and the backup agent"
 systemctl enable --now quorate-server
-[ "$(quoratectl put tried yes)" = OK ] || fail "no write"
+[ "$(quoratectl put tried yes)" = OK ] || fail "put failed"
 quorate-tui --once | grep "$(hostname)" > /dev/null || fail "the dashboard does not show the member"
 cat > /etc/default/quorate-backup-agent <<SETTINGS
 QUORATE_BACKUP_ENDPOINTS=http://127.0.0.1:2379
@@ -77,34 +77,34 @@ backups() { find /var/lib/private/quorate-backup-agent/store -name '*.manifest.j
 for _ in $(seq 900); do [ "$(backups)" = 0 ] || break; sleep 0.1; done
 [ "$(backups)" != 0 ] || { journalctl --no-pager -u quorate-backup-agent; fail "there is no backup"; }
 
-say "etcd's names are Quorate's"
+say "checking the etcd, etcdctl and etcdutl links"
 etcd --version | grep '^etcd Version: 3' > /dev/null || fail "etcd is not the server"
 [ "$(ETCDCTL_API=3 etcdctl get tried --print-value-only)" = yes ] || fail "etcdctl is not quoratectl"
 etcdutl version | grep '^etcdutl version: 3' > /dev/null || fail "etcdutl is not quoratectl"
 
-say "an upgrade keeps settings and data, and starts again what ran"
+say "checking that an upgrade keeps config and data, and restarts the services"
 echo 'ETCD_MAX_SNAPSHOTS=7' >> /etc/default/quorate-server
 before=$(process quorate-server)
 install_all
-grep -q '^ETCD_MAX_SNAPSHOTS=7' /etc/default/quorate-server || fail "the settings are gone"
-[ "$(process quorate-server)" != "$before" ] || fail "the old program still runs"
+grep -q '^ETCD_MAX_SNAPSHOTS=7' /etc/default/quorate-server || fail "the config was overwritten"
+[ "$(process quorate-server)" != "$before" ] || fail "the old process is still running"
 active quorate-server
 active quorate-backup-agent
 value tried yes
 
-say "removing stops the services and leaves the data"
+say "checking that removal stops the services and keeps the data"
 all='quorate-as-etcd quorate-backup-agent quorate-dbgsym quorate-server quorate-tools'
 if [ "$format" = deb ]; then
     # shellcheck disable=SC2086
     dpkg -r $all
-    [ -e /etc/default/quorate-server ] || fail "a removal that is no purge deletes settings"
-    dpkg -P quorate-backup-agent quorate-server | grep 'the data in /var/lib/quorate was left' > /dev/null || fail "a purge does not tell of the data"
-    [ ! -e /etc/default/quorate-server ] || fail "a purge leaves settings"
+    [ -e /etc/default/quorate-server ] || fail "removal without purge deleted the config"
+    dpkg -P quorate-backup-agent quorate-server | grep 'kept the data in /var/lib/quorate' > /dev/null || fail "purge did not mention the kept data"
+    [ ! -e /etc/default/quorate-server ] || fail "purge left the config"
 else
-    rpm -V --nodeps quorate-tools || fail "rpm finds the tools changed"
+    rpm -V --nodeps quorate-tools || fail "rpm -V reports modified files"
     # shellcheck disable=SC2086
-    rpm -e $all | grep 'the data in /var/lib/quorate was left' > /dev/null || fail "a removal does not tell of the data"
-    [ -e /etc/default/quorate-server.rpmsave ] || fail "edited settings are not kept"
+    rpm -e $all | grep 'kept the data in /var/lib/quorate' > /dev/null || fail "removal did not mention the kept data"
+    [ -e /etc/default/quorate-server.rpmsave ] || fail "the edited config was not saved"
 fi
 for service in quorate-server quorate-backup-agent; do
     systemctl is-active --quiet "$service" && fail "$service still runs"
@@ -112,4 +112,4 @@ done
 [ -d /var/lib/quorate/data/member ] || fail "the data is gone"
 left=$(find /usr/bin /usr/lib/systemd /usr/share /usr/lib/debug /etc/systemd -name '*quorate*' 2> /dev/null | head -5) || true
 [ -z "$left" ] || fail "left behind: $left"
-say "all well"
+say "passed"

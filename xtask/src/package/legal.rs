@@ -1,4 +1,4 @@
-//! What a distribution wants to read in every package: under which terms it may be used, what has changed and who answers for it.
+//! The licence and changelog files that distributions require in every package.
 
 use std::fs;
 use std::process::Command;
@@ -7,20 +7,19 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use anyhow::Result;
 
 use super::contents::{Built, Format, Package};
-use super::pages::{self, Page};
+use super::generated::{self, Page};
 use crate::repo;
 
-/// Under which name packages are made.
 pub struct Release {
     pub version: String,
     /// `NAME <MAIL>`.
     pub maintainer: String,
-    /// When, in seconds since 1970: the commit's time, so that the same sources give the same packages.
+    /// The commit's Unix time, which keeps the packages reproducible.
     pub seconds: u32,
 }
 
 impl Release {
-    /// The workspace's version and the commit: a package manager takes what was built later for newer.
+    /// Appends the commit's time and hash to the version, so that package managers treat later commits as upgrades.
     pub fn of_this_tree(maintainer: &str) -> Result<Self> {
         let version = env!("CARGO_PKG_VERSION");
         let mut git = Command::new("git");
@@ -29,7 +28,7 @@ impl Release {
         let commit = repo::output(&mut git).unwrap_or_default();
         let (seconds, version) = match commit.trim().split_once(' ') {
             Some((seconds, commit)) => (seconds.parse()?, format!("{version}+{commit}")),
-            // Sources without a history.
+            // Not a git checkout.
             None => {
                 let now = SystemTime::now().duration_since(UNIX_EPOCH)?;
                 (now.as_secs().try_into()?, version.to_owned())
@@ -39,7 +38,7 @@ impl Release {
     }
 }
 
-/// The papers of a package and where its format wants them.
+/// The package's licence and changelog files, with their install paths for `format`.
 pub fn of(package: &Package, built: &Built<'_>, format: Format) -> Result<Vec<Page>> {
     let mut papers = of_ours(package.name, built, format)?;
     let programs: Vec<&str> = package.programs().collect();
@@ -49,12 +48,12 @@ pub fn of(package: &Package, built: &Built<'_>, format: Format) -> Result<Vec<Pa
     Ok(papers)
 }
 
-/// The terms of the crates that are linked into its programs.
+/// The licences of the crates linked into the package's binaries.
 fn of_others(package: &str, programs: &[&str], built: &Built<'_>, format: Format) -> Result<Page> {
     let folder = built.pages.join("papers").join(package);
     fs::create_dir_all(&folder)?;
     let (from, page) = (folder.join("third-party.gz"), built.licences.page(programs)?);
-    pages::write_gzip(page.as_bytes(), &from)?;
+    generated::write_gzip(page.as_bytes(), &from)?;
     let home = if format == Format::Rpm { "licenses" } else { "doc" };
     Ok(Page { from, to: format!("/usr/share/{home}/{package}/third-party.gz") })
 }
@@ -74,8 +73,8 @@ fn of_ours(package: &str, built: &Built<'_>, format: Format) -> Result<Vec<Page>
     let folder = built.pages.join("papers").join(package);
     fs::create_dir_all(&folder)?;
     let (ours, theirs) = (folder.join("changelog.gz"), folder.join("changelog.Debian.gz"));
-    pages::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &ours)?;
-    pages::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &theirs)?;
+    generated::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &ours)?;
+    generated::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &theirs)?;
     Ok(vec![
         Page { from: tree.join("packaging/copyright"), to: format!("{docs}/copyright") },
         Page { from: ours, to: format!("{docs}/changelog.gz") },
@@ -89,7 +88,7 @@ fn debian_changelog(package: &str, release: &Release) -> Result<String> {
     date.env("LC_ALL", "C").args(["--utc", "--rfc-email", "--date"]).arg(format!("@{seconds}"));
     let date = repo::output(&mut date)?;
     Ok(format!(
-        "{package} ({version}-1) unstable; urgency=medium\n\n  * Package this version; changelog.gz has what is new.\n\n \
+        "{package} ({version}-1) unstable; urgency=medium\n\n  * New upstream version. See changelog.gz.\n\n \
          -- {maintainer}  {date}"
     ))
 }

@@ -1,4 +1,4 @@
-//! The papers that must keep up with the code: a row per dependency, a changelog, the invariants' tests.
+//! Checks that the docs match the code: the dependency table, the changelog's format and the tests cited for invariants.
 
 use std::collections::BTreeSet;
 
@@ -7,7 +7,7 @@ use super::source::{self, Source, Violation};
 
 const TABLE: &str = "docs/dependencies.md";
 
-/// The workspace's dependencies against the rows of `docs/dependencies.md`, both ways.
+/// Checks that each workspace dependency has a row in `docs/dependencies.md`, and the reverse.
 pub fn dependencies(workspace: &str, table: &str) -> Vec<Violation> {
     let declared: BTreeSet<String> = manifests::entries(workspace, "[workspace.dependencies]")
         .into_iter()
@@ -17,14 +17,14 @@ pub fn dependencies(workspace: &str, table: &str) -> Vec<Violation> {
     let mut found = Vec::new();
     for name in &declared {
         if !rows.iter().any(|(_, row, why)| row == name && !why.is_empty()) {
-            let says = format!("`{name}` has no row. Append `| {name} | why it is here |`.");
-            found.push(Violation::new(TABLE, 0, says));
+            let message = format!("`{name}` has no row. Append `| {name} | its purpose |`.");
+            found.push(Violation::new(TABLE, 0, message));
         }
     }
     for (line, name, _) in &rows {
         if !declared.contains(name) {
-            let says = format!("`{name}` is no dependency of the workspace. Remove its row.");
-            found.push(Violation::new(TABLE, *line, says));
+            let message = format!("`{name}` is not a workspace dependency. Remove its row.");
+            found.push(Violation::new(TABLE, *line, message));
         }
     }
     found
@@ -44,7 +44,7 @@ fn rows(table: &str) -> Vec<(usize, String, String)> {
     found
 }
 
-/// `CHANGELOG.md` has an `Unreleased` part, and every line in it is an item that says something.
+/// Checks that `CHANGELOG.md` has an `Unreleased` section that contains only list items and subheadings.
 pub fn changelog(text: &str) -> Vec<Violation> {
     let path = "CHANGELOG.md";
     let mut lines = text.lines().enumerate();
@@ -52,7 +52,7 @@ pub fn changelog(text: &str) -> Vec<Violation> {
         return vec![Violation::new(
             path,
             0,
-            "there is no `## Unreleased` part. Add one at the top.",
+            "there is no `## Unreleased` section. Add one at the top.",
         )];
     }
     let items = lines.take_while(|(_, line)| !line.starts_with("## "));
@@ -61,11 +61,12 @@ pub fn changelog(text: &str) -> Vec<Violation> {
         !line.is_empty() && !is_item
     };
     let stray = items.filter(|(_, line)| is_stray(line));
-    let says = "an item of the changelog begins with `- `; a further line is indented.";
-    stray.map(|(n, _)| Violation::new(path, n + 1, says)).collect()
+    let message =
+        "a changelog item must start with `- `, and its continuation lines must be indented.";
+    stray.map(|(n, _)| Violation::new(path, n + 1, message)).collect()
 }
 
-/// Every invariant of `docs/ARCHITECTURE.md` names tests that exist, in backticks, in the last cell of its row.
+/// Checks that the last cell of each invariant in `docs/ARCHITECTURE.md` cites, in backticks, tests that exist.
 pub fn invariants(plan: &str, sources: &[Source]) -> Vec<Violation> {
     let path = "docs/ARCHITECTURE.md";
     let part = plan.lines().enumerate().skip_while(|(_, line)| *line != "## Invariants").skip(1);
@@ -78,13 +79,15 @@ pub fn invariants(plan: &str, sources: &[Source]) -> Vec<Violation> {
         let cell = row.trim_end_matches(['|', ' ']).rsplit('|').next().unwrap_or_default();
         let names: Vec<&str> = cell.split('`').skip(1).step_by(2).filter(|w| is_name(w)).collect();
         if names.is_empty() {
-            found.push(Violation::new(path, n + 1, "no test holds this invariant. Name one."));
+            found.push(Violation::new(path, n + 1, "this invariant cites no test. Add one."));
         }
         for name in names {
             let is_there = |source: &Source| source::has_word(&source.code, &format!("fn {name}"));
             if !sources.iter().any(is_there) {
-                let says = format!("there is no test `{name}`. Name the one that holds this now.");
-                found.push(Violation::new(path, n + 1, says));
+                let message = format!(
+                    "there is no test `{name}`. Cite the test that now covers this invariant."
+                );
+                found.push(Violation::new(path, n + 1, message));
             }
         }
     }
@@ -103,7 +106,6 @@ fn is_name(word: &str) -> bool {
 mod tests {
     use super::*;
 
-    /// An invariant without a test, and one whose test is gone, are caught.
     #[test]
     fn invariants_name_tests() {
         let sources = [Source::new("a.rs", "fn rows_are_etcds() {}")];
@@ -118,7 +120,6 @@ mod tests {
         assert_eq!(invariants("# Plan\n", &sources).len(), 1);
     }
 
-    /// A dependency without a row, a row without a reason and a row without a dependency are caught.
     #[test]
     fn dependencies_and_rows_agree() {
         let workspace =
@@ -129,7 +130,6 @@ mod tests {
         assert_eq!(dependencies(workspace, &table.replace("bytes", "byte")).len(), 2);
     }
 
-    /// A changelog without an open part, or with prose between the items, is caught.
     #[test]
     fn the_changelog_is_a_list() {
         assert!(changelog("# C\n\n## Unreleased\n\n- One\n  more\n\n## 0.1\nprose\n").is_empty());

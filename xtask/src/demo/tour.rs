@@ -1,5 +1,5 @@
-//! What happens while somebody looks on: a member dies and comes back, the quota fills up and is freed again. Each turn is
-//! announced on the dashboard before it comes, with what to look at.
+//! The interactive demo's guided tour: the leader fails and recovers, then the quota fills up and is freed. Each event is
+//! announced on the dashboard beforehand.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
@@ -10,46 +10,44 @@ use quorate_client::proto::etcdserverpb::{
 };
 use quorate_client::{Client, Config, prefix_end};
 
-use super::stage::Stage;
+use super::environment::Environment;
 use crate::durability::reads;
 
 /// Time to read an announcement before anything happens.
 const TO_READ: Duration = Duration::from_secs(12);
-/// How long a newcomer has to find the way out of a full database.
+/// How long the user gets to clear the NOSPACE alarm before the demo does.
 const TO_ACT: Duration = Duration::from_secs(60);
 const LEADER_MAX: Duration = Duration::from_secs(15);
 const READY_MAX: Duration = Duration::from_secs(60);
-/// What fills the database, under a prefix of its own.
+/// The prefix of the keys that fill the database.
 const FILLER: &str = "/forgotten/cache/";
 const FILLER_BYTES: usize = 1 << 20;
 
-/// Tells the story once; the demo runs on until the dashboard is left.
-pub struct Story {
+/// Runs once. The demo continues until the user quits the dashboard.
+pub struct Tour {
     notes: PathBuf,
 }
 
-impl Story {
+impl Tour {
     /// The dashboard shows the last line of the file `notes`.
     pub fn new(notes: PathBuf) -> Result<Self> {
-        let story = Self { notes };
-        story.say(
-            "Three members, a backup every minute, 40 writes a second. Soon one of them will die.",
+        let tour = Self { notes };
+        tour.say(
+            "Three members, 40 writes per second and a backup every minute. The leader is about to fail.",
         )?;
-        Ok(story)
+        Ok(tour)
     }
 
-    /// A fault of the story's is announced like the rest: the dashboard has the terminal.
-    pub async fn tell(&self, stage: &mut Stage) {
+    /// Errors are shown as notes too, because the dashboard occupies the terminal.
+    pub async fn run(&self, env: &mut Environment) {
         let told = async {
-            self.a_member_dies(stage).await?;
-            self.the_quota_fills(stage).await?;
-            self.say(
-                "That was the story. Look around: ? has the keys, : the words. q ends the demo.",
-            )
+            self.kill_leader(env).await?;
+            self.fill_quota(env).await?;
+            self.say("End of the tour. Press ? for help, : for commands, or q to quit the demo.")
         };
         if let Err(error) = told.await {
-            // Where not even that can be written, the story just stops.
-            let _ = self.say(&format!("The story broke off: {error:#}. q ends the demo."));
+            // If this fails too, there is nowhere to report it.
+            let _ = self.say(&format!("The tour failed: {error:#}. Press q to quit the demo."));
         }
     }
 
@@ -58,30 +56,30 @@ impl Story {
             .with_context(|| self.notes.display().to_string())
     }
 
-    async fn a_member_dies(&self, stage: &mut Stage) -> Result<()> {
+    async fn kill_leader(&self, env: &mut Environment) -> Result<()> {
         tokio::time::sleep(TO_READ).await;
-        let url = reads::leader(&stage.cluster.client_urls(), LEADER_MAX).await?;
-        let name = stage.cluster.by_url(&url)?.process.name.clone();
+        let url = reads::leader(&env.cluster.client_urls(), LEADER_MAX).await?;
+        let name = env.cluster.by_url(&url)?.process.name.clone();
         self.say(&format!(
-            "In 5 seconds the leader {name} gets a kill -9. Look at STATE and at the findings."
+            "Killing the leader {name} in 5 seconds. Watch the STATE column and the findings."
         ))?;
         tokio::time::sleep(Duration::from_secs(5)).await;
-        stage.cluster.by_url(&url)?.process.kill()?;
-        self.say(&format!("{name} is dead. Another one leads, writes go on: 2 of 3 are enough, and no further one may fail."))?;
+        env.cluster.by_url(&url)?.process.kill()?;
+        self.say(&format!("{name} is down. Writes continue under a new leader, but one more failure would lose quorum."))?;
         tokio::time::sleep(TO_READ).await;
-        let member = stage.cluster.by_url(&url)?;
+        let member = env.cluster.by_url(&url)?;
         member.process.start()?;
         member.process.wait_ready(READY_MAX)?;
-        self.say(&format!("{name} was started again with its data and has caught up by itself. 9 shows what happened when."))?;
+        self.say(&format!("{name} has restarted and caught up. Press 9 to see the events."))?;
         tokio::time::sleep(TO_READ).await;
         Ok(())
     }
 
-    async fn the_quota_fills(&self, stage: &mut Stage) -> Result<()> {
+    async fn fill_quota(&self, env: &mut Environment) -> Result<()> {
         self.say(
-            "Now somebody's cache fills the database, whose quota is small here. Look at DATABASE.",
+            "A client is now filling the database up to its small quota. Watch the DATABASE column.",
         )?;
-        let client = Client::connect(Config::new(stage.cluster.client_urls())).await?;
+        let client = Client::connect(Config::new(env.cluster.client_urls())).await?;
         let value = vec![b'x'; FILLER_BYTES];
         for n in 0.. {
             let key = format!("{FILLER}{n:04}").into();
@@ -91,7 +89,7 @@ impl Story {
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
-        self.say("NOSPACE: writes are refused. The way out is in the findings (2), as commands to copy. In a minute the demo takes it.")?;
+        self.say("NOSPACE: writes are rejected. Press 2 for the commands that fix this, or wait a minute for the demo to run them.")?;
         let start = Instant::now();
         while start.elapsed() < TO_ACT
             && !client.maintenance().alarm_list().await?.alarms.is_empty()
@@ -99,23 +97,23 @@ impl Story {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
         self.say(&format!(
-            "The way out: delete {FILLER}, compact, defragment each member, disarm the alarm."
+            "Fixing it: delete {FILLER}, compact, defragment each member, disarm the alarm."
         ))?;
         make_room(&client).await?;
         tokio::time::sleep(TO_READ).await;
-        self.say("Writes go on. On a real cluster, 4 and its part SPACE would have named the prefix that grows.")?;
+        self.say("Writes work again. On a real cluster, press 4 and open SPACE to find the prefix that is growing.")?;
         tokio::time::sleep(TO_READ).await;
         Ok(())
     }
 }
 
-/// The recipe of the runbook.
+/// Follows the NOSPACE runbook.
 async fn make_room(client: &Client) -> Result<()> {
     let key = FILLER.as_bytes().to_vec();
     let range_end = prefix_end(&key);
     let delete = DeleteRangeRequest { key: key.into(), range_end, ..DeleteRangeRequest::default() };
     let deleted = client.kv().delete(delete).await?;
-    let revision = deleted.header.context("an answer has a header")?.revision;
+    let revision = deleted.header.context("the response has no header")?.revision;
     client.kv().compact(CompactionRequest { revision, physical: true }).await?;
     for endpoint in client.endpoints() {
         client.at(&endpoint)?.maintenance().defragment().await?;

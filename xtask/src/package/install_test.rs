@@ -1,6 +1,5 @@
-//! Packages as their users meet them: checked as distributions check them, then installed, started, upgraded, removed and purged by
-//! `dpkg` and by `rpm`, in a small Debian with a running systemd that is thrown away. What is done there is `packaging/try.sh` and
-//! `packaging/trial.sh`; for the container, `packaging/container/try.py`.
+//! Lints the packages, then installs, starts, upgrades, removes and purges them with `dpkg` and `rpm` in a throwaway Debian
+//! with systemd. The steps are in `packaging/try.sh` and `packaging/lifecycle.sh`, and for the image in `packaging/container/try.py`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,32 +10,36 @@ use crate::repo;
 use crate::test::{self, Need};
 
 const NEEDS: [Need; 9] = [
-    Need { program: "debootstrap", package: "debootstrap", why: "a Debian to install in" },
-    Need { program: "systemd-nspawn", package: "systemd-container", why: "booting it" },
-    Need { program: "lintian", package: "lintian", why: "Debian's rules for packages" },
-    Need { program: "rpmlint", package: "rpmlint", why: "Fedora's rules for packages" },
+    Need { program: "debootstrap", package: "debootstrap", why: "creating the test system" },
+    Need {
+        program: "systemd-nspawn",
+        package: "systemd-container",
+        why: "booting the test system",
+    },
+    Need { program: "lintian", package: "lintian", why: "linting the .deb" },
+    Need { program: "rpmlint", package: "rpmlint", why: "linting the .rpm" },
     Need { program: "podman", package: "podman", why: "a container engine" },
     Need {
         program: "runc",
         package: "runc",
-        why: "its containers, also where cgroups are of both kinds",
+        why: "a container runtime that supports hybrid cgroups",
     },
     Need { program: "docker-compose", package: "docker-compose", why: "the compose files" },
-    Need { program: "ip", package: "iproute2", why: "a network of its own for the engine" },
-    Need { program: "rpm", package: "rpm", why: "reading the .rpm as its users do" },
+    Need { program: "ip", package: "iproute2", why: "a network namespace for podman" },
+    Need { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
 ];
 const RELEASE: &str = "bookworm";
 
-/// Tries the packages of both formats, and the container's image made of the same programs.
+/// Tests the packages of both formats, and a container image with the same binaries.
 pub fn run(files: &[PathBuf], programs: &Path) -> Result<()> {
     if !rustix::process::geteuid().is_root() {
-        bail!("trying packages takes root, to install them in a folder. Run it with sudo.");
+        bail!("--try needs root to install the packages in a test system. Run it with sudo.");
     }
     test::install("package", &NEEDS)?;
     let of = |format: &'static str| {
         files.iter().filter(move |file| file.extension().is_some_and(|ending| ending == format))
     };
-    // What is not reported, and why, stands in the two files.
+    // The two files list the suppressed findings, with reasons.
     let mut debian = Command::new("lintian");
     debian.args(["--allow-root", "--fail-on", "error,warning", "--suppress-tags-from-file"]);
     repo::run(debian.arg(repo::root().join("packaging/lint/lintian.tags")).args(of("deb")))?;
@@ -57,13 +60,13 @@ pub fn run(files: &[PathBuf], programs: &Path) -> Result<()> {
     repo::run(trial.current_dir(repo::root()))
 }
 
-/// The root folder of a Debian that nothing was done in; made once.
+/// Returns the root directory of a pristine Debian, creating it on first use.
 fn debian_root() -> Result<PathBuf> {
     let root = repo::cache_dir().join("roots").join(RELEASE);
     if root.join("etc/debian_version").is_file() {
         return Ok(root);
     }
-    println!("package: making a Debian to try them in; 400 MB, some minutes");
+    println!("package: bootstrapping a Debian test system (400 MB, a few minutes)");
     let making = root.with_extension("part");
     let _ = std::fs::remove_dir_all(&making);
     std::fs::create_dir_all(&making)?;

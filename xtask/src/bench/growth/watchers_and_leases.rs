@@ -1,4 +1,4 @@
-//! One member with many watchers, or with many leases: what each costs, and what the puts of others feel of them.
+//! Measures the cost of many watchers or leases on one member, and their effect on puts.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -11,22 +11,22 @@ use testbed::{Cluster, Plan};
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
-use super::figures::Figures;
 use super::load::{load, name, puts};
+use super::results::Figures;
 use crate::bench::fanout::open;
 use crate::bench::operation::{connect, put, value};
 
-/// Keys that puts spread over, whatever the crowd.
+/// The number of keys that puts are spread over.
 const KEYS: u64 = 100_000;
 const CONNECTIONS: usize = 10;
 const WATCHERS_PER_STREAM: u64 = 1_000;
-/// Long enough that none ends during a run.
+/// Long enough that none expires during a run.
 const TTL_SECONDS: i64 = 3_600;
 const REST: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum Crowd {
-    /// Each watches a key of its own.
+    /// Each watches a different key.
     Watchers,
     /// Each has a key.
     Leases,
@@ -56,17 +56,17 @@ pub async fn measure(program: &Path, crowd: Crowd, size: u64) -> Result<Figures>
         Crowd::Watchers => watch(&channels, size).await?,
         Crowd::Leases => grant(&channels, size).await.map(|()| JoinSet::new())?,
     };
-    figures.seconds("made within, s", start.elapsed());
+    figures.seconds("time to create, s", start.elapsed());
     tokio::time::sleep(REST).await;
     let grown = cluster.usage()?.rss_bytes.saturating_sub(before);
-    figures.megabytes("memory for them, MB", grown);
+    figures.megabytes("added memory, MB", grown);
     puts(&urls, KEYS, &mut figures, &|| Ok(cluster.usage()?.cpu)).await?;
     drop(watchers);
     cluster.stop()?;
     Ok(figures)
 }
 
-/// Opens the watchers; what they are told is read until the tasks are dropped.
+/// Opens the watchers. The returned tasks drain their events.
 async fn watch(channels: &[Channel], size: u64) -> Result<JoinSet<()>> {
     let mut readers = JoinSet::new();
     let starts = (0..size).step_by(WATCHERS_PER_STREAM as usize);
@@ -82,7 +82,7 @@ async fn watch(channels: &[Channel], size: u64) -> Result<JoinSet<()>> {
     Ok(readers)
 }
 
-/// Grants the leases, each with a key of its own.
+/// Grants the leases, and attaches one key to each.
 async fn grant(channels: &[Channel], size: u64) -> Result<()> {
     const CLIENTS: u64 = 64;
     let mut tasks = JoinSet::new();
