@@ -12,7 +12,7 @@ use super::{
 };
 use bytes::Bytes;
 use quorate_etcd_files::datadir::{
-    Access, Claim, DataDir, Defragmented, Survivor, TailPolicy, defragment,
+    Access, DataDir, Defragmented, FileLock, Survivor, TailPolicy, defragment,
 };
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::rescue::{Rescued, rescue};
@@ -55,7 +55,7 @@ pub struct OpenMember {
 /// The lock that keeps the server out, and any staged files. Both are released on drop.
 #[derive(Debug)]
 enum Hold {
-    Etcd(#[expect(dead_code, reason = "held, not read")] Claim),
+    Etcd(#[expect(dead_code, reason = "held, not read")] FileLock),
     Quorate(Stage),
 }
 
@@ -194,7 +194,7 @@ impl StoppedMember {
     fn open(&self, extent: Extent) -> Result<OpenMember, StoppedError> {
         let owner = self.owner()?;
         let Owner::Quorate(engine) = owner else {
-            let claim = Claim::take(&self.database(), Access::Shared, self.lock_timeout)?;
+            let claim = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
             let survivor = Survivor::open(&self.data_dir)?;
             return Ok(OpenMember { survivor, owner, hold: Hold::Etcd(claim) });
         };
