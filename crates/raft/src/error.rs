@@ -24,7 +24,7 @@ impl Fatal {
 
 impl From<StorageError> for Fatal {
     fn from(error: StorageError) -> Fatal {
-        Fatal { is_shutdown: matches!(error, StorageError::BrokenOff), ..Fatal::new(error) }
+        Fatal { is_shutdown: matches!(error, StorageError::Cancelled), ..Fatal::new(error) }
     }
 }
 
