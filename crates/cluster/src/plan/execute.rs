@@ -152,7 +152,7 @@ pub(super) async fn make(
 async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<Made, StepError> {
     let there = client.lease().time_to_live(lease, true).await?.keys.len();
     if there as u64 > n_keys {
-        let why = format!("the lease now has {there} keys, not {n_keys}: review it again");
+        let why = format!("more keys are attached to the lease now ({there}, was {n_keys})");
         return Err(StepError::Refused(format!("{why}. Nothing was deleted")));
     }
     client.lease().revoke(lease).await?;
