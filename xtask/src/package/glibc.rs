@@ -7,7 +7,7 @@ use anyhow::Result;
 
 use crate::repo;
 
-/// The minor of the newest `GLIBC_2.minor` that any of the programs needs.
+/// The highest `N` in any `GLIBC_2.N` that the binaries need.
 pub fn minor_needed<'a>(programs: impl Iterator<Item = &'a Path>) -> Result<u32> {
     let mut newest = 0;
     for program in programs {
