@@ -82,12 +82,12 @@ fn the_list_of_profiles() {
 #[test]
 fn every_state() {
     let states = [
-        ("asking", ClusterSnapshot::empty()),
+        ("connecting", ClusterSnapshot::empty()),
         ("healthy", samples::healthy()),
         ("no_quorum", samples::no_quorum()),
         ("nospace", samples::nospace()),
         ("etcd_3_4", samples::etcd_3_4()),
-        ("nobody", samples::nobody()),
+        ("no_response", samples::nobody()),
         ("unreachable", samples::unreachable()),
         ("never_started", samples::never_started()),
         ("nine_members", nine_members()),

@@ -97,7 +97,7 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
         ("put_back", put().press("a")),
         ("protected", protected.press(":write\nprod")),
         (
-            "broken_off",
+            "interrupted",
             interrupted.on_reply(Message::Snapshot(samples::healthy().into())).press("2\n"),
         ),
         ("replay", replay),

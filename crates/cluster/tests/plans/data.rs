@@ -109,7 +109,10 @@ async fn a_lease_is_revoked() {
         // A key was attached after the keys were counted.
         let (_, refused) = run(&client, &Act::RevokeLease { lease, n_keys: 0 }).await;
         assert!(
-            refused.expect_err("one more").to_string().contains("more keys are attached to the lease"),
+            refused
+                .expect_err("one more")
+                .to_string()
+                .contains("more keys are attached to the lease"),
             ""
         );
         done(&client, &Act::RevokeLease { lease, n_keys: 1 }).await;
