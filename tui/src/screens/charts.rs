@@ -437,7 +437,7 @@ impl Screen for Charts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::style::{Colours, ThemeName, heading};
+    use crate::style::{Colours, ThemeName};
 
     /// Zero is drawn but a gap is not, and a tall chart fills from the bottom.
     #[test]
