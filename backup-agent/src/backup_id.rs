@@ -31,6 +31,17 @@ impl BackupId {
         &self.0
     }
 
+    /// The revision in the id, for a backup whose manifest cannot be read.
+    pub fn revision(&self) -> i64 {
+        self.0.split('-').nth(1).and_then(|revision| revision.parse().ok()).unwrap_or_default()
+    }
+
+    /// The start time in the id, to the second.
+    pub fn time(&self) -> Option<Timestamp> {
+        let time = jiff::civil::DateTime::strptime(TIME_FORMAT, self.0.split('-').next()?).ok()?;
+        TimeZone::UTC.to_timestamp(time).ok()
+    }
+
     /// Name of the snapshot object.
     pub fn snapshot_object(&self, cluster_id: &str) -> String {
         format!("{cluster_id}/{self}{SNAPSHOT_SUFFIX}")

@@ -9,16 +9,15 @@ use std::io::{Read, Write};
 use bytes::Bytes;
 use jiff::Timestamp;
 use prost::Message;
-use quorate_proto::mvccpb::event::EventType;
-use quorate_proto::mvccpb::{Event, KeyValue};
+use quorate_proto::mvccpb::Event;
 use sha2::{Digest, Sha256};
 
-use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::keys::Keys;
 use crate::manifest::hex;
 use crate::packing::ENCRYPTED_SUFFIX;
 use crate::store::SnapshotStore;
+use crate::timeline::Fingerprint;
 
 const SUFFIX: &str = ".delta.zst";
 /// What the name of several in one object ends with.
@@ -63,6 +62,9 @@ pub struct Delta {
     /// Leases that keys in it belong to.
     #[prost(message, repeated, tag = "3")]
     pub leases: Vec<LeaseFacts>,
+    /// The fingerprints of the revisions up to `after`, which tie the delta to its history.
+    #[prost(message, repeated, tag = "4")]
+    pub previous: Vec<Fingerprint>,
 }
 
 /// Changes that came together.
@@ -74,6 +76,9 @@ pub struct Batch {
     /// The changes, in order.
     #[prost(message, repeated, tag = "2")]
     pub events: Vec<Event>,
+    /// They happened while no agent was connected, possibly long before `at_ms`.
+    #[prost(bool, tag = "3")]
+    pub is_late: bool,
 }
 
 /// A lease as it was granted.
@@ -92,17 +97,20 @@ impl Batch {
     pub fn last(&self) -> i64 {
         self.events.last().map_or(0, revision)
     }
-
-    /// The last put.
-    pub fn last_put(&self) -> Option<KeyValue> {
-        let puts = self.events.iter().rev().filter(|event| event.r#type() == EventType::Put);
-        puts.filter_map(|event| event.kv.clone()).next()
-    }
 }
 
 /// Revision of a change.
 pub fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
+
+pub fn by_revision(events: &[Event]) -> impl Iterator<Item = &[Event]> {
+    events.chunk_by(|a, b| revision(a) == revision(b))
+}
+
+/// Recorded times are rounded up, so that a change is never dated before it happened.
+pub fn ceil_millis(at: Timestamp) -> i64 {
+    at.as_millisecond() + i64::from(at.subsec_nanosecond() % 1_000_000 > 0)
 }
 
 impl Delta {
@@ -111,23 +119,9 @@ impl Delta {
         self.batches.last().map_or(self.after, Batch::last)
     }
 
-    /// Adds changes, which must go on where it ends.
-    ///
-    /// # Errors
-    /// A revision is missing.
-    pub fn push(&mut self, batch: Batch) -> Result<()> {
-        let mut last = self.last();
-        for event in &batch.events {
-            let next = revision(event);
-            if next != last && next != last + 1 {
-                return Err(AgentError::damaged(format!(
-                    "the watch went from revision {last} to {next}"
-                )));
-            }
-            last = next;
-        }
-        self.batches.push(batch);
-        Ok(())
+    pub fn fingerprints(&self) -> impl Iterator<Item = Fingerprint> {
+        let own = self.batches.iter().flat_map(|batch| by_revision(&batch.events));
+        self.previous.iter().copied().chain(own.map(Fingerprint::of))
     }
 
     /// Name and bytes of the object.
@@ -196,18 +190,18 @@ pub fn join(names: &[DeltaName], parts: Vec<Bytes>) -> (DeltaName, Vec<u8>) {
     (DeltaName::of(cluster_id, (after, last), until, &bytes, &suffix), bytes)
 }
 
-/// The last put among the recorded changes of a cluster: what tells later whether the cluster still has this history. `None` where
-/// nothing was put, or it cannot be read.
-pub async fn last_put(
-    store: &dyn SnapshotStore,
-    catalogue: &Catalogue,
-    cluster_id: &str,
-    keys: &Keys,
-) -> Option<KeyValue> {
-    let name = catalogue.deltas_of(cluster_id).max_by_key(|delta| delta.last)?;
-    let bytes = store.get_bytes(&name.object, DELTA_SIZE_MAX).await.ok()?;
-    let delta = Delta::decode(name, parts_of(name, &bytes).ok()?.last()?, keys).ok()?;
-    delta.batches.iter().rev().find_map(Batch::last_put)
+/// Downloads an object and splits it into its parts. Of several stores, the first with an intact copy is used.
+pub async fn read_parts(store: &dyn SnapshotStore, name: &DeltaName) -> Result<Vec<Bytes>> {
+    let bytes = store.get_bytes(&name.object, DELTA_SIZE_MAX).await?;
+    let mut parts = parts_of(name, &bytes);
+    for place in store.healthy_first() {
+        if parts.is_err()
+            && let Ok(bytes) = place.store.get_bytes(&name.object, DELTA_SIZE_MAX).await
+        {
+            parts = parts_of(name, &bytes);
+        }
+    }
+    parts
 }
 
 impl DeltaName {
@@ -219,6 +213,7 @@ impl DeltaName {
         suffix: &str,
     ) -> Self {
         let hash = hex(&Sha256::digest(bytes));
+        let until = Timestamp::from_millisecond(ceil_millis(until)).unwrap_or(until);
         let object = format!(
             "{cluster_id}/deltas/{after:019}-{last:019}-{:015}-{}{SUFFIX}{suffix}",
             until.as_millisecond(),
@@ -260,6 +255,8 @@ impl DeltaName {
 
 #[cfg(test)]
 mod tests {
+    use quorate_proto::mvccpb::KeyValue;
+
     use super::*;
 
     fn batch(revisions: &[i64]) -> Batch {
@@ -267,16 +264,14 @@ mod tests {
             kv: Some(KeyValue { mod_revision: *mod_revision, ..KeyValue::default() }),
             ..Event::default()
         };
-        Batch { at_ms: 5, events: revisions.iter().map(event).collect() }
+        Batch { at_ms: 5, events: revisions.iter().map(event).collect(), is_late: false }
     }
 
-    /// What was written reads back, the name says what is in it, and neither a gap nor a changed byte passes.
+    /// What was written reads back, the name says what is in it, and a changed byte is detected.
     #[test]
     fn holds_what_it_says() {
-        let mut delta = Delta { after: 7, ..Delta::default() };
-        delta.push(batch(&[8, 8, 9])).expect("goes on");
-        delta.push(batch(&[10])).expect("goes on");
-        assert!(delta.push(batch(&[12])).is_err());
+        let batches = vec![batch(&[8, 8, 9]), batch(&[10])];
+        let delta = Delta { after: 7, batches, ..Delta::default() };
         let until = "2026-06-01T00:00:00Z".parse().expect("a time");
         let (name, bytes) = delta.encode("c1", until, &Keys::default()).expect("encoded");
         assert_eq!((name.after, name.last), (7, 10));
@@ -294,8 +289,7 @@ mod tests {
         let (mut names, mut parts, keys) = (Vec::new(), Vec::new(), Keys::default());
         let until = "2026-06-01T00:00:00Z".parse().expect("a time");
         for after in [7, 8, 9] {
-            let mut delta = Delta { after, ..Delta::default() };
-            delta.push(batch(&[after + 1])).expect("goes on");
+            let delta = Delta { after, batches: vec![batch(&[after + 1])], ..Delta::default() };
             let (name, bytes) = delta.encode("c1", until, &keys).expect("encoded");
             parts.extend(parts_of(&name, &bytes.into()).expect("one part"));
             names.push(name);

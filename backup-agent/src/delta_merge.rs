@@ -2,7 +2,7 @@
 //! in a week. The parts stay as they were stored, so that encrypted ones are joined too, by an agent that cannot read them.
 
 use crate::catalogue::Catalogue;
-use crate::delta::{DELTA_SIZE_MAX, DeltaName, join, parts_of};
+use crate::delta::{DeltaName, join, read_parts};
 use crate::error::Result;
 use crate::store::SnapshotStore;
 
@@ -19,7 +19,14 @@ pub async fn merge_deltas(
 ) -> Result<usize> {
     let mut n_joined = 0;
     for group in groups(catalogue.deltas_of(cluster_id).cloned().collect()) {
-        n_joined += replace(store, &group).await?;
+        match replace(store, &group).await {
+            Ok(n) => n_joined += n,
+            // One damaged delta must not keep all later ones from being joined.
+            Err(error) if error.is_unreadable_object() => {
+                tracing::warn!(%error, "cannot join deltas")
+            }
+            Err(error) => return Err(error),
+        }
     }
     Ok(n_joined)
 }
@@ -54,8 +61,7 @@ fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
 async fn replace(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<usize> {
     let mut parts = Vec::new();
     for name in group {
-        let bytes = store.get_bytes(&name.object, DELTA_SIZE_MAX).await?;
-        parts.extend(parts_of(name, &bytes)?);
+        parts.extend(read_parts(store, name).await?);
     }
     let (name, bytes) = join(group, parts);
     store.put_bytes(&name.object, bytes.into()).await?;

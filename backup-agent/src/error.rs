@@ -96,8 +96,7 @@ impl AgentError {
     pub fn damaged(what: impl Into<String>) -> Self {
         Self::Integrity {
             what: what.into(),
-            hint: "Do not restore this backup; take the next older one that verifies. Where changes are recorded, `restore --revision N` \
-                   finds its way around it."
+            hint: "Do not restore this backup. With `latest`, --time or --revision, a restore skips it and uses an older one."
                 .into(),
         }
     }
@@ -179,6 +178,17 @@ impl AgentError {
         let what = what.to_ascii_lowercase();
         let differs = ["mismatch", "not match", "baddigest", "invaliddigest"];
         what.contains("checksum") && !differs.iter().any(|word| what.contains(word))
+    }
+
+    /// True if an object is damaged, missing or not readable for a reason that a retry will not fix.
+    pub fn is_unreadable_object(&self) -> bool {
+        matches!(
+            self,
+            Self::Integrity { .. }
+                | Self::NotFound { .. }
+                | Self::Store { retryable: false, .. }
+                | Self::Io { .. }
+        )
     }
 
     /// True where a disk or a store has no room left.

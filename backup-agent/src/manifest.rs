@@ -12,7 +12,7 @@ use sha2::{Digest, Sha256};
 use crate::backup_id::BackupId;
 use crate::error::{AgentError, Result};
 use crate::packing::Compression;
-use crate::standing::verdict;
+use crate::timeline::{Lineage, Origin};
 
 /// Marks the file as ours.
 const FORMAT: &str = "quorate-backup-manifest";
@@ -26,7 +26,7 @@ pub const MANIFEST_SIZE_MAX: u64 = 1 << 20;
 pub struct Manifest {
     /// Backup id.
     pub id: BackupId,
-    /// Cluster the snapshot is of, hexadecimal as etcd prints it.
+    /// The timeline: the cluster id in hexadecimal, followed by `.N` from the second timeline on.
     pub cluster_id: String,
     /// Who gave the snapshot.
     pub source: Source,
@@ -44,6 +44,9 @@ pub struct Manifest {
     pub finished_at: Timestamp,
     /// Version of the program that wrote this.
     pub tool_version: String,
+    /// Absent in manifests of older releases.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lineage: Option<Lineage>,
 }
 
 /// Where a snapshot came from.
@@ -144,6 +147,19 @@ pub enum Verdict {
     Disputed,
 }
 
+impl Verdict {
+    /// The member that gave the snapshot has a vote too.
+    pub fn of(answers: &[HashAnswer]) -> Self {
+        let n_with = |outcome| answers.iter().filter(|answer| answer.outcome == outcome).count();
+        let (n_equal, n_different) = (n_with(HashOutcome::Equal), n_with(HashOutcome::Different));
+        match 1 + n_equal > n_different {
+            false => Self::Disputed,
+            true if n_equal > 0 => Self::Confirmed,
+            true => Self::Unconfirmed,
+        }
+    }
+}
+
 /// What one member answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HashAnswer {
@@ -211,6 +227,22 @@ impl Manifest {
         self.proof.verdict != Verdict::Disputed
     }
 
+    /// The backup holds no change from after this time.
+    pub fn captured_at(&self) -> Timestamp {
+        self.lineage.as_ref().map_or(self.finished_at, |lineage| lineage.captured_at)
+    }
+
+    /// False if the source member may have been cut off, so that the backup may lack changes from before its start.
+    pub fn has_quorum(&self) -> bool {
+        self.lineage.as_ref().is_none_or(|lineage| lineage.has_quorum)
+    }
+
+    /// How the timeline started, if this backup started it and another one came before.
+    pub fn new_timeline(&self) -> Option<&Origin> {
+        let origin = self.lineage.as_ref()?.origin.as_ref()?;
+        (origin.began_at == self.captured_at() && origin.parent.is_some()).then_some(origin)
+    }
+
     /// The members that most others contradict; none where it is not known who is right.
     pub fn contradicting(&self) -> impl Iterator<Item = &HashAnswer> {
         let is_known = self.proof.verdict == Verdict::Confirmed;
@@ -264,7 +296,7 @@ impl Manifest {
             .map_err(|error| damaged(format!("lacks facts: {error}")))?;
         // There are manifests that call a backup disputed which most members confirm.
         if manifest.proof.verdict == Verdict::Disputed {
-            manifest.proof.verdict = verdict(&manifest.proof.answers);
+            manifest.proof.verdict = Verdict::of(&manifest.proof.answers);
         }
         Ok(manifest)
     }
@@ -322,10 +354,34 @@ pub(crate) mod tests {
             started_at: "2026-11-21T08:58:57Z".parse().expect("a timestamp"),
             finished_at: "2026-11-21T08:58:59Z".parse().expect("a timestamp"),
             tool_version: "0.1.0".into(),
+            lineage: None,
         }
     }
 
     const ID: &str = "20261121T085857Z-7-0123abcd";
+
+    #[test]
+    fn the_majority_of_hashes_decides() {
+        let of = |n_equal, n_different, n_silent| {
+            let outcomes = [
+                vec![HashOutcome::Equal; n_equal],
+                vec![HashOutcome::Different; n_different],
+                vec![HashOutcome::NotComparable; n_silent],
+            ];
+            let answer = |outcome| HashAnswer {
+                endpoint: String::new(),
+                member_id: String::new(),
+                outcome,
+                hash: None,
+                compact_revision: None,
+                detail: None,
+            };
+            Verdict::of(&outcomes.concat().into_iter().map(answer).collect::<Vec<_>>())
+        };
+        assert_eq!([of(2, 0, 0), of(1, 1, 0), of(1, 0, 1)], [Verdict::Confirmed; 3]);
+        assert_eq!(of(0, 0, 2), Verdict::Unconfirmed);
+        assert_eq!([of(0, 1, 0), of(0, 2, 0), of(1, 2, 1)], [Verdict::Disputed; 3]);
+    }
 
     /// What was written is read back equal.
     #[test]

@@ -5,12 +5,14 @@ use std::collections::BTreeSet;
 use jiff::{SignedDuration, Timestamp};
 
 use crate::catalogue::{Catalogue, UNFINISHED_AGE};
-use crate::delta::DeltaName;
 use crate::error::{AgentError, Result};
 use crate::manifest::Manifest;
 use crate::notes::Failure;
-use crate::policy::{Decision, Reason, RetentionPolicy, counted_from, plan_retention};
+use crate::pins::Pin;
+use crate::policy::{Decision, KeptBackup, Reason, RetentionPolicy, counted_from, plan_retention};
+use crate::resolve::{Target, resolve, windows};
 use crate::store::SnapshotStore;
+use crate::timeline::{number, selector};
 
 /// What a prune will do.
 #[derive(Clone, Debug, Default, serde::Serialize)]
@@ -52,54 +54,101 @@ pub fn plan_prune(
     now: Timestamp,
     is_wanted: impl Fn(&str) -> bool,
 ) -> Result<PrunePlan> {
-    let mut history = catalogue.history();
-    history.retain(|backup| is_wanted(&backup.cluster_id));
-    let abandoned = catalogue.abandoned(now).map(|object| object.name.clone());
-    let owner = |name: &str| name.split('/').next().unwrap_or_default().to_owned();
+    let timelines: Vec<_> = catalogue.timelines().filter(|timeline| is_wanted(timeline)).collect();
+    let history: Vec<_> = timelines.iter().flat_map(|it| history(catalogue, it)).collect();
     let (mut decisions, mut deltas) = (plan_retention(policy, &history, now)?, Vec::new());
-    let recorded: BTreeSet<_> = catalogue.deltas().map(|delta| delta.cluster_id()).collect();
-    for cluster_id in recorded.into_iter().filter(|id| is_wanted(id)) {
-        let Some(age) = policy.keep_deltas else { break };
-        let (base, old) = recorded_too_long(catalogue, cluster_id, age, now);
-        deltas.extend(old);
-        let base = base.map(|base| base.id.as_str());
-        for decision in decisions.iter_mut().filter(|it| base == Some(it.id.as_str()) && !it.keep) {
-            (decision.keep, decision.reasons) = (true, vec![Reason::Recorded]);
+    let mut needed = Vec::new();
+    for backup in &catalogue.backups {
+        let reason = |pin| if pin == Pin::KeyLoss { Reason::KeyLoss } else { Reason::Pinned };
+        needed.extend(catalogue.pins(&backup.id).map(|pin| (backup.id.to_string(), reason(pin))));
+    }
+    for (timeline, age) in timelines.into_iter().filter_map(|it| Some((it, policy.keep_deltas?))) {
+        let kept = kept_ranges(catalogue, timeline, cutoff(catalogue, timeline, age, now));
+        needed.extend(kept.bases.into_iter().map(|id| (id, Reason::Recorded)));
+        deltas.extend(kept.expired);
+    }
+    for (id, reason) in needed {
+        let Some(decision) = decisions.iter_mut().find(|decision| decision.id == id) else {
+            continue;
+        };
+        if !decision.keep {
+            (decision.keep, decision.reasons) = (true, vec![reason]);
+        } else if reason != Reason::Recorded {
+            decision.reasons.push(reason);
         }
     }
+    let abandoned = catalogue.abandoned(now).map(|object| object.name.clone());
+    let is_ours = |name: &String| is_wanted(name.split('/').next().unwrap_or_default());
     Ok(PrunePlan {
         decisions,
-        abandoned: abandoned.filter(|name| is_wanted(&owner(name))).collect(),
+        abandoned: abandoned.filter(is_ours).collect(),
         deltas,
         unfinished_before: Some(now - UNFINISHED_AGE),
     })
 }
 
-/// The recorded changes of a cluster that are too old, and the backup that those which stay begin with: without it no moment between
-/// them and the next backup could be restored.
-fn recorded_too_long<'a>(
-    catalogue: &'a Catalogue,
-    cluster_id: &str,
-    age: SignedDuration,
-    now: Timestamp,
-) -> (Option<&'a Manifest>, Vec<String>) {
-    let backups: Vec<_> = catalogue.counted(Some(cluster_id)).collect();
-    let taken = backups.iter().rev().map(|backup| backup.started_at);
-    let from = counted_from(taken, now, age).checked_sub(age).unwrap_or(Timestamp::MIN);
-    let stretches = catalogue.stretches().into_iter().filter(|it| it.cluster_id == cluster_id);
-    let base = stretches.max_by_key(|stretch| stretch.to).and_then(|last| {
-        let inside = backups
-            .iter()
-            .filter(|backup| (last.from..=last.to).contains(&backup.snapshot.revision));
-        let by_revision = |backup: &&&Manifest| backup.snapshot.revision;
-        let before = inside.clone().filter(|backup| backup.started_at <= from);
-        before.max_by_key(by_revision).or_else(|| inside.min_by_key(by_revision)).copied()
-    });
-    let is_old = |delta: &&DeltaName| {
-        delta.until < from && base.is_none_or(|base| delta.last <= base.snapshot.revision)
+/// A timeline's backups as retention sees them.
+fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
+    let series = catalogue.series(timeline);
+    let is_later =
+        |other: &str| catalogue.series(other) == series && number(other) > number(timeline);
+    let latest = match catalogue.timelines().any(is_later) {
+        true => None,
+        false => resolve(catalogue, Some(&selector(timeline)), &Target::Latest).ok(),
     };
-    let old = catalogue.deltas_of(cluster_id).filter(is_old).map(|delta| delta.object.clone());
-    (base, old.collect())
+    let kept = |backup: &Manifest| KeptBackup {
+        id: backup.id.to_string(),
+        cluster_id: timeline.to_owned(),
+        series: series.to_owned(),
+        taken_at: backup.started_at,
+        is_counted: catalogue.counts(backup),
+        is_newest: latest.as_ref().is_some_and(|plan| plan.base.id == backup.id),
+    };
+    catalogue.of_cluster(Some(timeline)).map(kept).collect()
+}
+
+/// The oldest time that `--keep-deltas` still covers.
+fn cutoff(catalogue: &Catalogue, timeline: &str, age: SignedDuration, now: Timestamp) -> Timestamp {
+    let series = catalogue.series(timeline);
+    let backups = catalogue.backups.iter().rev().filter(|backup| catalogue.counts(backup));
+    let backups = backups.filter(|backup| catalogue.series(&backup.cluster_id) == series);
+    let from = counted_from(backups.map(|backup| backup.started_at), now, age);
+    from.checked_sub(age).unwrap_or(Timestamp::MIN)
+}
+
+struct KeptRanges {
+    /// The backups that the remaining deltas are applied to.
+    bases: Vec<String>,
+    expired: Vec<String>,
+}
+
+/// Keeps what the resolver needs for any time from `cutoff` on, for the newest state, and for the time before a key loss.
+fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> KeptRanges {
+    let scope = selector(timeline);
+    let plan = |target| resolve(catalogue, Some(&scope), &target).ok();
+    let at_cutoff = plan(Target::Time(cutoff)).map(|plan| plan.base.snapshot.revision);
+    let mut ranges = Vec::new();
+    for window in windows(catalogue, timeline) {
+        if window.has_deltas && window.until >= cutoff {
+            let from = at_cutoff.filter(|at| (window.from..=window.to).contains(at));
+            ranges.push((from.unwrap_or(window.from), window.to));
+        }
+    }
+    let bases = ranges.iter().filter_map(|(from, _)| plan(Target::Revision(*from)));
+    let bases = bases.map(|plan| plan.base.id.to_string()).collect();
+    ranges.extend(plan(Target::LatestRecorded).map(|it| (it.base.snapshot.revision, i64::MAX)));
+    let backups: Vec<_> = catalogue.counted(Some(timeline)).collect();
+    for pinned in backups.iter().filter(|it| catalogue.pins(&it.id).any(|pin| pin == Pin::KeyLoss))
+    {
+        let from = pinned.snapshot.revision;
+        let later = backups.iter().map(|backup| backup.snapshot.revision).filter(|at| *at > from);
+        ranges.push((from, later.min().unwrap_or(i64::MAX)));
+    }
+    let expired = catalogue.deltas_of(timeline).filter(|delta| {
+        delta.until < cutoff
+            && !ranges.iter().any(|(from, to)| delta.last > *from && delta.after < *to)
+    });
+    KeptRanges { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
 }
 
 /// Carries a plan out, and leaves a note in the store of each cluster where that fails, or works again, so that `check`
@@ -114,7 +163,7 @@ pub async fn prune(
     let clusters: BTreeSet<_> = plan.decisions.iter().map(|it| it.cluster_id.as_str()).collect();
     for cluster_id in clusters {
         catalogue.keep_index(store, cluster_id).await;
-        let mut notes = catalogue.notes(store, cluster_id).await;
+        let mut notes = catalogue.fresh_notes(store, cluster_id).await;
         let known = notes.pruning_fails.take();
         let since = known.as_ref().map_or_else(Timestamp::now, |failure| failure.since);
         notes.pruning_fails = error.clone().map(|error| Failure { since, error });
@@ -125,6 +174,15 @@ pub async fn prune(
         }
     }
     done
+}
+
+async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool> {
+    for pin in Pin::ALL {
+        if store.stat(&pin.object(backup)).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
 }
 
 /// Carries a plan out. The manifest goes first, so that a prune cut short leaves an unfinished snapshot, never a
@@ -141,6 +199,10 @@ async fn execute(
             continue;
         };
         let manifest = backup.id.manifest_object(&backup.cluster_id);
+        // The plan may be old: this agent may have been paused, or waiting for an answer.
+        if is_pinned(store, backup).await? {
+            continue;
+        }
         // Made last, it is locked longest. In a bucket with versions a deletion would only hide what goes on taking space.
         if let Some(until) = store.locked_until(&manifest).await? {
             pruned.locked.push(Locked { id: backup.id.to_string(), until });

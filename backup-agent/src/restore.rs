@@ -66,6 +66,13 @@ pub fn token_for(snapshot_name: &str) -> String {
     format!("restore-{snapshot_name}")
 }
 
+/// Mixes the restored state into a token. The cluster id is derived from the result, and members reject peers with another cluster id,
+/// so members that were restored from different states cannot form one cluster.
+pub fn bind_to_state(token: &str, content: &SnapshotContent, bump_revision: Option<u64>) -> String {
+    let SnapshotContent { revision, hash_kv, status_hash, .. } = content;
+    format!("{token}/{revision}-{hash_kv}-{status_hash}-{}", bump_revision.unwrap_or_default())
+}
+
 /// Makes the data directory from a verified snapshot file and compares the two.
 pub async fn restore(
     snapshot: &Path,

@@ -12,7 +12,14 @@ use crate::backup_id::BackupId;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::{AgentError, Result};
 use crate::notes::{Failure, Proved};
+use crate::pins::KeyLoss;
 use crate::policy::parse_duration;
+use crate::resolve::{find_backup, select_timeline};
+use crate::timeline::{cluster_of, selector};
+
+/// How far the store's record of the recording may lag, beyond `--delta-every`. It covers the 30 s between two checkpoints and a
+/// takeover by another agent.
+const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
 
 /// Flags of `check`.
 #[derive(Args, Debug)]
@@ -28,6 +35,12 @@ pub struct CheckCommand {
     /// Oldest age of the last restore that a drill has proved (`run --drill-schedule`, `drill`); not looked at by default
     #[arg(long, env = "QUORATE_BACKUP_MAX_DRILL_AGE", value_parser = parse_duration)]
     max_drill_age: Option<SignedDuration>,
+    /// Maximum age of the recorded changes [default: the agent's --delta-every plus 2m, if an agent has been recording]
+    #[arg(long, env = "QUORATE_BACKUP_MAX_RECORDING_AGE", value_parser = parse_duration)]
+    max_recording_age: Option<SignedDuration>,
+    /// Do not check the recording, for example after replacing `run --delta-every` with `backup now`
+    #[arg(long, conflicts_with = "max_recording_age")]
+    ignore_recording: bool,
 }
 
 #[derive(Serialize)]
@@ -45,6 +58,9 @@ struct Checked<'a> {
     proved: Option<&'a Proved>,
     /// What each store has, where there are several.
     stores: &'a [Holding],
+    /// The store has every change up to this time.
+    recorded_at: Option<Timestamp>,
+    key_loss: Option<&'a KeyLoss>,
 }
 
 impl CheckCommand {
@@ -52,18 +68,20 @@ impl CheckCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let manifest = catalogue.find(&Wanted::Latest, self.cluster_id.as_deref())?;
+        let timeline = select_timeline(&catalogue, self.cluster_id.as_deref())?;
+        let manifest = &find_backup(&catalogue, Some(&selector(timeline)), &Wanted::Latest)?;
+        let (key_loss, recording) = (catalogue.key_loss(timeline), recording(&catalogue, timeline));
         let cluster_id = Some(manifest.cluster_id.as_str());
         let from_future: Vec<_> = catalogue.from_future(cluster_id).map(|it| &it.id).collect();
         let Some(taken_at) = catalogue.last_success(cluster_id) else {
             return Err(AgentError::TooOld {
                 what: format!(
-                    "the age of {} is not known: it is dated in the future; set the clock of the agent's machine",
+                    "the age of {} is not known: it is dated in the future, or was taken from a member without quorum",
                     manifest.id
                 ),
             });
         };
-        let notes = catalogue.notes(store.as_ref(), &manifest.cluster_id).await;
+        let notes = catalogue.notes(timeline);
         let age = Timestamp::now().duration_since(taken_at);
         let stores = holdings(&store, cluster_id).await;
         let checked = Checked {
@@ -76,6 +94,8 @@ impl CheckCommand {
             pruning_fails: notes.pruning_fails.as_ref(),
             proved: notes.proved.as_ref(),
             stores: &stores,
+            recorded_at: recording.and_then(|(at, _)| at),
+            key_loss: key_loss.as_ref(),
         };
         let text = format!(
             "newest backup {}, revision {}, {age:#} old, at most {:#} wanted",
@@ -86,35 +106,72 @@ impl CheckCommand {
         );
         match output {
             Output::Json => print::json(&checked),
-            Output::Table => {
-                println!("{text}");
-                stores.iter().for_each(|holding| println!("{holding}"));
-                for id in &checked.from_future {
-                    println!(
-                        "dated in the future: {id}; look at the clocks of the agents' machines"
-                    );
-                }
-            }
+            Output::Table => print_checked(&text, &checked),
+        }
+        if let Some(loss) = key_loss {
+            return Err(AgentError::Integrity { what: loss.to_string(), hint: loss.hint() });
         }
         if age > self.max_age {
             return Err(AgentError::TooOld { what: text });
         }
         judge_stores(&stores, store.n_needed(), self.max_age)?;
-        if let Some(max_age) = self.max_drill_age {
-            let proved = notes.proved.as_ref().map(|proved| proved.at);
-            if proved.is_none_or(|at| Timestamp::now().duration_since(at) > max_age) {
-                let last = proved.map_or_else(|| "never".to_owned(), print::time);
-                let what =
-                    format!("a restore was last proved: {last}; at most {max_age:#} ago wanted");
-                return Err(AgentError::TooOld { what });
-            }
-        }
-        let Some(Failure { since, error }) = notes.pruning_fails else { return Ok(()) };
+        self.judge_recording(&catalogue, recording)?;
+        self.judge_drill(notes.proved.as_ref())?;
+        let Some(Failure { since, error }) = &notes.pruning_fails else { return Ok(()) };
         Err(AgentError::Store {
             store: store.describe(),
-            what: format!("old backups are not deleted since {}: {error}", print::time(since)),
+            what: format!("old backups are not deleted since {}: {error}", print::time(*since)),
             retryable: false,
         })
+    }
+
+    fn judge_recording(&self, catalogue: &Catalogue, recording: Option<Recording>) -> Result<()> {
+        let default = recording.map(|(_, interval)| interval + RECORDING_SLACK);
+        let max_age = self.max_recording_age.or(default).filter(|_| !self.ignore_recording);
+        let Some(max_age) = max_age else { return Ok(()) };
+        let recorded_at =
+            recording.and_then(|(at, _)| at).filter(|at| !catalogue.is_in_future(*at));
+        let what = match recorded_at {
+            Some(at) if catalogue.read_at().duration_since(at) <= max_age => return Ok(()),
+            Some(at) => format!(
+                "no changes have been recorded since {}; the limit is {max_age:#}",
+                print::time(at)
+            ),
+            None => "no agent has confirmed that changes are being recorded".to_owned(),
+        };
+        Err(AgentError::TooOld { what })
+    }
+
+    fn judge_drill(&self, proved: Option<&Proved>) -> Result<()> {
+        let Some(max_age) = self.max_drill_age else { return Ok(()) };
+        let proved = proved.map(|proved| proved.at);
+        if proved.is_some_and(|at| Timestamp::now().duration_since(at) <= max_age) {
+            return Ok(());
+        }
+        let last = proved.map_or_else(|| "never".to_owned(), print::time);
+        let what = format!("a restore was last proved: {last}; at most {max_age:#} ago wanted");
+        Err(AgentError::TooOld { what })
+    }
+}
+
+/// Until when the recording is confirmed, and the recorder's interval.
+type Recording = (Option<Timestamp>, SignedDuration);
+
+/// The newest checkpoint may be in an earlier timeline: a recorder that died before a rollback is still missing after it.
+fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
+    let own = catalogue.timelines_of(cluster_of(timeline)).into_iter();
+    let checkpoint = own.rev().find_map(|other| catalogue.checkpoint(other))?;
+    Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
+}
+
+fn print_checked(text: &str, checked: &Checked<'_>) {
+    println!("{text}");
+    if let Some(at) = checked.recorded_at {
+        println!("all changes are recorded up to {}", print::time(at));
+    }
+    checked.stores.iter().for_each(|holding| println!("{holding}"));
+    for id in &checked.from_future {
+        println!("dated in the future: {id}; check the clocks of the agents' hosts");
     }
 }
 

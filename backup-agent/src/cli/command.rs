@@ -18,8 +18,9 @@ use super::prune::PruneCommand;
 use super::recover::RecoverCommand;
 use super::restore::RestoreCommand;
 use super::run::{PRINT_CONFIG, RunCommand};
-use super::settings::{print_settings, with_settings};
+use super::settings::{print_settings, store_arguments, with_settings};
 use super::verify::VerifyCommand;
+use crate::advice;
 use crate::error::Result;
 use crate::progress::Lines;
 
@@ -125,7 +126,8 @@ pub fn read_command_line() -> Result<CommandLine> {
             std::process::exit(0);
         }
     }
-    let matches = command.get_matches_from(arguments);
+    let matches = command.clone().get_matches_from(arguments);
+    advice::set_store_arguments(store_arguments(&command, &matches));
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     Ok(CommandLine { doubts, ..line })
 }

@@ -9,13 +9,16 @@ use serde::Serialize;
 use super::flags::{Output, StoreFlags};
 use super::print;
 use crate::backup_id::BackupId;
-use crate::catalogue::{Catalogue, Wanted, is_of};
+use crate::catalogue::{Catalogue, Wanted};
 use crate::delta::DELTA_SIZE_MAX;
 use crate::error::{AgentError, Result};
 use crate::manifest::Manifest;
+use crate::pins::Pin;
+use crate::resolve::find_backup;
 use crate::spool::Spool;
 use crate::store::{SnapshotStore, places};
 use crate::take::copy_backup;
+use crate::timeline::is_of;
 
 /// Flags of `copy`.
 #[derive(Args, Debug)]
@@ -57,8 +60,12 @@ impl CopyCommand {
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
         for (catalogue, from) in &catalogues {
-            for backup in self.wanted(catalogue)? {
+            for backup in &self.wanted(catalogue)? {
                 for (other, to) in &catalogues {
+                    let is_missing = |pin: &Pin| !other.pins(&backup.id).any(|has| has == *pin);
+                    for pin in catalogue.pins(&backup.id).filter(is_missing) {
+                        pin.set(to.as_ref(), backup).await?;
+                    }
                     let is_there = other.backups.iter().any(|known| known.id == backup.id)
                         || copied
                             .iter()
@@ -116,14 +123,14 @@ impl CopyCommand {
         Ok(n_copied)
     }
 
-    fn wanted<'a>(&self, catalogue: &'a Catalogue) -> Result<Vec<&'a Manifest>> {
+    fn wanted(&self, catalogue: &Catalogue) -> Result<Vec<Manifest>> {
         let cluster_id = self.cluster_id.as_deref();
         let Some(wanted) = &self.id else {
             let all = catalogue.backups.iter();
             let is_wanted = |it: &&Manifest| cluster_id.is_none_or(|id| is_of(&it.cluster_id, id));
-            return Ok(all.filter(is_wanted).collect());
+            return Ok(all.filter(is_wanted).cloned().collect());
         };
-        match catalogue.find(wanted, cluster_id) {
+        match find_backup(catalogue, cluster_id, wanted).map_err(AgentError::from) {
             Ok(backup) => Ok(vec![backup]),
             // Another store has it.
             Err(AgentError::NotFound { .. }) => Ok(Vec::new()),

@@ -11,6 +11,7 @@ use crate::catalogue::{Catalogue, Wanted};
 use crate::drill::drill;
 use crate::error::Result;
 use crate::notes::Proved;
+use crate::resolve::find_backup;
 use crate::spool::Spool;
 use crate::suspects::judged;
 
@@ -40,7 +41,7 @@ impl DrillCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let manifest = catalogue.find(&self.id, self.cluster_id.as_deref())?;
+        let manifest = &find_backup(&catalogue, self.cluster_id.as_deref(), &self.id)?;
         let spool = Spool::open(&self.spool_dir)?;
         let credentials = self.access.credentials()?;
         let binary = &self.server_binary;
@@ -48,7 +49,7 @@ impl DrillCommand {
         let drilled =
             drill(store.as_ref(), manifest, binary, spool.path(), credentials, keys).await;
         let report = judged(store.as_ref(), &catalogue, manifest, drilled).await?;
-        let mut notes = catalogue.notes(store.as_ref(), &manifest.cluster_id).await;
+        let mut notes = catalogue.fresh_notes(store.as_ref(), &manifest.cluster_id).await;
         notes.proved = Some(Proved { id: report.id.clone(), at: Timestamp::now() });
         if let Err(error) = notes.write(store.as_ref(), &manifest.cluster_id).await {
             tracing::info!(%error, "the store does not take the note that a restore was proved");

@@ -1,40 +1,42 @@
 //! `fetch`: a backup as a plain snapshot file, for every tool that reads one.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
+use jiff::Timestamp;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::print;
+use super::selection::StateFlags;
 use crate::backup_id::BackupId;
-use crate::catalogue::{Catalogue, Wanted};
-use crate::durable::{part_path, seal_file};
+use crate::catalogue::Catalogue;
+use crate::durable::seal_file;
 use crate::error::{AgentError, Result};
-use crate::take::{fetch, verify_against};
+use crate::spool::Spool;
+use crate::timeline::selector;
 
-/// Flags of `fetch`.
 #[derive(Args, Debug)]
+#[command(allow_missing_positional = true)]
 pub struct FetchCommand {
-    /// Backup id, or `latest`
-    #[arg(value_name = "ID")]
-    id: Wanted,
-    /// File to make
+    #[command(flatten)]
+    state: StateFlags,
+    /// File to create
     #[arg(value_name = "FILE")]
     file: PathBuf,
     #[command(flatten)]
     store: StoreFlags,
-    /// Which cluster's `latest`, where several share the store (hexadecimal id)
-    #[arg(long)]
-    cluster_id: Option<String>,
 }
 
 #[derive(Serialize)]
 struct Fetched<'a> {
     id: &'a BackupId,
-    file: &'a std::path::Path,
+    file: &'a Path,
     size_bytes: u64,
     revision: i64,
+    timeline: String,
+    as_of: Timestamp,
+    warnings: &'a [String],
 }
 
 impl FetchCommand {
@@ -48,25 +50,32 @@ impl FetchCommand {
         }
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let manifest = catalogue.find(&self.id, self.cluster_id.as_deref())?;
-        let part = part_path(&self.file);
-        fetch(store.as_ref(), &manifest.snapshot, &part, &self.store.keys()?).await?;
-        verify_against(&part, &manifest.snapshot).await?;
-        seal_file(&part, &self.file)?;
+        // Next to the target, so that the result can be renamed into place.
+        let parent = self.file.parent().filter(|parent| !parent.as_os_str().is_empty());
+        let spool = Spool::open(parent.unwrap_or(Path::new(".")))?;
+        let keys = self.store.keys()?;
+        let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
+        seal_file(&state.file, &self.file)?;
+        let size = std::fs::metadata(&self.file).map_err(AgentError::io("read", &self.file))?;
         let fetched = Fetched {
-            id: &manifest.id,
+            id: &state.base.id,
             file: &self.file,
-            size_bytes: manifest.snapshot.size_bytes,
-            revision: manifest.snapshot.revision,
+            size_bytes: size.len(),
+            revision: state.content.revision,
+            timeline: selector(&state.base.cluster_id),
+            as_of: state.as_of,
+            warnings: &state.warnings,
         };
         match output {
             Output::Json => print::json(&fetched),
             Output::Table => println!(
-                "backup {} is in {}: {}, revision {}",
+                "backup {} is in {}: {}, revision {} of timeline {}, as of {}",
                 fetched.id,
                 self.file.display(),
                 print::bytes(fetched.size_bytes),
-                fetched.revision
+                fetched.revision,
+                fetched.timeline,
+                print::time(fetched.as_of)
             ),
         }
         Ok(())

@@ -376,7 +376,6 @@ impl TakeFlags {
             spool_dir: self.spool_dir.clone(),
             read_back: self.verify,
             packing: Packing { compression: self.compression, keys },
-            is_taken_back: Arc::default(),
         }
     }
 }

@@ -7,10 +7,14 @@ use super::backup::verdict;
 use super::flags::{Output, StoreFlags};
 use super::holding::{Holding, holdings};
 use super::print;
+use super::timelines::{self, TimelineSummary};
 use crate::backup_id::BackupId;
-use crate::catalogue::{Catalogue, Stretch, is_of};
+use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::manifest::Manifest;
+use crate::pins::KeyLoss;
+use crate::resolve::Window;
+use crate::timeline::{is_of, live_clusters};
 
 /// Public keys are shown to this width: those that a quantum computer does not break are two thousand letters long.
 const KEY_WIDTH: usize = 62;
@@ -33,7 +37,10 @@ struct Listing<'a> {
     /// Clusters of recoveries that were undone.
     undone: Vec<&'a str>,
     /// Revisions that can be restored one by one.
-    recorded: Vec<Stretch>,
+    recorded: Vec<&'a Window>,
+    timelines: &'a [TimelineSummary],
+    pinned: Vec<&'a BackupId>,
+    key_losses: &'a [KeyLoss],
     /// What each store has, where there are several.
     stores: Vec<Holding>,
 }
@@ -53,8 +60,12 @@ impl ListCommand {
             |id: &str| self.cluster_id.as_deref().is_none_or(|wanted| is_of(id, wanted));
         let backups = catalogue.backups.iter().filter(|backup| is_wanted(&backup.cluster_id));
         let backups: Vec<_> = backups.collect();
-        let mut recorded = catalogue.stretches();
-        recorded.retain(|stretch| is_wanted(&stretch.cluster_id));
+        let timelines = timelines::summaries(&catalogue, is_wanted);
+        let windows = timelines.iter().flat_map(|timeline| &timeline.windows);
+        let pinned = backups.iter().map(|backup| &backup.id);
+        let pinned: Vec<_> = pinned.filter(|id| catalogue.pins(id).next().is_some()).collect();
+        let live = live_clusters(&catalogue).into_iter().filter(|timeline| is_wanted(timeline));
+        let key_losses: Vec<_> = live.filter_map(|timeline| catalogue.key_loss(timeline)).collect();
         let stores = holdings(&store, self.cluster_id.as_deref()).await;
         match output {
             Output::Json => print::json(&Listing {
@@ -66,14 +77,19 @@ impl ListCommand {
                     .map(|(object, reason)| Damaged { object, reason })
                     .collect(),
                 unfinished: catalogue.unfinished.iter().map(|o| o.name.as_str()).collect(),
-                recorded,
+                recorded: windows.filter(|window| window.has_deltas).collect(),
+                timelines: &timelines,
+                pinned,
+                key_losses: &key_losses,
                 stores,
             }),
             Output::Table if backups.is_empty() && catalogue.is_empty() => {
                 println!("no backups in {}", store.describe());
             }
             Output::Table => {
-                print_listing(&backups, &recorded, &catalogue);
+                print_listing(&backups, &timelines, &catalogue);
+                pinned.iter().for_each(|id| println!("pinned: {id}"));
+                key_losses.iter().for_each(|loss| println!("alert: {loss}. {}", loss.hint()));
                 stores.iter().for_each(|holding| println!("{holding}"));
             }
         }
@@ -84,7 +100,7 @@ impl ListCommand {
 /// The clusters among those listed that `recover --undo` has given up. Their backups may well be the newest.
 fn undone<'a>(backups: &[&Manifest], catalogue: &'a Catalogue) -> Vec<&'a str> {
     let is_listed = |id: &&str| backups.iter().any(|backup| backup.cluster_id == *id);
-    catalogue.undone.iter().map(String::as_str).filter(is_listed).collect()
+    catalogue.timelines().filter(|it| catalogue.is_undone(it)).filter(is_listed).collect()
 }
 
 /// Which backups need which keys, in the order of the listing.
@@ -108,7 +124,7 @@ fn encrypted<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>)> {
     groups
 }
 
-fn print_listing(backups: &[&Manifest], recorded: &[Stretch], catalogue: &Catalogue) {
+fn print_listing(backups: &[&Manifest], timelines: &[TimelineSummary], catalogue: &Catalogue) {
     let row = |backup: &&Manifest| {
         [
             backup.id.to_string(),
@@ -124,6 +140,7 @@ fn print_listing(backups: &[&Manifest], recorded: &[Stretch], catalogue: &Catalo
     let rows: Vec<_> = backups.iter().map(row).collect();
     let header = ["ID", "TAKEN", "CLUSTER", "REVISION", "KEYS", "SIZE", "SERVER", "CONTENT"];
     print::table(header, &rows);
+    print!("\n{}", timelines::table(timelines));
     for cluster_id in undone(backups, catalogue) {
         println!("undone: cluster {cluster_id} was given up by `recover --undo`");
     }
@@ -134,15 +151,6 @@ fn print_listing(backups: &[&Manifest], recorded: &[Stretch], catalogue: &Catalo
             }
             _ => ids.iter().for_each(|id| println!("encrypted to {recipients}: {id}")),
         }
-    }
-    for stretch in recorded {
-        println!(
-            "changes of {}: any revision from {} to {}, up to {}",
-            stretch.cluster_id,
-            stretch.from,
-            stretch.to,
-            print::time(stretch.until)
-        );
     }
     for backup in catalogue.from_future(None) {
         println!("dated in the future: {}; look at the clock of the agent's machine", backup.id);

@@ -16,7 +16,9 @@ mod question;
 mod recover;
 mod restore;
 mod run;
+mod selection;
 mod settings;
+mod timelines;
 mod verify;
 
 pub use command::{CommandLine, execute, init_logs, read_command_line};

@@ -7,11 +7,12 @@ use serde::Serialize;
 use super::flags::{Output, RetentionFlags, StoreFlags};
 use super::print;
 use super::question::{confirm, is_interactive};
-use crate::catalogue::{Catalogue, is_of};
+use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::policy::Decision;
 use crate::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
 use crate::store::{Place, places};
+use crate::timeline::is_of;
 
 /// Flags of `prune`.
 #[derive(Args, Debug)]

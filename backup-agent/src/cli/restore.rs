@@ -1,6 +1,5 @@
 //! `restore`: makes a data directory from a backup.
 
-use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -10,36 +9,24 @@ use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::print;
-use crate::catalogue::{Catalogue, Wanted};
+use super::selection::StateFlags;
+use crate::advice;
+use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::history::live_id;
-use crate::keys::Keys;
 use crate::manifest::Manifest;
-use crate::moment::{Moment, Reached, rebuild};
 use crate::notes;
-use crate::restore::{RestoredMember, Target, quota_for, restore, token_for};
+use crate::resolve::{self, Materialized, resolve};
+use crate::restore::{RestoredMember, Target, bind_to_state, quota_for, restore, token_for};
 use crate::spool::Spool;
 use crate::store::SnapshotStore;
-use crate::suspects::judged;
-use crate::take::{fetch, inspect, verify_against};
+use crate::timeline::selector;
 
-/// Flags of `restore`.
 #[derive(Args, Debug)]
 pub struct RestoreCommand {
-    /// Backup id, or `latest`
-    #[arg(value_name = "ID", required_unless_present_any = ["revision", "time"])]
-    id: Option<Wanted>,
-    /// Restore the state right after this revision, from a backup and the recorded changes behind it
-    #[arg(long, value_name = "N", conflicts_with = "id")]
-    revision: Option<i64>,
-    /// Restore the state at this time, for example 2026-12-18T03:00:00Z
-    #[arg(long, value_name = "TIME", conflicts_with_all = ["id", "revision"], value_parser = parse_time)]
-    time: Option<Timestamp>,
+    #[command(flatten)]
+    state: StateFlags,
     #[command(flatten)]
     store: StoreFlags,
-    /// Which cluster's `latest`, where several share the store (hexadecimal id)
-    #[arg(long)]
-    cluster_id: Option<String>,
     #[command(flatten)]
     target: TargetFlags,
     /// Directory for the local copy of the snapshot
@@ -63,15 +50,15 @@ struct TargetFlags {
     /// Members the new cluster begins with: name=peer-url,name=peer-url. Every one of them restores the same backup
     #[arg(long, default_value = "default=http://localhost:2380")]
     initial_cluster: String,
-    /// Seed of the new ids, the same for all members. By default made from the backup id, so that no member of the old
-    /// cluster can join the new one
+    /// Seed of the new IDs, the same on all members. The restored state is always mixed in, so members with different data
+    /// cannot join each other [default: derived from the backup ID]
     #[arg(long)]
     initial_cluster_token: Option<String>,
     /// Peer URLs of this member, separated by commas; by default those in --initial-cluster
     #[arg(long, value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
     /// Raise the revision by this much, so that it is above every revision a client may have seen
-    #[arg(long, requires = "mark_compacted")]
+    #[arg(long)]
     bump_revision: Option<u64>,
     /// With --bump-revision: mark everything before as compacted, so that every watch and cache starts anew
     #[arg(long, requires = "bump_revision")]
@@ -81,47 +68,97 @@ struct TargetFlags {
 #[derive(Serialize)]
 struct Restored<'a> {
     backup: &'a str,
-    data_dir: &'a std::path::Path,
+    data_dir: &'a Path,
     token: &'a str,
     #[serde(flatten)]
     member: RestoredMember,
+    timeline: String,
+    as_of: Timestamp,
+    warnings: &'a [String],
+    other_members: Vec<MemberCommand>,
+}
+
+/// The command that restores the same state for another member.
+#[derive(Serialize)]
+struct MemberCommand {
+    name: String,
+    command: String,
 }
 
 impl TargetFlags {
-    fn target(self, manifest: &Manifest) -> Result<Target> {
+    /// Checks the flags before anything is downloaded. The token is filled in later.
+    fn target(&self) -> Result<Target> {
+        let bump_revision = self.bump_revision.filter(|bump| *bump > 0);
+        if bump_revision.is_some() != self.mark_compacted {
+            return Err(AgentError::configuration(
+                "--mark-compacted and a --bump-revision above 0 must be used together",
+                "Give both, or neither.",
+            ));
+        }
         let initial_cluster = parse_initial_cluster(&self.initial_cluster)?;
-        let mut peer_urls = self.initial_advertise_peer_urls;
+        let mut peer_urls = self.initial_advertise_peer_urls.clone();
         if peer_urls.is_empty() {
             peer_urls = initial_cluster.get(&self.name).cloned().unwrap_or_default();
         }
         Ok(Target {
-            data_dir: self.data_dir,
-            wal_dir: self.wal_dir,
-            name: self.name,
+            data_dir: self.data_dir.clone(),
+            wal_dir: self.wal_dir.clone(),
+            name: self.name.clone(),
             initial_cluster,
-            token: self.initial_cluster_token.unwrap_or_else(|| token_for(manifest.id.as_str())),
+            token: String::new(),
             peer_urls,
-            bump_revision: self.bump_revision,
+            bump_revision,
         })
+    }
+
+    /// The complete command that restores `revision` from `base` for one member.
+    fn command(
+        &self,
+        target: &Target,
+        name: &str,
+        base: &Manifest,
+        revision: i64,
+        token: Option<&str>,
+    ) -> String {
+        let mut words = vec!["restore".to_owned(), base.id.to_string()];
+        let mut flag = |flag: &str, value: String| words.extend([flag.to_owned(), value]);
+        if revision != base.snapshot.revision {
+            flag("--revision", revision.to_string());
+        }
+        flag("--name", name.to_owned());
+        flag("--data-dir", member_path(&self.data_dir, target, name));
+        if let Some(wal_dir) = &self.wal_dir {
+            flag("--wal-dir", member_path(wal_dir, target, name));
+        }
+        flag("--initial-cluster", self.initial_cluster.clone());
+        if let Some(token) = token {
+            flag("--initial-cluster-token", token.to_owned());
+        }
+        if let Some(bump) = target.bump_revision {
+            flag("--bump-revision", bump.to_string());
+            words.push("--mark-compacted".to_owned());
+        }
+        advice::command(words)
     }
 }
 
-/// Reads a time, which has to say of which zone it is.
-fn parse_time(text: &str) -> std::result::Result<Timestamp, String> {
-    let text = text.trim();
-    if let Ok(time) = text.parse::<jiff::Zoned>() {
-        return Ok(time.timestamp());
-    }
-    let is_utc = |zone: &str| zone.eq_ignore_ascii_case("utc") || zone.eq_ignore_ascii_case("gmt");
-    if let Some((time, _)) = text.rsplit_once(' ').filter(|(_, zone)| is_utc(zone))
-        && let Ok(time) = format!("{}Z", time.trim()).parse()
-    {
-        return Ok(time);
-    }
-    text.parse().map_err(|error: jiff::Error| match text.parse::<jiff::civil::DateTime>() {
-        Ok(time) => format!("it names no time zone. For UTC say {time}Z"),
-        Err(_) => format!("{error}. Say it as 2026-12-18T03:00:00Z"),
-    })
+/// A directory for another member: the same path, unless it is named after this member or both run on one host.
+fn member_path(own: &Path, target: &Target, name: &str) -> String {
+    let own = std::path::absolute(own).unwrap_or_else(|_| own.to_owned());
+    let host = |name: &str| {
+        let url = target.initial_cluster.get(name)?.first()?;
+        Some(url.rsplit_once(':').map_or(url.as_str(), |(host, _)| host).to_owned())
+    };
+    let file = own.file_name().unwrap_or_default().to_string_lossy();
+    let path = match () {
+        () if name == target.name => own.clone(),
+        () if file.contains(&target.name) => {
+            own.with_file_name(file.replacen(&target.name, name, 1))
+        }
+        () if host(name) == host(&target.name) => own.with_file_name(format!("{file}-{name}")),
+        () => own.clone(),
+    };
+    path.display().to_string()
 }
 
 /// Reads `name=url,name=url`.
@@ -135,106 +172,52 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialUrls> {
 }
 
 impl RestoreCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
+        let mut target = self.target.target()?;
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let (spool, keys) = (Spool::open(&self.spool_dir)?, self.store.keys()?);
-        let cluster_id = self.cluster_id.as_deref();
-        let moment = self.revision.map(Moment::Revision).or_else(|| self.time.map(Moment::Time));
-        let (manifest, file) = match moment {
-            None => {
-                let wanted = self.id.unwrap_or(Wanted::Latest);
-                let manifest = catalogue.find(&wanted, cluster_id)?;
-                let file = spool.path().join("snapshot.db");
-                let read = async {
-                    fetch(store.as_ref(), &manifest.snapshot, &file, &keys).await?;
-                    verify_against(&file, &manifest.snapshot).await
-                };
-                judged(store.as_ref(), &catalogue, manifest, read.await).await?;
-                (manifest, file)
-            }
-            Some(moment) => {
-                let present = &catalogue.find(&Wanted::Latest, cluster_id)?.cluster_id;
-                let cluster_id = match moment {
-                    Moment::Time(time) if cluster_id.is_none_or(|id| !id.contains('.')) => {
-                        catalogue.history_at(present, time)
-                    }
-                    _ => present.clone(),
-                };
-                let path = spool.path();
-                let reached =
-                    reach(store.as_ref(), &catalogue, &cluster_id, moment, path, &keys).await?;
-                (reached.base, reached.file)
-            }
-        };
-        let content = inspect(&file).await?;
-        let has_token = self.target.initial_cluster_token.is_some();
-        let mut target = self.target.target(manifest)?;
-        if moment.is_some() && !has_token {
-            // Members that go back to different moments must not find each other.
-            target.token.push_str(&format!("-{}", content.revision));
-        }
-        let member = restore(&file, &content, &target).await?;
-        remember(store.as_ref(), &catalogue, manifest, &target, &member).await;
+        let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
+        let (base, revision) = (&state.base, state.content.revision);
+        let given_token = self.target.initial_cluster_token.as_deref();
+        let token = given_token.map_or_else(|| token_for(base.id.as_str()), str::to_owned);
+        target.token = bind_to_state(&token, &state.content, target.bump_revision);
+        let member = restore(&state.file, &state.content, &target).await?;
+        remember(store.as_ref(), &catalogue, base, &target, &member).await;
+        let command =
+            |name: &str, revision| self.target.command(&target, name, base, revision, given_token);
+        let others = target.initial_cluster.keys().filter(|name| **name != target.name);
+        let others = others
+            .map(|name| MemberCommand { name: name.clone(), command: command(name, revision) });
         let restored = Restored {
-            backup: manifest.id.as_str(),
+            backup: base.id.as_str(),
             data_dir: &target.data_dir,
-            token: &target.token,
+            token: &token,
             member,
+            timeline: selector(&base.cluster_id),
+            as_of: state.as_of,
+            warnings: &state.warnings,
+            other_members: others.collect(),
         };
-        match output {
-            Output::Json => print::json(&restored),
-            Output::Table => {
-                print_restored(&restored, manifest, &target);
-                let behind = catalogue.recorded_behind(&manifest.cluster_id);
-                if let (None, Some((newest, last))) = (moment, behind)
-                    && newest.id == manifest.id
-                {
-                    println!(
-                        "Changes behind it are recorded up to revision {last}: `restore --revision {last}` brings them back too."
-                    );
-                }
-            }
+        if output == Output::Json {
+            print::json(&restored);
+            return Ok(());
+        }
+        print_restored(&restored, &state, &target);
+        let newest =
+            resolve(&catalogue, Some(&restored.timeline), &resolve::Target::LatestRecorded);
+        if let (resolve::Target::Latest, Ok(newest)) = (self.state.target(), newest)
+            && newest.base.id == base.id
+            && newest.last_revision() > revision
+        {
+            println!(
+                "\nChanges after this backup are recorded up to revision {}. To include them, remove the new directory and run this instead:\n  {}",
+                newest.last_revision(),
+                command(&target.name, newest.last_revision())
+            );
         }
         Ok(())
     }
-}
-
-/// Makes the snapshot file of a moment; where it is too early for this cluster, says which one has it.
-async fn reach<'a>(
-    store: &dyn SnapshotStore,
-    catalogue: &'a Catalogue,
-    cluster_id: &str,
-    moment: Moment,
-    path: &Path,
-    keys: &Keys,
-) -> Result<Reached<'a>> {
-    let what = match rebuild(store, catalogue, cluster_id, moment, path, keys).await {
-        Err(AgentError::NotFound { what }) => what,
-        reached => return reached,
-    };
-    let before = predecessor(store, catalogue, cluster_id).await;
-    let hint = before.map_or_else(String::new, |old| {
-        format!(". This cluster was made from {old}: --cluster-id {old} has what was before")
-    });
-    Err(AgentError::NotFound { what: what + &hint })
-}
-
-/// The cluster from whose data this one was made, by a recovery or a restore.
-async fn predecessor(
-    store: &dyn SnapshotStore,
-    catalogue: &Catalogue,
-    cluster_id: &str,
-) -> Option<String> {
-    let all: BTreeSet<_> = catalogue.backups.iter().map(|backup| &backup.cluster_id).collect();
-    for old in all.into_iter().filter(|old| *old != cluster_id) {
-        let successors = catalogue.notes(store, old).await.successors;
-        if successors.iter().any(|heir| heir == live_id(cluster_id)) {
-            return Some(old.clone());
-        }
-    }
-    None
 }
 
 /// Has the store remember which cluster was made of the backup, and warns where the same member was made before: the ids depend on the
@@ -246,7 +229,7 @@ async fn remember(
     target: &Target,
     member: &RestoredMember,
 ) {
-    let mut notes = catalogue.notes(store, &manifest.cluster_id).await;
+    let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
     notes.add_successor(member.cluster_id.clone());
     let before = notes.add_restored(notes::Restored {
         id: manifest.id.to_string(),
@@ -267,19 +250,16 @@ async fn remember(
     }
 }
 
-fn print_restored(restored: &Restored<'_>, manifest: &Manifest, target: &Target) {
+fn print_restored(restored: &Restored<'_>, state: &Materialized, target: &Target) {
+    let manifest = &state.base;
     println!("backup {} restored into {}", restored.backup, target.data_dir.display());
+    let (revision, as_of) = (state.content.revision, print::time(state.as_of));
+    println!("  state     revision {revision} of timeline {}, as of {as_of}", restored.timeline);
     println!("  cluster   {} (new)", restored.member.cluster_id);
     println!("  member    {} ({})", restored.member.member_id, target.name);
     println!("  revision  {}", restored.member.revision);
     println!("  keys      {}", restored.member.total_keys);
-    println!("  token     {}", target.token);
-    if target.initial_cluster.len() > 1 {
-        println!(
-            "On every other member: `restore {}`, not `latest`, with the same token. Then start them all.",
-            restored.backup
-        );
-    }
+    println!("  token     {}", restored.token);
     if target.bump_revision.is_none() {
         println!(
             "The revision goes back to {}: restart clients that watch or cache, or restore with \
@@ -298,5 +278,14 @@ fn print_restored(restored: &Restored<'_>, manifest: &Manifest, target: &Target)
     let version = &manifest.source.cluster_version;
     if !version.is_empty() {
         println!("Start it with a server of version {version} or newer.");
+    }
+    for MemberCommand { name, command } in &restored.other_members {
+        println!("\nOn {name}, run:\n  {command}");
+    }
+    if !restored.other_members.is_empty() {
+        println!(
+            "\nEach must print cluster {}. Then start all members.",
+            restored.member.cluster_id
+        );
     }
 }

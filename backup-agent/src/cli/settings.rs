@@ -8,10 +8,11 @@ use std::path::{Path, PathBuf};
 
 use clap::builder::{OsStr, Resettable};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Command};
+use clap::{Arg, ArgMatches, Args, Command};
 use quorate_input::decode;
 use toml::{Table, Value};
 
+use super::flags::StoreFlags;
 use crate::error::{AgentError, Result};
 
 /// The variable that names the file where no flag does.
@@ -34,6 +35,29 @@ pub fn with_settings(command: Command, arguments: &[OsString]) -> Result<(Comman
     };
     let doubts = doubts(&command, arguments, &settings);
     Ok((without_empty_variables(apply(command, &settings)), doubts))
+}
+
+/// The flags that tell another invocation where the store is and how to read it, whether they came as flags or as variables.
+pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    let (mut leaf, mut given) = (command, matches);
+    while let Some((name, below)) = given.subcommand() {
+        let Some(subcommand) = leaf.find_subcommand(name) else { break };
+        (leaf, given) = (subcommand, below);
+    }
+    let store_flags = StoreFlags::augment_args(Command::new("store"));
+    let is_wanted =
+        |arg: &&Arg| store_flags.get_arguments().any(|own| own.get_id() == arg.get_id());
+    let config = command.get_arguments().filter(|arg| arg.get_id() == "config");
+    let mut arguments = Vec::new();
+    for arg in config.chain(leaf.get_arguments().filter(is_wanted)) {
+        let id = arg.get_id().as_str();
+        let is_given = given.value_source(id).is_some_and(|it| it != ValueSource::DefaultValue);
+        let Some(long) = arg.get_long().filter(|_| is_given) else { continue };
+        for value in given.get_raw(id).into_iter().flatten() {
+            arguments.extend([format!("--{long}"), value.to_string_lossy().into_owned()]);
+        }
+    }
+    arguments
 }
 
 fn known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {

@@ -10,6 +10,7 @@ use super::print;
 use crate::backup_id::BackupId;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::Result;
+use crate::resolve::find_backup;
 use crate::spool::Spool;
 use crate::suspects::judged;
 use crate::take::{check_stored, fetch, verify_against};
@@ -44,7 +45,7 @@ impl VerifyCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let manifest = catalogue.find(&self.id, self.cluster_id.as_deref())?;
+        let manifest = &find_backup(&catalogue, self.cluster_id.as_deref(), &self.id)?;
         let spool = Spool::open(&self.spool_dir)?;
         let (file, keys) = (spool.path().join("snapshot.db"), self.store.keys()?);
         let read = async {

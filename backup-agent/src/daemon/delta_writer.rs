@@ -36,11 +36,24 @@ impl DeltaWriter {
         Self { all, lacking: vec![VecDeque::new(); places.len()], places }
     }
 
+    pub fn store(&self) -> &dyn SnapshotStore {
+        self.all.as_ref()
+    }
+
+    /// Writes an object that will be written again, so that a store that misses it need not catch up.
+    pub async fn overwrite(&mut self, name: &str, bytes: &Bytes) -> Result<()> {
+        self.write(name, bytes, false).await.map(drop)
+    }
+
     /// Writes an object; says what is wrong with stores that do not have it.
     ///
     /// # Errors
     /// No store has taken it.
     pub async fn put(&mut self, name: &str, bytes: &Bytes) -> Result<Option<String>> {
+        self.write(name, bytes, true).await
+    }
+
+    async fn write(&mut self, name: &str, bytes: &Bytes, is_final: bool) -> Result<Option<String>> {
         let write = |(at, place): (usize, &Place)| {
             let (store, bytes) = (Arc::clone(&place.store), bytes.clone());
             async move { (at, store.put_bytes(name, bytes).await) }
@@ -64,12 +77,12 @@ impl DeltaWriter {
                 Some(Err(error)) => {
                     troubles.push(error.to_string());
                     last = Some(error);
-                    self.note_lack(at, name, has_one);
+                    self.note_lack(at, name, has_one && is_final);
                 }
                 None => {
                     let store = self.places[at].store.describe();
                     troubles.push(format!("{store}: slower than the others"));
-                    self.note_lack(at, name, has_one);
+                    self.note_lack(at, name, has_one && is_final);
                 }
             }
         }

@@ -1,5 +1,6 @@
 //! The scheduled agent: waits, takes a backup, prunes, tells how it goes; until it is told to stop.
 
+mod backup_requests;
 mod clock;
 mod delta_writer;
 mod filled;
@@ -10,6 +11,7 @@ mod pruning;
 mod read_ahead;
 mod recorder;
 mod scheduler;
+mod session;
 mod status_file;
 
 pub use pages::serve;

@@ -35,7 +35,7 @@ pub async fn prove_when_due(
     manifest: &Manifest,
 ) -> Result<Option<Proved>> {
     let catalogue = Catalogue::read(store).await?;
-    let mut notes = catalogue.notes(store, &manifest.cluster_id).await;
+    let notes = catalogue.notes(&manifest.cluster_id);
     let last = notes.proved.as_ref().map(|proved| proved.at);
     let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;
     if matches!(due, Due::At(_)) {
@@ -47,6 +47,7 @@ pub async fn prove_when_due(
     let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
     tracing::info!(id = %report.id, seconds = report.seconds, "restore proved by a drill");
     let proved = Proved { id: report.id, at: Timestamp::now() };
+    let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
     notes.proved = Some(proved.clone());
     notes.write(store, &manifest.cluster_id).await?;
     Ok(Some(proved))

@@ -3,12 +3,12 @@
 use jiff::Timestamp;
 
 use super::scheduler::Daemon;
-use crate::catalogue::{Catalogue, is_of};
+use crate::catalogue::Catalogue;
 use crate::delta_merge::merge_deltas;
 use crate::error::Result;
-use crate::history::live_id;
 use crate::prune::{Pruned, plan_prune, prune};
 use crate::store::{Place, SnapshotStore, places};
+use crate::timeline::{Checkpoint, checkpoint_object, cluster_of, replaced_by};
 
 impl Daemon {
     /// A failed prune is told and tried again after the next backup; this one is there all the same. A store in trouble keeps no other
@@ -55,40 +55,53 @@ impl Daemon {
         {
             tracing::warn!(%error, "small deltas are not joined");
         }
+        if self.options.delta_every.is_none() {
+            note_recording_is_off(store, &catalogue, cluster_id).await;
+        }
         if rules.is_empty() {
             catalogue.keep_index(store, cluster_id).await;
             return Ok(Pruned::default());
         }
         // Other clusters in the store have agents and rules of their own.
-        let replaced = replaced(store, &catalogue, cluster_id).await;
-        let is_ours =
-            |id: &str| is_of(id, live_id(cluster_id)) || replaced.iter().any(|it| it == id);
+        let ours = own_clusters(&catalogue, cluster_id);
+        let is_ours = |timeline: &str| ours.contains(&cluster_of(timeline));
         let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_ours)?;
         prune(&plan, &catalogue, store).await
     }
 }
 
-/// The clusters that this one was made of. The same addresses prove nothing: another site may have them too, so that only what `recover`
-/// and `restore` have noted counts.
-async fn replaced(store: &dyn SnapshotStore, catalogue: &Catalogue, own: &str) -> Vec<String> {
-    let (mut proven, mut open) = (vec![live_id(own).to_owned()], Vec::new());
-    for id in catalogue.replaced_by(own) {
-        open.push((id.to_owned(), catalogue.notes(store, id).await.successors));
+/// Keeps `check` from reporting a recording that was turned off on purpose.
+async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue, own: &str) {
+    for timeline in catalogue.related_timelines(own) {
+        let Some(last) = catalogue.checkpoint(timeline).filter(|it| it.interval.is_some()) else {
+            continue;
+        };
+        let off = Checkpoint { interval: None, ..last.clone() };
+        if let Err(error) = store.put_bytes(&checkpoint_object(timeline), off.encode()).await {
+            tracing::warn!(%error, "cannot note that recording is turned off");
+        }
     }
-    let is_made_of = |successors: &[String], proven: &[String]| {
-        successors.iter().any(|new| proven.contains(new))
+}
+
+/// This cluster and those that it was made from. Equal addresses prove nothing, because another site may use them too. So only what
+/// `recover` and `restore` have noted counts.
+fn own_clusters<'a>(catalogue: &'a Catalogue, timeline: &'a str) -> Vec<&'a str> {
+    let mut own = vec![cluster_of(timeline)];
+    let mut open: Vec<_> = replaced_by(catalogue, timeline).into_iter().map(cluster_of).collect();
+    let is_source_of = |old: &str, own: &[&str]| {
+        let timelines = catalogue.timelines_of(old);
+        let mut successors = timelines.iter().flat_map(|it| &catalogue.notes(it).successors);
+        successors.any(|new| own.contains(&new.as_str()))
     };
-    // One after the other: a cluster may have been recovered again and again.
-    while let Some(at) = open.iter().position(|(_, new)| is_made_of(new, &proven)) {
-        let (id, _) = open.swap_remove(at);
-        proven.push(live_id(&id).to_owned());
-        proven.push(id);
+    // A cluster may have been recovered more than once.
+    while let Some(at) = open.iter().position(|old| is_source_of(old, &own)) {
+        own.push(open.swap_remove(at));
     }
-    for (id, _) in open {
+    for cluster_id in open {
         tracing::info!(
-            cluster_id = id,
-            "backups of a cluster that this one seems to have replaced are kept: `prune --cluster-id` deletes them"
+            cluster_id,
+            "keeping the backups of a cluster that this one seems to have replaced; `prune --cluster-id` deletes them"
         );
     }
-    proven.split_off(1)
+    own
 }

@@ -8,21 +8,19 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::Client;
 use quorate_host::ServiceManager;
-use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::backup_requests::BackupRequests;
 use super::clock::{Woken, wait_until};
 use super::delta_writer::DeltaWriter;
 use super::filled::Filled;
 use super::proof::{DrillOptions, prove_when_due};
-use super::recorder::{Base, Recorder};
+use super::recorder::Recorder;
 use super::status_file::{DaemonState, LastBackup, StatusFile};
 use crate::catalogue::Catalogue;
-use crate::delta::last_put;
 use crate::error::{AgentError, Result};
 use crate::heartbeat::Heartbeat;
-use crate::history::kept_as;
 use crate::manifest::Manifest;
 use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
 use crate::store::SnapshotStore;
@@ -82,10 +80,7 @@ pub struct Daemon {
     pub(super) half_stored: Option<Manifest>,
     /// How the last run failed, for an agent that ends with it.
     last_failure: Option<AgentError>,
-    /// Where a recording of changes may begin.
-    base: watch::Sender<Option<Base>>,
-    /// Set off by the recording when it needs a full backup.
-    wants_full: Arc<Notify>,
+    requests: BackupRequests,
 }
 
 impl Daemon {
@@ -108,8 +103,7 @@ impl Daemon {
             filled: Filled::default(),
             half_stored: None,
             last_failure: None,
-            base: watch::Sender::new(None),
-            wants_full: Arc::default(),
+            requests: BackupRequests::default(),
         }
     }
 
@@ -120,7 +114,8 @@ impl Daemon {
         if let Err(error) = self.manager.ready("waiting") {
             tracing::warn!(%error, "service manager not told");
         }
-        let _recording = self.record();
+        let stop_recording = stop.child_token();
+        let recording = self.record(&stop_recording);
         let mut n_runs = 0;
         let result = loop {
             let now = Timestamp::now();
@@ -138,7 +133,7 @@ impl Daemon {
             self.status.update(|status| status.next_run_at = Some(due_at));
             let (woken, is_new_wanted) = tokio::select! {
                 woken = wait_until(due_at, stop) => (woken, false),
-                () = self.wants_full.notified() => (Woken::Due, true),
+                () = self.requests.requested() => (Woken::Due, true),
             };
             if is_new_wanted {
                 self.half_stored = None;
@@ -156,6 +151,10 @@ impl Daemon {
             }
         };
         self.manager.stopping();
+        stop_recording.cancel();
+        if tokio::time::timeout(self.options.grace, recording.join_all()).await.is_err() {
+            tracing::error!("stopping although the last changes are not stored");
+        }
         self.status.update(|status| status.state = DaemonState::Stopped);
         tracing::info!(n_runs, "agent stopped");
         result
@@ -168,8 +167,7 @@ impl Daemon {
         self.status.update(|status| status.last_success_at = None);
     }
 
-    /// Begins to record changes, until the result is dropped.
-    fn record(&self) -> JoinSet<()> {
+    fn record(&self, stop: &CancellationToken) -> JoinSet<()> {
         let mut recording = JoinSet::new();
         if let Some(every) = self.options.delta_every {
             let recorder = Recorder {
@@ -178,11 +176,9 @@ impl Daemon {
                 status: self.status.clone(),
                 keys: self.options.take.packing.keys.clone(),
                 every,
-                base: self.base.subscribe(),
-                wants_full: Arc::clone(&self.wants_full),
-                is_taken_back: Arc::clone(&self.options.take.is_taken_back),
+                requests: self.requests.clone(),
             };
-            recording.spawn(recorder.run());
+            recording.spawn(recorder.run(stop.clone()));
         }
         recording
     }
@@ -220,15 +216,9 @@ impl Daemon {
         if self.cluster_id.is_none() {
             match Survey::make(&self.client).await {
                 Ok(survey) => {
-                    self.cluster_id = kept_as(
-                        &self.client,
-                        &survey,
-                        self.store.as_ref(),
-                        &catalogue,
-                        &self.options.take.packing.keys,
-                        false,
-                    )
-                    .await;
+                    let id = survey.states.first().map(|state| format!("{:x}", state.cluster_id));
+                    self.cluster_id =
+                        id.map(|id| catalogue.current_timeline(&id).unwrap_or(&id).to_owned());
                 }
                 Err(error @ AgentError::Cluster { .. }) => {
                     tracing::warn!(%error, "cluster is down")
@@ -240,14 +230,6 @@ impl Daemon {
         if let Some(newest) = self.cluster_id.as_deref().and_then(|id| catalogue.newest_of(id)) {
             self.filled.note(&self.store, newest).await;
         }
-        if let Some(cluster_id) = self.cluster_id.clone()
-            && self.base.borrow().is_none()
-            && let Some(revision) = catalogue.recorded_until(&cluster_id)
-        {
-            let keys = &self.options.take.packing.keys;
-            let last_put = last_put(self.store.as_ref(), &catalogue, &cluster_id, keys).await;
-            self.base.send_replace(Some(Base { cluster_id, revision, last_put }));
-        }
         let last_success_at = self.last_run_at;
         self.status.update(|status| status.last_success_at = last_success_at);
         Ok(())
@@ -257,6 +239,7 @@ impl Daemon {
     async fn run_once(&mut self, stop: &CancellationToken) -> bool {
         self.status.update(|status| status.state = DaemonState::Running);
         self.manager.status("taking a backup");
+        self.requests.backup_started();
         let started_at = Timestamp::now();
         let grace = self.options.grace;
         let outcome = with_grace(Box::pin(self.attempt()), stop, grace).await;
@@ -322,8 +305,7 @@ impl Daemon {
 
     fn note_success(&mut self, manifest: &Manifest) {
         self.cluster_id = Some(manifest.cluster_id.clone());
-        let (cluster_id, revision) = (manifest.cluster_id.clone(), manifest.snapshot.revision);
-        self.base.send_replace(Some(Base { cluster_id, revision, last_put: None }));
+        self.requests.backup_stored(manifest);
         self.manager.status(&format!("backup {} stored", manifest.id));
         self.status.update(|status| {
             status.state = DaemonState::Waiting;

@@ -51,8 +51,10 @@ impl RetentionPolicy {
 pub struct KeptBackup {
     /// Backup id.
     pub id: String,
-    /// Cluster id, hexadecimal.
+    /// Its timeline.
     pub cluster_id: String,
+    /// Backups of one series share the slots of each rule.
+    pub series: String,
     /// When it was started.
     pub taken_at: Timestamp,
     /// True when finished and proven; false when members contradicted it.
@@ -79,6 +81,10 @@ pub enum Reason {
     Within,
     /// Recorded changes begin with it.
     Recorded,
+    /// Pinned by an operator.
+    Pinned,
+    /// One of the last backups before the cluster lost most of its keys.
+    KeyLoss,
     /// The newest counted backup of its cluster, which no rule can delete.
     Newest,
     /// Dated in the future.
@@ -101,6 +107,8 @@ impl fmt::Display for Reason {
             Self::Monthly(month) => write!(f, "monthly {month}"),
             Self::Within => f.write_str("younger than keep-within"),
             Self::Recorded => f.write_str("recorded changes begin with it"),
+            Self::Pinned => f.write_str("pinned"),
+            Self::KeyLoss => f.write_str("pinned: taken before the cluster lost most of its keys"),
             Self::Newest => f.write_str("the newest one stays"),
             Self::Future => f.write_str("dated in the future: check the clocks"),
             Self::Evidence => f.write_str("disputed: kept as evidence"),
@@ -143,7 +151,7 @@ pub fn plan_retention(
     }
     let mut clusters: BTreeMap<&str, Vec<&KeptBackup>> = BTreeMap::new();
     for backup in history {
-        clusters.entry(&backup.cluster_id).or_default().push(backup);
+        clusters.entry(&backup.series).or_default().push(backup);
     }
     let mut decisions = Vec::with_capacity(history.len());
     for mut backups in clusters.into_values() {

@@ -11,7 +11,8 @@ fn at(text: &str) -> Timestamp {
 
 fn backup(cluster_id: &str, taken_at: Timestamp, is_counted: bool) -> KeptBackup {
     let id = format!("{cluster_id}-{taken_at}");
-    KeptBackup { id, cluster_id: cluster_id.to_owned(), taken_at, is_counted, is_newest: false }
+    let (cluster_id, series) = (cluster_id.to_owned(), cluster_id.to_owned());
+    KeptBackup { id, cluster_id, series, taken_at, is_counted, is_newest: false }
 }
 
 fn hourly_history(n: i64, newest: Timestamp) -> Vec<KeptBackup> {

@@ -36,7 +36,7 @@ pub struct Unreadable {
 impl Comparison {
     /// Compares.
     pub fn of(mut sources: Vec<Source>, unreadable: Vec<Unreadable>) -> Self {
-        let is_sound = |source: &&Source| source.trust != Trust::Contradicted;
+        let is_sound = |source: &&Source| source.trust.is_sound();
         // Equal ends: the one that has lost nothing, then the first that was named.
         let survivors = sources.iter().filter(is_sound).filter(|source| source.log_end.is_some());
         let survivor = survivors.rev().max_by_key(|it| (it.log_end, it.trust != Trust::Cut));
@@ -69,7 +69,7 @@ impl Comparison {
         };
         let best = best.cloned();
         sources.sort_by_key(|source| {
-            let is_doubtful = source.trust == Trust::Contradicted;
+            let is_doubtful = !source.trust.is_sound();
             let reach = Reverse((source.revision_max, source.as_of));
             (Some(source) != best.as_ref(), is_doubtful, reach)
         });
@@ -78,7 +78,7 @@ impl Comparison {
 
     /// The highest revision that is known of, or may be.
     fn highest(&self) -> i64 {
-        let sound = self.sources.iter().filter(|source| source.trust != Trust::Contradicted);
+        let sound = self.sources.iter().filter(|source| source.trust.is_sound());
         sound.map(|source| source.revision_max).max().unwrap_or_default()
     }
 
@@ -87,7 +87,7 @@ impl Comparison {
         let others = self.sources.iter().filter(|other| {
             // A log that ends earlier, or at the same entry, has nothing of its own.
             let is_within = other.log_end.is_some() && other.log_end <= chosen.log_end;
-            other.trust != Trust::Contradicted && !is_within
+            other.trust.is_sound() && !is_within
         });
         others.map(|other| other.revision_max).max().unwrap_or_default()
     }

@@ -23,7 +23,7 @@ use crate::take::file_error;
 /// Tail entries that are described one by one; further ones are only counted.
 const TAIL_SHOWN_MAX: usize = 20;
 /// How long a server may take to let go of its directory: one that was just told to stop.
-pub(super) const STOP_PATIENCE: Duration = Duration::from_secs(2);
+pub const STOP_PATIENCE: Duration = Duration::from_secs(2);
 /// Longest key shown.
 const KEY_SHOWN_MAX: usize = 60;
 

@@ -28,11 +28,12 @@ mod workspace;
 pub use compare::{Comparison, Unreadable, age};
 pub use execute::{execute, undo};
 pub use inventory::{
-    BackupFacts, Inventory, RecordedFacts, ServerKind, SurvivorFacts, TailEntry, read_survivor,
+    BackupFacts, Inventory, RecordedFacts, STOP_PATIENCE, ServerKind, SurvivorFacts, TailEntry,
+    read_survivor, survivor_error,
 };
 pub use journal::{Journal, Progress, StepRecord};
 pub use plan::{Plan, PlannedStep, make_plan};
 pub use report::{RecoveryReport, StepReport};
 pub use request::{MemberTarget, RecoverRequest, SourceRequest, Tail};
-pub use sources::{Origin, Source, Trust, in_store};
+pub use sources::{Origin, Source, Trust, in_store, recorded_at};
 pub use workspace::{Access, JOURNAL, Seen, Workspace};

@@ -10,8 +10,8 @@ use serde::Serialize;
 use super::inventory::SurvivorFacts;
 use crate::catalogue::Catalogue;
 use crate::manifest::{Manifest, Verdict};
-use crate::standing::is_from_future;
-use crate::store::SnapshotStore;
+use crate::resolve::{Target, resolve, windows};
+use crate::timeline::selector;
 
 /// Where it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -54,6 +54,15 @@ pub enum Trust {
     Cut,
     /// Other members had other content, or a CORRUPT alarm names the member.
     Contradicted,
+    /// The backup turned out to be damaged when it was last downloaded.
+    Damaged,
+}
+
+impl Trust {
+    /// Whether a source may be recommended.
+    pub fn is_sound(self) -> bool {
+        !matches!(self, Self::Contradicted | Self::Damaged)
+    }
 }
 
 /// One place.
@@ -86,6 +95,7 @@ impl fmt::Display for Trust {
             Self::Read => "read, sound",
             Self::Cut => "its disk has lost writes",
             Self::Contradicted => "contradicted by members",
+            Self::Damaged => "damaged",
         })
     }
 }
@@ -117,9 +127,12 @@ impl Source {
         }
     }
 
-    fn backup(backup: &Manifest, is_proved: bool) -> Self {
+    fn backup(catalogue: &Catalogue, backup: &Manifest) -> Self {
+        let proved = catalogue.notes(&backup.cluster_id).proved.as_ref();
+        let is_proved = proved.is_some_and(|proved| proved.id == backup.id.as_str());
         let trust = match backup.proof.verdict {
             Verdict::Disputed => Trust::Contradicted,
+            _ if catalogue.suspicion(&backup.id).is_some() => Trust::Damaged,
             _ if is_proved => Trust::Proved,
             Verdict::Confirmed => Trust::Confirmed,
             Verdict::Unconfirmed => Trust::Unconfirmed,
@@ -131,36 +144,35 @@ impl Source {
             revision: backup.snapshot.revision,
             revision_max: backup.snapshot.revision,
             // A date in the future says nothing.
-            as_of: (!is_from_future(backup, Timestamp::now())).then_some(backup.started_at),
+            as_of: (!catalogue.is_in_future(backup.started_at)).then_some(backup.started_at),
             trust,
             log_end: None,
         }
     }
 }
 
-/// What a store has of a cluster: every backup, and the newest with the changes behind it.
-pub async fn in_store(
-    store: &dyn SnapshotStore,
-    catalogue: &Catalogue,
-    cluster_id: &str,
-) -> Vec<Source> {
-    let cluster_id = &catalogue.present(cluster_id);
-    let notes = catalogue.notes(store, cluster_id).await;
-    let is_proved = |backup: &Manifest| {
-        notes.proved.as_ref().is_some_and(|proved| proved.id == backup.id.as_str())
-    };
-    let mut sources: Vec<_> = catalogue
-        .of_cluster(Some(cluster_id))
-        .map(|backup| Source::backup(backup, is_proved(backup)))
-        .collect();
-    if let Some((newest, revision)) = catalogue.recorded_behind(cluster_id) {
+/// What a store has of a timeline: every backup, and the newest with the changes recorded after it.
+pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
+    let backups = catalogue.of_cluster(Some(timeline));
+    let mut sources: Vec<_> = backups.map(|backup| Source::backup(catalogue, backup)).collect();
+    if let Ok(plan) = resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded)
+        && !plan.deltas.is_empty()
+    {
+        let revision = plan.last_revision();
         sources.push(Source {
-            origin: Origin::Recorded { id: newest.id.to_string(), revision },
+            origin: Origin::Recorded { id: plan.base.id.to_string(), revision },
             revision,
             revision_max: revision,
-            as_of: catalogue.recorded_at(cluster_id, revision),
-            ..Source::backup(newest, is_proved(newest))
+            as_of: recorded_at(catalogue, timeline, revision),
+            ..Source::backup(catalogue, &plan.base)
         });
     }
     sources
+}
+
+/// Until when a timeline's recording is complete, if it ends with this revision.
+pub fn recorded_at(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Timestamp> {
+    let window = windows(catalogue, timeline).into_iter().find(|window| window.to == revision);
+    let delta = catalogue.deltas_of(timeline).find(|delta| delta.last >= revision);
+    window.map(|window| window.until).or(delta.map(|delta| delta.until))
 }

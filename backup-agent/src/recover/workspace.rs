@@ -11,11 +11,13 @@ use super::inventory::Inventory;
 use super::left_running::LeftRunning;
 use super::request::{MemberTarget, RecoverRequest};
 use crate::backup_id::BackupId;
+use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::keys::Keys;
 use crate::restore::RestoredMember;
 use crate::store::SnapshotStore;
 use crate::take::{SnapshotContent, inspect};
+use crate::timeline::{SnapshotHistory, timeline_of_survivor};
 use crate::waiting::Waiting;
 
 /// Name of the journal in the work directory.
@@ -64,6 +66,17 @@ pub struct Seen {
 }
 
 impl Workspace {
+    /// The timeline that the recovered data belongs to. Call after the snapshot has been written.
+    pub async fn source_timeline(&self, catalogue: &Catalogue) -> Result<String> {
+        let cluster_id = self.inventory.cluster_id();
+        if matches!(self.inventory, Inventory::Backup(_)) {
+            return Ok(cluster_id.to_owned());
+        }
+        let content = self.content().await?;
+        let history = SnapshotHistory::open(&self.snapshot(), content)?;
+        Ok(timeline_of_survivor(catalogue, cluster_id, &history)?.unwrap_or(cluster_id).to_owned())
+    }
+
     /// The snapshot everything is restored from.
     pub fn snapshot(&self) -> PathBuf {
         self.directory.join("snapshot.db")

@@ -1,6 +1,7 @@
 //! Taking a backup, a file per step: `survey → select → stream → verify → prove → seal → upload`; `pipeline` runs them.
 
 mod pipeline;
+mod position;
 mod prove;
 mod seal;
 mod select;
@@ -10,6 +11,7 @@ mod upload;
 mod verify;
 
 pub use pipeline::{TakeOptions, disputed, store_snapshot, take};
+pub use position::linearizable_read;
 pub use seal::Provenance;
 pub use select::{Selection, rank};
 pub use stream::{Streamed, stream};

@@ -2,12 +2,11 @@
 //! happens when one fails: another member is tried, and nothing half done is left where it counts.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use jiff::Timestamp;
 use quorate_client::Client;
 
+use super::position::linearizable_read;
 use super::prove::prove;
 use super::seal::{Provenance, seal};
 use super::select::rank;
@@ -18,11 +17,12 @@ use super::verify::{SnapshotContent, hash_after_compaction, inspect};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::file_hash::hash_file;
-use crate::history;
 use crate::manifest::{Manifest, Verdict};
 use crate::packing::Packing;
+use crate::pins::Pin;
 use crate::spool::Spool;
-use crate::store::SnapshotStore;
+use crate::store::{Place, SnapshotStore};
+use crate::timeline::{Capture, Evidence, Placement, SnapshotHistory, place, selector};
 
 /// Options of one backup.
 #[derive(Clone, Debug)]
@@ -33,8 +33,6 @@ pub struct TakeOptions {
     pub read_back: ReadBack,
     /// How the snapshot is packed.
     pub packing: Packing,
-    /// Set by whoever has seen that the cluster's history is another one than the store has.
-    pub is_taken_back: Arc<AtomicBool>,
 }
 
 /// Takes one backup and returns its manifest, which is in the store by then.
@@ -49,11 +47,9 @@ pub async fn take(
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
     let survey = Survey::make(client).await?;
-    let (catalogue, keys) = (Catalogue::read(store).await?, &options.packing.keys);
-    let is_taken_back = options.is_taken_back.load(Ordering::Acquire);
-    let kept_as = history::kept_as(client, &survey, store, &catalogue, keys, is_taken_back).await;
-    let kept_as =
-        kept_as.ok_or_else(|| AgentError::Cluster { what: "no member answered".into() })?;
+    // Read before the snapshot, so that the store cannot be ahead of a cluster that continues its timeline.
+    let catalogue = Catalogue::read(store).await?;
+    let context = Context { client, survey: &survey, store, catalogue: &catalogue, options };
     let selection = rank(&survey.states);
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
@@ -63,11 +59,11 @@ pub async fn take(
     let mut disputed = None;
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
-        match take_from(client, &survey, state, &file, (&kept_as, started_at)).await {
-            Ok(manifest) if manifest.is_counted() => {
-                return finish(manifest, store, &file, options, spool.path()).await;
+        match context.take_from(state, &file, started_at).await {
+            Ok((manifest, placement)) if manifest.is_counted() => {
+                return finish(manifest, placement, store, &file, options, spool.path()).await;
             }
-            Ok(manifest) => disputed = Some((manifest, file)),
+            Ok(taken) => disputed = Some((taken, file)),
             // The local disk will not be better with the next member.
             Err(error @ (AgentError::Io { .. } | AgentError::Refused { .. })) => return Err(error),
             Err(error) => {
@@ -76,8 +72,8 @@ pub async fn take(
             }
         }
     }
-    let Some((manifest, file)) = disputed else { return Err(last_error) };
-    finish(manifest, store, &file, options, spool.path()).await
+    let Some(((manifest, placement), file)) = disputed else { return Err(last_error) };
+    finish(manifest, placement, store, &file, options, spool.path()).await
 }
 
 /// The error of a backup that does not count.
@@ -88,64 +84,116 @@ pub fn disputed(manifest: &Manifest) -> AgentError {
     }
 }
 
-/// Streams from one member, verifies, and has the others confirm.
-async fn take_from(
-    client: &Client,
-    survey: &Survey,
-    state: &MemberState,
-    file: &Path,
-    (kept_as, started_at): (&str, Timestamp),
-) -> Result<Manifest> {
-    let (streamed, content) = stream_and_verify(client, state, file).await?;
-    let provenance = Provenance::of_member(survey, state, &content, kept_as);
-    let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
-    let after = |compact_revision| hash_after_compaction(file, &content, compact_revision);
-    manifest.proof = prove(client, survey, state.member_id, &manifest.snapshot, &after).await;
-    report_proof(&manifest);
-    Ok(manifest)
+struct Context<'a> {
+    client: &'a Client,
+    survey: &'a Survey,
+    store: &'a dyn SnapshotStore,
+    catalogue: &'a Catalogue,
+    options: &'a TakeOptions,
 }
 
-/// Stores a snapshot file that is already on this machine (one rescued from a data directory), and was inspected.
+impl Context<'_> {
+    /// Streams from one member, verifies the file, has the other members confirm it, and finds its timeline.
+    async fn take_from(
+        &self,
+        state: &MemberState,
+        file: &Path,
+        started_at: Timestamp,
+    ) -> Result<(Manifest, Placement)> {
+        let Self { client, survey, store, catalogue, options } = *self;
+        let confirmed = confirmed_revision(client, state).await;
+        let at_least = confirmed.unwrap_or_default().max(state.revision);
+        let (streamed, content) = stream_and_verify(client, state, at_least, file).await?;
+        let provenance = Provenance::of_member(survey, state, &content);
+        let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
+        let after = |compact_revision| hash_after_compaction(file, &content, compact_revision);
+        manifest.proof = prove(client, survey, state.member_id, &manifest.snapshot, &after).await;
+        report_proof(&manifest);
+
+        let previous = Capture::previous_timeline(catalogue, &manifest);
+        let evidence = match previous {
+            Some(timeline) => {
+                Evidence::read(store, catalogue, timeline, &options.packing.keys).await
+            }
+            None => Evidence::default(),
+        };
+        let capture = Capture {
+            manifest: &manifest,
+            history: &SnapshotHistory::open(file, &content)?,
+            captured_at: streamed.captured_at,
+            has_quorum: confirmed.is_some(),
+        };
+        let placement = place(catalogue, previous.zip(Some(&evidence)), &capture)?;
+        Ok((manifest, placement))
+    }
+}
+
+/// `None` if no quorum confirms it. Such a member can still be backed up, since it may be the only survivor.
+async fn confirmed_revision(client: &Client, state: &MemberState) -> Option<i64> {
+    let read = async { linearizable_read(&client.at(&state.endpoint)?).await };
+    let warn = |error| {
+        tracing::warn!(endpoint = %state.endpoint, %error, "no quorum: the backup may lack recent changes");
+    };
+    read.await.map_err(warn).ok().map(|header| header.revision)
+}
+
+/// Stores an inspected snapshot file that was rescued from a data directory, in the timeline that `provenance` names.
 pub async fn store_snapshot(
     store: &dyn SnapshotStore,
-    file: &Path,
-    content: &SnapshotContent,
+    catalogue: &Catalogue,
+    (file, content): (&Path, &SnapshotContent),
     provenance: Provenance,
     options: &TakeOptions,
 ) -> Result<Manifest> {
-    let facts = hash_file(file).await?;
-    let manifest = seal(provenance, content, facts, Timestamp::now());
+    let (facts, now) = (hash_file(file).await?, Timestamp::now());
+    let manifest = seal(provenance, content, facts, now);
+    let placement = {
+        let history = &SnapshotHistory::open(file, content)?;
+        let capture = Capture { manifest: &manifest, history, captured_at: now, has_quorum: false };
+        capture.within(catalogue, &manifest.cluster_id)?
+    };
     let spool = Spool::open(&options.spool_dir)?;
-    finish(manifest, store, file, options, spool.path()).await
+    finish(manifest, placement, store, file, options, spool.path()).await
 }
 
 async fn finish(
     mut manifest: Manifest,
+    placement: Placement,
     store: &dyn SnapshotStore,
     file: &Path,
     options: &TakeOptions,
     spool: &Path,
 ) -> Result<Manifest> {
+    let protect = placement.apply_to(&mut manifest);
     let object = pack_snapshot(&mut manifest.snapshot, file, &options.packing, spool).await?;
-    if store.places().is_empty() {
-        store_at(store, &mut manifest, &object, options, spool).await?;
-    } else {
-        let (mut n_good, mut last_error) = (0, None);
-        for place in store.places() {
-            match store_at(place.store.as_ref(), &mut manifest, &object, options, spool).await {
-                Ok(()) => n_good += 1,
-                Err(error) => {
-                    tracing::error!(store = %place.store.describe(), %error, "backup not stored here");
-                    last_error = Some(error);
+    let places = store.places().iter().map(|Place { store, .. }| store.as_ref());
+    let places: Vec<_> = places.chain(store.places().is_empty().then_some(store)).collect();
+    let (mut n_good, mut last_error) = (0, None);
+    for place in &places {
+        match store_at(*place, &mut manifest, &protect, &object, options, spool).await {
+            Ok(()) => n_good += 1,
+            Err(error) => {
+                if places.len() > 1 {
+                    tracing::error!(store = %place.describe(), %error, "backup not stored here");
                 }
+                last_error = Some(error);
             }
         }
-        if let Some(error) = last_error.filter(|_| n_good < store.n_needed()) {
-            return Err(error);
-        }
     }
-    // From now on the store has it.
-    options.is_taken_back.store(false, Ordering::Release);
+    if let Some(error) = last_error.filter(|_| n_good < store.n_needed()) {
+        return Err(error);
+    }
+    if let Some(origin) = manifest.new_timeline() {
+        tracing::warn!(timeline = selector(&manifest.cluster_id), %origin, "started a new timeline");
+    }
+    if let Some(last_good) = protect.first() {
+        tracing::error!(
+            keys = manifest.snapshot.total_keys,
+            keys_before = last_good.snapshot.total_keys,
+            pinned = %last_good.id,
+            "the cluster lost most of its keys; the last backups before the loss are pinned"
+        );
+    }
     tracing::info!(
         id = %manifest.id,
         cluster = %manifest.cluster_id,
@@ -158,14 +206,18 @@ async fn finish(
     Ok(manifest)
 }
 
-/// Snapshot first, manifest last.
+/// The manifest comes last: once it exists, retention may delete older backups.
 async fn store_at(
     store: &dyn SnapshotStore,
     manifest: &mut Manifest,
+    protect: &[Manifest],
     object: &Path,
     options: &TakeOptions,
     spool: &Path,
 ) -> Result<()> {
+    for backup in protect {
+        Pin::KeyLoss.set(store, backup).await?;
+    }
     upload(store, &manifest.snapshot, object, options.read_back, spool).await?;
     manifest.finished_at = Timestamp::now();
     write_manifest(store, manifest).await
@@ -174,15 +226,16 @@ async fn store_at(
 async fn stream_and_verify(
     client: &Client,
     state: &MemberState,
+    at_least: i64,
     file: &Path,
 ) -> Result<(Streamed, SnapshotContent)> {
     tracing::info!(endpoint = %state.endpoint, is_leader = state.is_leader, "streaming snapshot");
     let streamed = stream(client, &state.endpoint, file, state.size_bytes).await?;
     let content = inspect(file).await?;
-    if content.revision < state.revision {
+    if content.revision < at_least {
         return Err(AgentError::damaged(format!(
             "snapshot of {} ends at revision {}, the member had {} before",
-            state.endpoint, content.revision, state.revision
+            state.endpoint, content.revision, at_least
         )));
     }
     if content.database_sha256 != streamed.database_sha256 {

@@ -11,8 +11,7 @@ use quorate_client::proto::etcdserverpb as pb;
 
 use super::survey::{MemberState, Survey};
 use crate::error::Result;
-use crate::manifest::{HashAnswer, HashOutcome, Proof, SnapshotFacts};
-use crate::standing::verdict;
+use crate::manifest::{HashAnswer, HashOutcome, Proof, SnapshotFacts, Verdict};
 
 /// Longest wait for one member's hash: it reads its whole key space.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,7 +44,7 @@ pub async fn prove(
         compact_revision: None,
         detail: Some(reason.clone()),
     }));
-    Proof { verdict: verdict(&answers), answers }
+    Proof { verdict: Verdict::of(&answers), answers }
 }
 
 async fn ask(

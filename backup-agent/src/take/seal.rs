@@ -21,17 +21,12 @@ pub struct Provenance {
 }
 
 impl Provenance {
-    /// States where a streamed snapshot came from, and under which id the cluster's backups are kept.
-    pub fn of_member(
-        survey: &Survey,
-        state: &MemberState,
-        content: &SnapshotContent,
-        kept_as: &str,
-    ) -> Self {
+    /// States where a streamed snapshot came from.
+    pub fn of_member(survey: &Survey, state: &MemberState, content: &SnapshotContent) -> Self {
         let member_name = survey.member(state.member_id).map(|member| member.name.clone());
         let leader = survey.states.iter().find(|state| state.is_leader);
         Self {
-            cluster_id: kept_as.to_owned(),
+            cluster_id: format!("{:x}", state.cluster_id),
             source: Source {
                 endpoint: state.endpoint.clone(),
                 member_id: format!("{:x}", state.member_id),
@@ -79,5 +74,6 @@ pub fn seal(
         started_at,
         finished_at: started_at,
         tool_version: env!("CARGO_PKG_VERSION").to_owned(),
+        lineage: None,
     }
 }

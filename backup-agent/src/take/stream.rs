@@ -6,6 +6,7 @@
 use std::path::Path;
 use std::time::Duration;
 
+use jiff::Timestamp;
 use quorate_client::Client;
 use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
@@ -30,6 +31,8 @@ pub struct Streamed {
     pub database_sha256: String,
     /// Storage version the server named, empty before 3.6.
     pub storage_version: String,
+    /// When the first bytes arrived. The member had fixed the snapshot's content by then.
+    pub captured_at: Timestamp,
 }
 
 /// Streams from one endpoint into `target`. `expected_bytes` is the database size the member reported.
@@ -52,6 +55,7 @@ pub async fn stream(
     let mut file = tokio::io::BufWriter::with_capacity(BUFFER_BYTES, file);
     let mut hasher = Sha256::new();
     let progress = Progress::bytes("receiving the snapshot", expected_bytes);
+    let mut captured_at = None;
     loop {
         let next = tokio::time::timeout(SILENCE_MAX, snapshot.next());
         let chunk = match next.await {
@@ -60,6 +64,7 @@ pub async fn stream(
             Ok(Err(error)) => return Err(cluster(error.to_string())),
             Err(_) => return Err(cluster(format!("nothing came for {SILENCE_MAX:?}"))),
         };
+        captured_at.get_or_insert_with(Timestamp::now);
         hasher.update(&chunk);
         progress.add(chunk.len() as u64);
         file.write_all(&chunk).await.map_err(AgentError::io("write", target))?;
@@ -74,6 +79,7 @@ pub async fn stream(
         sha256: hex(&hasher.finalize()),
         database_sha256,
         storage_version: snapshot.version().to_owned(),
+        captured_at: captured_at.unwrap_or_else(Timestamp::now),
     })
 }
 

@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 
 use super::command::{RecoverCommand, step_out};
-use super::predecessor::refuse_replaced;
 use super::request::absolute;
 use crate::backup_id::BackupId;
 use crate::catalogue::{Catalogue, Wanted};
@@ -15,8 +14,9 @@ use crate::cli::question::{ask, is_interactive};
 use crate::error::{AgentError, Result};
 use crate::recover::{
     BackupFacts, Comparison, Inventory, Origin, RecordedFacts, RecoverRequest, Source,
-    SourceRequest, Trust, Unreadable, age, in_store, read_survivor,
+    SourceRequest, Trust, Unreadable, age, read_survivor, recorded_at,
 };
+use crate::resolve::find_backup;
 use crate::store::SnapshotStore;
 
 /// Backups that are shown; there may be thousands, of which the newest matter.
@@ -153,8 +153,7 @@ impl RecoverCommand {
             ));
         }
         if let Some(store) = store {
-            let wanted = clusters.first().cloned().or_else(|| self.cluster_id.clone());
-            match stored(store, wanted.as_deref(), &sources).await {
+            match self.stored_sources(store, &sources).await {
                 Ok(stored) => sources.extend(stored),
                 Err(error @ AgentError::Refused { .. }) => return Err(error),
                 // A survivor can be recovered from whatever the store's state is.
@@ -239,9 +238,9 @@ impl RecoverCommand {
             return Err(AgentError::configuration("no store was named", "Give --store."));
         };
         let catalogue = Catalogue::read(store).await?;
-        let manifest = catalogue.find(&Wanted::Id(id.parse()?), None)?.clone();
+        let manifest = find_backup(&catalogue, None, &Wanted::Id(id.parse()?))?;
         let recorded = until_revision.map(|revision| {
-            let until = catalogue.recorded_at(&manifest.cluster_id, revision);
+            let until = recorded_at(&catalogue, &manifest.cluster_id, revision);
             RecordedFacts { revision, until: until.unwrap_or(manifest.started_at) }
         });
         let mut facts = BackupFacts { manifest, recorded, age_seconds: 0 };
@@ -252,20 +251,6 @@ impl RecoverCommand {
 
 fn is_begun_with(begun: &RecoverRequest, wanted: &BackupId) -> bool {
     matches!(&begun.source, SourceRequest::Backup { id, .. } if id == wanted.as_str())
-}
-
-async fn stored(
-    store: &dyn SnapshotStore,
-    cluster_id: Option<&str>,
-    survivors: &[Source],
-) -> Result<Vec<Source>> {
-    let catalogue = Catalogue::read(store).await?;
-    refuse_replaced(store, &catalogue, survivors).await?;
-    let cluster_id = match cluster_id {
-        Some(cluster_id) => cluster_id.to_owned(),
-        None => catalogue.find(&Wanted::Latest, None)?.cluster_id.clone(),
-    };
-    Ok(in_store(store, &catalogue, &cluster_id).await)
 }
 
 fn ask_which(compared: &Comparison) -> Result<&Source> {

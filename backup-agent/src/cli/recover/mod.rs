@@ -5,5 +5,6 @@ mod choose;
 mod command;
 mod predecessor;
 mod request;
+mod stored;
 
 pub use command::RecoverCommand;

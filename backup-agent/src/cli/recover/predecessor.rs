@@ -9,7 +9,6 @@ use super::request::absolute;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::recover::{RecoverRequest, Source, SourceRequest};
-use crate::store::SnapshotStore;
 
 /// Refuses the directories from which the recovery in this work directory has brought the cluster back.
 pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Result<()> {
@@ -35,16 +34,15 @@ pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Resul
 
 /// Refuses survivors of a cluster whose place another one has taken, where the store has backups of that one. A cluster that went on
 /// beside its copy has written to its log since the copy's first backup.
-pub(super) async fn refuse_replaced(
-    store: &dyn SnapshotStore,
+pub(super) fn refuse_replaced(
     catalogue: &Catalogue,
+    timeline: &str,
     survivors: &[Source],
 ) -> Result<()> {
     let Some(newest) = survivors.iter().max_by_key(|source| source.as_of) else { return Ok(()) };
-    let old = catalogue.present(&newest.cluster_id);
-    for heir in catalogue.notes(store, &old).await.successors {
-        let first = catalogue.of_cluster(Some(&heir)).map(|backup| backup.started_at).min();
-        let (Some(first), Some(last)) = (first, catalogue.newest_of(&heir)) else { continue };
+    for heir in &catalogue.notes(timeline).successors {
+        let first = catalogue.of_cluster(Some(heir)).map(|backup| backup.started_at).min();
+        let (Some(first), Some(last)) = (first, catalogue.newest_of(heir)) else { continue };
         if newest.as_of.is_none_or(|ended: Timestamp| ended < first) {
             let at = last.started_at.strftime("%F %H:%M:%SZ");
             return Err(AgentError::refused(

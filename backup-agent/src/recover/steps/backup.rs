@@ -2,7 +2,6 @@
 //! the recovered cluster follows at the end.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use async_trait::async_trait;
 use quorate_etcd_files::snapfile::SnapshotFile;
@@ -16,9 +15,11 @@ use crate::recover::inventory::Inventory;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
+use crate::resolve::{find_backup, select_timeline};
 use crate::take::{
     Provenance, ReadBack, SnapshotContent, TakeOptions, disputed, file_error, store_snapshot, take,
 };
+use crate::timeline::selector;
 
 /// Stores what was rescued.
 pub struct KeepRescued;
@@ -47,7 +48,7 @@ impl Step for KeepRescued {
         let Some(kept) = workspace.seen.kept.get() else { return Ok(String::new()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
         // This very one: another of the same revision says nothing of what was rescued.
-        let backup = catalogue.find(&Wanted::Id(kept.clone()), None)?;
+        let backup = find_backup(&catalogue, None, &Wanted::Id(kept.clone()))?;
         Ok(format!("backup {}", backup.id))
     }
 
@@ -86,7 +87,8 @@ impl Step for FreshBackup {
         let cluster_id = format!("{:x}", status.header.unwrap_or_default().cluster_id);
         let Some(store) = &workspace.store else { return Ok(String::new()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let backup = catalogue.find(&Wanted::Latest, Some(&cluster_id))?;
+        let timeline = selector(select_timeline(&catalogue, Some(&cluster_id))?);
+        let backup = find_backup(&catalogue, Some(&timeline), &Wanted::Latest)?;
         Ok(format!("backup {}", backup.id))
     }
 }
@@ -97,7 +99,7 @@ async fn keep(workspace: &Workspace) -> Result<()> {
     let content = workspace.content().await?;
     let member = workspace.inventory.source_member();
     let catalogue = Catalogue::read(store.as_ref()).await?;
-    let kept_as = catalogue.present(&survivor.cluster_id);
+    let kept_as = workspace.source_timeline(&catalogue).await?;
     if let Some(newest) = catalogue.newest_of(&kept_as) {
         compare_with(newest, &workspace.snapshot(), content)?;
     }
@@ -118,7 +120,8 @@ async fn keep(workspace: &Workspace) -> Result<()> {
     };
     let options = options(workspace, ReadBack::Full);
     let file = workspace.snapshot();
-    let stored = store_snapshot(store.as_ref(), &file, content, provenance, &options).await?;
+    let stored =
+        store_snapshot(store.as_ref(), &catalogue, (&file, content), provenance, &options).await?;
     (workspace.say)(&format!("      stored as backup {}", stored.id));
     // Set once: a step is acted out once in a run.
     let _ = workspace.seen.kept.set(stored.id);
@@ -153,8 +156,8 @@ fn compare_with(backup: &Manifest, rescued: &Path, content: &SnapshotContent) ->
             "the survivor has other data at revision {} than backup {}: HashKV {} and {}",
             stored.revision, backup.id, hash.hash, stored.hash_kv
         ),
-        hint: "Its disk has most likely changed them. Take the backup (--from-backup latest, another --work-dir), or leave --store out to \
-               take the survivor's data all the same."
+        hint: "Either the survivor's disk has changed its data, or the cluster was restored or recreated after that backup. To use the \
+               backup, run again with --from-backup latest. To use the survivor, run again without --store."
             .into(),
     })
 }
@@ -162,5 +165,5 @@ fn compare_with(backup: &Manifest, rescued: &Path, content: &SnapshotContent) ->
 fn options(workspace: &Workspace, read_back: ReadBack) -> TakeOptions {
     let spool_dir = workspace.directory.clone();
     let packing = Packing { keys: workspace.keys.clone(), ..Packing::default() };
-    TakeOptions { spool_dir, read_back, packing, is_taken_back: Arc::default() }
+    TakeOptions { spool_dir, read_back, packing }
 }

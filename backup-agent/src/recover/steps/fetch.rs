@@ -4,17 +4,16 @@ use async_trait::async_trait;
 
 use super::Step;
 use crate::catalogue::Catalogue;
-use crate::durable::{part_path, seal_file};
+use crate::durable::seal_file;
 use crate::error::{AgentError, Result};
-use crate::manifest::Manifest;
-use crate::moment::{Moment, rebuild};
 use crate::recover::inventory::Inventory;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{RecoverRequest, SourceRequest};
 use crate::recover::workspace::Workspace;
+use crate::resolve::{Request, Target, materialize};
 use crate::spool::Spool;
-use crate::store::SnapshotStore;
-use crate::take::{compare, fetch};
+use crate::take::compare;
+use crate::timeline::selector;
 
 /// See the file's header.
 pub struct FetchBackup;
@@ -43,13 +42,23 @@ impl Step for FetchBackup {
         else {
             return Err(AgentError::refused("no store was named", "Give --store."));
         };
-        if let Some(recorded) = backup.recorded {
-            return rebuild_in(workspace, store.as_ref(), &backup.manifest, recorded.revision)
-                .await;
-        }
-        let part = part_path(&workspace.snapshot());
-        fetch(store.as_ref(), &backup.manifest.snapshot, &part, &workspace.keys).await?;
-        seal_file(&part, &workspace.snapshot())
+        let (store, base) = (store.as_ref(), &backup.manifest);
+        // By revision, an older backup can stand in for a damaged one and still give the state that the operator has confirmed.
+        let by_revision = backup.recorded.map(|recorded| Target::Revision(recorded.revision));
+        let (catalogue, spool) =
+            (Catalogue::read(store).await?, Spool::open(&workspace.directory)?);
+        let request = Request {
+            store,
+            keys: &workspace.keys,
+            scope: Some(&selector(&base.cluster_id)),
+            target: &by_revision.unwrap_or_else(|| Target::Backup(base.id.clone())),
+            directory: spool.path(),
+        };
+        let state = materialize(&request, &catalogue).await?;
+        seal_file(&state.file, &workspace.snapshot())?;
+        // Saves the check a second pass over the file.
+        let _ = workspace.seen.snapshot.set(state.content);
+        Ok(())
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
@@ -72,20 +81,6 @@ impl Step for FetchBackup {
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
         remove_snapshot(workspace)
     }
-}
-
-/// Brings a backup and the changes behind it together as the snapshot of the work directory.
-async fn rebuild_in(
-    workspace: &Workspace,
-    store: &dyn SnapshotStore,
-    backup: &Manifest,
-    revision: i64,
-) -> Result<()> {
-    let catalogue = Catalogue::read(store).await?;
-    let (moment, keys) = (Moment::Revision(revision), &workspace.keys);
-    let (spool, cluster_id) = (Spool::open(&workspace.directory)?, &backup.cluster_id);
-    let reached = rebuild(store, &catalogue, cluster_id, moment, spool.path(), keys).await?;
-    seal_file(&reached.file, &workspace.snapshot())
 }
 
 /// Deletes the snapshot in the work directory.

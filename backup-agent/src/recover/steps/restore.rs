@@ -16,6 +16,7 @@ use crate::recover::workspace::Workspace;
 use crate::restore::{RestoredMember, Target, restore};
 use crate::store::SnapshotStore;
 use crate::take::{file_error, inspect_database};
+use crate::timeline::cluster_of;
 
 /// See the file's header.
 pub struct RestoreFirst;
@@ -67,7 +68,7 @@ impl Step for RestoreFirst {
         };
         let restored = restore(&workspace.snapshot(), content, &target).await?;
         if let Some(store) = &workspace.store {
-            note_successor(store.as_ref(), workspace.inventory.cluster_id(), &restored).await;
+            note_successor(store.as_ref(), workspace, &restored).await;
         }
         // Set once: a step acts once in a run.
         let _ = workspace.seen.restored.set(restored);
@@ -108,13 +109,13 @@ impl Step for RestoreFirst {
 }
 
 /// Has the store remember which cluster takes the place of the old one: its agent looks after the old backups too.
-async fn note_successor(store: &dyn SnapshotStore, old: &str, new: &RestoredMember) {
+async fn note_successor(store: &dyn SnapshotStore, workspace: &Workspace, new: &RestoredMember) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
-        let kept_as = catalogue.present(old);
-        let mut notes = catalogue.notes(store, &kept_as).await;
+        let old = &workspace.source_timeline(&catalogue).await?;
+        let mut notes = catalogue.fresh_notes(store, old).await;
         notes.add_successor(new.cluster_id.clone());
-        notes.write(store, &kept_as).await
+        notes.write(store, old).await
     };
     if let Err(error) = noted.await {
         tracing::warn!(%error, "the store does not remember which cluster takes the old one's place");
@@ -125,11 +126,14 @@ async fn note_successor(store: &dyn SnapshotStore, old: &str, new: &RestoredMemb
 async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
-        let kept_as = catalogue.present(old);
-        let mut notes = catalogue.notes(store, &kept_as).await;
-        notes.successors.retain(|heir| heir != new);
-        notes.write(store, &kept_as).await?;
-        let mut notes = catalogue.notes(store, new).await;
+        for timeline in catalogue.timelines_of(cluster_of(old)) {
+            let mut notes = catalogue.notes(timeline).clone();
+            if notes.successors.extract_if(.., |successor| successor == new).count() > 0 {
+                notes.write(store, timeline).await?;
+            }
+        }
+        let new = catalogue.current_timeline(new).unwrap_or(new);
+        let mut notes = catalogue.fresh_notes(store, new).await;
         notes.undone = Some(jiff::Timestamp::now());
         notes.write(store, new).await
     };

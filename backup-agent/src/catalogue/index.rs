@@ -14,7 +14,8 @@ use crate::manifest::Manifest;
 use crate::store::{SnapshotStore, StoredObject};
 
 const SUFFIX: &str = "/index.json.zst";
-const FORMAT_VERSION: u32 = 1;
+/// An index of version 1 is ignored: the release that wrote it drops the `lineage` of every manifest that it copies.
+const FORMAT_VERSION: u32 = 2;
 const ZSTD_LEVEL: i32 = 3;
 /// Largest index read, in bytes; one of 10,000 backups has about 2 MB.
 const SIZE_MAX: u64 = 256 << 20;
@@ -67,11 +68,11 @@ impl Index {
         self.manifests.extend(other.manifests);
     }
 
-    /// The copy of a manifest, if the object is still the one it was made from.
-    pub fn find(&self, object: &StoredObject) -> Option<&Manifest> {
-        let copied = self.manifests.get(&object.name)?;
+    /// Removes and returns the copy of a manifest, if the object is still the one that it was made from.
+    pub fn take(&mut self, object: &StoredObject) -> Option<Manifest> {
+        let copied = self.manifests.remove(&object.name)?;
         let is_same = copied.size == object.size && copied.modified == object.modified;
-        is_same.then_some(&copied.manifest)
+        is_same.then_some(copied.manifest)
     }
 
     /// Adds a copy.

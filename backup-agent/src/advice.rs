@@ -1,0 +1,28 @@
+//! Commands that the agent prints for the operator to run. They are complete: they name the store as this process was given it, so
+//! they also work in another shell or on another host.
+
+use std::sync::OnceLock;
+
+const PROGRAM: &str = "quorate-backup-agent";
+
+static STORE_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
+
+/// Call once, after parsing the command line. The arguments name files, never secrets.
+pub fn set_store_arguments(arguments: Vec<String>) {
+    STORE_ARGUMENTS.get_or_init(|| arguments);
+}
+
+/// A shell command for a subcommand that takes the store flags.
+pub fn command<S: AsRef<str>>(arguments: impl IntoIterator<Item = S>) -> String {
+    let own = arguments.into_iter().map(|argument| quote(argument.as_ref()));
+    let store = STORE_ARGUMENTS.get().into_iter().flatten().map(|argument| quote(argument));
+    [PROGRAM.to_owned()].into_iter().chain(own).chain(store).collect::<Vec<_>>().join(" ")
+}
+
+fn quote(word: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=:,./@%".contains(c);
+    match !word.is_empty() && word.chars().all(is_plain) {
+        true => word.to_owned(),
+        false => format!("'{}'", word.replace('\'', r"'\''")),
+    }
+}

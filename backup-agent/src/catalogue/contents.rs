@@ -1,0 +1,269 @@
+//! The catalogue's data, and simple queries on it. Choosing what to restore is the job of `resolve`.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::backup_id::{BackupId, ObjectKind, object_kind};
+use crate::delta::DeltaName;
+use crate::manifest::Manifest;
+use crate::notes::Notes;
+use crate::pins::{KeyLoss, Pin};
+use crate::store::StoredObject;
+use crate::suspects::Suspects;
+use crate::timeline::{Checkpoint, Origin, cluster_of, number};
+
+/// A snapshot without a manifest may still be uploading. After this long its run is certainly over.
+pub const UNFINISHED_AGE: SignedDuration = SignedDuration::from_hours(24);
+/// Clocks may differ by this much before a date counts as being in the future.
+const CLOCK_SKEW_MAX: SignedDuration = SignedDuration::from_mins(5);
+
+#[derive(Clone, Debug, Default)]
+pub struct Catalogue {
+    /// Backups with a readable manifest and a snapshot of the right size, oldest first.
+    pub backups: Vec<Manifest>,
+    /// The manifest objects of unusable backups, each with the reason.
+    pub damaged: Vec<(String, String)>,
+    /// Snapshots without a manifest: interrupted runs, or one that is running now.
+    pub unfinished: Vec<StoredObject>,
+    /// Readable manifests whose snapshot is missing or truncated.
+    pub(super) incomplete: Vec<Manifest>,
+    /// Backups that turned out to be damaged when they were last downloaded.
+    pub(super) suspects: Suspects,
+    pub(super) pins: BTreeSet<(BackupId, Pin)>,
+    pub(super) timelines: BTreeMap<String, Timeline>,
+    /// The manifests' objects, for the next index.
+    pub(super) objects: BTreeMap<BackupId, StoredObject>,
+    pub(super) read_at: Timestamp,
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Timeline {
+    pub(super) origin: Option<Origin>,
+    pub(super) tip: i64,
+    /// Sorted by first revision.
+    pub(super) deltas: Vec<DeltaName>,
+    /// Backups whose manifest cannot be read.
+    pub(super) unreadable: Vec<BackupId>,
+    pub(super) notes: Notes,
+    pub(super) checkpoint: Option<Checkpoint>,
+    pub(super) n_unindexed: usize,
+}
+
+/// Backups.
+impl Catalogue {
+    /// True if the store holds nothing of ours, not even something broken.
+    pub fn is_empty(&self) -> bool {
+        self.backups.is_empty() && self.damaged.is_empty() && self.unfinished.is_empty()
+    }
+
+    pub fn read_at(&self) -> Timestamp {
+        self.read_at
+    }
+
+    pub fn latest_plausible_time(&self) -> Timestamp {
+        self.read_at + CLOCK_SKEW_MAX
+    }
+
+    /// Such a date comes from a wrong clock and says nothing about age.
+    pub fn is_in_future(&self, at: Timestamp) -> bool {
+        at > self.latest_plausible_time()
+    }
+
+    /// The backups of one timeline, or of all.
+    pub fn of_cluster(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
+        self.backups.iter().filter(move |it| timeline.is_none_or(|name| name == it.cluster_id))
+    }
+
+    /// All readable manifests of a timeline, even those without a snapshot. The last one is the newest that has a snapshot.
+    pub fn manifests(&self, timeline: &str) -> impl Iterator<Item = &Manifest> {
+        let all = self.incomplete.iter().chain(&self.backups);
+        all.filter(move |backup| backup.cluster_id == timeline)
+    }
+
+    /// Why a backup is known to be damaged although its objects look complete.
+    pub fn suspicion(&self, id: &BackupId) -> Option<&str> {
+        self.suspects.get(id).map(String::as_str)
+    }
+
+    /// Whether a backup is neither disputed nor known to be damaged.
+    pub fn counts(&self, backup: &Manifest) -> bool {
+        backup.is_counted() && !self.suspects.contains_key(&backup.id)
+    }
+
+    pub fn counted(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
+        self.of_cluster(timeline).filter(|backup| self.counts(backup))
+    }
+
+    pub fn newest_of(&self, timeline: &str) -> Option<&Manifest> {
+        self.newest_among(self.counted(Some(timeline)))
+    }
+
+    /// Within a timeline revisions only rise, while clocks can be wrong. So the revision decides before the date.
+    pub fn newest_among<'a>(
+        &self,
+        all: impl Iterator<Item = &'a Manifest>,
+    ) -> Option<&'a Manifest> {
+        all.max_by_key(|it| {
+            (it.snapshot.revision, !self.is_in_future(it.started_at), it.started_at)
+        })
+    }
+
+    pub fn from_future(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
+        self.of_cluster(timeline).filter(|backup| self.is_in_future(backup.started_at))
+    }
+
+    /// The start of the newest backup that is known to have held the cluster's current state.
+    pub fn last_success(&self, timeline: Option<&str>) -> Option<Timestamp> {
+        let current = self.counted(timeline).filter(|backup| backup.has_quorum());
+        current.map(|backup| backup.started_at).filter(|at| !self.is_in_future(*at)).max()
+    }
+
+    /// The unusable backups of a timeline that have a higher revision.
+    pub fn damaged_after(
+        &self,
+        timeline: &str,
+        revision: i64,
+    ) -> impl Iterator<Item = &(String, String)> {
+        self.damaged.iter().filter(move |(object, _)| {
+            object.split('/').next() == Some(timeline)
+                && matches!(object_kind(object), ObjectKind::Manifest(id) if id.revision() > revision)
+        })
+    }
+
+    /// Unfinished snapshots whose run is certainly over.
+    pub fn abandoned(&self, now: Timestamp) -> impl Iterator<Item = &StoredObject> {
+        let before = now - UNFINISHED_AGE;
+        self.unfinished.iter().filter(move |object| object.modified < before)
+    }
+
+    /// Forgets a snapshot or delta object that could not be used. Its timeline remains.
+    pub fn exclude(&mut self, object: &str) {
+        let excluded = self.backups.extract_if(.., |backup| backup.snapshot.object == object);
+        self.incomplete.extend(excluded);
+        for timeline in self.timelines.values_mut() {
+            timeline.deltas.retain(|delta| delta.object != object);
+        }
+    }
+
+    pub fn pins(&self, id: &BackupId) -> impl Iterator<Item = Pin> {
+        Pin::ALL.into_iter().filter(move |pin| self.pins.contains(&(id.clone(), *pin)))
+    }
+
+    /// The unacknowledged key loss in a timeline or one of its predecessors.
+    pub fn key_loss(&self, timeline: &str) -> Option<KeyLoss> {
+        let ids = self.pins.iter().filter(|(_, pin)| *pin == Pin::KeyLoss).map(|(id, _)| id);
+        let pinned = ids.filter_map(|id| self.backups.iter().find(|backup| backup.id == *id));
+        let mut pinned: Vec<_> = pinned.collect();
+        let related = self.related_timelines(timeline);
+        pinned.retain(|backup| related.contains(&backup.cluster_id.as_str()));
+        pinned.sort_by_key(|backup| (backup.cluster_id != timeline, backup.started_at));
+        let before = pinned.last()?;
+        Some(KeyLoss {
+            timeline: before.cluster_id.clone(),
+            keys_before: before.snapshot.total_keys,
+            pinned: pinned.iter().map(|backup| backup.id.clone()).collect(),
+            current_timeline: timeline.to_owned(),
+            keys_now: self.newest_of(timeline).map_or(0, |newest| newest.snapshot.total_keys),
+        })
+    }
+}
+
+/// Timelines.
+impl Catalogue {
+    pub fn timelines(&self) -> impl Iterator<Item = &str> {
+        self.timelines.keys().map(String::as_str)
+    }
+
+    /// A cluster's timelines, oldest first.
+    pub fn timelines_of(&self, cluster_id: &str) -> Vec<&str> {
+        let mut all: Vec<_> = self.timelines().filter(|it| cluster_of(it) == cluster_id).collect();
+        all.sort_by_key(|timeline| number(timeline));
+        all
+    }
+
+    /// The only timeline of a cluster that new backups can continue.
+    pub fn current_timeline(&self, cluster_id: &str) -> Option<&str> {
+        self.timelines_of(cluster_id).pop()
+    }
+
+    pub fn current_timelines(&self) -> Vec<&str> {
+        let clusters: BTreeSet<_> = self.timelines().map(cluster_of).collect();
+        clusters.into_iter().filter_map(|cluster_id| self.current_timeline(cluster_id)).collect()
+    }
+
+    /// The timelines of the cluster that this timeline's cluster came from, followed by those of its own cluster.
+    pub fn related_timelines(&self, timeline: &str) -> Vec<&str> {
+        let cluster_id = cluster_of(timeline);
+        let own = self.timelines_of(cluster_id);
+        let parent = own.first().and_then(|first| self.origin(first)?.parent.as_deref());
+        let is_source = |it: &&str| self.notes(it).successors.iter().any(|id| id == cluster_id);
+        let source = parent.or_else(|| self.timelines().find(is_source)).map(cluster_of);
+        let source = source.filter(|source| *source != cluster_id);
+        source.into_iter().flat_map(|source| self.timelines_of(source)).chain(own).collect()
+    }
+
+    pub fn origin(&self, timeline: &str) -> Option<&Origin> {
+        self.timelines.get(timeline)?.origin.as_ref()
+    }
+
+    /// See [`Origin::series`].
+    pub fn series<'a>(&'a self, timeline: &'a str) -> &'a str {
+        self.origin(timeline).map_or(timeline, |origin| &origin.series)
+    }
+
+    /// The highest revision that a backup or delta of the timeline claims, usable or not.
+    pub fn tip(&self, timeline: &str) -> i64 {
+        self.timelines.get(timeline).map_or(0, |timeline| timeline.tip)
+    }
+
+    pub fn began_at(&self, timeline: &str) -> Option<Timestamp> {
+        let readable = self.manifests(timeline).map(Manifest::captured_at);
+        let oldest = || readable.chain(self.unreadable_times(timeline)).min();
+        self.origin(timeline).map(|origin| origin.began_at).or_else(oldest)
+    }
+
+    pub fn last_backup_at(&self, timeline: &str) -> Option<Timestamp> {
+        let readable = self.manifests(timeline).map(|backup| backup.started_at);
+        readable.chain(self.unreadable_times(timeline)).filter(|at| !self.is_in_future(*at)).max()
+    }
+
+    fn unreadable_times(&self, timeline: &str) -> impl Iterator<Item = Timestamp> {
+        let ids = self.timelines.get(timeline).into_iter().flat_map(|it| &it.unreadable);
+        ids.filter_map(BackupId::time)
+    }
+
+    /// Until when the cluster is known to have had no change after `revision`.
+    pub fn confirmed_until(&self, timeline: &str, revision: i64) -> Option<Timestamp> {
+        let backups = self.counted(Some(timeline)).filter(|backup| backup.has_quorum());
+        let backups = backups.map(|backup| (backup.snapshot.revision, backup.started_at));
+        let recorded = self.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
+        let all = backups.chain(recorded.map(|it| (it.revision, it.at)));
+        let times = all.filter(|(at_revision, _)| *at_revision <= revision).map(|(_, at)| at);
+        times.filter(|at| !self.is_in_future(*at)).max()
+    }
+
+    pub fn deltas(&self) -> impl Iterator<Item = &DeltaName> {
+        self.timelines.values().flat_map(|timeline| &timeline.deltas)
+    }
+
+    /// Sorted by first revision.
+    pub fn deltas_of(&self, timeline: &str) -> std::slice::Iter<'_, DeltaName> {
+        self.timelines.get(timeline).map_or(&[][..], |timeline| &timeline.deltas).iter()
+    }
+
+    pub fn checkpoint(&self, timeline: &str) -> Option<&Checkpoint> {
+        self.timelines.get(timeline)?.checkpoint.as_ref()
+    }
+
+    pub fn notes(&self, timeline: &str) -> &Notes {
+        static NONE: LazyLock<Notes> = LazyLock::new(Notes::default);
+        self.timelines.get(timeline).map_or(&NONE, |timeline| &timeline.notes)
+    }
+
+    /// Whether `recover --undo` has abandoned this cluster.
+    pub fn is_undone(&self, timeline: &str) -> bool {
+        self.notes(timeline).undone.is_some()
+    }
+}

@@ -1,0 +1,215 @@
+//! Builds the catalogue from a store's listing. One unreadable object is reported, and never hides the others.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures::{StreamExt, stream};
+use jiff::Timestamp;
+
+use super::contents::{Catalogue, Timeline};
+use super::index::{Index, LACKING_MAX, is_index};
+use crate::backup_id::{ObjectKind, object_kind};
+use crate::delta::DeltaName;
+use crate::error::{AgentError, Result};
+use crate::manifest::{MANIFEST_SIZE_MAX, Manifest};
+use crate::notes::{Notes, notes_object};
+use crate::pins::Pin;
+use crate::store::{SnapshotStore, StoredObject};
+use crate::suspects::{read_suspects, suspects_object};
+use crate::timeline::checkpoint_object;
+
+const CONCURRENT_READS: usize = 8;
+const CHECKPOINT_SIZE_MAX: u64 = 64 << 10;
+
+type Sizes<'a> = BTreeMap<&'a str, u64>;
+
+impl Catalogue {
+    pub async fn read(store: &dyn SnapshotStore) -> Result<Self> {
+        Self::read_as_of(store, Timestamp::now()).await
+    }
+
+    /// `now` is the time that dates in the store are judged by.
+    pub async fn read_as_of(store: &dyn SnapshotStore, now: Timestamp) -> Result<Self> {
+        let objects = store.list().await?;
+        let sizes: Sizes<'_> = objects.iter().map(|it| (it.name.as_str(), it.size)).collect();
+        let mut catalogue = Self { read_at: now, ..Self::default() };
+        let finished = catalogue.read_manifests(store, &objects, &sizes).await?;
+        for object in &objects {
+            if let Some(delta) = DeltaName::parse(&object.name, object.size) {
+                let timeline =
+                    catalogue.timelines.entry(delta.cluster_id().to_owned()).or_default();
+                timeline.tip = timeline.tip.max(delta.last);
+                timeline.deltas.push(delta);
+            } else if let ObjectKind::Snapshot(id) = object_kind(&object.name) {
+                catalogue
+                    .unfinished
+                    .extend((!finished.contains(id.as_str())).then(|| object.clone()));
+            }
+            catalogue.pins.extend(Pin::parse(&object.name));
+        }
+        catalogue.backups.sort_by(|a, b| (a.started_at, &a.id).cmp(&(b.started_at, &b.id)));
+        for (name, timeline) in &mut catalogue.timelines {
+            timeline.deltas.sort();
+            timeline.read_state(store, name, &sizes).await;
+            if sizes.contains_key(suspects_object(name).as_str()) {
+                catalogue.suspects.extend(read_suspects(store, name).await);
+            }
+        }
+        for backup in &catalogue.backups {
+            if let Some(what) = catalogue.suspects.get(&backup.id) {
+                catalogue
+                    .damaged
+                    .push((backup.id.manifest_object(&backup.cluster_id), what.clone()));
+            }
+        }
+        Ok(catalogue)
+    }
+
+    /// Returns the ids of all backups that have a manifest, readable or not.
+    async fn read_manifests(
+        &mut self,
+        store: &dyn SnapshotStore,
+        objects: &[StoredObject],
+        sizes: &Sizes<'_>,
+    ) -> Result<BTreeSet<String>> {
+        let mut index = Index::default();
+        for object in objects.iter().filter(|object| is_index(&object.name)) {
+            index.merge(Index::read(store, &object.name).await);
+        }
+        let mut manifests = Vec::new();
+        for object in objects {
+            if let ObjectKind::Manifest(id) = object_kind(&object.name) {
+                manifests.push((id, object.clone(), index.take(object)));
+            }
+        }
+        let mut reads = stream::iter(manifests)
+            .map(|(id, object, copy)| async move {
+                match copy {
+                    Some(copy) => (id, Ok(copy), object, true),
+                    None => (id, read_manifest(store, &object.name).await, object, false),
+                }
+            })
+            .buffered(CONCURRENT_READS);
+        let mut finished = BTreeSet::new();
+        while let Some((id, read, object, is_copy)) = reads.next().await {
+            finished.insert(id.to_string());
+            match read {
+                Ok(manifest) => self.add(manifest, object, is_copy, sizes),
+                // Another agent has pruned it since the listing.
+                Err(AgentError::NotFound { .. }) => {}
+                Err(error) if error.is_unreadable_object() => {
+                    // Its name still proves that the timeline exists and how far it reaches.
+                    if let [directory, _] = object.name.split('/').collect::<Vec<_>>()[..] {
+                        let timeline = self.timelines.entry(directory.to_owned()).or_default();
+                        timeline.tip = timeline.tip.max(id.revision());
+                        timeline.unreadable.push(id);
+                    }
+                    let reason = match error {
+                        AgentError::Integrity { .. } => error.to_string(),
+                        _ => format!("unreadable: {error}"),
+                    };
+                    self.damaged.push((object.name, reason));
+                }
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(finished)
+    }
+
+    fn add(&mut self, manifest: Manifest, object: StoredObject, is_copy: bool, sizes: &Sizes<'_>) {
+        let timeline = self.timelines.entry(manifest.cluster_id.clone()).or_default();
+        if manifest.is_counted() {
+            timeline.tip = timeline.tip.max(manifest.snapshot.revision);
+        }
+        if timeline.origin.is_none() {
+            timeline.origin = manifest.lineage.as_ref().and_then(|lineage| lineage.origin.clone());
+        }
+        if let Some(what) = damage(&manifest, sizes) {
+            self.damaged.push((object.name, what));
+            self.incomplete.push(manifest);
+            return;
+        }
+        timeline.n_unindexed += usize::from(!is_copy);
+        self.objects.insert(manifest.id.clone(), object);
+        self.backups.push(manifest);
+    }
+
+    /// Reads a timeline's notes again, to change them.
+    pub async fn fresh_notes(&self, store: &dyn SnapshotStore, timeline: &str) -> Notes {
+        match store.stat(&notes_object(timeline)).await {
+            Ok(Some(_)) => Notes::read(store, timeline).await,
+            _ => self.notes(timeline).clone(),
+        }
+    }
+
+    /// Rewrites a timeline's index if it lacks many manifests. Without an index everything works, only slower.
+    pub async fn keep_index(&self, store: &dyn SnapshotStore, timeline: &str) {
+        if self.timelines.get(timeline).is_none_or(|it| it.n_unindexed < LACKING_MAX) {
+            return;
+        }
+        let mut index = Index::default();
+        for backup in self.of_cluster(Some(timeline)) {
+            if let Some(object) = self.objects.get(&backup.id) {
+                index.add(object, backup);
+            }
+        }
+        if let Err(error) = index.write(store, timeline).await {
+            tracing::warn!(%error, "cannot write the index");
+        }
+    }
+}
+
+impl Timeline {
+    /// Call after the listing, so that the checkpoint is at least as new as the listed deltas.
+    async fn read_state(&mut self, store: &dyn SnapshotStore, name: &str, sizes: &Sizes<'_>) {
+        if sizes.contains_key(notes_object(name).as_str()) {
+            self.notes = Notes::read(store, name).await;
+        }
+        let checkpoint = checkpoint_object(name);
+        if sizes.contains_key(checkpoint.as_str()) {
+            let bytes = store.get_bytes(&checkpoint, CHECKPOINT_SIZE_MAX).await;
+            self.checkpoint = bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        }
+    }
+}
+
+/// What is wrong with a backup's snapshot, as far as the store's list tells.
+fn damage(manifest: &Manifest, sizes: &Sizes<'_>) -> Option<String> {
+    let (object, stored) = (&manifest.snapshot.object, manifest.snapshot.object_bytes());
+    match sizes.get(object.as_str()) {
+        None => Some(format!("snapshot {object} is missing")),
+        Some(size) if *size != stored => {
+            Some(format!("snapshot {object} has {size} bytes, {stored} were stored"))
+        }
+        Some(_) => None,
+    }
+}
+
+async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest> {
+    let bytes = match store.get_bytes(name, MANIFEST_SIZE_MAX).await {
+        Ok(bytes) => bytes,
+        Err(error) => {
+            return match store.stat(name).await {
+                Ok(None) => Err(AgentError::NotFound { what: format!("{name} is gone") }),
+                _ => Err(error),
+            };
+        }
+    };
+    let manifest = Manifest::decode(name, &bytes)?;
+    // A manifest that was moved or copied would lead prune and restore to the wrong objects.
+    let own = manifest.id.manifest_object(&manifest.cluster_id);
+    if let Some(prefix) = name.strip_suffix(&own).and_then(|rest| rest.strip_suffix('/')) {
+        let what =
+            format!("{own} is a backup of another store: add /{prefix} to the name of this one");
+        return Err(AgentError::damaged(what));
+    }
+    if own.ends_with(&format!("/{name}")) {
+        let what = format!(
+            "{name} is a backup of the store above: leave the last part of the name of this one out"
+        );
+        return Err(AgentError::damaged(what));
+    }
+    if own != name {
+        return Err(AgentError::damaged(format!("manifest {name} belongs to {}", manifest.id)));
+    }
+    Ok(manifest)
+}

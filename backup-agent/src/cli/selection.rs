@@ -1,0 +1,72 @@
+//! The flags that choose a state to restore, shared by `restore` and `fetch`.
+
+use std::path::Path;
+
+use clap::Args;
+use jiff::Timestamp;
+
+use crate::catalogue::{Catalogue, Wanted};
+use crate::error::Result;
+use crate::keys::Keys;
+use crate::resolve::{Materialized, Request, Target, materialize};
+use crate::store::SnapshotStore;
+
+#[derive(Args, Debug)]
+pub struct StateFlags {
+    /// Backup ID, or `latest` for the newest full backup
+    #[arg(value_name = "ID", required_unless_present_any = ["revision", "time"])]
+    id: Option<Wanted>,
+    /// The state right after this revision, from a backup and the changes recorded after it. With an ID, start from that backup
+    #[arg(long, value_name = "N")]
+    revision: Option<i64>,
+    /// The newest state that is not later than this time, for example 2026-12-18T03:00:00Z
+    #[arg(long, value_name = "TIME", conflicts_with_all = ["id", "revision"], value_parser = parse_time)]
+    time: Option<Timestamp>,
+    /// The cluster, if several share the store, or one of its timelines, such as 73841b4a9097c907.2
+    #[arg(long, value_name = "ID")]
+    cluster_id: Option<String>,
+}
+
+impl StateFlags {
+    pub fn target(&self) -> Target {
+        match (self.id.clone(), self.revision, self.time) {
+            (_, _, Some(time)) => Target::Time(time),
+            (Some(Wanted::Id(id)), Some(revision), _) => Target::RevisionFrom(id, revision),
+            (_, Some(revision), _) => Target::Revision(revision),
+            (id, None, None) => id.unwrap_or(Wanted::Latest).into(),
+        }
+    }
+
+    /// Builds the state as a snapshot file in `directory`, and logs why it may be older than expected.
+    pub async fn materialize(
+        &self,
+        store: &dyn SnapshotStore,
+        catalogue: &Catalogue,
+        keys: &Keys,
+        directory: &Path,
+    ) -> Result<Materialized> {
+        let (scope, target) = (self.cluster_id.as_deref(), &self.target());
+        let request = Request { store, keys, scope, target, directory };
+        let state = Box::pin(materialize(&request, catalogue)).await?;
+        state.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        Ok(state)
+    }
+}
+
+/// Parses a time, which must name its time zone.
+fn parse_time(text: &str) -> std::result::Result<Timestamp, String> {
+    let text = text.trim();
+    if let Ok(time) = text.parse::<jiff::Zoned>() {
+        return Ok(time.timestamp());
+    }
+    let is_utc = |zone: &str| zone.eq_ignore_ascii_case("utc") || zone.eq_ignore_ascii_case("gmt");
+    if let Some((time, _)) = text.rsplit_once(' ').filter(|(_, zone)| is_utc(zone))
+        && let Ok(time) = format!("{}Z", time.trim()).parse()
+    {
+        return Ok(time);
+    }
+    text.parse().map_err(|error: jiff::Error| match text.parse::<jiff::civil::DateTime>() {
+        Ok(time) => format!("the time zone is missing. For UTC, write {time}Z"),
+        Err(_) => format!("{error}. Use the form 2026-12-18T03:00:00Z"),
+    })
+}

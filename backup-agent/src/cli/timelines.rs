@@ -1,0 +1,74 @@
+//! The table of timelines that `list` and `recover` show.
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::print;
+use crate::catalogue::Catalogue;
+use crate::resolve::{Window, windows};
+use crate::timeline::{Origin, cluster_of, number, selector};
+
+/// The table names this many windows with deltas for each timeline, the newest ones.
+const WINDOWS_SHOWN: usize = 5;
+
+#[derive(Debug, Serialize)]
+pub struct TimelineSummary {
+    /// The value for `--cluster-id`.
+    id: String,
+    is_current: bool,
+    origin: Option<Origin>,
+    began_at: Option<Timestamp>,
+    n_backups: usize,
+    /// Keys in the newest backup.
+    total_keys: Option<u64>,
+    pub windows: Vec<Window>,
+}
+
+pub fn summaries(catalogue: &Catalogue, is_wanted: impl Fn(&str) -> bool) -> Vec<TimelineSummary> {
+    let mut timelines: Vec<_> = catalogue.timelines().filter(|it| is_wanted(it)).collect();
+    timelines.sort_by_key(|timeline| (cluster_of(timeline), number(timeline)));
+    let summary = |timeline: &str| TimelineSummary {
+        id: selector(timeline),
+        is_current: catalogue.current_timeline(cluster_of(timeline)) == Some(timeline),
+        origin: catalogue.origin(timeline).cloned(),
+        began_at: catalogue.began_at(timeline),
+        n_backups: catalogue.counted(Some(timeline)).count(),
+        total_keys: catalogue.newest_of(timeline).map(|newest| newest.snapshot.total_keys),
+        windows: windows(catalogue, timeline),
+    };
+    timelines.into_iter().map(summary).collect()
+}
+
+pub fn table(timelines: &[TimelineSummary]) -> String {
+    let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
+    let row = |timeline: &TimelineSummary| {
+        [
+            timeline.id.clone(),
+            or_dash(timeline.began_at.map(print::time)),
+            or_dash(timeline.windows.last().map(|window| print::time(window.until))),
+            timeline.n_backups.to_string(),
+            or_dash(timeline.total_keys.map(|n| n.to_string())),
+            or_dash(timeline.origin.as_ref().map(Origin::to_string)),
+        ]
+    };
+    let rows: Vec<_> = timelines.iter().map(row).collect();
+    let mut text =
+        print::table_text(["TIMELINE", "FROM", "UNTIL", "BACKUPS", "KEYS", "ORIGIN"], &rows);
+    for timeline in timelines {
+        let recorded: Vec<_> = timeline.windows.iter().filter(|window| window.has_deltas).collect();
+        let n_hidden = recorded.len().saturating_sub(WINDOWS_SHOWN);
+        if n_hidden > 0 {
+            text += &format!(
+                "{} has {n_hidden} older windows; --output json shows them\n",
+                timeline.id
+            );
+        }
+        for Window { from, to, since, until, .. } in &recorded[n_hidden..] {
+            let (id, since, until) = (&timeline.id, print::time(*since), print::time(*until));
+            text += &format!(
+                "{id} can restore any revision from {from} to {to} ({since} to {until})\n"
+            );
+        }
+    }
+    text
+}

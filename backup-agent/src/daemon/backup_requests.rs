@@ -1,0 +1,51 @@
+//! How the recorder asks the scheduler for a full backup, and learns that one was stored.
+
+use std::sync::Arc;
+
+use tokio::sync::watch;
+
+use crate::manifest::Manifest;
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Open {
+    /// Recording is blocked. Any backup will do, also one that is already running.
+    to_resume: bool,
+    /// Something has changed that deltas do not show. Only a backup that starts later has it.
+    fresh: bool,
+}
+
+/// Clones share their state.
+#[derive(Clone, Debug, Default)]
+pub struct BackupRequests {
+    open: watch::Sender<Open>,
+    stored: watch::Sender<Option<Arc<Manifest>>>,
+}
+
+impl BackupRequests {
+    pub fn request_to_resume(&self) {
+        self.open.send_modify(|open| open.to_resume = true);
+    }
+
+    pub fn request_fresh(&self) {
+        self.open.send_modify(|open| open.fresh = true);
+    }
+
+    pub fn subscribe(&self) -> watch::Receiver<Option<Arc<Manifest>>> {
+        self.stored.subscribe()
+    }
+
+    pub async fn requested(&self) {
+        // `self` holds the sender, so the channel cannot close.
+        let _ = self.open.subscribe().wait_for(|open| open.to_resume || open.fresh).await;
+    }
+
+    /// A backup that fails is retried on the scheduler's own terms, so starting one settles all requests.
+    pub fn backup_started(&self) {
+        self.open.send_replace(Open::default());
+    }
+
+    pub fn backup_stored(&self, manifest: &Manifest) {
+        self.open.send_modify(|open| open.to_resume = false);
+        self.stored.send_replace(Some(Arc::new(manifest.clone())));
+    }
+}

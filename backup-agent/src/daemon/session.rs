@@ -1,0 +1,407 @@
+//! One connection of the recorder to one member.
+//!
+//! The watch and the linearizable reads go to the same member. `recorded_at` moves only when a read has confirmed the cluster's revision
+//! and the store holds everything up to it, so a member that is cut off cannot make a stalled recording look current.
+
+use std::collections::BTreeSet;
+use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::{StreamExt, stream};
+use jiff::{SignedDuration, Timestamp};
+use quorate_client::{Client, ClientError, EtcdError, WatchOptions};
+use tokio::sync::watch;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::read_ahead::{ReadAhead, Seen};
+use super::recorder::Recorder;
+use crate::catalogue::Catalogue;
+use crate::delta::{Delta, LeaseFacts};
+use crate::error::AgentError;
+use crate::manifest::Manifest;
+use crate::take::linearizable_read;
+use crate::timeline::{
+    Checkpoint, ClusterPosition, Confirmed, Evidence, KvHash, NeedsBackup, Recording,
+    checkpoint_object, cluster_of, number,
+};
+
+/// A delta is written early when it reaches this size.
+const DELTA_MAX_BYTES: usize = 16 << 20;
+/// The longest time between two linearizable reads, and between two checks of users and roles.
+const CONFIRM_EVERY: Duration = Duration::from_secs(10);
+/// The longest time between two checkpoints, which `check` reads.
+const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
+/// How long a watch may be silent while it owes events.
+const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+/// HashKV reads the member's whole database.
+const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+/// How long a recorder that is stopping waits for the last changes.
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
+const STORE_RETRY_PAUSE: Duration = Duration::from_secs(2);
+const CONCURRENT_LEASE_LOOKUPS: usize = 16;
+
+/// Why a session ended.
+pub enum Interruption {
+    Stopped,
+    /// The store has moved on, for example to a new timeline, and has to be read again.
+    Outdated,
+    /// The next connection can resume.
+    Broken(String),
+    NeedsBackup(NeedsBackup),
+}
+
+impl From<NeedsBackup> for Interruption {
+    fn from(reason: NeedsBackup) -> Self {
+        Self::NeedsBackup(reason)
+    }
+}
+
+fn broken(error: impl Display) -> Interruption {
+    Interruption::Broken(error.to_string())
+}
+
+/// What outlasts a session.
+pub struct SessionState {
+    /// `None` if it has to be read from the store.
+    pub recording: Option<Recording>,
+    pub backups: watch::Receiver<Option<Arc<Manifest>>>,
+    pub has_confirmed: bool,
+    auth_revision: Option<u64>,
+}
+
+impl SessionState {
+    pub fn new(backups: watch::Receiver<Option<Arc<Manifest>>>) -> Self {
+        Self { recording: None, backups, has_confirmed: false, auth_revision: None }
+    }
+}
+
+pub struct Session<'a> {
+    recorder: &'a mut Recorder,
+    state: &'a mut SessionState,
+    stop: &'a CancellationToken,
+    member: Client,
+    recording: Recording,
+    watch: ReadAhead,
+    checkpointed_at: Option<Instant>,
+}
+
+impl<'a> Session<'a> {
+    pub async fn run(
+        recorder: &'a mut Recorder,
+        state: &'a mut SessionState,
+        endpoint: &str,
+        stop: &'a CancellationToken,
+    ) -> Interruption {
+        let connected =
+            stop.run_until_cancelled(Box::pin(connect(recorder, state, endpoint))).await;
+        let (member, recording, watch) = match connected {
+            Some(Ok(connected)) => connected,
+            Some(Err(interruption)) => return interruption,
+            None => return Interruption::Stopped,
+        };
+        let mut session =
+            Self { recorder, state, stop, member, recording, watch, checkpointed_at: None };
+        let Err(interruption) = session.follow().await;
+        // Whatever has been proved belongs to this timeline, no matter what the cluster does next.
+        if session.flush().await.is_err() {
+            tracing::error!("stopping although the last changes are not stored");
+        }
+        session.state.recording = Some(session.recording);
+        interruption
+    }
+
+    async fn follow(&mut self) -> Result<std::convert::Infallible, Interruption> {
+        let every = self.recorder.every;
+        let (mut flush_at, mut auth_check_at) = (Instant::now(), Instant::now());
+        loop {
+            if Instant::now() >= auth_check_at {
+                auth_check_at = Instant::now() + CONFIRM_EVERY;
+                self.check_auth_revision().await;
+            }
+            let stop = self.stop;
+            self.catch_up().await?;
+            if Instant::now() >= flush_at {
+                flush_at = Instant::now() + every;
+                self.flush().await?;
+            }
+            self.publish().await;
+            let next_round = flush_at.min(Instant::now() + CONFIRM_EVERY);
+            while let Some(Ok(seen)) = stop
+                .run_until_cancelled(tokio::time::timeout_at(next_round, self.watch.next()))
+                .await
+            {
+                self.receive(seen).await?;
+                if Instant::now() >= next_round {
+                    break;
+                }
+            }
+            if stop.is_cancelled() {
+                let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.catch_up()).await;
+                return Err(Interruption::Stopped);
+            }
+            self.follow_backups()?;
+        }
+    }
+
+    /// Asks for the cluster's revision, and reads the watch until it has arrived there.
+    async fn catch_up(&mut self) -> Result<(), Interruption> {
+        let at = Timestamp::now();
+        let header = linearizable_read(&self.member).await.map_err(broken)?;
+        if !self.recording.is_plausible(&format!("{:x}", header.cluster_id), header.revision) {
+            return Err(broken("another cluster answers at this endpoint"));
+        }
+        while !self.recording.has_reached(header.revision) {
+            let seen = tokio::time::timeout(WATCH_TIMEOUT, self.watch.next()).await;
+            let stalled =
+                |_| broken(format!("the watch has not delivered revision {}", header.revision));
+            self.receive(seen.map_err(stalled)?).await?;
+        }
+        self.recording.confirm(Confirmed { revision: header.revision, at });
+        Ok(())
+    }
+
+    async fn receive(&mut self, seen: Option<Seen>) -> Result<(), Interruption> {
+        let Some(Seen { at, message, .. }) = seen else { return Err(broken("the watch ended")) };
+        let message = message.map_err(broken)?;
+        // The client has reconnected without a proof.
+        if message.created {
+            return Err(broken("the watch was interrupted"));
+        }
+        self.recording.receive(message.events, at)?;
+        if self.recording.take_key_loss() {
+            tracing::warn!("most keys have been deleted: requesting a full backup");
+            self.recorder.requests.request_fresh();
+        }
+        if self.recording.pending_bytes() >= DELTA_MAX_BYTES {
+            let stored = self.recording.stored_revision();
+            self.recording.pending().ok_or(NeedsBackup::Unproved(stored))?;
+            self.flush().await?;
+        }
+        Ok(())
+    }
+
+    fn follow_backups(&mut self) -> Result<(), Interruption> {
+        if !self.state.backups.has_changed().unwrap_or_default() {
+            return Ok(());
+        }
+        let Some(backup) = self.state.backups.borrow().clone() else { return Ok(()) };
+        if backup.cluster_id != self.recording.timeline() {
+            return Err(Interruption::Outdated);
+        }
+        self.state.backups.mark_unchanged();
+        self.recording.count_keys_from(backup.snapshot.total_keys);
+        Ok(())
+    }
+
+    /// Stores the pending changes. Retries until a store takes them, or the agent is told to stop.
+    async fn flush(&mut self) -> Result<(), Interruption> {
+        let Some(delta) = self.recording.pending() else { return Ok(()) };
+        // Any member knows the leases, and this session's member may just have failed.
+        let cluster = self.recorder.client.with_timeout(Some(REQUEST_TIMEOUT));
+        delta.leases = leases(&cluster, delta).await;
+        while let Err(error) = self.write().await {
+            tracing::error!(%error, "cannot store changes");
+            self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
+            let pause = tokio::time::sleep(STORE_RETRY_PAUSE);
+            self.stop.run_until_cancelled(pause).await.ok_or(Interruption::Stopped)?;
+        }
+        self.publish().await;
+        Ok(())
+    }
+
+    async fn write(&mut self) -> Result<(), AgentError> {
+        // The checkpoint comes first, so that after a crash it covers every stored revision.
+        self.write_checkpoint().await?;
+        let timeline = self.recording.timeline().to_owned();
+        let Some(delta) = self.recording.pending() else { return Ok(()) };
+        let (name, bytes) = delta.encode(&timeline, Timestamp::now(), &self.recorder.keys)?;
+        let trouble = self.recorder.writer.put(&name.object, &bytes.into()).await?;
+        if let Some(trouble) = &trouble {
+            tracing::warn!(%trouble, "changes are stored, but not in every store");
+        }
+        tracing::debug!(after = name.after, last = name.last, "changes stored");
+        self.recording.stored();
+        self.recorder.status.update(|status| {
+            (status.recorded_revision, status.recording_lacks) = (Some(name.last), trouble);
+        });
+        Ok(())
+    }
+
+    async fn write_checkpoint(&mut self) -> Result<(), AgentError> {
+        let checkpoint = Checkpoint {
+            tail: self.recording.tail().clone(),
+            confirmed: self.recording.confirmed(),
+            interval: SignedDuration::try_from(self.recorder.every).ok(),
+        };
+        let name = checkpoint_object(self.recording.timeline());
+        self.recorder.writer.overwrite(&name, &checkpoint.encode()).await?;
+        self.checkpointed_at = Some(Instant::now());
+        Ok(())
+    }
+
+    /// Reports how far the recording is confirmed: in the status, and from time to time in the store.
+    async fn publish(&mut self) {
+        let Some(Confirmed { at, .. }) = self.recording.confirmed() else { return };
+        // On an idle cluster this is also the only sign that the store has stopped taking writes.
+        if self.checkpointed_at.is_none_or(|last| last.elapsed() >= CHECKPOINT_EVERY)
+            && let Err(error) = self.write_checkpoint().await
+        {
+            tracing::error!(%error, "cannot write the checkpoint");
+            self.recorder.status.update(|status| status.recording_error = Some(error.to_string()));
+            return;
+        }
+        if self.recorder.status.status().recorded_at == Some(at) {
+            return;
+        }
+        self.state.has_confirmed = true;
+        let revision = self.recording.stored_revision();
+        self.recorder.status.update(|status| {
+            (status.recorded_revision, status.recorded_at) = (Some(revision), Some(at));
+            status.recording_error = None;
+        });
+    }
+
+    /// A watch does not report changes of users and roles, so they need a full backup. etcd 3.4 has no way to ask.
+    async fn check_auth_revision(&mut self) {
+        let Ok(status) = self.member.auth().status().await else { return };
+        let known = self.state.auth_revision.replace(status.auth_revision);
+        if known.is_some_and(|known| known != status.auth_revision) {
+            tracing::info!("users or roles have changed: requesting a full backup");
+            self.recorder.requests.request_fresh();
+        }
+    }
+}
+
+/// Opens a watch that starts early enough to prove that the member continues the timeline.
+async fn connect(
+    recorder: &Recorder,
+    state: &mut SessionState,
+    endpoint: &str,
+) -> Result<(Client, Recording, ReadAhead), Interruption> {
+    let member = recorder.client.at(endpoint).map_err(broken)?.with_require_leader();
+    let member = member.with_timeout(Some(REQUEST_TIMEOUT));
+    let status = member.maintenance().status().await.map_err(broken)?;
+    let cluster_id = format!("{:x}", status.header.unwrap_or_default().cluster_id);
+    let newest = state.backups.borrow_and_update().clone();
+    let kept = state.recording.take().filter(|recording| {
+        let is_followed = |backup: &Manifest| {
+            let (own, theirs) = (recording.timeline(), backup.cluster_id.as_str());
+            cluster_of(theirs) == cluster_id && number(theirs) > number(own)
+        };
+        cluster_of(recording.timeline()) == cluster_id
+            && !newest.as_deref().is_some_and(is_followed)
+    });
+    let is_kept = kept.is_some();
+    let recording = match kept {
+        Some(recording) => recording,
+        None => resume(recorder, &cluster_id).await?,
+    };
+    let watch = match open_watch(&member, state.recording.insert(recording)).await {
+        // The store may already have the backup that is needed.
+        Err(Interruption::NeedsBackup(_)) if is_kept => return Err(Interruption::Outdated),
+        opened => opened?,
+    };
+    let recording = state.recording.take().ok_or(NeedsBackup::NoBase)?;
+    Ok((member, recording, watch))
+}
+
+async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Interruption> {
+    let store = recorder.writer.store();
+    let catalogue = Catalogue::read(store).await.map_err(broken)?;
+    let timeline = catalogue.current_timeline(cluster_id).ok_or(NeedsBackup::NoBase)?;
+    let evidence = Evidence::read(store, &catalogue, timeline, &recorder.keys).await;
+    Ok(Recording::resume(&catalogue, timeline, evidence)?)
+}
+
+async fn open_watch(member: &Client, recording: &mut Recording) -> Result<ReadAhead, Interruption> {
+    // Read after the catalogue, so that the store cannot be ahead of a cluster that continues its timeline.
+    let revision = linearizable_read(member).await.map_err(broken)?.revision;
+    let raft_index = member.maintenance().status().await.map_err(broken)?.raft_index;
+    let mut position =
+        ClusterPosition { revision, raft_index: Some(raft_index), compact_revision: 0 };
+    let mut start = recording.connect(position)?;
+    if let Some(compact_revision) = compacted_at(member, start.revision).await? {
+        position.compact_revision = compact_revision;
+        start = recording.connect(position)?;
+    }
+    // No fragments: etcd takes quadratic time to split a large response.
+    let options = WatchOptions {
+        key: vec![0].into(),
+        range_end: vec![0].into(),
+        start_revision: start.revision,
+        ..WatchOptions::default()
+    };
+    let mut watch = ReadAhead::of(member.watch().start(options));
+    let created = tokio::time::timeout(REQUEST_TIMEOUT, watch.next()).await.ok().flatten();
+    created.ok_or_else(|| broken("the watch was not created"))?.message.map_err(broken)?;
+    if let Some(expected) = start.hash {
+        recording.prove_by_hash(hash_kv(member, expected.revision).await?)?;
+    }
+    Ok(watch)
+}
+
+/// The member's compact revision, if it is above `revision`. Only a rejected watch reports it cheaply.
+async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
+    let key = bytes::Bytes::from_static(&[0]);
+    let request = quorate_client::proto::etcdserverpb::RangeRequest {
+        key: key.clone(),
+        revision,
+        serializable: true,
+        ..Default::default()
+    };
+    match member.kv().range(request).await {
+        Ok(_) => return Ok(None),
+        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {}
+        Err(error) => return Err(broken(error)),
+    }
+    let mut watch =
+        member.watch().start(WatchOptions { key, start_revision: revision, ..Default::default() });
+    let rejected = async {
+        loop {
+            match watch.next().await {
+                Some(Ok(_)) => {}
+                Some(Err(ClientError::Compacted { compact_revision })) => {
+                    return Ok(Some(compact_revision));
+                }
+                Some(Err(error)) => return Err(broken(error)),
+                None => return Err(broken("the watch ended")),
+            }
+        }
+    };
+    tokio::time::timeout(WATCH_TIMEOUT, rejected).await.map_err(broken)?
+}
+
+/// `None` if the member cannot hash that revision.
+async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Interruption> {
+    let maintenance = member.with_timeout(Some(HASH_TIMEOUT)).maintenance();
+    let answer = match maintenance.hash_kv(revision).await {
+        // Older releases reject the compact revision itself, but hash it if it is the current one.
+        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
+            let current = maintenance.hash_kv(0).await.map_err(broken)?;
+            Some(current).filter(|it| it.header.is_some_and(|header| header.revision == revision))
+        }
+        answer => Some(answer.map_err(broken)?),
+    };
+    Ok(answer.map(|it| KvHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
+}
+
+/// The TTLs of the leases that a delta's keys are attached to. A lease that has already ended has deleted its keys in a later event.
+async fn leases(cluster: &Client, delta: &Delta) -> Vec<LeaseFacts> {
+    let events = delta.batches.iter().flat_map(|batch| &batch.events);
+    let ids = events.filter_map(|event| event.kv.as_ref()).map(|kv| kv.lease);
+    let ids: BTreeSet<_> = ids.filter(|id| *id != 0).collect();
+    let lookups = ids
+        .into_iter()
+        .map(|id| async move { (id, cluster.lease().time_to_live(id, false).await) });
+    let mut answers = stream::iter(lookups).buffer_unordered(CONCURRENT_LEASE_LOOKUPS);
+    let mut leases = Vec::new();
+    // After one failure the cluster is most likely gone, and the changes must not wait for thousands of timeouts.
+    while let Some((id, Ok(answer))) = answers.next().await {
+        leases
+            .extend((answer.granted_ttl > 0).then_some(LeaseFacts { id, ttl: answer.granted_ttl }));
+    }
+    leases
+}

@@ -1,0 +1,178 @@
+//! Carries out restore plans: downloads the base, applies the deltas, and plans again without any object that turns out to be unusable.
+
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+
+use super::refusal::Refusal;
+use super::replay::{Replay, ReplayError};
+use super::resolver::{Plan, Stop, Target, resolve};
+use super::rows::{Rows, apply};
+use crate::catalogue::Catalogue;
+use crate::delta::{Delta, DeltaName, read_parts};
+use crate::durable::create_private_dir;
+use crate::error::{AgentError, Result};
+use crate::keys::Keys;
+use crate::manifest::Manifest;
+use crate::store::SnapshotStore;
+use crate::suspects::judged;
+use crate::take::{SnapshotContent, fetch, inspect, verify_against};
+use crate::timeline::{History, SnapshotHistory};
+
+/// Rows are written to the snapshot once they take this many bytes of memory.
+const ROWS_MAX_BYTES: usize = 32 << 20;
+
+pub struct Request<'a> {
+    pub store: &'a dyn SnapshotStore,
+    pub keys: &'a Keys,
+    /// The value of `--cluster-id`.
+    pub scope: Option<&'a str>,
+    pub target: &'a Target,
+    /// A private directory for the result.
+    pub directory: &'a Path,
+}
+
+/// A verified snapshot file of the requested state.
+pub struct Materialized {
+    pub base: Manifest,
+    pub file: PathBuf,
+    pub content: SnapshotContent,
+    /// When the agent saw this state.
+    pub as_of: Timestamp,
+    /// Why the state may be older than the operator expects.
+    pub warnings: Vec<String>,
+}
+
+enum Failure {
+    Unusable { object: String, error: AgentError },
+    Fatal(AgentError),
+}
+
+impl From<AgentError> for Failure {
+    fn from(error: AgentError) -> Self {
+        Self::Fatal(error)
+    }
+}
+
+/// # Errors
+/// The resolver's refusal, or the first damage found if no plan avoids it.
+pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result<Materialized> {
+    let mut catalogue = catalogue.clone();
+    let mut skipped: Vec<(String, AgentError)> = Vec::new();
+    let room = request.directory.join("restore");
+    loop {
+        let plan = match resolve(&catalogue, request.scope, request.target) {
+            Ok(plan) => plan,
+            Err(refusal) if skipped.is_empty() => return Err(refusal.into()),
+            Err(_) => return Err(skipped.swap_remove(0).1),
+        };
+        create_private_dir(&room)?;
+        match execute(request, &catalogue, &plan, &room).await {
+            Ok(mut state) => {
+                let skipped =
+                    skipped.iter().map(|(object, error)| format!("skipped {object}: {error}"));
+                state.warnings.extend(skipped);
+                return Ok(state);
+            }
+            Err(Failure::Fatal(error)) => return Err(error),
+            Err(Failure::Unusable { object, error }) => {
+                tracing::warn!(%object, %error, "object is not usable, planning without it");
+                std::fs::remove_dir_all(&room).map_err(AgentError::io("remove", &room))?;
+                // A running agent joins small deltas, so a missing object may have a successor.
+                if matches!(request.store.stat(&object).await, Ok(None)) {
+                    catalogue = Catalogue::read(request.store).await?;
+                }
+                skipped.push((object, error));
+                skipped.iter().for_each(|(object, _)| catalogue.exclude(object));
+            }
+        }
+    }
+}
+
+async fn execute(
+    request: &Request<'_>,
+    catalogue: &Catalogue,
+    plan: &Plan,
+    room: &Path,
+) -> Result<Materialized, Failure> {
+    let (base, mut file) = (&plan.base, room.join("base.db"));
+    let read = async {
+        fetch(request.store, &base.snapshot, &file, request.keys).await?;
+        verify_against(&file, &base.snapshot).await
+    };
+    let read = judged(request.store, catalogue, base, read.await).await;
+    let mut content = read.map_err(|error| blame(&base.snapshot.object, error, room))?;
+    let mut replay = Replay::new(plan, SnapshotHistory::open(&file, &content)?.tail()?);
+    let mut rows = Rows::default();
+    for name in &plan.deltas {
+        let unusable = |error| blame(&name.object, error, room);
+        for part in read_parts(request.store, name).await.map_err(unusable)? {
+            let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
+            let events = replay.feed(&delta).map_err(|error| rejected(name, error))?;
+            rows.extend(&events, &delta.leases);
+            if rows.n_bytes > ROWS_MAX_BYTES {
+                file = write_rows(file, std::mem::take(&mut rows), replay.revision()).await?;
+            }
+        }
+        let is_done = replay.is_done(name, catalogue.latest_plausible_time());
+        if is_done.map_err(|error| rejected(name, error))? {
+            break;
+        }
+    }
+    if rows.n_bytes > 0 {
+        file = write_rows(file, rows, replay.revision()).await?;
+    }
+    if replay.revision() > content.revision {
+        content = inspect(&file).await?;
+    }
+    let warnings = warnings(request.target, catalogue, plan, &replay);
+    Ok(Materialized { base: base.clone(), file, content, as_of: replay.as_of(), warnings })
+}
+
+/// Only a lasting fault of one object justifies another plan. An outage must not silently lead to older data.
+fn blame(object: &str, error: AgentError, room: &Path) -> Failure {
+    let is_local = matches!(&error, AgentError::Io { path, .. } if path.starts_with(room));
+    match error.is_unreadable_object() && !is_local {
+        true => Failure::Unusable { object: object.to_owned(), error },
+        false => Failure::Fatal(error),
+    }
+}
+
+fn rejected(name: &DeltaName, error: ReplayError) -> Failure {
+    match error {
+        ReplayError::ClockJump(time) => Failure::Fatal(Refusal::ClockJump(time).into()),
+        ReplayError::OtherHistory(_) | ReplayError::Gap(_) => Failure::Unusable {
+            object: name.object.clone(),
+            error: AgentError::damaged(format!("cannot apply delta {}: {error}", name.object)),
+        },
+    }
+}
+
+async fn write_rows(source: PathBuf, rows: Rows, revision: i64) -> Result<PathBuf> {
+    let target = source.with_file_name(format!("revision-{revision}.db"));
+    let write = move || {
+        apply(&source, rows, &target)?;
+        std::fs::remove_file(&source).map_err(AgentError::io("remove", &source))?;
+        Ok(target)
+    };
+    tokio::task::spawn_blocking(write).await.map_err(|_| AgentError::Cancelled)?
+}
+
+fn warnings(target: &Target, catalogue: &Catalogue, plan: &Plan, replay: &Replay) -> Vec<String> {
+    let (timeline, revision) = (&plan.base.cluster_id, replay.revision());
+    let mut warnings = Vec::new();
+    if matches!(target, Target::Latest | Target::LatestRecorded) {
+        let newer = catalogue.damaged_after(timeline, revision);
+        warnings.extend(newer.map(|(object, reason)| format!("skipped {object}: {reason}")));
+    }
+    if let Stop::Time(time) = plan.stop
+        && !replay.was_watched_at_stop()
+        && catalogue.confirmed_until(timeline, revision).is_none_or(|until| until < time)
+    {
+        warnings.push(format!(
+            "the state is from {}; changes between then and {time} are missing, if there were any, because they were not recorded in time",
+            replay.as_of()
+        ));
+    }
+    warnings
+}

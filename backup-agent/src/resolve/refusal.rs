@@ -1,0 +1,119 @@
+//! Why a target cannot be restored, and what the operator can do instead.
+
+use jiff::Timestamp;
+
+use super::windows::Window;
+use crate::advice;
+use crate::backup_id::BackupId;
+use crate::error::AgentError;
+use crate::pins::KeyLoss;
+use crate::timeline::selector;
+
+/// `elsewhere` names another timeline that has what was asked for. The resolver never switches to it on its own.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Refusal {
+    EmptyStore,
+    NoSuchCluster(String),
+    SeveralClusters(Vec<String>),
+    KeyLoss(Box<KeyLoss>),
+    NoSuchBackup {
+        id: BackupId,
+        damage: Option<String>,
+    },
+    NoUsableBackup {
+        timeline: String,
+        elsewhere: Option<String>,
+    },
+    NoSuchRevision {
+        timeline: String,
+        revision: i64,
+        nearest: Vec<Window>,
+        elsewhere: Option<String>,
+    },
+    NotReachedFrom {
+        id: BackupId,
+        revision: i64,
+    },
+    NoStateAtTime {
+        timeline: String,
+        time: Timestamp,
+        oldest: Option<Timestamp>,
+        elsewhere: Option<String>,
+    },
+    FutureTime(Timestamp),
+    /// The dates around this time are out of order.
+    ClockJump(Timestamp),
+}
+
+impl From<Refusal> for AgentError {
+    fn from(refusal: Refusal) -> Self {
+        let list = advice::command(["list"]);
+        let (what, elsewhere) = match refusal {
+            Refusal::SeveralClusters(ids) => {
+                return Self::refused(
+                    format!("the store holds backups of {} clusters", ids.len()),
+                    format!(
+                        "Add --cluster-id with one of {}. To compare them, run `{list}`.",
+                        ids.join(", ")
+                    ),
+                );
+            }
+            Refusal::KeyLoss(loss) => {
+                return Self::refused(format!("cannot choose a timeline: {loss}"), loss.hint());
+            }
+            Refusal::ClockJump(time) => {
+                return Self::refused(
+                    format!(
+                        "cannot find the state at {time}: the recorded times around it are out of order or in the future, so an agent's clock was wrong"
+                    ),
+                    format!("Use --revision or a backup ID instead. To see both, run `{list}`."),
+                );
+            }
+            Refusal::EmptyStore => ("the store has no backups".to_owned(), None),
+            Refusal::NoSuchCluster(id) => {
+                (format!("the store has no backups of cluster {id}"), None)
+            }
+            Refusal::NoSuchBackup { id, damage: None } => (format!("backup {id} not found"), None),
+            Refusal::NoSuchBackup { id, damage: Some(damage) } => {
+                (format!("backup {id} is not usable: {damage}"), None)
+            }
+            Refusal::NoUsableBackup { timeline, elsewhere } => {
+                (format!("timeline {} has no usable backup", selector(&timeline)), elsewhere)
+            }
+            Refusal::NoSuchRevision { timeline, revision, nearest, elsewhere } => {
+                let (timeline, nearest) = (selector(&timeline), describe(&nearest));
+                (
+                    format!("timeline {timeline} cannot restore revision {revision}{nearest}"),
+                    elsewhere,
+                )
+            }
+            Refusal::NotReachedFrom { id, revision } => {
+                (format!("no recorded changes lead from backup {id} to revision {revision}"), None)
+            }
+            Refusal::NoStateAtTime { timeline, time, oldest, elsewhere } => {
+                let oldest =
+                    oldest.map(|at| format!(": its oldest is from {at}")).unwrap_or_default();
+                let timeline = selector(&timeline);
+                (
+                    format!("timeline {timeline} has no usable backup as old as {time}{oldest}"),
+                    elsewhere,
+                )
+            }
+            Refusal::FutureTime(time) => (format!("{time} is in the future"), None),
+        };
+        let other = elsewhere
+            .map(|it| format!("; another timeline has it: add --cluster-id {}", selector(&it)));
+        Self::NotFound { what: what + &other.unwrap_or_default() }
+    }
+}
+
+fn describe(nearest: &[Window]) -> String {
+    let ranges = nearest.iter().map(|window| match window.from == window.to {
+        true => format!("revision {}", window.from),
+        false => format!("from revision {} up to {}", window.from, window.to),
+    });
+    match ranges.collect::<Vec<_>>().join(" and ") {
+        none if none.is_empty() => none,
+        ranges => format!(": the nearest it can restore is {ranges}"),
+    }
+}

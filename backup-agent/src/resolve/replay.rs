@@ -1,0 +1,125 @@
+//! Decides which recorded events a restore applies to its base backup.
+//!
+//! The resolver has already kept the plan within one timeline. Fingerprints are compared again here, because an agent that was paused
+//! can still upload a delta after the cluster has been rolled back.
+
+use jiff::Timestamp;
+use quorate_proto::mvccpb::Event;
+
+use super::resolver::{Plan, Stop};
+use crate::delta::{Batch, Delta, DeltaName, by_revision};
+use crate::timeline::{Fingerprint, Tail};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReplayError {
+    #[error("it belongs to another history: revision {0} differs")]
+    OtherHistory(i64),
+    #[error("revision {0} is missing")]
+    Gap(i64),
+    #[error("the recorded times around {0} are out of order or in the future")]
+    ClockJump(Timestamp),
+}
+
+pub struct Replay {
+    stop: Stop,
+    revision: i64,
+    tail: Tail,
+    as_of: Timestamp,
+    /// The next change, once it is known to be dated after the stop time.
+    next: Option<NextChange>,
+}
+
+#[derive(Clone, Copy)]
+struct NextChange {
+    at_ms: i64,
+    is_late: bool,
+}
+
+impl Replay {
+    /// `tail` comes from the base snapshot's own rows.
+    pub fn new(plan: &Plan, tail: Tail) -> Self {
+        let (revision, as_of) = (plan.base.snapshot.revision, plan.base.captured_at());
+        Self { stop: plan.stop, revision, tail, as_of, next: None }
+    }
+
+    /// The last revision applied.
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// When the agent saw that revision.
+    pub fn as_of(&self) -> Timestamp {
+        self.as_of
+    }
+
+    /// Whether an agent was watching at the stop time, and saw the next change only after it.
+    pub fn was_watched_at_stop(&self) -> bool {
+        self.next.is_some_and(|next| !next.is_late)
+    }
+
+    /// Returns the events of one part of a delta object that are to be applied, in order.
+    pub fn feed<'a>(&mut self, delta: &'a Delta) -> Result<Vec<&'a Event>, ReplayError> {
+        let mut applied = Vec::new();
+        if self.has_reached_revision() {
+            return Ok(applied);
+        }
+        delta.previous.iter().try_for_each(|previous| self.compare(previous))?;
+        for batch in &delta.batches {
+            for events in by_revision(&batch.events) {
+                if self.accept(batch, Fingerprint::of(events))? {
+                    applied.extend(events);
+                }
+            }
+        }
+        Ok(applied)
+    }
+
+    /// Call after the last part of each object. Returns whether the target is reached. No date can be later than `latest`.
+    pub fn is_done(&self, object: &DeltaName, latest: Timestamp) -> Result<bool, ReplayError> {
+        match (self.stop, self.next) {
+            (Stop::Time(time), Some(next)) => {
+                let is_wrong = object.until <= time || next.at_ms > latest.as_millisecond();
+                if is_wrong { Err(ReplayError::ClockJump(time)) } else { Ok(true) }
+            }
+            _ if self.has_reached_revision() => Ok(true),
+            _ if self.revision < object.last => Err(ReplayError::Gap(self.revision + 1)),
+            _ => Ok(false),
+        }
+    }
+
+    fn has_reached_revision(&self) -> bool {
+        matches!(self.stop, Stop::Revision(stop) if self.revision >= stop)
+    }
+
+    fn compare(&self, fingerprint: &Fingerprint) -> Result<(), ReplayError> {
+        match self.tail.contradicts(fingerprint) {
+            true => Err(ReplayError::OtherHistory(fingerprint.revision)),
+            false => Ok(()),
+        }
+    }
+
+    fn accept(&mut self, batch: &Batch, fingerprint: Fingerprint) -> Result<bool, ReplayError> {
+        // Deltas overlap the base, and each other if two agents recorded at once.
+        if fingerprint.revision <= self.revision || self.has_reached_revision() {
+            return self.compare(&fingerprint).map(|()| false);
+        }
+        let is_next = fingerprint.revision == self.revision + 1;
+        match self.stop {
+            Stop::Time(time)
+                if batch.at_ms > time.as_millisecond() && (is_next || self.next.is_some()) =>
+            {
+                self.next.get_or_insert(NextChange { at_ms: batch.at_ms, is_late: batch.is_late });
+                return Ok(false);
+            }
+            Stop::Time(time) if !is_next && self.next.is_some() => {
+                return Err(ReplayError::ClockJump(time));
+            }
+            _ if !is_next => return Err(ReplayError::Gap(self.revision + 1)),
+            _ => {}
+        }
+        self.tail.push(fingerprint);
+        (self.revision, self.next) = (fingerprint.revision, None);
+        self.as_of = Timestamp::from_millisecond(batch.at_ms).unwrap_or(self.as_of);
+        Ok(true)
+    }
+}

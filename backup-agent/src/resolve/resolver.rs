@@ -1,0 +1,258 @@
+//! The resolver: a pure function from a catalogue and a target to a restore plan or a refusal.
+//!
+//! A plan stays within one timeline, has no gap, uses nothing that is known to be damaged, and ends no later than the target.
+
+use jiff::Timestamp;
+
+use super::refusal::Refusal;
+use super::windows::windows;
+use crate::backup_id::BackupId;
+use crate::catalogue::{Catalogue, Wanted};
+use crate::delta::DeltaName;
+use crate::manifest::Manifest;
+use crate::timeline::{cluster_of, is_of, live_clusters, number};
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    /// The newest full backup, without deltas.
+    Latest,
+    /// The newest full backup and all deltas after it.
+    LatestRecorded,
+    /// Exactly this backup, even if it is disputed or was found damaged.
+    Backup(BackupId),
+    /// The state right after this revision.
+    Revision(i64),
+    /// A revision, built on this backup. Every member of a new cluster must use the same base to get identical data.
+    RevisionFrom(BackupId, i64),
+    /// The newest state that is known to have existed by this time, on the recording agent's clock.
+    Time(Timestamp),
+}
+
+impl From<Wanted> for Target {
+    fn from(wanted: Wanted) -> Self {
+        match wanted {
+            Wanted::Latest => Self::Latest,
+            Wanted::Id(id) => Self::Backup(id),
+        }
+    }
+}
+
+#[derive(Clone, Debug)]
+pub struct Plan {
+    pub base: Manifest,
+    /// In order. Each continues the previous one, or overlaps it.
+    pub deltas: Vec<DeltaName>,
+    pub stop: Stop,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stop {
+    Revision(i64),
+    /// Before the first change that is dated later. Only the content of a delta tells where that is.
+    Time(Timestamp),
+}
+
+impl Plan {
+    /// The last revision that the plan's objects contain.
+    pub fn last_revision(&self) -> i64 {
+        self.deltas.last().map_or(self.base.snapshot.revision, |delta| delta.last)
+    }
+
+    fn of_backup(base: &Manifest) -> Self {
+        Self {
+            base: base.clone(),
+            deltas: Vec::new(),
+            stop: Stop::Revision(base.snapshot.revision),
+        }
+    }
+}
+
+/// Plans a restore. `scope` is the value of `--cluster-id`: a cluster, or one of its timelines.
+pub fn resolve(
+    catalogue: &Catalogue,
+    scope: Option<&str>,
+    target: &Target,
+) -> Result<Plan, Refusal> {
+    match target {
+        Target::Backup(id) => Ok(Plan::of_backup(by_id(catalogue, scope, id)?)),
+        Target::RevisionFrom(id, revision) => {
+            let base = by_id(catalogue, scope, id)?;
+            let plan = Some(base).filter(|base| base.is_counted());
+            let plan = plan.and_then(|base| to_revision(catalogue, base, *revision));
+            plan.ok_or(Refusal::NotReachedFrom { id: id.clone(), revision: *revision })
+        }
+        Target::Latest => Ok(Plan::of_backup(newest(catalogue, scope)?)),
+        Target::LatestRecorded => {
+            let mut plan = Plan::of_backup(newest(catalogue, scope)?);
+            plan.deltas = chain(catalogue, &plan.base, i64::MAX, Timestamp::MAX);
+            plan.stop = Stop::Revision(plan.last_revision());
+            Ok(plan)
+        }
+        Target::Revision(revision) => {
+            let timeline = unambiguous_timeline(catalogue, scope)?;
+            at_revision(catalogue, timeline, *revision)
+                .ok_or_else(|| no_revision(catalogue, timeline, *revision))
+        }
+        Target::Time(time) => at_time(catalogue, scope, *time),
+    }
+}
+
+/// The backup that an id or `latest` means.
+pub fn find_backup(
+    catalogue: &Catalogue,
+    scope: Option<&str>,
+    wanted: &Wanted,
+) -> Result<Manifest, Refusal> {
+    Ok(resolve(catalogue, scope, &wanted.clone().into())?.base)
+}
+
+/// The timeline that a scope names, else the current timeline of the only live cluster.
+pub fn select_timeline<'a>(
+    catalogue: &'a Catalogue,
+    scope: Option<&str>,
+) -> Result<&'a str, Refusal> {
+    if let Some(scope) = scope {
+        let named = catalogue.timelines().filter(|timeline| is_of(timeline, scope));
+        let current = named.max_by_key(|timeline| number(timeline));
+        return current.ok_or_else(|| Refusal::NoSuchCluster(scope.to_owned()));
+    }
+    match live_clusters(catalogue).as_slice() {
+        [] => Err(Refusal::EmptyStore),
+        [only] => Ok(only),
+        several => Err(Refusal::SeveralClusters(
+            several.iter().map(|timeline| cluster_of(timeline).to_owned()).collect(),
+        )),
+    }
+}
+
+fn names_a_timeline(scope: Option<&str>) -> bool {
+    scope.is_some_and(|scope| scope.contains('.'))
+}
+
+/// After a cluster has come back without its keys, the operator most likely wants the previous timeline, so they must choose.
+fn unambiguous_timeline<'a>(
+    catalogue: &'a Catalogue,
+    scope: Option<&str>,
+) -> Result<&'a str, Refusal> {
+    let timeline = select_timeline(catalogue, scope)?;
+    match catalogue.key_loss(timeline) {
+        Some(loss) if loss.timeline != timeline && !names_a_timeline(scope) => {
+            Err(Refusal::KeyLoss(Box::new(loss)))
+        }
+        _ => Ok(timeline),
+    }
+}
+
+fn by_id<'a>(
+    catalogue: &'a Catalogue,
+    scope: Option<&str>,
+    id: &BackupId,
+) -> Result<&'a Manifest, Refusal> {
+    let mut backups = catalogue.backups.iter();
+    let found = backups.find(|it| it.id == *id && scope.is_none_or(|s| is_of(&it.cluster_id, s)));
+    found.ok_or_else(|| {
+        let mut damaged = catalogue.damaged.iter();
+        let reason = damaged.find(|(object, _)| object.contains(id.as_str()));
+        Refusal::NoSuchBackup { id: id.clone(), damage: reason.map(|(_, reason)| reason.clone()) }
+    })
+}
+
+fn newest<'a>(catalogue: &'a Catalogue, scope: Option<&str>) -> Result<&'a Manifest, Refusal> {
+    let timeline = unambiguous_timeline(catalogue, scope)?;
+    catalogue.newest_of(timeline).ok_or_else(|| Refusal::NoUsableBackup {
+        timeline: timeline.to_owned(),
+        elsewhere: other_timeline(catalogue, timeline, |it| catalogue.newest_of(it).is_some()),
+    })
+}
+
+fn at_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Plan> {
+    let bases = catalogue.counted(Some(timeline)).filter(|it| it.snapshot.revision <= revision);
+    to_revision(catalogue, catalogue.newest_among(bases)?, revision)
+}
+
+fn to_revision(catalogue: &Catalogue, base: &Manifest, revision: i64) -> Option<Plan> {
+    let deltas = chain(catalogue, base, revision, Timestamp::MAX);
+    let plan = Plan { base: base.clone(), deltas, stop: Stop::Revision(revision) };
+    (base.snapshot.revision..=plan.last_revision()).contains(&revision).then_some(plan)
+}
+
+fn no_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Refusal {
+    let all = windows(catalogue, timeline);
+    let n_before = all.partition_point(|window| window.to < revision);
+    Refusal::NoSuchRevision {
+        timeline: timeline.to_owned(),
+        revision,
+        nearest: all.into_iter().take(n_before + 1).skip(n_before.saturating_sub(1)).collect(),
+        elsewhere: other_timeline(catalogue, timeline, |other| {
+            at_revision(catalogue, other, revision).is_some()
+        }),
+    }
+}
+
+fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Result<Plan, Refusal> {
+    let current = select_timeline(catalogue, scope)?;
+    if time > catalogue.read_at() {
+        return Err(Refusal::FutureTime(time));
+    }
+    let mut candidates = catalogue.timelines_of(cluster_of(current));
+    candidates.retain(|timeline| *timeline == current || !names_a_timeline(scope));
+    let has_begun = |timeline: &&&str| catalogue.began_at(timeline).is_some_and(|at| at <= time);
+    let timeline = candidates.iter().rfind(has_begun).or(candidates.first()).unwrap_or(&current);
+    let base_in = |timeline: &str| {
+        let backups = catalogue.counted(Some(timeline));
+        catalogue.newest_among(backups.filter(|backup| backup.captured_at() <= time))
+    };
+    let Some(base) = base_in(timeline) else {
+        return Err(Refusal::NoStateAtTime {
+            timeline: (*timeline).to_owned(),
+            time,
+            oldest: catalogue.counted(Some(timeline)).map(Manifest::captured_at).min(),
+            elsewhere: other_timeline(catalogue, timeline, |other| base_in(other).is_some()),
+        });
+    };
+    // An older state that was still current after `time` contradicts the base's date. One of the two clocks was wrong.
+    let position = |backup: &Manifest| (number(&backup.cluster_id), backup.snapshot.revision);
+    let mut backups = candidates.iter().flat_map(|timeline| catalogue.counted(Some(timeline)));
+    let is_base_suspect = backups.any(|older| {
+        position(older) < position(base)
+            && older.has_quorum()
+            && older.started_at > time
+            && !catalogue.is_in_future(older.started_at)
+    });
+    let deltas = chain(catalogue, base, i64::MAX, time);
+    let mut later = deltas.iter().skip_while(|delta| delta.until <= time);
+    if is_base_suspect || later.any(|delta| delta.until <= time) {
+        return Err(Refusal::ClockJump(time));
+    }
+    Ok(Plan { base: base.clone(), deltas, stop: Stop::Time(time) })
+}
+
+/// The deltas that lead from a backup towards `revision` without a gap.
+///
+/// Several agents may have recorded the same revisions. Deltas that were written by `time` come first, the furthest-reaching of them;
+/// otherwise the one that was written soonest, because its dates are the most precise.
+fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp) -> Vec<DeltaName> {
+    let mut remaining = catalogue.deltas_of(&base.cluster_id).peekable();
+    let (mut at, mut chain, mut open) = (base.snapshot.revision, Vec::new(), Vec::new());
+    while at < revision {
+        open.extend(std::iter::from_fn(|| remaining.next_if(|delta| delta.after <= at)));
+        open.retain(|delta| delta.last > at);
+        let by_then = open.iter().filter(|delta| delta.until <= time).max_by_key(|it| it.last);
+        let Some(next) = by_then.or_else(|| open.iter().min_by_key(|delta| delta.until)) else {
+            break;
+        };
+        at = next.last;
+        chain.push((*next).clone());
+    }
+    chain
+}
+
+/// Another timeline of the same cluster, or of the one that it came from, that has what was asked for.
+fn other_timeline(
+    catalogue: &Catalogue,
+    timeline: &str,
+    has_it: impl Fn(&str) -> bool,
+) -> Option<String> {
+    let related = catalogue.related_timelines(timeline);
+    related.into_iter().rfind(|other| *other != timeline && has_it(other)).map(str::to_owned)
+}

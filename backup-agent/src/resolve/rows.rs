@@ -1,0 +1,102 @@
+//! Turns recorded events back into the rows that the member wrote, and adds them to a snapshot.
+//!
+//! Keys, their history and their leases come out exactly. Users and roles are those of the base backup.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::{Read, Seek, SeekFrom, Write};
+use std::path::Path;
+
+use prost::Message;
+use quorate_etcd_files::bbolt::{Changes, RewritePlan, rewrite};
+use quorate_etcd_files::rows::{Revision, RevisionKey, bucket, lease_key};
+use quorate_etcd_files::snapfile::SnapshotFile;
+use quorate_proto::leasepb::Lease;
+use quorate_proto::mvccpb::event::EventType;
+use quorate_proto::mvccpb::{Event, KeyValue};
+use sha2::{Digest, Sha256};
+
+use crate::delta::LeaseFacts;
+use crate::durable::create_private_file;
+use crate::error::{AgentError, Result};
+use crate::progress::Progress;
+use crate::take::file_error;
+
+/// The TTL, in seconds, for a lease that had already ended when its keys were recorded.
+const LOST_LEASE_TTL: i64 = 60;
+
+#[derive(Default)]
+pub(super) struct Rows {
+    keys: Changes,
+    leases: Changes,
+    /// The leases that the new keys are attached to.
+    used: BTreeSet<i64>,
+    pub(super) n_bytes: usize,
+    last: Revision,
+}
+
+impl Rows {
+    pub(super) fn extend(&mut self, events: &[&Event], leases: &[LeaseFacts]) {
+        events.iter().for_each(|event| self.push(event));
+        // A lease that only later events use did not exist yet.
+        for lease in leases.iter().filter(|lease| self.used.contains(&lease.id)) {
+            let row = Lease { id: lease.id, ttl: lease.ttl, remaining_ttl: 0 };
+            self.leases.insert(lease_key(lease.id).to_vec(), Some(row.encode_to_vec()));
+        }
+    }
+
+    /// Adds the row that the member wrote for an event.
+    fn push(&mut self, event: &Event) {
+        let Some(kv) = &event.kv else { return };
+        let sub = if kv.mod_revision == self.last.main { self.last.sub + 1 } else { 0 };
+        self.last = Revision { main: kv.mod_revision, sub };
+        let is_tombstone = event.r#type() == EventType::Delete;
+        if !is_tombstone && kv.lease != 0 {
+            self.used.insert(kv.lease);
+        }
+        let mut key = Vec::with_capacity(Revision::BYTES + 1);
+        RevisionKey { revision: self.last, is_tombstone }.encode_to(&mut key);
+        let value = match is_tombstone {
+            true => KeyValue { key: kv.key.clone(), ..KeyValue::default() }.encode_to_vec(),
+            false => kv.encode_to_vec(),
+        };
+        self.n_bytes += key.len() + value.len();
+        self.keys.insert(key, Some(value));
+    }
+}
+
+/// Writes the database of `source`, with the rows added, as a snapshot file.
+pub(super) fn apply(source: &Path, mut rows: Rows, target: &Path) -> Result<()> {
+    let _progress = Progress::work("applying recorded changes");
+    let database = SnapshotFile::open(source).and_then(|file| file.database());
+    let database = database.map_err(file_error)?;
+    let known = database.bucket(bucket::LEASE).map_err(file_error)?;
+    for id in rows.used {
+        let key = lease_key(id).to_vec();
+        let is_known = match &known {
+            Some(known) => known.get(&key).map_err(file_error)?.is_some(),
+            None => false,
+        };
+        if !is_known {
+            let lease = Lease { id, ttl: LOST_LEASE_TTL, remaining_ttl: 0 };
+            rows.leases.entry(key).or_insert_with(|| Some(lease.encode_to_vec()));
+        }
+    }
+    let mut plan: RewritePlan = BTreeMap::new();
+    plan.entry(bucket::KEY.to_owned()).or_default().changes = rows.keys;
+    plan.entry(bucket::LEASE.to_owned()).or_default().changes = rows.leases;
+    let mut file = create_private_file(target)?;
+    rewrite(&database, plan, &file, target).map_err(file_error)?;
+    let mut sealed = || -> std::io::Result<()> {
+        file.seek(SeekFrom::Start(0))?;
+        let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
+        loop {
+            match file.read(&mut buffer)? {
+                0 => break,
+                n_read => hasher.update(&buffer[..n_read]),
+            }
+        }
+        file.write_all(&hasher.finalize())?;
+        file.sync_all()
+    };
+    sealed().map_err(AgentError::io("write", target))
+}

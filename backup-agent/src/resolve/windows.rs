@@ -1,0 +1,54 @@
+//! Restore windows: the ranges of revisions that a timeline can restore.
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::catalogue::Catalogue;
+
+/// Revisions that can all be restored: a backup, and the deltas that follow it without a gap.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct Window {
+    /// The timeline.
+    pub cluster_id: String,
+    pub from: i64,
+    pub to: i64,
+    pub since: Timestamp,
+    pub until: Timestamp,
+    /// False if the window consists only of backups of one revision.
+    #[serde(skip)]
+    pub has_deltas: bool,
+}
+
+/// A timeline's windows, oldest first.
+pub fn windows(catalogue: &Catalogue, timeline: &str) -> Vec<Window> {
+    let mut backups: Vec<_> = catalogue.counted(Some(timeline)).collect();
+    backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
+    let mut deltas = catalogue.deltas_of(timeline).peekable();
+    let mut all: Vec<Window> = Vec::new();
+    for backup in backups {
+        let (revision, at) = (backup.snapshot.revision, backup.captured_at());
+        let mut window = all.pop_if(|last| last.to >= revision).unwrap_or_else(|| Window {
+            cluster_id: timeline.to_owned(),
+            from: revision,
+            to: revision,
+            since: at,
+            until: at,
+            has_deltas: false,
+        });
+        window.until = window.until.max(at);
+        while let Some(delta) = deltas.next_if(|delta| delta.after <= window.to) {
+            if delta.last >= window.from {
+                (window.to, window.has_deltas) = (window.to.max(delta.last), true);
+                window.until = window.until.max(delta.until);
+            }
+        }
+        all.push(window);
+    }
+    let confirmed = catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
+    if let Some((confirmed, last)) = confirmed.zip(all.last_mut())
+        && (last.from..=last.to).contains(&confirmed.revision)
+    {
+        last.until = last.until.max(confirmed.at);
+    }
+    all
+}

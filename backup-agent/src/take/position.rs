@@ -1,0 +1,15 @@
+//! Asks a member for the cluster's current revision, confirmed by a quorum.
+
+use std::time::Duration;
+
+use quorate_client::proto::etcdserverpb as pb;
+use quorate_client::{Client, ClientError};
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Once this returns, the member has applied every change that was committed before the call.
+pub async fn linearizable_read(member: &Client) -> Result<pb::ResponseHeader, ClientError> {
+    let request = pb::RangeRequest { key: vec![0].into(), count_only: true, ..Default::default() };
+    let kv = member.with_require_leader().with_timeout(Some(TIMEOUT)).kv();
+    Ok(kv.range(request).await?.header.unwrap_or_default())
+}

@@ -1,0 +1,167 @@
+//! What the store knows about the end of a timeline, and whether a snapshot continues it.
+
+use std::collections::BTreeSet;
+
+use super::fingerprint::{Fingerprint, Tail};
+use super::history::History;
+use crate::catalogue::Catalogue;
+use crate::delta::{Delta, read_parts};
+use crate::error::Result;
+use crate::keys::Keys;
+use crate::store::SnapshotStore;
+
+/// How many of the newest backups a snapshot is compared with. The older ones locate a fork more precisely.
+const BACKUPS_COMPARED: usize = 4;
+
+#[derive(Clone, Debug, Default)]
+pub struct Evidence {
+    /// The highest revision that any object of the timeline claims, usable or not. 0 for an empty timeline.
+    pub tip: i64,
+    /// Fingerprints of whole revisions.
+    complete: BTreeSet<Fingerprint>,
+    /// Fingerprints of revisions that may have lost events to compaction.
+    samples: BTreeSet<Fingerprint>,
+    /// The newest backup's HashKV.
+    pub kv_hash: Option<KvHash>,
+    /// The newest backup's revision and Raft index.
+    raft_position: Option<(i64, u64)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KvHash {
+    pub revision: i64,
+    pub compact_revision: i64,
+    pub hash: u32,
+}
+
+/// How much of a timeline a snapshot shares.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Overlap {
+    /// The highest revision that is equal in both, below the first difference.
+    pub shared: Option<i64>,
+    pub is_contradicted: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Continuity {
+    Proved,
+    Unproved,
+    Diverged,
+    /// The snapshot is older than the timeline's end, and may come from a member that was cut off.
+    Stale,
+}
+
+impl Evidence {
+    pub fn of(catalogue: &Catalogue, timeline: &str) -> Self {
+        let mut evidence = Self { tip: catalogue.tip(timeline), ..Self::default() };
+        // A backup whose snapshot is damaged is still a witness of the history. A disputed one is not.
+        let mut backups: Vec<_> =
+            catalogue.manifests(timeline).filter(|it| it.is_counted()).collect();
+        backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
+        let lineages = backups.iter().rev().take(BACKUPS_COMPARED).flat_map(|it| &it.lineage);
+        for lineage in lineages {
+            evidence.add(lineage.tail.as_slice());
+            evidence.samples.extend(&lineage.samples);
+        }
+        if let Some(newest) = backups.last() {
+            let (revision, snapshot) = (newest.snapshot.revision, &newest.snapshot);
+            let (compact_revision, hash) = (snapshot.compact_revision, snapshot.hash_kv);
+            evidence.kv_hash = Some(KvHash { revision, compact_revision, hash });
+            let raft_index = newest.lineage.as_ref().and_then(|lineage| lineage.raft_index);
+            evidence.raft_position = raft_index.map(|index| (revision, index));
+        }
+        if let Some(checkpoint) = catalogue.checkpoint(timeline) {
+            evidence.add(checkpoint.tail.as_slice());
+        }
+        evidence
+    }
+
+    /// Like [`Evidence::of`], but also reads the last delta if no checkpoint covers it. Older releases wrote no checkpoints.
+    pub async fn read(
+        store: &dyn SnapshotStore,
+        catalogue: &Catalogue,
+        timeline: &str,
+        keys: &Keys,
+    ) -> Self {
+        let mut evidence = Self::of(catalogue, timeline);
+        let covered = evidence.complete.last().map_or(0, |last| last.revision);
+        let last = catalogue.deltas_of(timeline).max_by_key(|delta| delta.last);
+        if let Some(name) = last.filter(|name| name.last > covered)
+            && let Ok(parts) = read_parts(store, name).await
+        {
+            for delta in parts.iter().filter_map(|part| Delta::decode(name, part, keys).ok()) {
+                let tail: Tail = delta.fingerprints().collect();
+                evidence.add(tail.as_slice());
+            }
+        }
+        evidence
+    }
+
+    fn add(&mut self, fingerprints: &[Fingerprint]) {
+        self.complete.extend(fingerprints);
+        self.tip = self.tip.max(fingerprints.last().map_or(0, |last| last.revision));
+    }
+
+    /// The fingerprints of the timeline's last revisions, without holes. Empty if the last revision has none.
+    pub fn tail(&self) -> Tail {
+        let newest_first = self.complete.iter().rev().zip(0..);
+        let run = newest_first.take_while(|(it, age)| it.revision == self.tip - age);
+        run.map(|(it, _)| *it).collect::<Vec<_>>().into_iter().rev().collect()
+    }
+
+    /// Every revision takes at least one Raft entry. A restore breaks that rule, because it keeps the revision and restarts the log.
+    pub fn is_log_restarted(&self, revision: i64, raft_index: Option<u64>) -> bool {
+        let Some(((known_revision, known_index), index)) = self.raft_position.zip(raft_index)
+        else {
+            return false;
+        };
+        // At an equal revision the index proves nothing: members persist it at different times.
+        revision > known_revision
+            && index < known_index.saturating_add_signed(revision - known_revision)
+    }
+
+    pub fn overlap(&self, history: &dyn History) -> Result<Overlap> {
+        let mut overlap = Overlap::default();
+        for known in self.complete.union(&self.samples) {
+            if known.revision > history.revision() {
+                break;
+            }
+            let found = history.fingerprint(known.revision)?;
+            let is_comparable = found.is_some_and(|found| found.n_events == known.n_events)
+                || (known.revision > history.compact_revision() && self.complete.contains(known));
+            if found == Some(*known) {
+                overlap.shared = Some(known.revision);
+            } else if is_comparable {
+                return Ok(Overlap { is_contradicted: true, ..overlap });
+            }
+        }
+        // HashKV reads the whole snapshot, so it is used only if no fingerprint has decided.
+        if let Some(known) = self.kv_hash
+            && overlap.shared < Some(known.revision)
+            && known.revision <= history.revision()
+            && known.compact_revision == history.compact_revision()
+        {
+            match history.hash_kv(known.revision)? == known.hash {
+                true => overlap.shared = Some(known.revision),
+                false => overlap.is_contradicted = true,
+            }
+        }
+        Ok(overlap)
+    }
+
+    /// `has_quorum`: the snapshot is known to hold every committed change, so it cannot merely be lagging.
+    pub fn judge(&self, history: &dyn History, overlap: Overlap, has_quorum: bool) -> Continuity {
+        let revision = history.revision();
+        if overlap.is_contradicted || self.is_log_restarted(revision, history.raft_index()) {
+            return Continuity::Diverged;
+        }
+        if revision < self.tip {
+            return if has_quorum { Continuity::Diverged } else { Continuity::Stale };
+        }
+        // Revision 1 is the empty store, which all histories share.
+        let has_tip = self.tip <= 1 || overlap.shared == Some(self.tip);
+        // After a compaction only surviving rows can be compared. No delta can span the compacted range, so none is misapplied.
+        let has_ancestor = history.compact_revision() >= self.tip && overlap.shared.is_some();
+        if has_tip || has_ancestor { Continuity::Proved } else { Continuity::Unproved }
+    }
+}

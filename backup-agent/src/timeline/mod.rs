@@ -1,0 +1,30 @@
+//! Timelines: which history of a cluster a backup or delta belongs to.
+//!
+//! A cluster id and a revision do not identify a state. `etcdutl snapshot restore` and wiped data directories both keep the id and
+//! reuse revisions. So every backup and delta belongs to a timeline, and two rules keep histories apart:
+//!
+//! - A backup continues the current timeline only if its content proves that it can. Otherwise it starts the next one (`placement`).
+//! - The recorder never starts a timeline. It appends deltas only after the cluster has replayed the last recorded revisions, and
+//!   asks for a full backup if it cannot (`recording`).
+//!
+//! The decisions are functions of their arguments, so the model test runs them without a cluster, a disk or a clock.
+
+mod checkpoint;
+mod evidence;
+mod fingerprint;
+mod history;
+mod name;
+mod origin;
+mod placement;
+mod recording;
+mod succession;
+
+pub use checkpoint::{Checkpoint, Confirmed, checkpoint_object};
+pub use evidence::{Continuity, Evidence, KvHash, Overlap};
+pub use fingerprint::{Fingerprint, Tail};
+pub use history::{History, SnapshotHistory};
+pub use name::{cluster_of, is_of, number, selector};
+pub use origin::{Cause, Lineage, Origin};
+pub use placement::{Capture, Placement, has_lost_most_keys, place, timeline_of_survivor};
+pub use recording::{ClusterPosition, NeedsBackup, Recording, WatchStart};
+pub use succession::{live_clusters, replaced_by};

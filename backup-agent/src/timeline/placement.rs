@@ -1,0 +1,174 @@
+//! Decides which timeline a new backup belongs to. This is the only place where a timeline starts.
+
+use jiff::Timestamp;
+
+use super::evidence::{Continuity, Evidence};
+use super::history::History;
+use super::name::next;
+use super::origin::{Cause, Lineage, Origin};
+use super::succession::predecessor;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::manifest::Manifest;
+
+/// Below this many keys, halving within a timeline is ordinary use.
+const KEY_LOSS_MIN_KEYS: u64 = 10;
+/// How many backups from before a key loss are pinned. The second is there in case the first is damaged.
+const KEY_LOSS_PINS: usize = 2;
+
+/// A verified snapshot that is about to be stored.
+pub struct Capture<'a> {
+    /// Its manifest so far, with the bare cluster id.
+    pub manifest: &'a Manifest,
+    pub history: &'a dyn History,
+    pub captured_at: Timestamp,
+    pub has_quorum: bool,
+}
+
+pub struct Placement {
+    timeline: String,
+    lineage: Lineage,
+    protect: Vec<Manifest>,
+}
+
+impl Placement {
+    /// Moves a manifest into its timeline. Returns the last backups from before a key loss, which must be pinned before it is stored.
+    pub fn apply_to(self, manifest: &mut Manifest) -> Vec<Manifest> {
+        manifest.snapshot.object = manifest.id.snapshot_object(&self.timeline);
+        (manifest.cluster_id, manifest.lineage) = (self.timeline, Some(self.lineage));
+        self.protect
+    }
+}
+
+pub fn has_lost_most_keys(before: u64, now: u64) -> bool {
+    before >= KEY_LOSS_MIN_KEYS && now * 2 < before
+}
+
+impl Capture<'_> {
+    /// The timeline that this snapshot has to be compared with.
+    pub fn previous_timeline<'c>(catalogue: &'c Catalogue, manifest: &Manifest) -> Option<&'c str> {
+        let current = catalogue.current_timeline(&manifest.cluster_id);
+        current.or_else(|| predecessor(catalogue, manifest))
+    }
+
+    /// Places the snapshot in an existing timeline without a check, and without treating it as evidence of a key loss.
+    pub fn within(&self, catalogue: &Catalogue, timeline: &str) -> Result<Placement> {
+        self.placed(timeline.to_owned(), catalogue.origin(timeline).cloned())
+    }
+
+    fn placed(&self, timeline: String, origin: Option<Origin>) -> Result<Placement> {
+        let lineage = Lineage {
+            origin,
+            captured_at: self.captured_at,
+            has_quorum: self.has_quorum,
+            raft_index: self.history.raft_index(),
+            tail: self.history.tail()?,
+            samples: self.history.samples()?,
+            keys_before_loss: None,
+        };
+        Ok(Placement { timeline, lineage, protect: Vec::new() })
+    }
+
+    fn starting(
+        &self,
+        timeline: String,
+        cause: Cause,
+        parent: Option<&str>,
+        fork_revision: Option<i64>,
+        series: Option<&str>,
+    ) -> Result<Placement> {
+        let origin = Origin {
+            cause,
+            parent: parent.map(str::to_owned),
+            fork_revision,
+            began_at: self.captured_at,
+            series: series.unwrap_or(&timeline).to_owned(),
+        };
+        self.placed(timeline, Some(origin))
+    }
+}
+
+/// Places a snapshot. `previous` is [`Capture::previous_timeline`] with its evidence, read before the snapshot was taken.
+///
+/// # Errors
+/// The snapshot comes from a member without quorum and is older than what the store already has.
+pub fn place(
+    catalogue: &Catalogue,
+    previous: Option<(&str, &Evidence)>,
+    capture: &Capture<'_>,
+) -> Result<Placement> {
+    let Capture { manifest, history, has_quorum, .. } = *capture;
+    let cluster_id = manifest.cluster_id.clone();
+    let Some((previous, evidence)) = previous else {
+        return capture.starting(cluster_id, Cause::FirstBackup, None, None, None);
+    };
+    let is_same_cluster = super::name::cluster_of(previous) == cluster_id;
+    // A disputed snapshot may be corrupt. It is kept as evidence and says nothing about the history.
+    if !manifest.is_counted() {
+        return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });
+    }
+    let overlap = evidence.overlap(history)?;
+    let start = |timeline, cause, series| {
+        capture.starting(timeline, cause, Some(previous), overlap.shared, series)
+    };
+    let mut placement = match evidence.judge(history, overlap, has_quorum) {
+        _ if !is_same_cluster => start(cluster_id, Cause::NewCluster, None)?,
+        Continuity::Proved => capture.within(catalogue, previous)?,
+        Continuity::Diverged => start(next(previous), Cause::Diverged, None)?,
+        Continuity::Unproved => {
+            start(next(previous), Cause::Unproved, Some(catalogue.series(previous)))?
+        }
+        Continuity::Stale => {
+            return Err(AgentError::Cluster {
+                what: format!(
+                    "{} has no quorum and is at revision {}, but the store already has revision {}",
+                    manifest.source.endpoint,
+                    history.revision(),
+                    evidence.tip
+                ),
+            });
+        }
+    };
+    protect_from_key_loss(catalogue, previous, manifest.snapshot.total_keys, &mut placement);
+    Ok(placement)
+}
+
+fn protect_from_key_loss(
+    catalogue: &Catalogue,
+    previous: &str,
+    n_keys: u64,
+    placement: &mut Placement,
+) {
+    let mut backups: Vec<_> = catalogue.counted(Some(previous)).collect();
+    backups.sort_by_key(|backup| std::cmp::Reverse((backup.snapshot.revision, backup.started_at)));
+    let Some(before) = backups.first().map(|newest| newest.snapshot.total_keys) else { return };
+    // A cluster that came back empty is suspicious at any size.
+    let is_unrelated = placement.timeline != previous
+        && placement.lineage.origin.as_ref().is_some_and(|origin| {
+            origin.cause != Cause::Unproved && origin.fork_revision.is_none()
+        });
+    if has_lost_most_keys(before, n_keys) || (is_unrelated && n_keys * 2 < before) {
+        placement.lineage.keys_before_loss = Some(before);
+        placement.protect = backups.into_iter().take(KEY_LOSS_PINS).cloned().collect();
+    }
+}
+
+/// The timeline that a survivor's data belongs to: the one that it shares most with and does not contradict, else the current one.
+pub fn timeline_of_survivor<'a>(
+    catalogue: &'a Catalogue,
+    cluster_id: &str,
+    history: &dyn History,
+) -> Result<Option<&'a str>> {
+    let (timelines, mut best) = (catalogue.timelines_of(cluster_id), None);
+    if let [only] = timelines[..] {
+        return Ok(Some(only));
+    }
+    for timeline in timelines {
+        let overlap = Evidence::of(catalogue, timeline).overlap(history)?;
+        let rank = (!overlap.is_contradicted, overlap.shared.filter(|_| !overlap.is_contradicted));
+        if best.is_none_or(|(best, _)| rank >= best) {
+            best = Some((rank, timeline));
+        }
+    }
+    Ok(best.map(|(_, timeline)| timeline))
+}

@@ -1,0 +1,257 @@
+//! The recorder's state machine: it turns a watch into deltas, and accepts nothing that is not proved to continue the timeline.
+//!
+//! Every connection starts the watch a few revisions early and compares the replayed events with their recorded fingerprints. Proof and
+//! new events arrive on the same stream, so the cluster cannot be replaced between the check and its use.
+
+use jiff::Timestamp;
+use prost::Message;
+use quorate_proto::mvccpb::Event;
+use quorate_proto::mvccpb::event::EventType;
+
+use super::checkpoint::Confirmed;
+use super::evidence::{Evidence, KvHash};
+use super::fingerprint::{Fingerprint, Tail};
+use super::placement::has_lost_most_keys;
+use crate::catalogue::Catalogue;
+use crate::delta::{Batch, Delta, by_revision, ceil_millis};
+use crate::resolve::{Target, resolve};
+
+/// Why recording cannot continue without a new full backup.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum NeedsBackup {
+    #[error("the store has no usable backup of this cluster")]
+    NoBase,
+    #[error("the cluster is at revision {now}, but revision {recorded} was already recorded")]
+    WentBack { now: i64, recorded: i64 },
+    #[error("the cluster's Raft log has restarted, so it was restored or recreated")]
+    LogRestarted,
+    #[error("revision {0} differs from the recorded one")]
+    Diverged(i64),
+    #[error("the changes after revision {0} have been compacted")]
+    Compacted(i64),
+    #[error("the watch skipped revision {0}")]
+    Skipped(i64),
+    #[error("cannot prove that the cluster continues revision {0}")]
+    Unproved(i64),
+}
+
+/// Where the cluster stands, according to a linearizable read.
+#[derive(Clone, Copy, Debug)]
+pub struct ClusterPosition {
+    pub revision: i64,
+    /// Read after `revision`.
+    pub raft_index: Option<u64>,
+    /// 0 until a watch has been rejected with it.
+    pub compact_revision: i64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct WatchStart {
+    pub revision: i64,
+    /// Set if nothing can be replayed. Ask the member for this HashKV and call [`Recording::prove_by_hash`].
+    pub hash: Option<KvHash>,
+}
+
+pub struct Recording {
+    timeline: String,
+    evidence: Evidence,
+    /// The end of the timeline, which each connection has to replay. It can be ahead of what is stored.
+    known: Tail,
+    known_revision: i64,
+    /// The changes that are not stored yet.
+    pending: Delta,
+    pending_bytes: usize,
+    /// The fingerprints up to the end of `pending`.
+    tail: Tail,
+    /// The last revision that this connection has delivered.
+    cursor: i64,
+    is_proved: bool,
+    /// Changes up to here happened before this connection, so their arrival time says little.
+    late_until: i64,
+    confirmed: Option<Confirmed>,
+    /// Becomes `confirmed` once `pending` is stored.
+    received: Option<Confirmed>,
+    keys_at_backup: u64,
+    keys_now: u64,
+}
+
+impl Recording {
+    /// Resumes after the newest state that can be restored from the timeline.
+    pub fn resume(
+        catalogue: &Catalogue,
+        timeline: &str,
+        evidence: Evidence,
+    ) -> Result<Self, NeedsBackup> {
+        let scope = super::name::selector(timeline);
+        let plan = resolve(catalogue, Some(&scope), &Target::LatestRecorded);
+        let plan = plan.map_err(|_| NeedsBackup::NoBase)?;
+        Ok(Self {
+            timeline: timeline.to_owned(),
+            known: evidence.tail(),
+            known_revision: evidence.tip,
+            evidence,
+            pending: Delta { after: plan.last_revision(), ..Delta::default() },
+            pending_bytes: 0,
+            tail: Tail::default(),
+            cursor: 0,
+            is_proved: false,
+            late_until: 0,
+            confirmed: None,
+            received: None,
+            keys_at_backup: plan.base.snapshot.total_keys,
+            keys_now: plan.base.snapshot.total_keys,
+        })
+    }
+
+    pub fn timeline(&self) -> &str {
+        &self.timeline
+    }
+
+    pub fn stored_revision(&self) -> i64 {
+        self.pending.after
+    }
+
+    pub fn pending_bytes(&self) -> usize {
+        self.pending_bytes
+    }
+
+    pub fn confirmed(&self) -> Option<Confirmed> {
+        self.confirmed
+    }
+
+    /// The fingerprints to write into the checkpoint.
+    pub fn tail(&self) -> &Tail {
+        if self.is_proved { &self.tail } else { &self.known }
+    }
+
+    /// Starts a connection and discards what the last one left unstored.
+    pub fn connect(&mut self, cluster: ClusterPosition) -> Result<WatchStart, NeedsBackup> {
+        let (stored, recorded) = (self.stored_revision(), self.known_revision);
+        let older = self.known.as_slice().iter().filter(|known| known.revision <= stored);
+        self.tail = older.copied().collect();
+        self.start_delta(stored);
+        (self.is_proved, self.received) = (false, None);
+        if cluster.revision < recorded {
+            return Err(NeedsBackup::WentBack { now: cluster.revision, recorded });
+        }
+        if self.evidence.is_log_restarted(cluster.revision, cluster.raft_index) {
+            return Err(NeedsBackup::LogRestarted);
+        }
+        if cluster.compact_revision > stored {
+            return Err(NeedsBackup::Compacted(stored));
+        }
+        // The watch starts one revision before the first that matters, and that revision is ignored. Up to 3.5, etcd accepts a watch
+        // at the compact revision but silently omits its deletions.
+        let first = self.known.as_slice().first().map_or(stored + 1, |first| first.revision);
+        self.cursor = (first - 1).min(stored).max(cluster.compact_revision).max(1);
+        self.late_until = cluster.revision;
+        // Revision 1 is the empty store, which all histories share.
+        self.is_proved = recorded <= 1;
+        let can_replay = !self.known.as_slice().is_empty() && self.cursor < recorded;
+        if self.is_proved || can_replay {
+            return Ok(WatchStart { revision: self.cursor, hash: None });
+        }
+        let hash = self.evidence.kv_hash.filter(|it| it.revision == recorded && stored == recorded);
+        let hash = hash.ok_or(NeedsBackup::Unproved(recorded))?;
+        Ok(WatchStart { revision: self.cursor, hash: Some(hash) })
+    }
+
+    /// Takes the member's answer to [`WatchStart::hash`], or `None` if it could not compute one.
+    pub fn prove_by_hash(&mut self, answer: Option<KvHash>) -> Result<(), NeedsBackup> {
+        self.is_proved = answer.is_some() && answer == self.evidence.kv_hash;
+        self.is_proved.then_some(()).ok_or(NeedsBackup::Unproved(self.known_revision))
+    }
+
+    /// Takes the events of one watch response, which always holds whole revisions.
+    pub fn receive(&mut self, mut events: Vec<Event>, at: Timestamp) -> Result<(), NeedsBackup> {
+        let mut fingerprints = Vec::new();
+        let mut n_old = 0;
+        for events in by_revision(&events) {
+            let fingerprint = Fingerprint::of(events);
+            let revision = fingerprint.revision;
+            if revision > self.cursor + 1 {
+                return Err(NeedsBackup::Skipped(self.cursor + 1));
+            }
+            if revision > self.cursor && self.known.contradicts(&fingerprint) {
+                return Err(NeedsBackup::Diverged(revision));
+            }
+            match revision > self.cursor.max(self.stored_revision()) {
+                true => fingerprints.push(fingerprint),
+                false => n_old += events.len(),
+            }
+            self.cursor = self.cursor.max(revision);
+        }
+        let has_replayed =
+            self.known.as_slice().last().is_some_and(|it| it.revision <= self.cursor);
+        self.is_proved |= has_replayed;
+        events.drain(..n_old);
+        let Some(first) = fingerprints.first() else { return Ok(()) };
+        let is_late = first.revision <= self.late_until;
+        fingerprints.into_iter().for_each(|fingerprint| self.tail.push(fingerprint));
+        events.iter().for_each(|event| self.count_keys(event));
+        let batch = Batch { at_ms: ceil_millis(at), events, is_late };
+        self.pending_bytes += batch.encoded_len();
+        self.pending.batches.push(batch);
+        Ok(())
+    }
+
+    /// Whether a linearizable read can come from the same history as the watch. Behind a load balancer it may not.
+    pub fn is_plausible(&self, cluster_id: &str, revision: i64) -> bool {
+        super::name::cluster_of(&self.timeline) == cluster_id && revision >= self.cursor
+    }
+
+    /// Whether the watch has delivered everything up to a revision, proof included.
+    pub fn has_reached(&self, revision: i64) -> bool {
+        self.is_proved && self.cursor >= revision
+    }
+
+    /// Takes the result of a linearizable read once the watch [has reached](Self::has_reached) it.
+    pub fn confirm(&mut self, read: Confirmed) {
+        if !self.has_reached(read.revision) {
+            return;
+        }
+        match read.revision <= self.stored_revision() {
+            true => self.confirmed = Some(read),
+            false => self.received = Some(read),
+        }
+    }
+
+    /// The delta to store next, if there is one and it is proved to belong to the timeline.
+    pub fn pending(&mut self) -> Option<&mut Delta> {
+        (self.is_proved && !self.pending.batches.is_empty()).then_some(&mut self.pending)
+    }
+
+    /// Records that the [pending](Self::pending) delta is in the store.
+    pub fn stored(&mut self) {
+        (self.known, self.known_revision) = (self.tail.clone(), self.pending.last());
+        self.confirmed = self.received.take().or(self.confirmed);
+        self.start_delta(self.known_revision);
+    }
+
+    fn start_delta(&mut self, after: i64) {
+        self.pending = Delta { after, previous: self.tail.as_slice().to_vec(), ..Delta::default() };
+        self.pending_bytes = 0;
+    }
+
+    fn count_keys(&mut self, event: &Event) {
+        match (event.r#type(), &event.kv) {
+            (EventType::Delete, _) => self.keys_now = self.keys_now.saturating_sub(1),
+            (EventType::Put, Some(kv)) if kv.version == 1 => self.keys_now += 1,
+            (EventType::Put, _) => {}
+        }
+    }
+
+    /// Restarts the key count from a new backup. The count is an estimate, and only decides when to take the next backup.
+    pub fn count_keys_from(&mut self, n_keys: u64) {
+        (self.keys_at_backup, self.keys_now) = (n_keys, n_keys);
+    }
+
+    /// Returns true once each time most keys have disappeared since the last backup.
+    pub fn take_key_loss(&mut self) -> bool {
+        let has_lost = has_lost_most_keys(self.keys_at_backup, self.keys_now);
+        if has_lost {
+            self.keys_at_backup = self.keys_now;
+        }
+        has_lost
+    }
+}
