@@ -12,6 +12,7 @@ use super::delta_writer::DeltaWriter;
 use super::session::{Interruption, Session, SessionState};
 use super::status_file::StatusFile;
 use crate::keys::Keys;
+use crate::timeline::NeedsBackup;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// How often a blocked recorder checks whether another agent has stored the backup that it needs.
@@ -70,7 +71,12 @@ impl Recorder {
                     RETRY_PAUSE
                 }
                 Interruption::NeedsBackup(reason) => {
-                    tracing::warn!(%reason, "recording needs a full backup");
+                    match reason {
+                        NeedsBackup::NoBase => {
+                            tracing::info!(%reason, "recording needs a full backup")
+                        }
+                        _ => tracing::warn!(%reason, "recording needs a full backup"),
+                    }
                     state.recording = None;
                     if n_requests > 0 {
                         let error = format!("recording is waiting for a full backup: {reason}");

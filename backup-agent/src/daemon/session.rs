@@ -377,13 +377,15 @@ async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Int
 /// `None` if the member cannot hash that revision.
 async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Interruption> {
     let maintenance = member.with_timeout(Some(HASH_TIMEOUT)).maintenance();
-    let answer = match maintenance.hash_kv(revision).await {
-        // Older releases reject the compact revision itself, but hash it if it is the current one.
-        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
-            let current = maintenance.hash_kv(0).await.map_err(broken)?;
-            Some(current).filter(|it| it.header.is_some_and(|header| header.revision == revision))
-        }
-        answer => Some(answer.map_err(broken)?),
+    // At the compact revision, etcd either rejects the request or answers with the hash from before the compaction. The current revision
+    // is always hashed afresh.
+    let current = maintenance.hash_kv(0).await.map_err(broken)?;
+    let answer = match current.header.is_some_and(|header| header.revision == revision) {
+        true => Some(current),
+        false => match maintenance.hash_kv(revision).await {
+            Err(error) if error.etcd() == Some(EtcdError::Compacted) => None,
+            answer => Some(answer.map_err(broken)?),
+        },
     };
     Ok(answer.map(|it| KvHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
 }

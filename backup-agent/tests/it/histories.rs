@@ -17,7 +17,7 @@ fn run(command: &mut Command) {
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-async fn put(client: &Client, key: &'static str, value: &'static str) -> i64 {
+pub async fn put(client: &Client, key: &'static str, value: &'static str) -> i64 {
     let request = pb::PutRequest { key: key.into(), value: value.into(), ..Default::default() };
     client.kv().put(request).await.expect("a put").header.expect("a header").revision
 }
@@ -30,7 +30,7 @@ fn save(cluster: &Cluster, file: &Path) {
 }
 
 /// Stops a cluster of one and starts it again from a snapshot, as etcd's documentation says.
-async fn take_back(cluster: &mut Cluster, snapshot: &Path) {
+pub async fn take_back(cluster: &mut Cluster, snapshot: &Path) {
     cluster.kill(0);
     let member = &cluster.members[0];
     std::fs::remove_dir_all(&member.data_dir).expect("removed");
@@ -43,7 +43,7 @@ async fn take_back(cluster: &mut Cluster, snapshot: &Path) {
 }
 
 /// The keys of what `restore` makes with these arguments, as one word each.
-async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<String> {
+pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<String> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let data_dir = folder.path().join("restored");
     let restore = store.clone().with("--data-dir", text(&data_dir));

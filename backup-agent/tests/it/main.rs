@@ -23,5 +23,6 @@ mod schedule;
 mod settings;
 mod several_stores;
 mod support;
+mod timelines;
 mod traps;
 mod unit;

@@ -84,7 +84,7 @@ async fn a_compacted_gap_needs_a_backup() {
     let compact = CompactionRequest { revision, physical: true };
     member.kv().compact(compact).await.expect("a compaction");
     let recorder = Running::recorder(&take, "200ms");
-    store.wait_for_backups(2).await;
+    store.wait_recording().await;
     let last = put_many(&member, "later", 5, 10).await;
     store.wait_recorded(last).await;
     drop(recorder);
@@ -101,7 +101,11 @@ async fn a_compacted_gap_needs_a_backup() {
     let hash = member.maintenance().hash_kv(last).await.expect("a hash").hash;
     assert_eq!((restored["revision"].as_i64(), &restored["hash_kv"]), (Some(last), &hash.into()));
     let refused = restore(in_gap).await.fails(4);
-    assert!(refused.stderr.contains("changes are recorded from revision"), "{}", refused.stderr);
+    assert!(
+        refused.stderr.contains(&format!("can restore is from revision {revision} up to {last}")),
+        "{}",
+        refused.stderr
+    );
 }
 
 /// A watch tells nothing of users: when they change a backup is taken, and whatever is restored behind it has them.

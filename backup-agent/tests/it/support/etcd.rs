@@ -155,7 +155,7 @@ impl Cluster {
 
     async fn wait_ready(&self) {
         let deadline = Instant::now() + START_TIMEOUT;
-        for member in &self.members {
+        for member in self.members.iter().filter(|member| member.process.is_some()) {
             let client = client(&member.client_url).await;
             loop {
                 let status = client.maintenance().status().await;

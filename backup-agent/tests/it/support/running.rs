@@ -20,6 +20,13 @@ impl Running {
     pub fn recorder(agent: &Agent, every: &str) -> Self {
         Self::start(agent, &["--schedule", "0 0 1 1 *", "--delta-every", every])
     }
+
+    /// Sends SIGTERM and waits for a clean exit.
+    pub fn terminate(&mut self) {
+        let pid = rustix::process::Pid::from_child(&self.0);
+        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("a signal");
+        assert!(self.0.wait().expect("ended").success());
+    }
 }
 
 impl Drop for Running {
@@ -30,6 +37,21 @@ impl Drop for Running {
 }
 
 impl Agent {
+    /// Waits until a recorder that was just started has confirmed its position.
+    pub async fn wait_recording(&self) {
+        let (since, deadline) = (jiff::Timestamp::now(), Instant::now() + PATIENCE);
+        loop {
+            let checked = self.run(&["check", "--output", "json"]).await.json();
+            let at =
+                checked["recorded_at"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
+            if at.is_some_and(|at| at >= since) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{checked}");
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     /// Waits until the store can restore any revision up to `last`.
     pub async fn wait_recorded(&self, last: i64) {
         self.wait_recorded_of("", last).await;

@@ -1,0 +1,380 @@
+//! Ordinary mishaps that must never lead to wrong data: following the printed advice, a rollback under a running agent, a member that is
+//! cut off, a time in a gap, and a cluster that comes back empty.
+
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use jiff::Timestamp;
+use quorate_client::proto::etcdserverpb as pb;
+use serde_json::Value;
+
+use crate::histories::{put, restored, take_back};
+use crate::moments::keys_in;
+use crate::support::{
+    Agent, Cluster, Hook, QUORATE, Running, client, put_many, server_binary, text,
+};
+
+const PATIENCE: Duration = Duration::from_secs(90);
+const THREE: &str = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3380";
+
+struct Stage {
+    cluster: Cluster,
+    folder: tempfile::TempDir,
+    /// The agent with only the store.
+    store: Agent,
+    /// The agent with the store and the endpoints.
+    agent: Agent,
+}
+
+impl Stage {
+    async fn start(version: &str, n_members: usize) -> Self {
+        let cluster = Cluster::start(version, n_members).await;
+        let folder = tempfile::tempdir().expect("a temporary directory");
+        let store = Agent::with_directory(&folder.path().join("the store"));
+        let agent = store.clone().with("--endpoints", &cluster.endpoints());
+        Self { cluster, folder, store, agent }
+    }
+
+    fn path(&self, name: &str) -> String {
+        text(&self.folder.path().join(name)).to_owned()
+    }
+
+    async fn backup(&self) -> Value {
+        self.agent.run(&["backup", "now", "--output", "json"]).await.ok().json()
+    }
+
+    async fn delete(&self, prefix: &'static str) {
+        let range_end = quorate_client::prefix_end(prefix.as_bytes());
+        let request =
+            pb::DeleteRangeRequest { key: prefix.into(), range_end, ..Default::default() };
+        client(&self.cluster.endpoints()).await.kv().delete(request).await.expect("deleted");
+    }
+
+    /// Waits until the status file satisfies a condition.
+    async fn status(&self, wanted: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let bytes = std::fs::read(self.path("status.json")).unwrap_or_default();
+            let status = serde_json::from_slice(&bytes).unwrap_or_default();
+            if wanted(&status) {
+                return status;
+            }
+            assert!(Instant::now() < deadline, "{status}");
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    }
+
+    fn recorder(&self, every: &str) -> Running {
+        Running::recorder(
+            &self.agent.clone().with("--status-file", &self.path("status.json")),
+            every,
+        )
+    }
+}
+
+/// Runs a printed command in a shell that knows nothing else, and returns its output.
+fn run_as_printed(command: &str) -> String {
+    let programs =
+        Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent")).parent().expect("a directory");
+    let output =
+        Command::new("/bin/sh").env_clear().env("PATH", programs).args(["-c", command]).output();
+    let output = output.expect("a shell");
+    assert!(output.status.success(), "{command}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn printed_commands(output: &str) -> Vec<&str> {
+    output.lines().map(str::trim).filter(|line| line.starts_with("quorate-backup-agent ")).collect()
+}
+
+fn field<'a>(output: &'a str, name: &str) -> &'a str {
+    let found = output.lines().find_map(|line| line.trim().strip_prefix(name));
+    found.unwrap_or_else(|| panic!("no {name} in {output}")).trim()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn printed_commands_restore_the_same_state_on_every_member() {
+    let stage = Stage::start("3.7.4", 1).await;
+    let recorder = stage.recorder("100ms");
+    stage.store.wait_for_backups(1).await;
+    let last = put_many(&client(&stage.cluster.endpoints()).await, "k", 5, 10).await;
+    stage.store.wait_recorded(last).await;
+    drop(recorder);
+
+    let restore =
+        stage.store.clone().with("--initial-cluster", THREE).with("--initial-cluster-token", "t");
+    let member = |name: &str, dir: &str| {
+        restore.clone().with("--name", name).with("--data-dir", &stage.path(dir))
+    };
+    let (now, bump) =
+        (Timestamp::now().to_string(), ["--bump-revision", "1000", "--mark-compacted"]);
+    let first = member("m1", "m1")
+        .run(&[&["restore", "--time", &now][..], &bump].concat())
+        .await
+        .ok()
+        .stdout;
+    let commands = printed_commands(&first);
+    assert_eq!(commands.len(), 2, "{first}");
+    for (command, name) in commands.into_iter().zip(["m2", "m3"]) {
+        let other = run_as_printed(command);
+        assert_eq!(field(&other, "cluster"), field(&first, "cluster"));
+        assert_eq!(field(&other, "revision"), (last + 1000).to_string());
+        assert_eq!(field(&other, "keys"), "5");
+        assert!(Path::new(&stage.path(name)).join("member").is_dir());
+    }
+
+    // With the same token but another state or bump, a member gets another cluster id and cannot join.
+    let base =
+        member("m2", "base").run(&[&["restore", "latest"][..], &bump].concat()).await.ok().stdout;
+    let unbumped = member("m2", "unbumped").run(&["restore", "--time", &now]).await.ok().stdout;
+    assert_ne!(field(&base, "cluster"), field(&first, "cluster"));
+    assert_ne!(field(&unbumped, "cluster"), field(&first, "cluster"));
+
+    std::fs::remove_dir_all(stage.path("base")).expect("removed");
+    let with_deltas = run_as_printed(printed_commands(&base).last().expect("a command"));
+    assert_eq!(field(&with_deltas, "cluster"), field(&first, "cluster"));
+}
+
+async fn a_rollback_starts_a_timeline(version: &str) {
+    let mut stage = Stage::start(version, 1).await;
+    let member = client(&stage.cluster.endpoints()).await;
+    put(&member, "a", "1").await;
+    let recorder = stage.recorder("100ms");
+    stage.store.wait_for_backups(1).await;
+    let first = stage.backup().await["cluster_id"].as_str().expect("an id").to_owned();
+    let snapshot = stage.path("snap.db");
+    stage.store.run(&["fetch", "latest", &snapshot]).await.ok();
+    let undone = put_many(&member, "undone", 3, 1).await;
+    stage.store.wait_recorded(undone).await;
+
+    take_back(&mut stage.cluster, Path::new(&snapshot)).await;
+    stage.store.wait_for_backups(3).await;
+    let last = put_many(&client(&stage.cluster.endpoints()).await, "new", 6, 1).await;
+    stage.store.wait_recorded_of(".2", last).await;
+    stage.status(|status| status["recorded_revision"] == last).await;
+    drop(recorder);
+
+    let keys = restored(&stage.store, version, &["--revision", &last.to_string()]).await;
+    assert!(keys.len() == 7 && !keys.iter().any(|key| key.starts_with("undone")), "{keys:?}");
+    let old = stage.store.clone().with("--cluster-id", &format!("{first}.1"));
+    old.run(&["fetch", "--revision", &last.to_string(), &stage.path("mixed.db")]).await.fails(4);
+    let keys = restored(&old, version, &["--revision", &undone.to_string()]).await;
+    assert!(keys.len() == 4 && !keys.iter().any(|key| key.starts_with("new")), "{keys:?}");
+    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    let origin = &listed["timelines"][1]["origin"];
+    assert_eq!(
+        (&origin["parent"], &origin["fork_revision"]),
+        (&first.into(), &2.into()),
+        "{listed}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_of_etcd_starts_a_timeline() {
+    a_rollback_starts_a_timeline("3.7.4").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rollback_of_quorate_starts_a_timeline() {
+    a_rollback_starts_a_timeline(QUORATE).await;
+}
+
+/// Kubernetes compacts between any two hourly backups.
+#[tokio::test(flavor = "multi_thread")]
+async fn compaction_between_backups_keeps_the_timeline() {
+    for version in ["3.4.23", "3.5.1", "3.7.4", QUORATE] {
+        let stage = Stage::start(version, 1).await;
+        let member = client(&stage.cluster.endpoints()).await;
+        put_many(&member, "stable", 3, 1).await;
+        for _ in 0..3 {
+            let revision = put_many(&member, "churn", 20, 1).await;
+            member
+                .kv()
+                .compact(pb::CompactionRequest { revision, physical: true })
+                .await
+                .expect("compacted");
+            let timeline = stage.backup().await["cluster_id"].to_string();
+            assert!(!timeline.contains('.'), "{version}: {timeline}");
+        }
+    }
+}
+
+async fn status_follows_the_quorum(version: &str) {
+    let mut stage = Stage::start(version, 3).await;
+    let _recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+
+    // The member that serves the watch still answers, but has lost its peers.
+    stage.cluster.kill(1);
+    stage.cluster.kill(2);
+    let cut_at = Timestamp::now();
+    let failing = stage.status(|status| status["recording_error"].is_string()).await;
+    let recorded_at: Timestamp =
+        failing["recorded_at"].as_str().expect("a time").parse().expect("a time");
+    assert!(recorded_at <= cut_at, "{failing}");
+    stage.store.run(&["check", "--max-recording-age", "1s"]).await.fails(9);
+
+    stage.cluster.kill(0);
+    stage.cluster.restart_all(&[1, 2]).await;
+    let last = put_many(&client(&stage.cluster.members[1].client_url).await, "k", 5, 1).await;
+    stage
+        .status(|status| status["recorded_revision"] == last && status["recording_error"].is_null())
+        .await;
+    stage.store.run(&["check"]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_follows_the_quorum_of_etcd() {
+    status_follows_the_quorum("3.5.1").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_follows_the_quorum_of_quorate() {
+    status_follows_the_quorum(QUORATE).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_time_between_backups_gives_the_earlier_state() {
+    let stage = Stage::start("3.7.4", 1).await;
+    let member = client(&stage.cluster.endpoints()).await;
+    let too_early = Timestamp::now().to_string();
+    put(&member, "a", "1").await;
+    stage.backup().await;
+    let between = Timestamp::now().to_string();
+    stage.delete("a").await;
+    stage.backup().await;
+    let recorder = stage.recorder("100ms");
+    stage.store.wait_recorded(put(&member, "b", "1").await).await;
+    drop(recorder);
+
+    let restore = stage.store.clone().with("--data-dir", &stage.path("r"));
+    restore.run(&["restore", "--time", &too_early]).await.fails(4);
+    restore.run(&["restore", "--time", "2999-01-01T00:00:00Z"]).await.fails(4);
+    let result =
+        restore.run(&["restore", "--time", &between, "--output", "json"]).await.ok().json();
+    assert_eq!(keys_in(Path::new(&stage.path("r"))).into_keys().collect::<Vec<_>>(), [b"a"]);
+    let time = |text: &str| text.parse::<Timestamp>().expect("a time");
+    assert!(time(result["as_of"].as_str().expect("a time")) <= time(&between));
+    assert!(
+        result["warnings"][0].as_str().is_some_and(|it| it.contains("not recorded")),
+        "{result}"
+    );
+}
+
+/// `n_new` revisions are written after the wipe: fewer than before it, or more.
+async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
+    let mut stage = Stage::start(version, 3).await;
+    put_many(&client(&stage.cluster.endpoints()).await, "k", 20, 1).await;
+    let good = stage.backup().await;
+    (0..3).for_each(|index| stage.cluster.kill(index));
+    for member in &stage.cluster.members[..2] {
+        std::fs::remove_dir_all(&member.data_dir).expect("wiped");
+    }
+    stage.cluster.restart_all(&[0, 1]).await;
+    let member = client(&stage.cluster.members[0].client_url).await;
+    for _ in 0..n_new {
+        put(&member, "new", "x").await;
+    }
+    stage.backup().await;
+    (0..2).for_each(|index| stage.cluster.kill(index));
+
+    let old = format!("{}.1", good["cluster_id"].as_str().expect("an id"));
+    let asked =
+        stage.store.run(&["restore", "latest", "--data-dir", &stage.path("r")]).await.fails(7);
+    assert!(
+        asked.stderr.contains(&format!("--cluster-id {old} for the data from before")),
+        "{}",
+        asked.stderr
+    );
+    assert_eq!(restored(&stage.store, version, &["latest", "--cluster-id", &old]).await.len(), 20);
+    stage.store.run(&["check"]).await.fails(3);
+
+    let hook = Hook::new(version);
+    let recover = (stage.store.clone())
+        .with("--from-data-dir", text(&stage.cluster.members[2].data_dir))
+        .with("--data-dir", &stage.path("new"))
+        .with("--work-dir", &stage.path("work"))
+        .with("--server-binary", text(&server_binary(version)))
+        .with("--start-hook", &hook.command());
+    let recovered = recover.run(&["recover", "--yes"]).await.ok();
+    assert!(
+        recovered.stderr.contains(&format!("belongs to timeline {old}")),
+        "{}",
+        recovered.stderr
+    );
+    let (keys, _) = crate::support::get_all(&client(&stage.cluster.endpoints()).await).await;
+    assert_eq!(keys.len(), 20);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_etcd_does_not_become_latest() {
+    an_empty_cluster_does_not_become_latest("3.7.4", 30).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_empty_quorate_does_not_become_latest() {
+    an_empty_cluster_does_not_become_latest(QUORATE, 3).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_mass_deletion_raises_an_alert_and_protects_the_last_backup() {
+    let stage = Stage::start(QUORATE, 1).await;
+    put_many(&client(&stage.cluster.endpoints()).await, "k", 30, 1).await;
+    let recorder = Running::recorder(&stage.agent.clone().with("--keep-last", "1"), "100ms");
+    stage.store.wait_for_backups(1).await;
+    stage.delete("k").await;
+    // The schedule is yearly, so this backup is the recorder's reaction.
+    stage.store.wait_for_backups(2).await;
+    drop(recorder);
+    stage.backup().await;
+    stage.store.run(&["prune", "--keep-last", "1"]).await.ok();
+    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    let backups = listed["backups"].as_array().expect("backups").iter();
+    assert_eq!(backups.map(|it| &it["snapshot"]["total_keys"]).collect::<Vec<_>>(), [30, 0]);
+    let alert = stage.store.run(&["check"]).await.fails(3).stderr;
+    assert!(alert.contains("lost most of its keys"), "{alert}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn sigterm_stores_the_changes_received_so_far() {
+    let stage = Stage::start(QUORATE, 1).await;
+    let mut recorder = stage.recorder("1h");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+    let last = put_many(&client(&stage.cluster.endpoints()).await, "k", 5, 1).await;
+    recorder.terminate();
+    let fetch = ["fetch", "--revision", &last.to_string(), &stage.path("s.db"), "--output", "json"];
+    assert_eq!(stage.store.run(&fetch).await.ok().json()["revision"], last);
+}
+
+/// The response is far above the size at which etcd would split it into fragments.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_revision_with_many_deletions_is_recorded() {
+    let cluster = Cluster::start_with("3.7.4", 1, &["--max-request-bytes", "65536"]).await;
+    let member = client(&cluster.endpoints()).await;
+    for batch in 0..40 {
+        let put = |n| {
+            let key = format!("k/{batch}/{n:0300}").into();
+            let request =
+                pb::request_op::Request::RequestPut(pb::PutRequest { key, ..Default::default() });
+            pb::RequestOp { request: Some(request) }
+        };
+        let success = (0..100).map(put).collect();
+        member.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.expect("written");
+    }
+    let folder = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&folder.path().join("store"));
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let stage = Stage { cluster, folder, store, agent };
+    let _recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+    stage.delete("k").await;
+    stage.store.wait_recorded(42).await;
+    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    let base = listed["backups"][0]["id"].as_str().expect("an id");
+    let restore =
+        ["restore", base, "--revision", "42", "--data-dir", &stage.path("r"), "--output", "json"];
+    let restored = stage.store.run(&restore).await.ok().json();
+    assert_eq!(restored["hash_kv"], member.maintenance().hash_kv(42).await.expect("a hash").hash);
+    assert_eq!(restored["total_keys"], 0);
+}
