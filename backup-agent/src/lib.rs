@@ -37,6 +37,8 @@ mod http;
 pub mod keys;
 mod loopback_server;
 pub mod manifest;
+#[cfg(test)]
+mod model_test;
 pub mod notes;
 pub mod packing;
 pub mod pins;

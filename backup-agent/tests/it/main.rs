@@ -5,6 +5,7 @@ mod disaster;
 mod heartbeat;
 mod histories;
 mod many_backups;
+mod model;
 mod moments;
 mod moments_after;
 mod moments_hard;

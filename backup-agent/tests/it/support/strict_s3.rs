@@ -74,6 +74,10 @@ impl StrictS3 {
         server
     }
 
+    pub fn pid(&self) -> u32 {
+        self.process.id()
+    }
+
     /// The folder in which the bucket's objects are files.
     pub fn bucket(&self) -> PathBuf {
         self.root.path().join(BUCKET)

@@ -1,0 +1,110 @@
+//! A model of etcd's multi-version store. A copy of it is a snapshot.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use prost::Message;
+use quorate_proto::mvccpb::event::EventType;
+use quorate_proto::mvccpb::{Event, KeyValue};
+
+use super::oracle::State;
+use super::script::Txn;
+use crate::delta::revision;
+use crate::error::Result;
+use crate::timeline::{Fingerprint, History};
+
+/// A new Raft log starts with the membership and an election.
+pub const FIRST_RAFT_INDEX: u64 = 4;
+
+#[derive(Clone, Debug)]
+pub struct Data {
+    pub state: State,
+    pub compact_revision: i64,
+    pub raft_index: u64,
+    rows: BTreeMap<i64, Vec<Event>>,
+}
+
+impl Data {
+    pub fn empty() -> Self {
+        let state = State { revision: 1, keys: BTreeMap::new() };
+        Self { state, compact_revision: -1, raft_index: FIRST_RAFT_INDEX, rows: BTreeMap::new() }
+    }
+
+    pub fn write(&mut self, txn: &Txn) {
+        self.raft_index += 1;
+        let mod_revision = self.state.revision + 1;
+        for (key, value) in txn {
+            let old = self.state.keys.get(&vec![*key]).map(|(_, numbers)| *numbers);
+            let mut kv = KeyValue { key: vec![*key].into(), mod_revision, ..KeyValue::default() };
+            let kind = match value {
+                Some(value) => {
+                    let [created, _, version] = old.unwrap_or([mod_revision, 0, 0]);
+                    (kv.create_revision, kv.version) = (created, version + 1);
+                    kv.value = vec![*value].into();
+                    EventType::Put
+                }
+                None if old.is_some() => EventType::Delete,
+                None => continue,
+            };
+            self.apply(&Event { r#type: kind as i32, kv: Some(kv), prev_kv: None });
+        }
+    }
+
+    pub fn apply(&mut self, event: &Event) {
+        let kv = event.kv.as_ref().expect("a key");
+        let numbers = [kv.create_revision, kv.mod_revision, kv.version];
+        match event.r#type() {
+            EventType::Put => self.state.keys.insert(kv.key.to_vec(), (kv.value.to_vec(), numbers)),
+            EventType::Delete => self.state.keys.remove(&kv.key[..]),
+        };
+        self.state.revision = kv.mod_revision;
+        self.rows.entry(kv.mod_revision).or_default().push(event.clone());
+    }
+
+    /// Up to `at`, only the last put of each key that was live then remains.
+    pub fn compact(&mut self, at: i64) {
+        if at <= self.compact_revision.max(0) {
+            return;
+        }
+        (self.compact_revision, self.raft_index) = (at, self.raft_index + 1);
+        let mut seen = BTreeSet::new();
+        for (_, events) in self.rows.range_mut(..=at).rev() {
+            events.retain(|event| {
+                let is_last = seen.insert(event.kv.as_ref().expect("a key").key.clone());
+                is_last && event.r#type() == EventType::Put
+            });
+        }
+        self.rows.retain(|_, events| !events.is_empty());
+    }
+
+    /// What a watch from this revision delivers. `None` if it is rejected as compacted.
+    pub fn watch(&self, from: i64) -> Option<Vec<Event>> {
+        let events = self.rows.range(from..).flat_map(|(_, events)| events);
+        (from >= self.compact_revision).then(|| events.cloned().collect())
+    }
+}
+
+impl History for Data {
+    fn revision(&self) -> i64 {
+        self.state.revision
+    }
+
+    fn compact_revision(&self) -> i64 {
+        self.compact_revision
+    }
+
+    fn raft_index(&self) -> Option<u64> {
+        Some(self.raft_index)
+    }
+
+    fn fingerprint_from(&self, revision: i64) -> Result<Option<Fingerprint>> {
+        Ok(self.rows.range(revision..).next().map(|(_, events)| Fingerprint::of(events)))
+    }
+
+    fn hash_kv(&self, at: i64) -> Result<u32> {
+        let mut hasher = DefaultHasher::new();
+        let events = self.rows.values().flatten().filter(|event| revision(event) <= at);
+        events.for_each(|event| event.encode_to_vec().hash(&mut hasher));
+        Ok(hasher.finish() as u32)
+    }
+}

@@ -1,0 +1,14 @@
+//! The model-based test: seeded operator histories, followed by restores whose results an oracle judges.
+//!
+//! `script` and `oracle` know nothing about the agent, and `tests/it/model.rs` runs them against real processes too. Here the cluster,
+//! the store and the clocks are simulated, while every decision is made by production code.
+//!
+//! `QUORATE_TEST_SEED` is the first seed and `QUORATE_TEST_SEEDS` the number of seeds.
+
+mod cluster;
+mod oracle;
+mod recorder;
+mod restore;
+mod script;
+mod store;
+mod world;

@@ -1,0 +1,409 @@
+//! The oracle: it knows every state that the cluster had and everything that the agent promised, and judges restores by that alone.
+//!
+//! A result must be a state that the cluster really had, no later than the target, and no older than any promise that still holds.
+//! While a promise holds, a refusal is a failure too. A successful backup is a promise, and so is `recorded_at`.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use jiff::{SignedDuration, Timestamp};
+use rand::rngs::StdRng;
+use rand::seq::IndexedRandom;
+use rand::{Rng, SeedableRng};
+
+pub type Verdict = Result<(), String>;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct State {
+    pub revision: i64,
+    /// Each live key with its value, create revision, mod revision and version.
+    pub keys: BTreeMap<Vec<u8>, (Vec<u8>, [i64; 3])>,
+}
+
+#[derive(Clone, Debug)]
+pub enum Goal {
+    Latest,
+    LatestRecorded,
+    Backup(String),
+    Revision(i64),
+    Time(Timestamp),
+}
+
+#[derive(Clone, Debug)]
+pub struct Question {
+    /// The value of `--cluster-id`.
+    pub scope: Option<String>,
+    pub goal: Goal,
+}
+
+/// The restored state and its timeline, or the error message.
+pub type Answer = Result<(State, String), String>;
+
+/// The life of a cluster between two restores or wipes.
+struct Era {
+    /// The state at each revision from 1 on, and the lowest clock reading since it came about.
+    states: Vec<(State, Timestamp)>,
+    compact_revision: i64,
+    is_wiped: bool,
+}
+
+/// An era and a revision. Later positions are greater.
+type Position = (usize, i64);
+
+#[derive(Clone, Debug)]
+struct Promise {
+    position: Position,
+    timeline: String,
+    backup: Option<String>,
+    /// Every later time must restore this state or a newer one.
+    at: Timestamp,
+    has_lapsed: bool,
+}
+
+pub struct Oracle {
+    eras: Vec<Era>,
+    promises: Vec<Promise>,
+    /// Timelines, each with a range of revisions (after, last) whose object is damaged.
+    damage: Vec<(String, i64, i64)>,
+    /// Timelines that an agent may still write to on behalf of an earlier era.
+    contested: BTreeSet<String>,
+    /// The last backup before a wipe, and the timeline that lost its keys.
+    losses: Vec<(String, String)>,
+    has_clock_jumped: bool,
+    /// How many restores were required to succeed.
+    pub n_required: usize,
+}
+
+/// `ID` and `ID.1` name the same timeline.
+fn full_name(timeline: &str) -> String {
+    if timeline.contains('.') { timeline.to_owned() } else { format!("{timeline}.1") }
+}
+
+fn cluster(timeline: &str) -> &str {
+    timeline.split('.').next().unwrap_or_default()
+}
+
+/// What happens to the cluster and the store.
+impl Oracle {
+    pub fn new(now: Timestamp) -> Self {
+        let mut oracle = Self {
+            eras: Vec::new(),
+            promises: Vec::new(),
+            damage: Vec::new(),
+            contested: BTreeSet::new(),
+            losses: Vec::new(),
+            has_clock_jumped: false,
+            n_required: 0,
+        };
+        oracle.wiped(now);
+        oracle
+    }
+
+    fn era(&mut self) -> &mut Era {
+        self.eras.last_mut().expect("an era")
+    }
+
+    /// `now` is a time before the write.
+    pub fn wrote(&mut self, state: State, now: Timestamp) {
+        let states = &mut self.era().states;
+        if state.revision > states.len() as i64 {
+            assert_eq!(state.revision, states.len() as i64 + 1, "the oracle missed a revision");
+            states.push((state, now));
+        }
+    }
+
+    pub fn compacted(&mut self, revision: i64) {
+        self.era().compact_revision = revision.max(self.era().compact_revision);
+    }
+
+    pub fn wiped(&mut self, now: Timestamp) {
+        let states = vec![(State { revision: 1, keys: BTreeMap::new() }, now)];
+        self.eras.push(Era { states, compact_revision: 0, is_wiped: true });
+    }
+
+    pub fn restored(&mut self, state: &State, now: Timestamp) -> Verdict {
+        let (era, revision) = self.find(state, Timestamp::MAX)?;
+        let Era { states, compact_revision, .. } = &self.eras[era];
+        let states = states[..revision as usize].iter().map(|(state, _)| (state.clone(), now));
+        let compact_revision = revision.min(*compact_revision);
+        self.eras.push(Era { states: states.collect(), compact_revision, is_wiped: false });
+        Ok(())
+    }
+
+    /// Times are by definition those of the agents' clocks, so all existing states now also existed at `lowest`.
+    pub fn clock_jumped(&mut self, lowest: Timestamp) {
+        self.has_clock_jumped = true;
+        for (_, since) in self.eras.iter_mut().flat_map(|era| &mut era.states) {
+            *since = lowest.min(*since);
+        }
+    }
+
+    /// A known limit: an agent that was frozen during a rollback can store undone changes after the timeline has continued without
+    /// them. A restore may then return either history, but still never a mixture.
+    pub fn contest(&mut self, timeline: &str) {
+        self.contested.insert(full_name(timeline));
+    }
+
+    pub fn damaged(&mut self, object: &str) {
+        let (timeline, file) = object.split_once('/').expect("a timeline's object");
+        let number = |text: &str, n| text.split('-').nth(n).and_then(|it| it.parse::<i64>().ok());
+        let range = match file.strip_prefix("deltas/") {
+            Some(delta) => number(delta, 0).zip(number(delta, 1)),
+            None => number(file, 1).map(|revision| (revision - 1, revision)),
+        };
+        self.damage.extend(range.map(|(after, last)| (full_name(timeline), after, last)));
+        for promise in &mut self.promises {
+            promise.has_lapsed |= promise.backup.as_ref().is_some_and(|id| file.starts_with(id));
+        }
+    }
+
+    /// `kept` has the IDs of the remaining backups, and `cutoff` is the oldest time that `--keep-deltas` covers.
+    pub fn pruned(&mut self, kept: &[String], keep_last: u32, cutoff: Timestamp) -> Verdict {
+        let is_gone = |it: &Promise| it.backup.as_ref().is_some_and(|id| !kept.contains(id));
+        let newest = self.promises.iter().max_by_key(|it| it.position).cloned();
+        if let Some(newest) = newest.as_ref().filter(|_| self.damage.is_empty()) {
+            let own = self.promises.iter().rev().filter(|it| it.timeline == newest.timeline);
+            let n_last = if self.has_clock_jumped { 0 } else { keep_last as usize };
+            let mut last = own.filter(|it| it.backup.is_some()).take(n_last);
+            if let Some(lost) = last.find(|it| is_gone(it)) {
+                return Err(format!("prune deleted one of the last backups: {lost:?}"));
+            }
+            if let Some((id, _)) = self.losses.iter().find(|(id, _)| !kept.contains(id)) {
+                return Err(format!("prune deleted {id}, the last backup before a wipe"));
+            }
+        }
+        // An idle cluster's state has no delta, so only the keep rules decide about it.
+        let gone: Vec<_> = self.promises.iter().filter(|it| is_gone(it)).cloned().collect();
+        for promise in &mut self.promises {
+            let is_same = |it: &Promise| {
+                it.timeline == promise.timeline && it.position.1 == promise.position.1
+            };
+            if promise.backup.is_some() {
+                promise.has_lapsed |= is_gone(promise);
+            } else if gone.iter().any(is_same) {
+                promise.has_lapsed = true;
+            } else if newest.as_ref().is_some_and(is_same) {
+                promise.at = promise.at.max(cutoff);
+            } else {
+                promise.has_lapsed |= promise.at < cutoff || self.has_clock_jumped;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What the agent promises.
+impl Oracle {
+    pub fn backed_up(&mut self, id: &str, timeline: &str, state: &State, at: Timestamp) -> Verdict {
+        let position = self.find(state, if self.has_clock_jumped { Timestamp::MAX } else { at })?;
+        let timeline = full_name(timeline);
+        let backups = self.promises.iter().filter(|it| it.backup.is_some());
+        let last = backups.filter(|it| cluster(&it.timeline) == cluster(&timeline));
+        if let Some(last) = last.max_by_key(|it| it.position)
+            && self.eras[position.0].is_wiped
+            && last.position.0 < position.0
+            && last.timeline != timeline
+            && self.damage.is_empty()
+            && self.state(last.position).keys.len() >= (state.keys.len() * 2 + 1).max(10)
+        {
+            self.losses.extend(last.backup.clone().map(|id| (id, timeline.clone())));
+        }
+        let backup = Some(id.to_owned());
+        self.promise(Promise { position, timeline, backup, at, has_lapsed: false })
+    }
+
+    /// The agent reports that nothing is missing up to now.
+    pub fn recorded(&mut self, timeline: &str, now: Timestamp) -> Verdict {
+        let position = (self.eras.len() - 1, self.era().states.len() as i64);
+        let timeline = full_name(timeline);
+        self.promise(Promise { position, timeline, backup: None, at: now, has_lapsed: false })
+    }
+
+    fn promise(&mut self, new: Promise) -> Verdict {
+        let own = self.promises.iter().filter(|it| it.timeline == new.timeline && self.holds(it));
+        let era = &self.eras[new.position.0];
+        if let Some(end) = own.max_by_key(|it| it.position)
+            && end.position.0 < new.position.0
+            && era.states.get(end.position.1 as usize - 1).map(|(state, _)| state)
+                != Some(self.state(end.position))
+        {
+            // A known limit: compaction can erase every trace of a rollback. The timeline then has a gap.
+            if era.compact_revision < end.position.1 && self.damage.is_empty() {
+                return Err(format!("{new:?} does not continue {end:?}"));
+            }
+            self.contested.insert(new.timeline.clone());
+        }
+        self.promises.push(new);
+        Ok(())
+    }
+
+    fn holds(&self, promise: &Promise) -> bool {
+        self.holds_at(promise, Timestamp::MAX)
+    }
+
+    /// Damage voids a recorded state, unless an intact backup lies between the two.
+    fn holds_at(&self, promise: &Promise, time: Timestamp) -> bool {
+        let Promise { timeline, position: (_, revision), .. } = promise;
+        let is_bridged = |last: i64| {
+            let mut intact =
+                self.promises.iter().filter(|it| it.backup.is_some() && !it.has_lapsed);
+            intact.any(|it| {
+                it.timeline == *timeline
+                    && (last..=*revision).contains(&it.position.1)
+                    && it.at <= time
+            })
+        };
+        let mut damage = self.damage.iter().filter(|(damaged, ..)| damaged == timeline);
+        !promise.has_lapsed
+            && promise.at <= time
+            && (promise.backup.is_some()
+                || !self.contested.contains(timeline)
+                    && damage.all(|(_, after, last)| revision <= after || is_bridged(*last)))
+    }
+
+    fn state(&self, (era, revision): Position) -> &State {
+        &self.eras[era].states[revision as usize - 1].0
+    }
+
+    /// The latest position at which the cluster had this state by a given time.
+    fn find(&self, state: &State, by: Timestamp) -> Result<Position, String> {
+        let has_it = |era: &Era| {
+            let found = era.states.get(state.revision as usize - 1);
+            found.is_some_and(|(own, since)| own == state && *since <= by)
+        };
+        let era = self.eras.iter().rposition(has_it);
+        era.map(|era| (era, state.revision)).ok_or_else(|| match by == Timestamp::MAX {
+            true => format!("the cluster never had this state: {state:?}"),
+            false => format!("revision {} is later than {by}", state.revision),
+        })
+    }
+}
+
+/// Restores.
+impl Oracle {
+    /// Random targets. Most are at or next to a promise, where mistakes are likely.
+    pub fn questions(&self, seed: u64, n: usize, now: Timestamp) -> Vec<Question> {
+        let mut rng = StdRng::seed_from_u64(seed);
+        let mut question = || {
+            let promise = self.promises.choose(&mut rng)?;
+            let (state, since) = self.eras.choose(&mut rng)?.states.choose(&mut rng)?;
+            let goal = match rng.random_range(0..9) {
+                0 => Goal::Latest,
+                1 => Goal::LatestRecorded,
+                2 => promise.backup.clone().map_or(Goal::Time(now), Goal::Backup),
+                3 | 4 => Goal::Revision(promise.position.1),
+                5 => Goal::Revision(state.revision),
+                6 => Goal::Time(now.min(promise.at + SignedDuration::from_millis(2))),
+                7 => Goal::Time(*since - SignedDuration::from_millis(1)),
+                _ => Goal::Time(now.min(*since + SignedDuration::from_millis(700))),
+            };
+            let scopes = [None, Some(cluster(&promise.timeline)), Some(&promise.timeline)];
+            Some(Question { scope: scopes.choose(&mut rng)?.map(str::to_owned), goal })
+        };
+        (0..n).filter_map(|_| question()).collect()
+    }
+
+    pub fn judge(&mut self, question: &Question, answer: &Answer) -> Verdict {
+        let due = self.due(question);
+        let is_required = due.as_ref().is_some_and(|due| self.is_required(question, due));
+        self.n_required += usize::from(is_required);
+        let verdict = match answer {
+            Ok((state, timeline)) => self.judge_state(question, state, timeline, due.as_ref()),
+            Err(error) if is_required && !self.may_ask_about_keys(question, error) => {
+                Err(format!("refused with \"{error}\" despite {due:?}"))
+            }
+            Err(_) => Ok(()),
+        };
+        verdict.map_err(|what| format!("{question:?}: {what}"))
+    }
+
+    fn in_scope(&self, question: &Question) -> impl DoubleEndedIterator<Item = &Promise> {
+        self.promises.iter().filter(move |it| {
+            let scope = question.scope.as_deref();
+            scope.is_none_or(|scope| scope == it.timeline || scope == cluster(&it.timeline))
+        })
+    }
+
+    /// The newest promise that the answer has to honor.
+    fn due(&self, question: &Question) -> Option<Promise> {
+        let current = &self.in_scope(question).next_back()?.timeline;
+        // With several clusters in the store, only the order of their backups tells which one is live.
+        let is_clear = self.in_scope(question).all(|it| cluster(&it.timeline) == cluster(current));
+        let applies = |it: &&Promise| match &question.goal {
+            Goal::Backup(id) => it.backup.as_ref() == Some(id) && self.holds(it),
+            _ if self.contested.contains(&it.timeline) => false,
+            Goal::Latest => {
+                it.backup.is_some()
+                    && self.holds(it)
+                    && (is_clear || !self.has_clock_jumped && self.damage.is_empty())
+            }
+            _ if !is_clear => false,
+            Goal::LatestRecorded => self.holds(it),
+            Goal::Revision(revision) => {
+                it.position.1 == *revision && it.timeline == *current && self.holds(it)
+            }
+            // Recorded times are rounded up to milliseconds.
+            Goal::Time(time) => {
+                !self.has_clock_jumped && self.holds_at(it, *time - SignedDuration::from_millis(1))
+            }
+        };
+        self.in_scope(question).filter(applies).max_by_key(|it| it.position).cloned()
+    }
+
+    /// The agent must not fall back to an earlier timeline or choose between clusters, so it may refuse in those cases.
+    fn is_required(&self, question: &Question, due: &Promise) -> bool {
+        let by = if let Goal::Time(time) = question.goal { time } else { Timestamp::MAX };
+        let last = self.in_scope(question).rfind(|it| it.backup.is_some() && it.at <= by);
+        let is_clear =
+            self.in_scope(question).all(|it| cluster(&it.timeline) == cluster(&due.timeline));
+        matches!(question.goal, Goal::Backup(_))
+            || is_clear && last.is_some_and(|last| last.timeline == due.timeline)
+    }
+
+    fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
+        let fewest = self.eras.iter().skip(1).flat_map(|era| &era.states);
+        let fewest = fewest.map(|(state, _)| state.keys.len()).min().unwrap_or(usize::MAX / 2);
+        let has_more = |it: &Promise| self.state(it.position).keys.len() > fewest * 2;
+        let has_filled = |it: &Promise| self.state(it.position).keys.len() >= 10;
+        error.contains("lost most of its keys")
+            && !question.scope.as_ref().is_some_and(|scope| scope.contains('.'))
+            && self.promises.iter().any(|it| has_more(it) || has_filled(it))
+    }
+
+    fn judge_state(
+        &self,
+        question: &Question,
+        state: &State,
+        timeline: &str,
+        due: Option<&Promise>,
+    ) -> Verdict {
+        let (timeline, mut position) = (full_name(timeline), self.find(state, Timestamp::MAX)?);
+        let names_timeline = question.scope.as_ref().is_some_and(|scope| scope.contains('.'));
+        if names_timeline && question.scope.as_ref() != Some(&timeline) {
+            return Err(format!("restored from {timeline}"));
+        }
+        match question.goal {
+            Goal::Time(time) => position = self.find(state, time)?,
+            Goal::Revision(revision) if revision != state.revision => {
+                return Err(format!("restored revision {}", state.revision));
+            }
+            Goal::Latest | Goal::LatestRecorded
+                if !names_timeline
+                    && self.damage.is_empty()
+                    && self.losses.iter().any(|(_, emptied)| *emptied == timeline) =>
+            {
+                return Err("restored a wiped cluster without asking".to_owned());
+            }
+            _ => {}
+        }
+        let is_exact = matches!(question.goal, Goal::Backup(_) | Goal::Revision(_));
+        match due {
+            Some(due) if is_exact && self.state(due.position) != state => {
+                Err(format!("restored {position:?} from {timeline} instead of {due:?}"))
+            }
+            Some(due) if position < due.position => {
+                Err(format!("restored {position:?} from {timeline}, older than {due:?}"))
+            }
+            _ => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,156 @@
+//! An agent's recorder in the model. It drives `Recording` in the same order as `daemon::session`.
+
+use jiff::SignedDuration;
+
+use super::oracle::Verdict;
+use super::world::{PlannedPrune, World};
+use crate::error::Result;
+use crate::keys::Keys;
+use crate::store::SnapshotStore;
+use crate::timeline::{
+    Checkpoint, ClusterPosition, Confirmed, Evidence, History, KvHash, NeedsBackup, Recording,
+    checkpoint_object,
+};
+
+#[derive(Default)]
+pub struct Agent {
+    pub session: Option<Session>,
+    pub is_paused: bool,
+    pub late_prune: Option<PlannedPrune>,
+}
+
+pub struct Session {
+    pub recording: Recording,
+    /// The next revision that the watch delivers.
+    next: i64,
+    pub link: Link,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Link {
+    Up,
+    /// The watch is silent, while a load balancer still gets reads answered.
+    CutOff,
+    Broken,
+}
+
+impl World {
+    /// One round of the recorder, with the backup that it may ask for. The oracle hears of every confirmation.
+    pub async fn record(&mut self, agent: usize) -> Verdict {
+        self.wake(agent).await?;
+        for _ in 0..3 {
+            if self.agents[agent].session.is_none() {
+                match self.connect(agent).await {
+                    Ok(Ok(session)) => self.agents[agent].session = Some(session),
+                    Ok(Err(_)) => {
+                        self.backup(agent).await?;
+                        continue;
+                    }
+                    Err(_) => return Ok(()),
+                }
+            }
+            let read = Confirmed { revision: self.data.revision(), at: self.clock(agent) };
+            let is_accepted = self.deliver(agent);
+            let session = self.agents[agent].session.as_mut().expect("connected");
+            if session.link != Link::Broken {
+                session.recording.confirm(read);
+            }
+            if self.flush(agent).await.is_err() {
+                return Ok(());
+            }
+            let recording = &self.agents[agent].session.as_ref().expect("connected").recording;
+            if recording.confirmed() == Some(read) {
+                let timeline = recording.timeline().to_owned();
+                if self.write_checkpoint(agent).await.is_err() {
+                    return Ok(());
+                }
+                let now = self.clock(agent);
+                return self.oracle.recorded(&timeline, now);
+            }
+            self.agents[agent].session = None;
+            if !is_accepted {
+                self.backup(agent).await?;
+            }
+        }
+        match self.is_healthy() {
+            true => Err("recording does not resume, even after a full backup".to_owned()),
+            false => Ok(()),
+        }
+    }
+
+    /// The outer error is the store's.
+    async fn connect(&mut self, agent: usize) -> Result<Result<Session, NeedsBackup>> {
+        let catalogue = self.catalogue(agent).await?;
+        let Some(timeline) = catalogue.current_timeline(&self.cluster_id) else {
+            return Ok(Err(NeedsBackup::NoBase));
+        };
+        let evidence = Evidence::read(&self.store, &catalogue, timeline, &Keys::default()).await;
+        Ok(Recording::resume(&catalogue, timeline, evidence).and_then(|it| self.open_watch(it)))
+    }
+
+    fn open_watch(&self, mut recording: Recording) -> Result<Session, NeedsBackup> {
+        let (data, compact_revision) = (&self.data, self.data.compact_revision);
+        let (revision, raft_index) = (data.revision(), data.raft_index());
+        let mut position = ClusterPosition { revision, raft_index, compact_revision: 0 };
+        let mut start = recording.connect(position)?;
+        if compact_revision > start.revision {
+            position.compact_revision = compact_revision;
+            start = recording.connect(position)?;
+        }
+        if let Some(KvHash { revision, .. }) = start.hash {
+            let hash = data.hash_kv(revision).ok();
+            recording.prove_by_hash(hash.map(|hash| KvHash {
+                revision,
+                compact_revision,
+                hash,
+            }))?;
+        }
+        Ok(Session { recording, next: start.revision, link: Link::Up })
+    }
+
+    /// Passes new events to the agent. Returns false if it rejects them.
+    pub fn deliver(&mut self, agent: usize) -> bool {
+        let now = self.clock(agent);
+        let Agent { session: Some(session), is_paused: false, .. } = &mut self.agents[agent] else {
+            return true;
+        };
+        if session.link != Link::Up {
+            return true;
+        }
+        let received = self.data.watch(session.next).map(|it| session.recording.receive(it, now));
+        session.next = self.data.revision() + 1;
+        if received != Some(Ok(())) {
+            session.link = Link::Broken;
+        }
+        !matches!(received, Some(Err(_)))
+    }
+
+    pub async fn flush(&mut self, agent: usize) -> Result<()> {
+        if !self.has_pending(agent) {
+            return Ok(());
+        }
+        self.write_checkpoint(agent).await?;
+        let now = self.clock(agent);
+        let recording = &mut self.agents[agent].session.as_mut().expect("connected").recording;
+        let timeline = recording.timeline().to_owned();
+        let delta = recording.pending().expect("changes");
+        let (name, bytes) = delta.encode(&timeline, now, &Keys::default())?;
+        self.store.put_bytes(&name.object, bytes.into()).await?;
+        recording.stored();
+        Ok(())
+    }
+
+    pub fn has_pending(&mut self, agent: usize) -> bool {
+        self.agents[agent].session.as_mut().is_some_and(|it| it.recording.pending().is_some())
+    }
+
+    pub async fn write_checkpoint(&self, agent: usize) -> Result<()> {
+        let Some(Session { recording, .. }) = &self.agents[agent].session else { return Ok(()) };
+        let checkpoint = Checkpoint {
+            tail: recording.tail().clone(),
+            confirmed: recording.confirmed(),
+            interval: Some(SignedDuration::from_secs(1)),
+        };
+        self.store.put_bytes(&checkpoint_object(recording.timeline()), checkpoint.encode()).await
+    }
+}

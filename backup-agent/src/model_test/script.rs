@@ -1,0 +1,200 @@
+//! Generates an operator's history from a seed.
+
+use std::ops::Range;
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+pub const N_AGENTS: usize = 2;
+/// Enough keys that losing them counts as a key loss.
+const N_FILLED: u8 = 12;
+/// Enough deltas that they are merged.
+const N_TRICKLED: usize = 62;
+
+/// A transaction: each key is put, or deleted if it has no value.
+pub type Txn = Vec<(u8, Option<u8>)>;
+
+/// A `pick` selects among whatever exists when the operation runs.
+#[derive(Clone, Debug)]
+pub enum Op {
+    Write(Vec<Txn>),
+    /// Writes, with a delta after each transaction.
+    Trickle(Vec<Txn>),
+    /// Raft entries that create no revision, such as lease grants.
+    RaftEntries(u64),
+    Compact {
+        keep: i64,
+    },
+    Wait {
+        seconds: i64,
+    },
+    Backup {
+        agent: usize,
+    },
+    /// Starts or resumes the agent if necessary, and lets it store a delta.
+    Record {
+        agent: usize,
+    },
+    Stop {
+        agent: usize,
+    },
+    Kill {
+        agent: usize,
+        after_checkpoint: bool,
+    },
+    /// Freezes the agent with whatever it has not stored, and possibly between planning a prune and executing it.
+    Pause {
+        agent: usize,
+        in_prune: bool,
+    },
+    /// Cuts off the member that serves the watches and the next backup.
+    Partition,
+    ClockJump {
+        agent: usize,
+        seconds: i64,
+    },
+    /// `etcdctl snapshot save`.
+    Save,
+    /// `etcdutl snapshot restore` of a saved snapshot, which keeps the original cluster ID.
+    Rollback {
+        pick: usize,
+    },
+    Wipe,
+    /// `restore latest`, which creates a new cluster ID.
+    Recover,
+    /// The store fails after this many more writes.
+    Outage {
+        after: usize,
+    },
+    /// Ends a partition and an outage.
+    Heal,
+    Damage {
+        pick: usize,
+        how: Harm,
+    },
+    Prune,
+    Restore {
+        seed: u64,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+pub enum Harm {
+    FlipByte,
+    Truncate,
+    Delete,
+}
+
+pub struct Script {
+    pub seed: u64,
+    pub keep_last: u32,
+    pub keep_deltas_seconds: i64,
+    pub ops: Vec<Op>,
+}
+
+pub fn seeds(default_count: u64) -> Range<u64> {
+    let number = |name| std::env::var(name).ok().map(|text| text.parse().expect("a number"));
+    let first = number("QUORATE_TEST_SEED").unwrap_or(0);
+    first..first + number("QUORATE_TEST_SEEDS").unwrap_or(default_count)
+}
+
+impl Script {
+    pub fn generate(seed: u64) -> Self {
+        let mut rng = StdRng::seed_from_u64(seed);
+        // Each seed leaves out some kinds of trouble. With all of them at once, hardly any restore would be required to succeed.
+        let enabled = std::array::from_fn(|_| rng.random_bool(0.5));
+        let (n_keys, n_agents) = (rng.random_range(2..=5), rng.random_range(1..=N_AGENTS));
+        let (keep_last, keep_deltas_seconds) = (rng.random_range(1..=3), rng.random_range(5..60));
+        let mut generator = Generator { rng, enabled, n_keys, n_agents, ops: Vec::new() };
+        generator.history();
+        Self { seed, keep_last, keep_deltas_seconds, ops: generator.ops }
+    }
+
+    /// The report for a failure in operation number `at`.
+    pub fn failure(&self, at: usize, what: &str) -> String {
+        let Self { seed, keep_last, keep_deltas_seconds, ops } = self;
+        let lines = ops.iter().take(at + 1).enumerate().map(|(n, op)| format!("{n:3} {op:?}\n"));
+        format!(
+            "seed {seed} failed: {what}\nkeep-last {keep_last}, keep-deltas {keep_deltas_seconds}\n{}\
+             To repeat it, set QUORATE_TEST_SEED={seed} QUORATE_TEST_SEEDS=1",
+            lines.collect::<String>()
+        )
+    }
+}
+
+struct Generator {
+    rng: StdRng,
+    enabled: [bool; 8],
+    n_keys: u8,
+    n_agents: usize,
+    ops: Vec<Op>,
+}
+
+impl Generator {
+    fn history(&mut self) {
+        if self.rng.random_bool(0.4) {
+            self.ops.push(Op::Write(vec![(0..N_FILLED).map(|key| (100 + key, Some(0))).collect()]));
+        }
+        let first = self.txns(2);
+        self.ops.extend([Op::Write(first), Op::Save]);
+        for _ in 0..self.rng.random_range(25..50) {
+            let op = self.op();
+            let is_restart = matches!(op, Op::Rollback { .. } | Op::Wipe);
+            self.ops.push(op);
+            // The hard case: before any agent looks, the cluster has passed its old revision and its old Raft index.
+            if is_restart && self.rng.random_bool(0.5) {
+                let n = self.rng.random_range(1..12);
+                let writes = self.txns(n);
+                self.ops
+                    .extend([Op::RaftEntries(self.rng.random_range(0..100)), Op::Write(writes)]);
+            }
+        }
+        let [before, after] = self.rng.random();
+        self.ops.extend([Op::Heal, Op::Restore { seed: before }]);
+        self.ops.extend([Op::Record { agent: 0 }, Op::Restore { seed: after }]);
+    }
+
+    fn op(&mut self) -> Op {
+        let [compaction, pauses, partitions, clocks, restarts, outages, damage, pruning] =
+            self.enabled;
+        let (agent, flag) = (self.rng.random_range(0..self.n_agents), self.rng.random());
+        let (pick, small) = (self.rng.random_range(0..1000), self.rng.random_range(0..4));
+        match self.rng.random_range(0..100) {
+            0..17 => Op::Record { agent },
+            17..25 => Op::Backup { agent },
+            25..29 => Op::Restore { seed: self.rng.random() },
+            29..32 => Op::Wait { seconds: self.rng.random_range(1..40) },
+            32..35 => Op::Stop { agent },
+            35..37 => Op::Kill { agent, after_checkpoint: flag },
+            37..41 => Op::Save,
+            41..44 => Op::Rollback { pick },
+            44..47 if restarts => Op::Rollback { pick },
+            47..50 if restarts => Op::Wipe,
+            50..52 if restarts => Op::Recover,
+            52..59 if compaction => Op::Compact { keep: [0, 0, 1, 5][small] },
+            59..63 if pauses => Op::Pause { agent, in_prune: flag && pruning },
+            63..66 if partitions => Op::Partition,
+            66..68 if clocks => Op::ClockJump { agent, seconds: [-86_400, -20, 20, 86_400][small] },
+            68..70 if outages => Op::Outage { after: small },
+            70..76 if outages || partitions => Op::Heal,
+            76..79 if damage => {
+                Op::Damage { pick, how: [Harm::FlipByte, Harm::Truncate, Harm::Delete][small % 3] }
+            }
+            79..85 if pruning => Op::Prune,
+            85 if pruning && flag => Op::Trickle(self.txns(N_TRICKLED)),
+            86 if flag => Op::Write(vec![(0..N_FILLED).map(|key| (100 + key, None)).collect()]),
+            _ => Op::Write(self.txns(1 + small)),
+        }
+    }
+
+    /// Keys and values are few, so that different histories often contain identical revisions.
+    fn txns(&mut self, n: usize) -> Vec<Txn> {
+        let mut txn = || {
+            let first = self.rng.random_range(0..self.n_keys);
+            let keys = first..=first + u8::from(self.rng.random_bool(0.2));
+            let value = |key| (key, self.rng.random_bool(0.8).then(|| self.rng.random_range(0..2)));
+            keys.map(value).collect()
+        };
+        (0..n).map(|_| txn()).collect()
+    }
+}

@@ -1,0 +1,108 @@
+//! A store in memory, with outages and damage.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Mutex, MutexGuard};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use jiff::Timestamp;
+
+use super::script::Harm;
+use crate::error::{AgentError, Result};
+use crate::store::{ObjectFacts, SnapshotStore, StoredObject};
+
+#[derive(Debug, Default)]
+pub struct MemoryStore(Mutex<Contents>);
+
+#[derive(Debug, Default)]
+pub struct Contents {
+    pub objects: BTreeMap<String, (Bytes, Timestamp)>,
+    /// How many more writes succeed before every request fails.
+    pub outage_after: Option<usize>,
+    pub now: Timestamp,
+}
+
+impl MemoryStore {
+    pub fn contents(&self) -> MutexGuard<'_, Contents> {
+        self.0.lock().expect("not poisoned")
+    }
+
+    /// Returns the name of the damaged object. Pins are spared, because deleting one is how an operator unpins.
+    pub fn damage(&self, pick: usize, how: Harm) -> Option<String> {
+        let Contents { objects, now, .. } = &mut *self.contents();
+        let names: Vec<_> = objects.keys().filter(|name| !name.ends_with(".pin")).collect();
+        let name = names[pick.checked_rem(names.len())?].clone();
+        let mut bytes = objects.remove(&name)?.0.to_vec();
+        let middle = bytes.len() / 2;
+        match how {
+            Harm::FlipByte => *bytes.get_mut(middle)? ^= 1,
+            Harm::Truncate => bytes.truncate(middle),
+            Harm::Delete => return Some(name),
+        }
+        objects.insert(name.clone(), (bytes.into(), *now));
+        Some(name)
+    }
+
+    fn request(&self, is_write: bool) -> Result<MutexGuard<'_, Contents>> {
+        let mut contents = self.contents();
+        match &mut contents.outage_after {
+            Some(0) => {
+                let (store, what) = (self.describe(), "outage".to_owned());
+                return Err(AgentError::Store { store, what, retryable: true });
+            }
+            Some(n_left) => *n_left -= usize::from(is_write),
+            None => {}
+        }
+        Ok(contents)
+    }
+}
+
+fn listed((name, (bytes, modified)): (&String, &(Bytes, Timestamp))) -> StoredObject {
+    StoredObject { name: name.clone(), size: bytes.len() as u64, modified: *modified, sha256: None }
+}
+
+#[async_trait]
+impl SnapshotStore for MemoryStore {
+    fn describe(&self) -> String {
+        "memory".to_owned()
+    }
+
+    async fn put_file(&self, name: &str, source: &Path, _: &ObjectFacts) -> Result<()> {
+        let bytes = std::fs::read(source).map_err(AgentError::io("read", source))?;
+        self.put_bytes(name, bytes.into()).await
+    }
+
+    async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
+        let Contents { objects, now, .. } = &mut *self.request(true)?;
+        objects.insert(name.to_owned(), (bytes, *now));
+        Ok(())
+    }
+
+    async fn get_bytes(&self, name: &str, _: u64) -> Result<Bytes> {
+        let found = self.request(false)?.objects.get(name).map(|(bytes, _)| bytes.clone());
+        found.ok_or_else(|| AgentError::NotFound { what: format!("{name} not found") })
+    }
+
+    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
+        let bytes = self.get_bytes(name, u64::MAX).await?;
+        std::fs::write(target, bytes).map_err(AgentError::io("write", target))
+    }
+
+    async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {
+        Ok(self.request(false)?.objects.get_key_value(name).map(listed))
+    }
+
+    async fn list(&self) -> Result<Vec<StoredObject>> {
+        Ok(self.request(false)?.objects.iter().map(listed).collect())
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        self.request(true)?.objects.remove(name);
+        Ok(())
+    }
+
+    async fn sweep_unfinished(&self, _: Timestamp) -> Result<usize> {
+        Ok(0)
+    }
+}
