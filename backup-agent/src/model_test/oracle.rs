@@ -226,8 +226,11 @@ impl Oracle {
             && era.states.get(end.position.1 as usize - 1).map(|(state, _)| state)
                 != Some(self.state(end.position))
         {
-            // A known limit: compaction can erase every trace of a rollback. The timeline then has a gap.
-            if era.compact_revision < end.position.1 && self.damage.is_empty() {
+            // A known limit: a compaction past the fork can erase every trace of a rollback. Restores must still give real states.
+            let mut pairs = era.states.iter().zip(&self.eras[end.position.0].states);
+            let n_shared = pairs.position(|((own, _), (other, _))| own != other);
+            let is_erased = n_shared.is_some_and(|n| era.compact_revision > n as i64);
+            if !is_erased && self.damage.is_empty() {
                 return Err(format!("{new:?} does not continue {end:?}"));
             }
             self.contested.insert(new.timeline.clone());

@@ -1,4 +1,4 @@
-//! An agent's recorder in the model. It drives `Recording` in the same order as `daemon::session`.
+//! An agent's recorder in the model. It drives `Recording` in the same order as `daemon::session`, and reads the store for every connection.
 
 use jiff::SignedDuration;
 
@@ -9,7 +9,7 @@ use crate::keys::Keys;
 use crate::store::SnapshotStore;
 use crate::timeline::{
     Checkpoint, ClusterPosition, Confirmed, Evidence, History, KvHash, NeedsBackup, Recording,
-    checkpoint_object,
+    checkpoint_object, is_superseded,
 };
 
 #[derive(Default)]
@@ -38,7 +38,8 @@ impl World {
     /// One round of the recorder, with the backup that it may ask for. The oracle hears of every confirmation.
     pub async fn record(&mut self, agent: usize) -> Verdict {
         self.wake(agent).await?;
-        for _ in 0..3 {
+        let is_healthy = self.is_healthy();
+        for _ in 0..4 {
             if self.agents[agent].session.is_none() {
                 match self.connect(agent).await {
                     Ok(Ok(session)) => self.agents[agent].session = Some(session),
@@ -59,7 +60,10 @@ impl World {
                 return Ok(());
             }
             let recording = &self.agents[agent].session.as_ref().expect("connected").recording;
-            if recording.confirmed() == Some(read) {
+            let Ok(is_outdated) = is_superseded(&self.store, recording.timeline()).await else {
+                return Ok(());
+            };
+            if recording.confirmed() == Some(read) && !is_outdated {
                 let timeline = recording.timeline().to_owned();
                 if self.write_checkpoint(agent).await.is_err() {
                     return Ok(());
@@ -72,7 +76,7 @@ impl World {
                 self.backup(agent).await?;
             }
         }
-        match self.is_healthy() {
+        match is_healthy {
             true => Err("recording does not resume, even after a full backup".to_owned()),
             false => Ok(()),
         }

@@ -10,7 +10,6 @@ use crate::keys::Keys;
 use crate::resolve::{Plan, Refusal, Replay, ReplayError, Target, resolve};
 use crate::store::SnapshotStore;
 use crate::suspects::judged;
-use crate::timeline::History;
 
 enum Failure {
     Unusable(String),
@@ -47,7 +46,7 @@ impl World {
         });
         let read = judged(&self.store, catalogue, base, read).await;
         let mut data = read.map_err(|error| blame(&base.snapshot.object, error))?;
-        let mut replay = Replay::new(plan, data.tail().map_err(Failure::Fatal)?);
+        let mut replay = Replay::new(plan, &data).map_err(Failure::Fatal)?;
         for name in &plan.deltas {
             let unusable = |error| blame(&name.object, error);
             let rejected = |error| match error {

@@ -55,7 +55,7 @@ pub enum Op {
     },
     /// `etcdctl snapshot save`.
     Save,
-    /// `etcdutl snapshot restore` of a saved snapshot, which keeps the original cluster ID.
+    /// `etcdutl snapshot restore` of a saved snapshot, which keeps the original cluster ID. Pick 0 is the newest.
     Rollback {
         pick: usize,
     },
@@ -138,6 +138,9 @@ impl Generator {
         let first = self.txns(2);
         self.ops.extend([Op::Write(first), Op::Save]);
         for _ in 0..self.rng.random_range(25..50) {
+            if self.rng.random_bool(0.015) {
+                self.near_miss();
+            }
             let op = self.op();
             let is_restart = matches!(op, Op::Rollback { .. } | Op::Wipe);
             self.ops.push(op);
@@ -152,6 +155,29 @@ impl Generator {
         let [before, after] = self.rng.random();
         self.ops.extend([Op::Heal, Op::Restore { seed: before }]);
         self.ops.extend([Op::Record { agent: 0 }, Op::Restore { seed: after }]);
+    }
+
+    /// A rollback after which the clients repeat their writes with one difference, as controllers do, while the agent is not looking.
+    fn near_miss(&mut self) {
+        let n = self.rng.random_range(1..6);
+        let mut writes = self.txns(n);
+        self.ops.extend([Op::Record { agent: 0 }, Op::Save, Op::Write(writes.clone())]);
+        match self.rng.random_range(0..3) {
+            0 => self.ops.push(Op::Pause { agent: 0, in_prune: false }),
+            1 => self.ops.extend([Op::Record { agent: 0 }, Op::Stop { agent: 0 }]),
+            _ => self.ops.extend([Op::Partition, Op::Heal, Op::Backup { agent: 1 }]),
+        }
+        writes[self.rng.random_range(0..n)] = self.txns(1).remove(0);
+        writes.truncate(self.rng.random_range(1..=2 * n));
+        self.ops.extend([Op::Rollback { pick: 0 }, Op::RaftEntries(1000), Op::Write(writes)]);
+        if self.rng.random() {
+            self.ops.push(Op::Compact { keep: self.rng.random_range(0..3) });
+        }
+        if self.rng.random() {
+            self.ops.push(Op::Backup { agent: 1 });
+        }
+        let (writes, seed) = (self.txns(2), self.rng.random());
+        self.ops.extend([Op::Write(writes), Op::Record { agent: 0 }, Op::Restore { seed }]);
     }
 
     fn op(&mut self) -> Op {

@@ -20,7 +20,7 @@ use crate::pins::Pin;
 use crate::policy::RetentionPolicy;
 use crate::prune::{PrunePlan, plan_prune, prune};
 use crate::store::SnapshotStore;
-use crate::timeline::{Capture, Evidence, History, place};
+use crate::timeline::{Capture, Evidence, History, mark_superseded, place};
 
 /// The ID that follows from the members' flags.
 const ORIGINAL_CLUSTER: &str = "c0";
@@ -111,7 +111,7 @@ impl World {
             }
             Op::Save => self.saved.push(self.data.clone()),
             Op::Rollback { pick } => {
-                let data = self.saved[pick % self.saved.len()].clone();
+                let data = self.saved[self.saved.len() - 1 - pick % self.saved.len()].clone();
                 self.restart(Some(data), ORIGINAL_CLUSTER).await?;
             }
             Op::Wipe => self.restart(None, ORIGINAL_CLUSTER).await?,
@@ -241,6 +241,10 @@ impl World {
         self.store.put_bytes(&manifest.snapshot.object, id.to_string().into()).await?;
         let object = id.manifest_object(&manifest.cluster_id);
         self.store.put_bytes(&object, manifest.encode().into()).await?;
+        // The model does not cover an outage that begins between the manifest and the marker.
+        let outage = self.store.contents().outage_after.take();
+        mark_superseded(&self.store, &manifest).await;
+        self.store.contents().outage_after = outage;
         Ok(manifest)
     }
 

@@ -17,7 +17,7 @@ use crate::manifest::Manifest;
 use crate::store::SnapshotStore;
 use crate::suspects::judged;
 use crate::take::{SnapshotContent, fetch, inspect, verify_against};
-use crate::timeline::{History, SnapshotHistory};
+use crate::timeline::SnapshotHistory;
 
 /// Rows are written to the snapshot once they take this many bytes of memory.
 const ROWS_MAX_BYTES: usize = 32 << 20;
@@ -102,7 +102,7 @@ async fn execute(
     };
     let read = judged(request.store, catalogue, base, read.await).await;
     let mut content = read.map_err(|error| blame(&base.snapshot.object, error, room))?;
-    let mut replay = Replay::new(plan, SnapshotHistory::open(&file, &content)?.tail()?);
+    let mut replay = Replay::new(plan, &SnapshotHistory::open(&file, &content)?)?;
     let mut rows = Rows::default();
     for name in &plan.deltas {
         let unusable = |error| blame(&name.object, error, room);

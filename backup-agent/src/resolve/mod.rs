@@ -4,6 +4,7 @@
 
 mod materialize;
 mod refusal;
+mod remnants;
 mod replay;
 mod resolver;
 mod rows;

@@ -6,9 +6,11 @@
 use jiff::Timestamp;
 use quorate_proto::mvccpb::Event;
 
+use super::remnants::Remnants;
 use super::resolver::{Plan, Stop};
 use crate::delta::{Batch, Delta, DeltaName, by_revision};
-use crate::timeline::{Fingerprint, Tail};
+use crate::error::AgentError;
+use crate::timeline::{Fingerprint, History, Tail};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {
@@ -24,6 +26,7 @@ pub struct Replay {
     stop: Stop,
     revision: i64,
     tail: Tail,
+    remnants: Remnants,
     as_of: Timestamp,
     /// The next change, once it is known to be dated after the stop time.
     next: Option<NextChange>,
@@ -36,10 +39,11 @@ struct NextChange {
 }
 
 impl Replay {
-    /// `tail` comes from the base snapshot's own rows.
-    pub fn new(plan: &Plan, tail: Tail) -> Self {
+    /// `base` is the content of the plan's base backup.
+    pub fn new(plan: &Plan, base: &dyn History) -> Result<Self, AgentError> {
+        let (tail, remnants) = (base.tail()?, Remnants::of(base)?);
         let (revision, as_of) = (plan.base.snapshot.revision, plan.base.captured_at());
-        Self { stop: plan.stop, revision, tail, as_of, next: None }
+        Ok(Self { stop: plan.stop, revision, tail, remnants, as_of, next: None })
     }
 
     /// The last revision applied.
@@ -64,6 +68,9 @@ impl Replay {
             return Ok(applied);
         }
         delta.previous.iter().try_for_each(|previous| self.compare(previous))?;
+        if let Some(revision) = self.remnants.contradiction(delta) {
+            return Err(ReplayError::OtherHistory(revision));
+        }
         for batch in &delta.batches {
             for events in by_revision(&batch.events) {
                 if self.accept(batch, Fingerprint::of(events))? {

@@ -22,7 +22,9 @@ use crate::packing::Packing;
 use crate::pins::Pin;
 use crate::spool::Spool;
 use crate::store::{Place, SnapshotStore};
-use crate::timeline::{Capture, Evidence, Placement, SnapshotHistory, place, selector};
+use crate::timeline::{
+    Capture, Evidence, Placement, SnapshotHistory, mark_superseded, place, selector,
+};
 
 /// Options of one backup.
 #[derive(Clone, Debug)]
@@ -220,7 +222,9 @@ async fn store_at(
     }
     upload(store, &manifest.snapshot, object, options.read_back, spool).await?;
     manifest.finished_at = Timestamp::now();
-    write_manifest(store, manifest).await
+    write_manifest(store, manifest).await?;
+    mark_superseded(store, manifest).await;
+    Ok(())
 }
 
 async fn stream_and_verify(

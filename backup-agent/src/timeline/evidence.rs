@@ -21,8 +21,10 @@ pub struct Evidence {
     complete: BTreeSet<Fingerprint>,
     /// Fingerprints of revisions that may have lost events to compaction.
     samples: BTreeSet<Fingerprint>,
-    /// The newest backup's HashKV.
-    pub kv_hash: Option<KvHash>,
+    /// The HashKV of each backup of the highest revision. They differ by compaction, and dates cannot tell which one is current.
+    pub kv_hashes: Vec<KvHash>,
+    /// That revision and its number of keys.
+    n_keys: Option<(i64, u64)>,
     /// The newest backup's revision and Raft index.
     raft_position: Option<(i64, u64)>,
 }
@@ -64,9 +66,14 @@ impl Evidence {
             evidence.samples.extend(&lineage.samples);
         }
         if let Some(newest) = backups.last() {
-            let (revision, snapshot) = (newest.snapshot.revision, &newest.snapshot);
-            let (compact_revision, hash) = (snapshot.compact_revision, snapshot.hash_kv);
-            evidence.kv_hash = Some(KvHash { revision, compact_revision, hash });
+            let revision = newest.snapshot.revision;
+            let snapshots = backups.iter().map(|backup| &backup.snapshot);
+            for snapshot in snapshots.filter(|snapshot| snapshot.revision == revision) {
+                let (compact_revision, hash) = (snapshot.compact_revision, snapshot.hash_kv);
+                evidence.kv_hashes.push(KvHash { revision, compact_revision, hash });
+            }
+            evidence.n_keys =
+                newest.lineage.as_ref().map(|_| (revision, newest.snapshot.total_keys));
             let raft_index = newest.lineage.as_ref().and_then(|lineage| lineage.raft_index);
             evidence.raft_position = raft_index.map(|index| (revision, index));
         }
@@ -120,6 +127,11 @@ impl Evidence {
             && index < known_index.saturating_add_signed(revision - known_revision)
     }
 
+    /// Compaction leaves no row of a deletion, but the key count still shows it.
+    pub fn contradicts_key_count(&self, revision: i64, n_keys: u64) -> bool {
+        self.n_keys.is_some_and(|known| known.0 == revision && known.1 != n_keys)
+    }
+
     pub fn overlap(&self, history: &dyn History) -> Result<Overlap> {
         let mut overlap = Overlap::default();
         for known in self.complete.union(&self.samples) {
@@ -127,8 +139,14 @@ impl Evidence {
                 break;
             }
             let found = history.fingerprint(known.revision)?;
-            let is_comparable = found.is_some_and(|found| found.n_events == known.n_events)
-                || (known.revision > history.compact_revision() && self.complete.contains(known));
+            // Compaction only removes events, so it cannot explain a revision that has more of them.
+            let is_comparable = match self.complete.contains(known) {
+                true => {
+                    known.revision > history.compact_revision()
+                        || found.is_some_and(|found| found.n_events >= known.n_events)
+                }
+                false => found.is_some_and(|found| found.n_events == known.n_events),
+            };
             if found == Some(*known) {
                 overlap.shared = Some(known.revision);
             } else if is_comparable {
@@ -136,10 +154,10 @@ impl Evidence {
             }
         }
         // HashKV reads the whole snapshot, so it is used only if no fingerprint has decided.
-        if let Some(known) = self.kv_hash
+        let mut hashes = self.kv_hashes.iter();
+        if let Some(known) = hashes.rfind(|it| it.compact_revision == history.compact_revision())
             && overlap.shared < Some(known.revision)
             && known.revision <= history.revision()
-            && known.compact_revision == history.compact_revision()
         {
             match history.hash_kv(known.revision)? == known.hash {
                 true => overlap.shared = Some(known.revision),

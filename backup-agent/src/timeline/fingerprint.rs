@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 use crate::delta::revision;
 
 /// How many of the newest revisions are compared. One is not enough: a write that is repeated after a rollback can be identical.
-pub(super) const TAIL_LENGTH: usize = 16;
+pub const TAIL_LENGTH: usize = 16;
 
 /// A hash of the events of one revision.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message, Serialize, Deserialize)]

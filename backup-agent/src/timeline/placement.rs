@@ -2,7 +2,7 @@
 
 use jiff::Timestamp;
 
-use super::evidence::{Continuity, Evidence};
+use super::evidence::{Continuity, Evidence, Overlap};
 use super::history::History;
 use super::name::next;
 use super::origin::{Cause, Lineage, Origin};
@@ -107,7 +107,13 @@ pub fn place(
     if !manifest.is_counted() {
         return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });
     }
-    let overlap = evidence.overlap(history)?;
+    let mut overlap = evidence.overlap(history)?;
+    if evidence.contradicts_key_count(history.revision(), manifest.snapshot.total_keys)
+        && !overlap.is_contradicted
+    {
+        // The revisions that look equal may lie after the fork.
+        overlap = Overlap { shared: None, is_contradicted: true };
+    }
     let start = |timeline, cause, series| {
         capture.starting(timeline, cause, Some(previous), overlap.shared, series)
     };

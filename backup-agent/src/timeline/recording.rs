@@ -10,7 +10,7 @@ use quorate_proto::mvccpb::event::EventType;
 
 use super::checkpoint::Confirmed;
 use super::evidence::{Evidence, KvHash};
-use super::fingerprint::{Fingerprint, Tail};
+use super::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use super::placement::has_lost_most_keys;
 use crate::catalogue::Catalogue;
 use crate::delta::{Batch, Delta, by_revision, ceil_millis};
@@ -48,7 +48,7 @@ pub struct ClusterPosition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchStart {
     pub revision: i64,
-    /// Set if nothing can be replayed. Ask the member for this HashKV and call [`Recording::prove_by_hash`].
+    /// Set if too little can be replayed. Ask the member for this HashKV and call [`Recording::prove_by_hash`].
     pub hash: Option<KvHash>,
 }
 
@@ -148,18 +148,29 @@ impl Recording {
         // Revision 1 is the empty store, which all histories share.
         self.is_proved = recorded <= 1;
         let can_replay = !self.known.as_slice().is_empty() && self.cursor < recorded;
-        if self.is_proved || can_replay {
+        // The few revisions that a recent compaction has left may be equal in two histories that differ just before them.
+        let hashes = &self.evidence.kv_hashes;
+        let compacted = hashes.iter().map(|it| it.compact_revision).max().unwrap_or_default();
+        let is_short =
+            compacted.max(cluster.compact_revision) > (recorded - TAIL_LENGTH as i64).max(1);
+        if self.is_proved || (can_replay && !is_short) {
             return Ok(WatchStart { revision: self.cursor, hash: None });
         }
-        let hash = self.evidence.kv_hash.filter(|it| it.revision == recorded && stored == recorded);
+        let hash = hashes.last().copied().filter(|it| match can_replay {
+            true => it.revision >= cluster.compact_revision,
+            false => it.revision == recorded && stored == recorded,
+        });
         let hash = hash.ok_or(NeedsBackup::Unproved(recorded))?;
         Ok(WatchStart { revision: self.cursor, hash: Some(hash) })
     }
 
     /// Takes the member's answer to [`WatchStart::hash`], or `None` if it could not compute one.
     pub fn prove_by_hash(&mut self, answer: Option<KvHash>) -> Result<(), NeedsBackup> {
-        self.is_proved = answer.is_some() && answer == self.evidence.kv_hash;
-        self.is_proved.then_some(()).ok_or(NeedsBackup::Unproved(self.known_revision))
+        let equal = answer.filter(|answer| self.evidence.kv_hashes.contains(answer));
+        let equal = equal.ok_or(NeedsBackup::Unproved(self.known_revision))?;
+        // The watch still has to replay the revisions after the hashed one.
+        self.is_proved = equal.revision >= self.known_revision;
+        Ok(())
     }
 
     /// Takes the events of one watch response, which always holds whole revisions.

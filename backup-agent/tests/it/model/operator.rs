@@ -89,7 +89,10 @@ impl<'a> Operator<'a> {
 
     async fn run(&mut self, op: &Op) -> Verdict {
         // An outage lasts until the operator needs the store.
-        if !matches!(op, Op::Write(_) | Op::Compact { .. } | Op::Save | Op::Rollback { .. } | Op::Wipe) {
+        if !matches!(
+            op,
+            Op::Write(_) | Op::Compact { .. } | Op::Save | Op::Rollback { .. } | Op::Wipe
+        ) {
             self.freeze_store(false);
             self.note_backups().await?;
         }
@@ -108,7 +111,8 @@ impl<'a> Operator<'a> {
                 tokio::time::sleep((SCRIPT_SECOND * seconds as i32).unsigned_abs() / 4).await;
             }
             Op::Backup { .. } => {
-                let agent = self.agent.clone().with("--endpoints", &self.server.cluster.endpoints());
+                let agent =
+                    self.agent.clone().with("--endpoints", &self.server.cluster.endpoints());
                 let ran = agent.run(&["backup", "now"]).await;
                 (ran.code == 0).then_some(()).ok_or(ran.stderr)?;
                 self.note_backups().await?;
@@ -128,7 +132,7 @@ impl<'a> Operator<'a> {
                 self.server.save(self.saved.last().expect("a file"));
             }
             Op::Rollback { pick } => {
-                let snapshot = &self.saved[pick % self.saved.len()];
+                let snapshot = &self.saved[self.saved.len() - 1 - pick % self.saved.len()];
                 self.server.restore_with_etcdutl(snapshot, &self.path("restored"));
                 self.restart(Some(self.path("restored"))).await?;
             }
@@ -182,8 +186,11 @@ impl<'a> Operator<'a> {
                 self.agent.command(&["run", "--schedule=0 0 1 1 *", "--delta-every=200ms"]);
             run.args(["--endpoints", &self.server.cluster.endpoints()]);
             run.args(["--status-file", text(&status_file)]).stdout(Stdio::null());
-            run.stderr(std::fs::File::options().create(true).append(true).open(log).expect("a log"));
-            self.daemon = Some(Daemon { process: run.spawn().expect("it starts"), is_paused: false });
+            run.stderr(
+                std::fs::File::options().create(true).append(true).open(log).expect("a log"),
+            );
+            self.daemon =
+                Some(Daemon { process: run.spawn().expect("it starts"), is_paused: false });
         }
         let recorded_at = || -> Option<Timestamp> {
             let status: serde_json::Value =
@@ -191,7 +198,8 @@ impl<'a> Operator<'a> {
             status["recorded_at"].as_str()?.parse().ok()
         };
         let since = Timestamp::now();
-        let deadline = Instant::now() + if self.was_killed { PATIENCE_AFTER_KILL } else { PATIENCE };
+        let deadline =
+            Instant::now() + if self.was_killed { PATIENCE_AFTER_KILL } else { PATIENCE };
         while recorded_at() < Some(since) {
             if Instant::now() > deadline {
                 return self.was_killed.then_some(()).ok_or("recording does not resume".to_owned());
@@ -258,7 +266,8 @@ impl<'a> Operator<'a> {
         let ran = agent.run(&["prune", "--yes"]).await;
         (ran.code == 0).then_some(()).ok_or(ran.stderr)?;
         self.note_backups().await?;
-        let kept: Vec<_> = self.catalogue().await.backups.iter().map(|it| it.id.to_string()).collect();
+        let kept: Vec<_> =
+            self.catalogue().await.backups.iter().map(|it| it.id.to_string()).collect();
         self.oracle.pruned(&kept, keep_last, Timestamp::now() - age)
     }
 

@@ -37,13 +37,15 @@ impl Server {
                     let value = value.to_string().into();
                     Request::RequestPut(pb::PutRequest { key, value, ..Default::default() })
                 }
-                None => {
-                    Request::RequestDeleteRange(pb::DeleteRangeRequest { key, ..Default::default() })
-                }
+                None => Request::RequestDeleteRange(pb::DeleteRangeRequest {
+                    key,
+                    ..Default::default()
+                }),
             };
             pb::RequestOp { request: Some(request) }
         };
-        let request = pb::TxnRequest { success: txn.iter().map(op).collect(), ..Default::default() };
+        let request =
+            pb::TxnRequest { success: txn.iter().map(op).collect(), ..Default::default() };
         self.client.kv().txn(request).await.expect("a transaction");
     }
 
@@ -111,7 +113,8 @@ fn entry(kv: &KeyValue) -> (Vec<u8>, (Vec<u8>, [i64; 3])) {
 pub fn state_in(file: &Path, revision: i64) -> State {
     let database = SnapshotFile::open(file).and_then(|file| file.database()).expect("a snapshot");
     let mut keys = BTreeMap::new();
-    for row in database.bucket(bucket::KEY).expect("readable").expect("keys").rows().expect("rows") {
+    for row in database.bucket(bucket::KEY).expect("readable").expect("keys").rows().expect("rows")
+    {
         let (key, value) = row.expect("a row");
         let (key, value) = (RevisionKey::decode(&key), KeyValue::decode(value));
         let (row, (key, value)) = (key.expect("a revision"), entry(&value.expect("a value")));

@@ -1,0 +1,67 @@
+//! Compares a delta with the last revisions of a base backup that compaction has already thinned out.
+//!
+//! A backup that was taken right after a compaction has no whole revision left to compare. Without this check, a delta that an agent
+//! uploads late, after a rollback, would be applied to it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
+
+use quorate_proto::mvccpb::Event;
+use quorate_proto::mvccpb::event::EventType;
+
+use crate::delta::{Delta, revision};
+use crate::error::Result;
+use crate::timeline::{Fingerprint, History, TAIL_LENGTH};
+
+pub(super) struct Remnants {
+    /// Empty unless the compaction was recent. It ends at the compact revision.
+    revisions: RangeInclusive<i64>,
+    found: BTreeMap<i64, Fingerprint>,
+}
+
+impl Remnants {
+    pub(super) fn of(base: &dyn History) -> Result<Self> {
+        let revisions = (base.revision() - TAIL_LENGTH as i64).max(1) + 1..=base.compact_revision();
+        let mut found = BTreeMap::new();
+        for at in revisions.clone() {
+            found.extend(base.fingerprint(at)?.map(|fingerprint| (at, fingerprint)));
+        }
+        Ok(Self { revisions, found })
+    }
+
+    /// A revision in which the delta cannot be the base's history.
+    pub(super) fn contradiction(&self, delta: &Delta) -> Option<i64> {
+        if self.revisions.is_empty() || delta.after > self.revisions.end() + TAIL_LENGTH as i64 {
+            return None;
+        }
+        // The base has at most the recorded events, and at least those that a compaction keeps.
+        let has_more = |whole: &Fingerprint| {
+            let found = self.found.get(&whole.revision);
+            found.is_some_and(|found| found.n_events >= whole.n_events && found != whole)
+        };
+        let has_less = |kept: &Fingerprint| {
+            let found = self.found.get(&kept.revision);
+            found.is_none_or(|found| found.n_events <= kept.n_events && found != kept)
+        };
+        let differing = delta.fingerprints().find(has_more);
+        differing.or_else(|| self.survivors(delta).into_iter().find(has_less)).map(|it| it.revision)
+    }
+
+    /// The fingerprints of the delta's puts that the compaction must have kept.
+    fn survivors(&self, delta: &Delta) -> Vec<Fingerprint> {
+        // A later delta may have overwritten any of them.
+        if delta.last() < *self.revisions.end() {
+            return Vec::new();
+        }
+        let events = delta.batches.iter().flat_map(|batch| &batch.events);
+        let (mut seen, mut kept) = (BTreeSet::new(), BTreeMap::<i64, Vec<Event>>::new());
+        for event in events.rev().filter(|event| self.revisions.contains(&revision(event))) {
+            let is_last = seen.insert(event.kv.as_ref().map(|kv| &kv.key[..]));
+            if is_last && event.r#type() == EventType::Put {
+                kept.entry(revision(event)).or_default().push(event.clone());
+            }
+        }
+        kept.values_mut().for_each(|events| events.reverse());
+        kept.values().map(|events| Fingerprint::of(events)).collect()
+    }
+}

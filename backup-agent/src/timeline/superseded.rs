@@ -1,0 +1,36 @@
+//! Tells a running recorder that another process has started the cluster's next timeline.
+//!
+//! Restores and retention move on to the new timeline at once, so changes that are still filed under the old one would not be found.
+//! Listing the store after every delta is too expensive. Instead, the backup that starts a timeline leaves a marker in the previous one.
+
+use super::name::{cluster_of, selector};
+use crate::catalogue::Catalogue;
+use crate::error::Result;
+use crate::manifest::Manifest;
+use crate::store::SnapshotStore;
+
+fn marker_object(timeline: &str) -> String {
+    format!("{timeline}/superseded.json")
+}
+
+/// Call once a backup's manifest is stored. Without the marker, a recorder follows only when its own agent takes the next backup.
+pub async fn mark_superseded(store: &dyn SnapshotStore, backup: &Manifest) {
+    let parent = backup.new_timeline().and_then(|origin| origin.parent.as_deref());
+    let Some(parent) = parent.filter(|it| cluster_of(it) == cluster_of(&backup.cluster_id)) else {
+        return;
+    };
+    let content = format!("{{\"by\":\"{}\"}}\n", selector(&backup.cluster_id));
+    if let Err(error) = store.put_bytes(&marker_object(parent), content.into()).await {
+        tracing::warn!(%error, "cannot mark the previous timeline as superseded");
+    }
+}
+
+/// Call after storing a delta, and before reporting it as recorded.
+pub async fn is_superseded(store: &dyn SnapshotStore, timeline: &str) -> Result<bool> {
+    if store.stat(&marker_object(timeline)).await?.is_none() {
+        return Ok(false);
+    }
+    // The marker outlives a successor that has been deleted.
+    let catalogue = Catalogue::read(store).await?;
+    Ok(catalogue.current_timeline(cluster_of(timeline)) != Some(timeline))
+}
