@@ -57,10 +57,7 @@ impl Recorder {
             }
             let pause = match interruption {
                 Interruption::Stopped => return,
-                Interruption::Outdated => {
-                    state.recording = None;
-                    continue;
-                }
+                Interruption::Outdated => continue,
                 Interruption::Broken(error) => {
                     tracing::warn!(endpoint, %error, "recording interrupted, reconnecting");
                     // One member that restarts is no failure, as long as another one takes over.
@@ -77,7 +74,6 @@ impl Recorder {
                         }
                         _ => tracing::warn!(%reason, "recording needs a full backup"),
                     }
-                    state.recording = None;
                     if n_requests > 0 {
                         let error = format!("recording is waiting for a full backup: {reason}");
                         self.status.update(|status| status.recording_error = Some(error));

@@ -24,7 +24,7 @@ use crate::manifest::Manifest;
 use crate::take::linearizable_read;
 use crate::timeline::{
     Checkpoint, ClusterPosition, Confirmed, Evidence, KvHash, NeedsBackup, Recording,
-    checkpoint_object, cluster_of, number,
+    checkpoint_object, is_superseded,
 };
 
 /// A delta is written early when it reaches this size.
@@ -65,8 +65,6 @@ fn broken(error: impl Display) -> Interruption {
 
 /// What outlasts a session.
 pub struct SessionState {
-    /// `None` if it has to be read from the store.
-    pub recording: Option<Recording>,
     pub backups: watch::Receiver<Option<Arc<Manifest>>>,
     pub has_confirmed: bool,
     auth_revision: Option<u64>,
@@ -74,7 +72,7 @@ pub struct SessionState {
 
 impl SessionState {
     pub fn new(backups: watch::Receiver<Option<Arc<Manifest>>>) -> Self {
-        Self { recording: None, backups, has_confirmed: false, auth_revision: None }
+        Self { backups, has_confirmed: false, auth_revision: None }
     }
 }
 
@@ -106,10 +104,9 @@ impl<'a> Session<'a> {
             Self { recorder, state, stop, member, recording, watch, checkpointed_at: None };
         let Err(interruption) = session.follow().await;
         // Whatever has been proved belongs to this timeline, no matter what the cluster does next.
-        if session.flush().await.is_err() {
+        if matches!(session.flush().await, Err(Interruption::Stopped)) {
             tracing::error!("stopping although the last changes are not stored");
         }
-        session.state.recording = Some(session.recording);
         interruption
     }
 
@@ -208,6 +205,10 @@ impl<'a> Session<'a> {
             let pause = tokio::time::sleep(STORE_RETRY_PAUSE);
             self.stop.run_until_cancelled(pause).await.ok_or(Interruption::Stopped)?;
         }
+        let (store, timeline) = (self.recorder.writer.store(), self.recording.timeline());
+        if is_superseded(store, timeline).await.map_err(broken)? {
+            return Err(Interruption::Outdated);
+        }
         self.publish().await;
         Ok(())
     }
@@ -285,26 +286,10 @@ async fn connect(
     let member = member.with_timeout(Some(REQUEST_TIMEOUT));
     let status = member.maintenance().status().await.map_err(broken)?;
     let cluster_id = format!("{:x}", status.header.unwrap_or_default().cluster_id);
-    let newest = state.backups.borrow_and_update().clone();
-    let kept = state.recording.take().filter(|recording| {
-        let is_followed = |backup: &Manifest| {
-            let (own, theirs) = (recording.timeline(), backup.cluster_id.as_str());
-            cluster_of(theirs) == cluster_id && number(theirs) > number(own)
-        };
-        cluster_of(recording.timeline()) == cluster_id
-            && !newest.as_deref().is_some_and(is_followed)
-    });
-    let is_kept = kept.is_some();
-    let recording = match kept {
-        Some(recording) => recording,
-        None => resume(recorder, &cluster_id).await?,
-    };
-    let watch = match open_watch(&member, state.recording.insert(recording)).await {
-        // The store may already have the backup that is needed.
-        Err(Interruption::NeedsBackup(_)) if is_kept => return Err(Interruption::Outdated),
-        opened => opened?,
-    };
-    let recording = state.recording.take().ok_or(NeedsBackup::NoBase)?;
+    state.backups.mark_unchanged();
+    // Always from the store: while this agent was disconnected, another process may have extended or ended the timeline.
+    let mut recording = resume(recorder, &cluster_id).await?;
+    let watch = open_watch(&member, &mut recording).await?;
     Ok((member, recording, watch))
 }
 
