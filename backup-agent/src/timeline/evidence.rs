@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::fingerprint::{Fingerprint, Tail};
+use super::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use super::history::History;
 use crate::catalogue::Catalogue;
 use crate::delta::{Delta, read_parts};
@@ -27,6 +27,8 @@ pub struct Evidence {
     n_keys: Option<(i64, u64)>,
     /// The newest backup's revision and Raft index.
     raft_position: Option<(i64, u64)>,
+    /// An agent records this timeline, so deltas beyond `tip` may still arrive.
+    is_recorded: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -79,7 +81,9 @@ impl Evidence {
         }
         if let Some(checkpoint) = catalogue.checkpoint(timeline) {
             evidence.add(checkpoint.tail.as_slice());
+            evidence.is_recorded = checkpoint.interval.is_some();
         }
+        evidence.is_recorded |= catalogue.deltas_of(timeline).any(|it| it.last == evidence.tip);
         evidence
     }
 
@@ -178,8 +182,15 @@ impl Evidence {
         }
         // Revision 1 is the empty store, which all histories share.
         let has_tip = self.tip <= 1 || overlap.shared == Some(self.tip);
-        // After a compaction only surviving rows can be compared. No delta can span the compacted range, so none is misapplied.
-        let has_ancestor = history.compact_revision() >= self.tip && overlap.shared.is_some();
-        if has_tip || has_ancestor { Continuity::Proved } else { Continuity::Unproved }
+        // After a compaction only surviving rows can be compared. No stored delta spans the compacted range, so none is misapplied.
+        let compacted = history.compact_revision();
+        let has_ancestor = compacted >= self.tip && overlap.shared.is_some();
+        // A paused agent can still fill that range. Its delta can be checked only against a backup that has whole revisions left.
+        let is_open_to_late_deltas =
+            self.is_recorded && compacted > self.tip.max(revision - TAIL_LENGTH as i64);
+        match (has_tip || has_ancestor) && !is_open_to_late_deltas {
+            true => Continuity::Proved,
+            false => Continuity::Unproved,
+        }
     }
 }
