@@ -103,7 +103,7 @@ impl FromStr for BackupId {
 pub enum ObjectKind {
     /// The manifest of a backup.
     Manifest(BackupId),
-    /// The snapshot of a backup.
+    /// The snapshot of a backup, or its included files.
     Snapshot(BackupId),
     /// Nothing of ours.
     Foreign,
@@ -118,7 +118,8 @@ pub fn object_kind(name: &str) -> ObjectKind {
     if let Some(id) = id(MANIFEST_SUFFIX) {
         return ObjectKind::Manifest(id);
     }
-    id(SNAPSHOT_SUFFIX).map_or(ObjectKind::Foreign, ObjectKind::Snapshot)
+    let data = id(SNAPSHOT_SUFFIX).or_else(|| id(crate::included::OBJECT_SUFFIX));
+    data.map_or(ObjectKind::Foreign, ObjectKind::Snapshot)
 }
 
 #[cfg(test)]

@@ -9,12 +9,13 @@ use quorate_etcd_files::datadir::InitialUrls;
 use serde::Serialize;
 
 use crate::error::{AgentError, Result};
+use crate::import::ExternalSnapshot;
 use crate::keys::Keys;
 use crate::loopback_server::{LoopbackOptions, LoopbackServer, is_auth_error};
 use crate::manifest::{Manifest, SnapshotFacts};
 use crate::restore::{Target, restore, token_for};
 use crate::store::SnapshotStore;
-use crate::take::{fetch, verify_against};
+use crate::take::{SnapshotContent, fetch, verify_against};
 
 const NAME: &str = "drill";
 /// Only a name for the ids: the server listens on free loopback ports.
@@ -23,7 +24,7 @@ const PEER_URL: &str = "http://127.0.0.1:2380";
 /// What a drill found.
 #[derive(Clone, Debug, Serialize)]
 pub struct DrillReport {
-    /// Backup id.
+    /// Backup ID, or the path of the snapshot file.
     pub id: String,
     /// Version of the server that booted.
     pub server_version: String,
@@ -48,6 +49,32 @@ pub async fn drill(
     let file = directory.join("snapshot.db");
     fetch(store, &manifest.snapshot, &file, keys).await?;
     let content = verify_against(&file, &manifest.snapshot).await?;
+    boot((&file, &content), manifest, binary, directory, credentials, started).await
+}
+
+/// Runs a drill of a snapshot file in `directory`, which the caller removes.
+pub async fn drill_file(
+    path: &Path,
+    binary: &Path,
+    directory: &Path,
+    credentials: Option<Credentials>,
+) -> Result<DrillReport> {
+    let started = Instant::now();
+    let ExternalSnapshot { file, content, manifest } =
+        ExternalSnapshot::open_and_warn(path, directory).await?;
+    let report =
+        boot((&file, &content), &manifest, binary, directory, credentials, started).await?;
+    Ok(DrillReport { id: path.display().to_string(), ..report })
+}
+
+async fn boot(
+    (file, content): (&Path, &SnapshotContent),
+    manifest: &Manifest,
+    binary: &Path,
+    directory: &Path,
+    credentials: Option<Credentials>,
+    started: Instant,
+) -> Result<DrillReport> {
     let data_dir = directory.join("data");
     let target = Target {
         data_dir: data_dir.clone(),
@@ -58,7 +85,7 @@ pub async fn drill(
         peer_urls: vec![PEER_URL.into()],
         bump_revision: None,
     };
-    restore(&file, &content, &target).await?;
+    restore(file, content, &target).await?;
     let server = LoopbackServer::start(&LoopbackOptions {
         binary: binary.to_owned(),
         data_dir,

@@ -4,6 +4,7 @@
 //! cli ── flags and printing, a file per command
 //!  ├─ daemon      the scheduled agent
 //!  ├─ take        survey → select → stream → verify → prove → seal → upload
+//!  ├─ import      snapshot files of other tools; included: files stored next to each backup
 //!  ├─ prune       plan and execute, by policy
 //!  ├─ restore     a data directory from a snapshot; drill: boots one on loopback and compares
 //!  ├─ recover     the guided recovery: inventory → plan → journaled steps
@@ -34,9 +35,12 @@ pub mod error;
 mod file_hash;
 pub mod heartbeat;
 mod http;
+pub mod import;
+pub mod included;
 pub mod keys;
 mod loopback_server;
 pub mod manifest;
+mod mount_point;
 pub mod notes;
 pub mod packing;
 pub mod pins;

@@ -11,6 +11,8 @@ use sha2::{Digest, Sha256};
 
 use crate::backup_id::BackupId;
 use crate::error::{AgentError, Result};
+use crate::import::ImportFacts;
+use crate::included::IncludedFacts;
 use crate::packing::Compression;
 use crate::timeline::{Lineage, Origin};
 
@@ -47,6 +49,12 @@ pub struct Manifest {
     /// Absent in manifests of older releases.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lineage: Option<Lineage>,
+    /// Present if another tool wrote the snapshot.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub import: Option<ImportFacts>,
+    /// The files of `--include`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub included: Option<IncludedFacts>,
 }
 
 /// Where a snapshot came from.
@@ -250,6 +258,11 @@ impl Manifest {
         answers.filter(move |answer| is_known && answer.outcome == HashOutcome::Different)
     }
 
+    /// What an imported file may lack.
+    pub fn import_warning(&self) -> Option<String> {
+        self.import.as_ref()?.warning()
+    }
+
     /// The bytes to store.
     pub fn encode(&self) -> Vec<u8> {
         let inner = serde_json::value::to_raw_value(self).expect("a manifest is plain data");
@@ -355,6 +368,8 @@ pub(crate) mod tests {
             finished_at: "2026-11-21T08:58:59Z".parse().expect("a timestamp"),
             tool_version: "0.1.0".into(),
             lineage: None,
+            import: None,
+            included: None,
         }
     }
 

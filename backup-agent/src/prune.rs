@@ -210,6 +210,9 @@ async fn execute(
         }
         store.delete(&manifest).await?;
         store.delete(&backup.snapshot.object).await?;
+        if backup.included.is_some() {
+            store.delete(&crate::included::object(backup)).await?;
+        }
         tracing::info!(id = %backup.id, taken_at = %backup.started_at, "backup pruned");
         pruned.n_backups += 1;
     }

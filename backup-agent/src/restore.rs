@@ -11,11 +11,12 @@ use serde::Serialize;
 
 use crate::durable::free_bytes;
 use crate::error::{AgentError, Result};
+use crate::mount_point::Staging;
 use crate::progress::Progress;
 use crate::take::{SnapshotContent, file_error, inspect_database};
 
 /// Quota of a server that is not told another, in bytes.
-const QUOTA_DEFAULT: u64 = 2 << 30;
+pub const QUOTA_DEFAULT: u64 = 2 << 30;
 /// What etcd advises not to go beyond, and what is enough for most.
 const QUOTA_USUAL: u64 = 8 << 30;
 
@@ -81,6 +82,8 @@ pub async fn restore(
 ) -> Result<RestoredMember> {
     check_room(snapshot, &target.data_dir)?;
     let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
+    let staging = Staging::begin(&data_dir)?;
+    let data_dir = staging.as_ref().map_or(data_dir, |staging| staging.data_dir.clone());
     let (advertised, listed) =
         (target.peer_urls.clone(), target.initial_cluster.get(&target.name).cloned());
     let compare_urls = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
@@ -107,6 +110,7 @@ pub async fn restore(
     let made = made.await.map_err(|_| AgentError::Cancelled)?.map_err(restore_error)?;
     let restored = inspect_database(&data_dir.database()).await?;
     compare(content, &restored, made.revision, target.bump_revision)?;
+    staging.map(Staging::publish).transpose()?;
     Ok(RestoredMember {
         cluster_id: format!("{:x}", made.cluster_id),
         member_id: format!("{:x}", made.member_id),

@@ -64,6 +64,7 @@ impl BackupCommand {
             catalogue.keep_index(store.as_ref(), &manifest.cluster_id).await;
         }
         if manifest.is_counted() {
+            crate::included::require_complete(&manifest)?;
             if let Some(heartbeat) = heartbeat
                 && let Err(error) = heartbeat.beat().await
             {

@@ -13,7 +13,9 @@ use super::copy::CopyCommand;
 use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
 use super::flags::{LogFormat, Output};
+use super::import::ImportCommand;
 use super::list::ListCommand;
+use super::pin::{PinCommand, UnpinCommand};
 use super::prune::PruneCommand;
 use super::recover::RecoverCommand;
 use super::restore::RestoreCommand;
@@ -85,6 +87,12 @@ enum Command {
     Fetch(FetchCommand),
     /// Give every store the backups that another one has
     Copy(CopyCommand),
+    /// Verify and store snapshot files of etcdctl, k3s or RKE2
+    Import(ImportCommand),
+    /// Exempt backups from retention
+    Pin(PinCommand),
+    /// Remove the pins of backups. This also acknowledges a key loss alert
+    Unpin(UnpinCommand),
     /// Delete the backups that no keep rule wants
     Prune(PruneCommand),
     /// Take backups on a schedule
@@ -158,6 +166,9 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Verify(command) => command.run(output).await,
         Command::Fetch(command) => command.run(output).await,
         Command::Copy(command) => command.run(output).await,
+        Command::Import(command) => command.run(output).await,
+        Command::Pin(command) => command.run(output).await,
+        Command::Unpin(command) => command.run(output).await,
         Command::Prune(command) => command.run(output).await,
         Command::Run(command) => Box::pin(command.run()).await,
         Command::Restore(command) => command.run(output).await,

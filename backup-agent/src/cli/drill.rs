@@ -5,10 +5,11 @@ use std::path::PathBuf;
 use clap::Args;
 use jiff::Timestamp;
 
-use super::flags::{AccessFlags, Output, StoreFlags};
+use super::flags::{AccessFlags, OptionalStoreFlags, Output};
 use super::print;
+use super::selection::required_store;
 use crate::catalogue::{Catalogue, Wanted};
-use crate::drill::drill;
+use crate::drill::{DrillReport, drill, drill_file};
 use crate::error::Result;
 use crate::notes::Proved;
 use crate::resolve::find_backup;
@@ -21,8 +22,11 @@ pub struct DrillCommand {
     /// Backup id, or `latest`
     #[arg(value_name = "ID", default_value = "latest")]
     id: Wanted,
+    /// Use this snapshot file instead of a store: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "cluster_id"])]
+    from_file: Option<PathBuf>,
     #[command(flatten)]
-    store: StoreFlags,
+    store: OptionalStoreFlags,
     /// Which cluster's `latest`, where several share the store (hexadecimal id)
     #[arg(long)]
     cluster_id: Option<String>,
@@ -39,10 +43,34 @@ pub struct DrillCommand {
 impl DrillCommand {
     /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
-        let store = self.store.open().await?;
+        let (spool, binary) = (Spool::open(&self.spool_dir)?, &self.server_binary);
+        let (report, kind, reference) = match &self.from_file {
+            Some(path) => {
+                let drilled = drill_file(path, binary, spool.path(), self.access.credentials()?);
+                (Box::pin(drilled).await?, "file", "file")
+            }
+            None => (Box::pin(self.drill_backup(&spool)).await?, "backup", "manifest"),
+        };
+        match output {
+            Output::Json => print::json(&report),
+            Output::Table => {
+                println!("drill of {kind} {} passed", report.id);
+                println!("  server    {} {}", binary.display(), report.server_version);
+                println!("  revision  {}", report.revision);
+                match report.hash_kv {
+                    Some(hash) => println!("  HashKV    {hash}, equal to the {reference}'s"),
+                    None => println!("  HashKV    not compared"),
+                }
+                println!("  serving   {:.1} s after the download began", report.seconds);
+            }
+        }
+        Ok(())
+    }
+
+    async fn drill_backup(&self, spool: &Spool) -> Result<DrillReport> {
+        let store = required_store(&self.store).await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let manifest = &find_backup(&catalogue, self.cluster_id.as_deref(), &self.id)?;
-        let spool = Spool::open(&self.spool_dir)?;
         let credentials = self.access.credentials()?;
         let binary = &self.server_binary;
         let keys = &self.store.keys()?;
@@ -54,19 +82,6 @@ impl DrillCommand {
         if let Err(error) = notes.write(store.as_ref(), &manifest.cluster_id).await {
             tracing::info!(%error, "the store does not take the note that a restore was proved");
         }
-        match output {
-            Output::Json => print::json(&report),
-            Output::Table => {
-                println!("drill of backup {} passed", report.id);
-                println!("  server    {} {}", binary.display(), report.server_version);
-                println!("  revision  {}", report.revision);
-                match report.hash_kv {
-                    Some(hash) => println!("  HashKV    {hash}, equal to the manifest's"),
-                    None => println!("  HashKV    not compared"),
-                }
-                println!("  serving   {:.1} s after the download began", report.seconds);
-            }
-        }
-        Ok(())
+        Ok(report)
     }
 }

@@ -13,6 +13,7 @@ use crate::backup_id::BackupId;
 use crate::catalogue::Catalogue;
 use crate::durable::seal_file;
 use crate::error::{AgentError, Result};
+use crate::included;
 use crate::spool::Spool;
 use crate::timeline::selector;
 
@@ -24,6 +25,9 @@ pub struct FetchCommand {
     /// File to create
     #[arg(value_name = "FILE")]
     file: PathBuf,
+    /// Write the files that --include stored with the backup, as a tar archive, instead of the snapshot
+    #[arg(long)]
+    included: bool,
     #[command(flatten)]
     store: StoreFlags,
 }
@@ -37,6 +41,14 @@ struct Fetched<'a> {
     timeline: String,
     as_of: Timestamp,
     warnings: &'a [String],
+}
+
+#[derive(Serialize)]
+struct FetchedFiles<'a> {
+    id: &'a BackupId,
+    file: &'a Path,
+    n_files: u64,
+    missing: &'a [String],
 }
 
 impl FetchCommand {
@@ -54,6 +66,23 @@ impl FetchCommand {
         let parent = self.file.parent().filter(|parent| !parent.as_os_str().is_empty());
         let spool = Spool::open(parent.unwrap_or(Path::new(".")))?;
         let keys = self.store.keys()?;
+        if self.included {
+            let (backup, archive) =
+                (self.state.base(&catalogue)?, spool.path().join("included.tar"));
+            let facts = included::fetch(store.as_ref(), &backup, &keys, &archive).await?;
+            seal_file(&archive, &self.file)?;
+            let (id, file, n_files) = (&backup.id, self.file.as_path(), facts.n_files);
+            match output {
+                Output::Json => {
+                    print::json(&FetchedFiles { id, file, n_files, missing: &facts.missing });
+                }
+                Output::Table => println!(
+                    "the included files of backup {id} ({n_files}) are in the tar archive {}. It is not encrypted: delete it after use.",
+                    file.display()
+                ),
+            }
+            return Ok(());
+        }
         let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
         seal_file(&state.file, &self.file)?;
         let size = std::fs::metadata(&self.file).map_err(AgentError::io("read", &self.file))?;

@@ -354,6 +354,9 @@ pub struct TakeFlags {
     /// How the snapshot is packed in the store
     #[arg(long, env = "QUORATE_BACKUP_COMPRESSION", value_enum, default_value_t)]
     pub compression: Compression,
+    /// Files or directories to store with each backup, such as certificates, separated by commas. Needs --encrypt-to
+    #[arg(long, env = "QUORATE_BACKUP_INCLUDE", value_name = "PATH", value_delimiter = ',')]
+    pub include: Vec<PathBuf>,
 }
 
 impl TakeFlags {
@@ -376,6 +379,7 @@ impl TakeFlags {
             spool_dir: self.spool_dir.clone(),
             read_back: self.verify,
             packing: Packing { compression: self.compression, keys },
+            include: self.include.clone(),
         }
     }
 }

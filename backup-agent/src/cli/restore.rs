@@ -7,12 +7,13 @@ use jiff::Timestamp;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::{OptionalStoreFlags, Output};
 use super::print;
-use super::selection::StateFlags;
+use super::selection::{StateFlags, required_store};
 use crate::advice;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
+use crate::import::{ExternalSnapshot, is_imported};
 use crate::manifest::Manifest;
 use crate::notes;
 use crate::resolve::{self, Materialized, resolve};
@@ -22,11 +23,15 @@ use crate::store::SnapshotStore;
 use crate::timeline::selector;
 
 #[derive(Args, Debug)]
+#[command(mut_arg("id", |id| id.required_unless_present("from_file")))]
 pub struct RestoreCommand {
     #[command(flatten)]
     state: StateFlags,
+    /// Use this snapshot file instead of a store: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "revision", "time", "cluster_id"])]
+    from_file: Option<PathBuf>,
     #[command(flatten)]
-    store: StoreFlags,
+    store: OptionalStoreFlags,
     #[command(flatten)]
     target: TargetFlags,
     /// Directory for the local copy of the snapshot
@@ -67,9 +72,10 @@ struct TargetFlags {
 
 #[derive(Serialize)]
 struct Restored<'a> {
-    backup: &'a str,
-    data_dir: &'a Path,
-    token: &'a str,
+    /// The backup ID, or the path of the file.
+    backup: String,
+    data_dir: PathBuf,
+    token: String,
     #[serde(flatten)]
     member: RestoredMember,
     timeline: String,
@@ -111,27 +117,17 @@ impl TargetFlags {
         })
     }
 
-    /// The complete command that restores `revision` from `base` for one member.
-    fn command(
-        &self,
-        target: &Target,
-        name: &str,
-        base: &Manifest,
-        revision: i64,
-        token: Option<&str>,
-    ) -> String {
-        let mut words = vec!["restore".to_owned(), base.id.to_string()];
+    /// The complete command for one member. `source` are the arguments that select the state.
+    fn command(&self, target: &Target, name: &str, source: &[String]) -> String {
+        let mut words = [&["restore".to_owned()], source].concat();
         let mut flag = |flag: &str, value: String| words.extend([flag.to_owned(), value]);
-        if revision != base.snapshot.revision {
-            flag("--revision", revision.to_string());
-        }
         flag("--name", name.to_owned());
         flag("--data-dir", member_path(&self.data_dir, target, name));
         if let Some(wal_dir) = &self.wal_dir {
             flag("--wal-dir", member_path(wal_dir, target, name));
         }
         flag("--initial-cluster", self.initial_cluster.clone());
-        if let Some(token) = token {
+        if let Some(token) = &self.initial_cluster_token {
             flag("--initial-cluster-token", token.to_owned());
         }
         if let Some(bump) = target.bump_revision {
@@ -171,39 +167,94 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialUrls> {
     })
 }
 
+/// The arguments that select `revision`, built on `base`.
+fn stored_source(base: &Manifest, revision: i64) -> Vec<String> {
+    let mut words = vec![base.id.to_string()];
+    if revision != base.snapshot.revision {
+        words.extend(["--revision".to_owned(), revision.to_string()]);
+    }
+    words
+}
+
 impl RestoreCommand {
     pub async fn run(self, output: Output) -> Result<()> {
-        let mut target = self.target.target()?;
-        let store = self.store.open().await?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
-        let (spool, keys) = (Spool::open(&self.spool_dir)?, self.store.keys()?);
-        let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
-        let (base, revision) = (&state.base, state.content.revision);
-        let given_token = self.target.initial_cluster_token.as_deref();
-        let token = given_token.map_or_else(|| token_for(base.id.as_str()), str::to_owned);
+        let target = self.target.target()?;
+        let spool = Spool::open(&self.spool_dir)?;
+        match &self.from_file {
+            Some(path) => Box::pin(self.restore_file(path, target, &spool, output)).await,
+            None => Box::pin(self.restore_backup(target, &spool, output)).await,
+        }
+    }
+
+    /// Writes the data directory. `seed` must be the same for every member that restores this state.
+    async fn write<'a>(
+        &self,
+        state: &'a Materialized,
+        target: &mut Target,
+        seed: &str,
+        source: &[String],
+    ) -> Result<Restored<'a>> {
+        let token = self.target.initial_cluster_token.clone().unwrap_or_else(|| token_for(seed));
         target.token = bind_to_state(&token, &state.content, target.bump_revision);
-        let member = restore(&state.file, &state.content, &target).await?;
-        remember(store.as_ref(), &catalogue, base, &target, &member).await;
-        let command =
-            |name: &str, revision| self.target.command(&target, name, base, revision, given_token);
+        let member = restore(&state.file, &state.content, target).await?;
         let others = target.initial_cluster.keys().filter(|name| **name != target.name);
-        let others = others
-            .map(|name| MemberCommand { name: name.clone(), command: command(name, revision) });
-        let restored = Restored {
-            backup: base.id.as_str(),
-            data_dir: &target.data_dir,
-            token: &token,
+        let others = others.map(|name| MemberCommand {
+            name: name.clone(),
+            command: self.target.command(target, name, source),
+        });
+        Ok(Restored {
+            backup: state.base.id.to_string(),
+            data_dir: target.data_dir.clone(),
+            token,
             member,
-            timeline: selector(&base.cluster_id),
+            timeline: selector(&state.base.cluster_id),
             as_of: state.as_of,
             warnings: &state.warnings,
             other_members: others.collect(),
-        };
+        })
+    }
+
+    async fn restore_file(
+        &self,
+        path: &Path,
+        mut target: Target,
+        spool: &Spool,
+        output: Output,
+    ) -> Result<()> {
+        let ExternalSnapshot { file, content, manifest } =
+            ExternalSnapshot::open_and_warn(path, spool.path()).await?;
+        let (as_of, warnings) = (manifest.started_at, Vec::from_iter(manifest.import_warning()));
+        let state = Materialized { base: manifest, file, content, as_of, warnings };
+        let path = &state.base.source.endpoint;
+        // The file's name and date may differ from host to host, so only its content seeds the IDs.
+        let (seed, source) = (&state.content.database_sha256, ["--from-file".into(), path.clone()]);
+        let restored = self.write(&state, &mut target, seed, &source).await?;
+        let restored = Restored { backup: path.clone(), ..restored };
+        match output {
+            Output::Json => print::json(&restored),
+            Output::Table => print_restored(&restored, &state, &target, true),
+        }
+        Ok(())
+    }
+
+    async fn restore_backup(
+        &self,
+        mut target: Target,
+        spool: &Spool,
+        output: Output,
+    ) -> Result<()> {
+        let store = required_store(&self.store).await?;
+        let (catalogue, keys) = (Catalogue::read(store.as_ref()).await?, self.store.keys()?);
+        let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
+        let (base, revision) = (&state.base, state.content.revision);
+        let source = stored_source(base, revision);
+        let restored = self.write(&state, &mut target, base.id.as_str(), &source).await?;
+        remember(store.as_ref(), &catalogue, base, &target, &restored.member).await;
         if output == Output::Json {
             print::json(&restored);
             return Ok(());
         }
-        print_restored(&restored, &state, &target);
+        print_restored(&restored, &state, &target, false);
         let newest =
             resolve(&catalogue, Some(&restored.timeline), &resolve::Target::LatestRecorded);
         if let (resolve::Target::Latest, Ok(newest)) = (self.state.target(), newest)
@@ -213,7 +264,11 @@ impl RestoreCommand {
             println!(
                 "\nChanges after this backup are recorded up to revision {}. To include them, remove the new directory and run this instead:\n  {}",
                 newest.last_revision(),
-                command(&target.name, newest.last_revision())
+                self.target.command(
+                    &target,
+                    &target.name,
+                    &stored_source(base, newest.last_revision())
+                )
             );
         }
         Ok(())
@@ -230,7 +285,9 @@ async fn remember(
     member: &RestoredMember,
 ) {
     let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
-    notes.add_successor(member.cluster_id.clone());
+    if !is_imported(&manifest.cluster_id) {
+        notes.add_successor(member.cluster_id.clone());
+    }
     let before = notes.add_restored(notes::Restored {
         id: manifest.id.to_string(),
         token: target.token.clone(),
@@ -250,11 +307,15 @@ async fn remember(
     }
 }
 
-fn print_restored(restored: &Restored<'_>, state: &Materialized, target: &Target) {
+fn print_restored(restored: &Restored<'_>, state: &Materialized, target: &Target, is_file: bool) {
     let manifest = &state.base;
-    println!("backup {} restored into {}", restored.backup, target.data_dir.display());
+    let (kind, timeline) = match is_file {
+        true => ("file", String::new()),
+        false => ("backup", format!(" of timeline {}", restored.timeline)),
+    };
+    println!("{kind} {} restored into {}", restored.backup, target.data_dir.display());
     let (revision, as_of) = (state.content.revision, print::time(state.as_of));
-    println!("  state     revision {revision} of timeline {}, as of {as_of}", restored.timeline);
+    println!("  state     revision {revision}{timeline}, as of {as_of}");
     println!("  cluster   {} (new)", restored.member.cluster_id);
     println!("  member    {} ({})", restored.member.member_id, target.name);
     println!("  revision  {}", restored.member.revision);
@@ -278,6 +339,11 @@ fn print_restored(restored: &Restored<'_>, state: &Materialized, target: &Target
     let version = &manifest.source.cluster_version;
     if !version.is_empty() {
         println!("Start it with a server of version {version} or newer.");
+    }
+    if is_file && !restored.other_members.is_empty() {
+        println!(
+            "\nCopy this file to the same path on the other members. Do not use their own snapshots."
+        );
     }
     for MemberCommand { name, command } in &restored.other_members {
         println!("\nOn {name}, run:\n  {command}");

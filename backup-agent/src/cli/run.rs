@@ -101,6 +101,7 @@ impl RunCommand {
             heartbeat,
             runs_max: self.runs,
         };
+        crate::included::check_options(&options.take)?;
         let stop = stop_on_signal()?;
         let status = StatusFile::new(self.status_file);
         if let Some(address) = self.metrics_address {

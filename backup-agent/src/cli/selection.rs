@@ -1,14 +1,17 @@
 //! The flags that choose a state to restore, shared by `restore` and `fetch`.
 
 use std::path::Path;
+use std::sync::Arc;
 
 use clap::Args;
 use jiff::Timestamp;
 
+use super::flags::OptionalStoreFlags;
 use crate::catalogue::{Catalogue, Wanted};
-use crate::error::Result;
+use crate::error::{AgentError, Result};
 use crate::keys::Keys;
-use crate::resolve::{Materialized, Request, Target, materialize};
+use crate::manifest::Manifest;
+use crate::resolve::{Materialized, Request, Target, materialize, resolve};
 use crate::store::SnapshotStore;
 
 #[derive(Args, Debug)]
@@ -37,6 +40,11 @@ impl StateFlags {
         }
     }
 
+    /// The full backup that the state is built on.
+    pub fn base(&self, catalogue: &Catalogue) -> Result<Manifest> {
+        Ok(resolve(catalogue, self.cluster_id.as_deref(), &self.target())?.base)
+    }
+
     /// Builds the state as a snapshot file in `directory`, and logs why it may be older than expected.
     pub async fn materialize(
         &self,
@@ -47,14 +55,25 @@ impl StateFlags {
     ) -> Result<Materialized> {
         let (scope, target) = (self.cluster_id.as_deref(), &self.target());
         let request = Request { store, keys, scope, target, directory };
-        let state = Box::pin(materialize(&request, catalogue)).await?;
+        let mut state = Box::pin(materialize(&request, catalogue)).await?;
+        state.warnings.extend(state.base.import_warning());
         state.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         Ok(state)
     }
 }
 
+/// Opens the store of a command that needs one unless `--from-file` is given.
+pub async fn required_store(flags: &OptionalStoreFlags) -> Result<Arc<dyn SnapshotStore>> {
+    flags.open().await?.ok_or_else(|| {
+        AgentError::configuration(
+            "no store was named",
+            "Give --store or QUORATE_BACKUP_STORE, or name a snapshot file with --from-file.",
+        )
+    })
+}
+
 /// Parses a time, which must name its time zone.
-fn parse_time(text: &str) -> std::result::Result<Timestamp, String> {
+pub fn parse_time(text: &str) -> std::result::Result<Timestamp, String> {
     let text = text.trim();
     if let Ok(time) = text.parse::<jiff::Zoned>() {
         return Ok(time.timestamp());

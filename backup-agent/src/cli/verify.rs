@@ -5,11 +5,14 @@ use std::path::PathBuf;
 use clap::Args;
 use serde::Serialize;
 
-use super::flags::{Output, StoreFlags};
+use super::flags::{OptionalStoreFlags, Output};
 use super::print;
-use crate::backup_id::BackupId;
+use super::selection::required_store;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::Result;
+use crate::import::ExternalSnapshot;
+use crate::included;
+use crate::manifest::Manifest;
 use crate::resolve::find_backup;
 use crate::spool::Spool;
 use crate::suspects::judged;
@@ -19,10 +22,13 @@ use crate::take::{check_stored, fetch, verify_against};
 #[derive(Args, Debug)]
 pub struct VerifyCommand {
     /// Backup id, or `latest`
-    #[arg(value_name = "ID")]
-    id: Wanted,
+    #[arg(value_name = "ID", required_unless_present = "from_file")]
+    id: Option<Wanted>,
+    /// Use this snapshot file instead of a store: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd
+    #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "cluster_id"])]
+    from_file: Option<PathBuf>,
     #[command(flatten)]
-    store: StoreFlags,
+    store: OptionalStoreFlags,
     /// Which cluster's `latest`, where several share the store (hexadecimal id)
     #[arg(long)]
     cluster_id: Option<String>,
@@ -33,39 +39,43 @@ pub struct VerifyCommand {
 
 #[derive(Serialize)]
 struct Verified<'a> {
-    id: &'a BackupId,
+    /// The backup ID, or the path of the file.
+    id: String,
     size_bytes: u64,
     revision: i64,
     hash_kv: u32,
     sha256: &'a str,
+    warnings: Vec<String>,
 }
 
 impl VerifyCommand {
     /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
-        let store = self.store.open().await?;
-        let catalogue = Catalogue::read(store.as_ref()).await?;
-        let manifest = &find_backup(&catalogue, self.cluster_id.as_deref(), &self.id)?;
         let spool = Spool::open(&self.spool_dir)?;
-        let (file, keys) = (spool.path().join("snapshot.db"), self.store.keys()?);
-        let read = async {
-            check_stored(store.as_ref(), &manifest.snapshot).await?;
-            fetch(store.as_ref(), &manifest.snapshot, &file, &keys).await?;
-            verify_against(&file, &manifest.snapshot).await
+        let (kind, id, manifest) = match &self.from_file {
+            Some(path) => {
+                let snapshot = ExternalSnapshot::open(path, spool.path(), None).await?;
+                ("file", path.display().to_string(), snapshot.manifest)
+            }
+            None => {
+                let manifest = Box::pin(self.verify_backup(&spool)).await?;
+                ("backup", manifest.id.to_string(), manifest)
+            }
         };
-        judged(store.as_ref(), &catalogue, manifest, read.await).await?;
         let snapshot = &manifest.snapshot;
         let verified = Verified {
-            id: &manifest.id,
+            id,
             size_bytes: snapshot.size_bytes,
             revision: snapshot.revision,
             hash_kv: snapshot.hash_kv,
             sha256: &snapshot.sha256,
+            warnings: manifest.import_warning().into_iter().collect(),
         };
+        verified.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         match output {
             Output::Json => print::json(&verified),
             Output::Table => println!(
-                "backup {} is whole: {}, revision {}, HashKV {}",
+                "{kind} {} is whole: {}, revision {}, HashKV {}",
                 verified.id,
                 print::bytes(verified.size_bytes),
                 verified.revision,
@@ -73,5 +83,25 @@ impl VerifyCommand {
             ),
         }
         Ok(())
+    }
+
+    async fn verify_backup(&self, spool: &Spool) -> Result<Manifest> {
+        let store = required_store(&self.store).await?;
+        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let wanted = self.id.as_ref().unwrap_or(&Wanted::Latest);
+        let manifest = find_backup(&catalogue, self.cluster_id.as_deref(), wanted)?;
+        let (file, keys) = (spool.path().join("snapshot.db"), self.store.keys()?);
+        let read = async {
+            check_stored(store.as_ref(), &manifest.snapshot).await?;
+            fetch(store.as_ref(), &manifest.snapshot, &file, &keys).await?;
+            verify_against(&file, &manifest.snapshot).await
+        };
+        judged(store.as_ref(), &catalogue, &manifest, read.await).await?;
+        // Checked separately: damage here must not keep the snapshot from being restored.
+        if manifest.included.is_some() {
+            let archive = spool.path().join("included.tar");
+            included::fetch(store.as_ref(), &manifest, &keys, &archive).await?;
+        }
+        Ok(manifest)
     }
 }

@@ -248,7 +248,12 @@ impl Daemon {
                 (self.last_run_at, self.last_failure) = (Some(manifest.started_at), None);
                 self.half_stored = None;
                 self.note_success(&manifest);
-                self.beat().await;
+                let is_complete = crate::included::require_complete(&manifest);
+                match &is_complete {
+                    Ok(()) => self.beat().await,
+                    Err(error) => self.note_failure(error),
+                }
+                self.last_failure = is_complete.err();
                 self.prune().await;
                 self.prove(&manifest).await;
             }

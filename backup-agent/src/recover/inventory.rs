@@ -9,6 +9,7 @@ use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::datadir::{Survivor, TailPolicy};
 use quorate_etcd_files::rows::{Member, bucket};
 use quorate_etcd_files::snapfile;
+use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_proto::etcdserverpb::{
     AlarmMember, AlarmType, InternalRaftRequest, TxnRequest, request_op,
 };
@@ -78,6 +79,8 @@ pub struct SurvivorFacts {
     pub written_at: Option<Timestamp>,
     /// Members that a CORRUPT alarm names, hexadecimal.
     pub corrupt_members: Vec<String>,
+    /// The database or the log holds a NOSPACE alarm.
+    pub has_nospace_alarm: bool,
     /// What the disk has lost of the log although it had been synced, in words; what is left is recovered.
     pub lost: Option<String>,
 }
@@ -164,6 +167,13 @@ impl Inventory {
         match self {
             Self::Survivor(survivor) => Some((survivor.last_term, survivor.last_index)),
             Self::Backup(_) => None,
+        }
+    }
+
+    pub fn has_nospace_alarm(&self) -> bool {
+        match self {
+            Self::Survivor(survivor) => survivor.has_nospace_alarm,
+            Self::Backup(backup) => backup.manifest.alarms.iter().any(|it| it.contains("NOSPACE")),
         }
     }
 
@@ -262,6 +272,7 @@ fn facts(open: &OpenMember) -> quorate_etcd_files::Result<SurvivorFacts> {
         n_writes: count_writes(survivor)?,
         written_at: written_at(&survivor.data_dir().wal()),
         corrupt_members: corrupt_members(survivor.database())?,
+        has_nospace_alarm: has_nospace_alarm(survivor)?,
         lost: survivor.lost().map(|lost| lost.to_string()),
     })
 }
@@ -291,21 +302,40 @@ fn written_at(wal: &Path) -> Option<Timestamp> {
     Timestamp::try_from(times.max()?).ok()
 }
 
-fn corrupt_members(database: &Database) -> quorate_etcd_files::Result<Vec<String>> {
-    let Some(alarms) = database.bucket(bucket::ALARM)? else { return Ok(Vec::new()) };
-    let mut corrupt = Vec::new();
-    for row in alarms.rows()? {
-        let (key, _) = row?;
-        if let Ok(alarm) = AlarmMember::decode(&key[..])
-            && alarm.alarm() == AlarmType::Corrupt
-        {
-            corrupt.push(format!("{:x}", alarm.member_id));
-        }
+pub fn stored_alarms(database: &Database) -> quorate_etcd_files::Result<Vec<AlarmMember>> {
+    let Some(bucket) = database.bucket(bucket::ALARM)? else { return Ok(Vec::new()) };
+    let mut alarms = Vec::new();
+    for row in bucket.rows()? {
+        alarms.extend(AlarmMember::decode(&row?.0[..]).ok());
     }
-    Ok(corrupt)
+    Ok(alarms)
 }
 
-fn member_facts(member: Member) -> MemberFacts {
+fn corrupt_members(database: &Database) -> quorate_etcd_files::Result<Vec<String>> {
+    let alarms = stored_alarms(database)?.into_iter();
+    let corrupt = alarms.filter(|alarm| alarm.alarm() == AlarmType::Corrupt);
+    Ok(corrupt.map(|alarm| format!("{:x}", alarm.member_id)).collect())
+}
+
+/// An alarm is often among a member's last writes, which have not reached the database.
+fn has_nospace_alarm(survivor: &Survivor) -> quorate_etcd_files::Result<bool> {
+    let stored = stored_alarms(survivor.database())?.into_iter();
+    let stored = stored.filter(|alarm| alarm.alarm() == AlarmType::Nospace);
+    let mut members: Vec<_> = stored.map(|alarm| alarm.member_id).collect();
+    for entry in survivor.pending(TailPolicy::KeepTail) {
+        let request = InternalRaftRequest::decode(entry?.data.unwrap_or_default()).ok();
+        let alarm = request.and_then(|request| request.alarm);
+        let Some(alarm) = alarm.filter(|it| it.alarm() == AlarmType::Nospace) else { continue };
+        match alarm.action() {
+            AlarmAction::Activate => members.push(alarm.member_id),
+            AlarmAction::Deactivate => members.retain(|id| *id != alarm.member_id),
+            AlarmAction::Get => {}
+        }
+    }
+    Ok(!members.is_empty())
+}
+
+pub fn member_facts(member: Member) -> MemberFacts {
     MemberFacts {
         id: format!("{:x}", member.id),
         name: member.name,

@@ -9,7 +9,7 @@ use jiff::Timestamp;
 use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
-use super::request::RecoverRequest;
+use super::request::{MemberTarget, RecoverRequest};
 use super::steps::build;
 use crate::durable::sync_parent;
 use crate::error::{AgentError, Result};
@@ -73,7 +73,8 @@ impl Journal {
     pub fn open(path: &Path, request: &RecoverRequest) -> Result<Self> {
         if path.exists() {
             match Self::read(path)? {
-                Some(mut journal) if journal.request.is_same_work(request) => {
+                Some(mut journal) if journal.allows(request) => {
+                    journal.check_members(request)?;
                     journal.lock()?;
                     if journal.request != *request {
                         journal.request = request.clone();
@@ -104,8 +105,48 @@ impl Journal {
         Ok(journal)
     }
 
+    /// Whether a request may continue this recovery. How it is done may differ from run to run: the hook, the timeouts, the fencing.
+    fn allows(&self, new: &RecoverRequest) -> bool {
+        let old = &self.request;
+        let is_same_target = old.data_dir == new.data_dir && old.bump_revision == new.bump_revision;
+        let is_closed = self.progress("confirm") == Some(Progress::Checked);
+        old.source == new.source
+            && old.token == new.token
+            && (is_same_target || self.has_changed_nothing())
+            && (new.members.len() <= old.members.len() || !is_closed)
+    }
+
+    /// Members that are part of the new cluster must keep their name, peer URLs and position. The others may change.
+    fn check_members(&self, new: &RecoverRequest) -> Result<()> {
+        for (index, old) in self.request.members.iter().enumerate() {
+            let has_joined = match index {
+                0 => !self.has_changed_nothing(),
+                _ => self.progress(&format!("join-{}", old.name)) == Some(Progress::Checked),
+            };
+            if has_joined && !new.members.get(index).is_some_and(|new| new.is_same_member(old)) {
+                return Err(MemberTarget::has_joined(&old.name, &old.peer_urls));
+            }
+        }
+        Ok(())
+    }
+
+    /// True until the first member's data directory has been written.
+    pub fn has_changed_nothing(&self) -> bool {
+        match self.progress("restore") {
+            None => true,
+            Some(Progress::Checked) => false,
+            Some(_) => !self.request.data_dir.join("member").exists(),
+        }
+    }
+
+    /// Whether the backup or file has been read into the work directory and verified.
+    pub fn has_snapshot(&self) -> bool {
+        let mut steps = ["fetch", "read-file"].into_iter();
+        steps.any(|id| self.progress(id) == Some(Progress::Checked))
+    }
+
     /// One recovery at a time works here; the lock goes with the process. Some shared file systems have none.
-    fn lock(&self) -> Result<()> {
+    pub fn lock(&self) -> Result<()> {
         match self.file.try_lock() {
             Err(std::fs::TryLockError::WouldBlock) => Err(AgentError::refused(
                 format!(
@@ -243,7 +284,7 @@ fn note(steps: &mut Vec<StepRecord>, id: &str, progress: Progress, at: Timestamp
 #[cfg(test)]
 mod tests {
     use super::super::inventory::ServerKind;
-    use super::super::request::{MemberTarget, SourceRequest, Tail};
+    use super::super::request::{SourceRequest, Tail};
     use super::*;
 
     fn request(token: &str) -> RecoverRequest {
@@ -259,6 +300,7 @@ mod tests {
                 peer_urls: vec!["http://127.0.0.1:2380".into()],
                 client_url: None,
             }],
+            dropped: Vec::new(),
             data_dir: "/var/lib/etcd-new".into(),
             token: token.into(),
             bump_revision: None,

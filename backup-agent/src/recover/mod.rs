@@ -23,17 +23,20 @@ mod report;
 mod request;
 mod sources;
 mod steps;
+mod urls;
 mod workspace;
 
 pub use compare::{Comparison, Unreadable, age};
 pub use execute::{execute, undo};
 pub use inventory::{
     BackupFacts, Inventory, RecordedFacts, STOP_PATIENCE, ServerKind, SurvivorFacts, TailEntry,
-    read_survivor, survivor_error,
+    member_facts, read_survivor, stored_alarms, survivor_error,
 };
 pub use journal::{Journal, Progress, StepRecord};
 pub use plan::{Plan, PlannedStep, make_plan};
 pub use report::{RecoveryReport, StepReport};
 pub use request::{MemberTarget, RecoverRequest, SourceRequest, Tail};
 pub use sources::{Origin, Source, Trust, in_store, recorded_at};
+pub use steps::check_dropped;
+pub use urls::moved_client_url;
 pub use workspace::{Access, JOURNAL, Seen, Workspace};

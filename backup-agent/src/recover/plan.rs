@@ -7,6 +7,7 @@ use serde::Serialize;
 use super::inventory::{BackupFacts, Inventory, SurvivorFacts};
 use super::request::{RecoverRequest, SourceRequest, Tail};
 use super::steps::build;
+use crate::manifest::Manifest;
 
 /// One step, as it is shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -68,6 +69,9 @@ fn found(inventory: &Inventory) -> Vec<String> {
             }
             lines.push(format!("log committed up to entry {commit_index}, last {last_index}"));
         }
+        Inventory::Backup(backup) if backup.manifest.import.is_some() => {
+            lines = vec![external_file(&backup.manifest)];
+        }
         Inventory::Backup(backup) => {
             let BackupFacts { manifest, age_seconds, recorded } = &**backup;
             lines.push(format!(
@@ -87,6 +91,13 @@ fn found(inventory: &Inventory) -> Vec<String> {
             lines.push(format!("content {:?} by the other members then", manifest.proof.verdict));
         }
     }
+    if inventory.has_nospace_alarm() {
+        lines.push(
+            "alarm NOSPACE: the database had reached its quota. The alarm is cleared once the first member runs with enough room; \
+             --quota-backend-bytes sets a larger quota"
+                .to_owned(),
+        );
+    }
     for member in inventory.members() {
         let learner = if member.is_learner { " (learner)" } else { "" };
         lines.push(format!(
@@ -98,6 +109,17 @@ fn found(inventory: &Inventory) -> Vec<String> {
         ));
     }
     lines
+}
+
+fn external_file(manifest: &Manifest) -> String {
+    let dated_by = manifest.import.as_ref().map_or("", |import| import.dated_by.describe());
+    format!(
+        "snapshot file {} of revision {}, {} keys, taken at {} according to {dated_by}",
+        manifest.source.endpoint,
+        manifest.snapshot.revision,
+        manifest.snapshot.total_keys,
+        time(manifest.started_at)
+    )
 }
 
 fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
@@ -138,7 +160,10 @@ fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
             backup.revision(),
             duration(backup.age_seconds)
         )),
-        (Inventory::Survivor(_), SourceRequest::Backup { .. }) => {}
+        (Inventory::Survivor(_), _) => {}
+    }
+    if let Inventory::Backup(backup) = inventory {
+        lines.extend(backup.manifest.import_warning());
     }
     if request.known_revision > inventory.revision_max() {
         lines.push(format!(
@@ -176,6 +201,12 @@ fn afterwards(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
             request.first().name,
             request.data_dir.display()
         ));
+        if inventory.has_nospace_alarm() {
+            lines.push(
+                "Clear the NOSPACE alarm with `etcdctl alarm disarm` once the first member runs."
+                    .to_owned(),
+            );
+        }
     }
     lines.push(
         "Remove --initial-cluster-state=new and --force-new-cluster from every unit file: with them an \

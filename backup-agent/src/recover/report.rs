@@ -98,7 +98,9 @@ impl StepReport {
 
 fn source(request: &RecoverRequest) -> String {
     match &request.source {
-        SourceRequest::DataDir { path, .. } => path.display().to_string(),
+        SourceRequest::DataDir { path, .. } | SourceRequest::File { path, .. } => {
+            path.display().to_string()
+        }
         SourceRequest::Backup { id, until_revision: None, .. } => format!("backup {id}"),
         SourceRequest::Backup { id, until_revision: Some(_), .. } => {
             format!("backup {id} and the changes recorded behind it")
@@ -112,10 +114,11 @@ fn lost(request: &RecoverRequest, inventory: &Inventory, revision: i64) -> Vec<S
     let survivor = match inventory {
         Inventory::Survivor(survivor) => survivor,
         Inventory::Backup(backup) => {
-            return vec![format!(
+            let lost = format!(
                 "from revision {next} on: all that was written after {}",
                 time(backup.as_of())
-            )];
+            );
+            return [lost].into_iter().chain(backup.manifest.import_warning()).collect();
         }
     };
     let mut lines = Vec::new();
@@ -147,7 +150,7 @@ fn lost(request: &RecoverRequest, inventory: &Inventory, revision: i64) -> Vec<S
 }
 
 fn clients(request: &RecoverRequest, revision: i64) -> Vec<String> {
-    let is_from_backup = matches!(request.source, SourceRequest::Backup { .. });
+    let is_from_backup = !matches!(request.source, SourceRequest::DataDir { .. });
     let mut lines = Vec::new();
     match request.bump_revision {
         Some(amount) => lines.push(format!(

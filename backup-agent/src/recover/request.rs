@@ -6,6 +6,8 @@ use quorate_etcd_files::datadir::InitialUrls;
 use serde::{Deserialize, Serialize};
 
 use super::inventory::ServerKind;
+use crate::error::AgentError;
+use crate::manifest::Manifest;
 
 /// Where the data comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,6 +34,12 @@ pub enum SourceRequest {
         #[serde(default)]
         until_revision: Option<i64>,
     },
+    /// A snapshot file.
+    File {
+        path: PathBuf,
+        /// What the file held, so that resuming and undoing work without it.
+        manifest: Box<Manifest>,
+    },
 }
 
 /// What to do with log entries that are not known to be committed.
@@ -56,6 +64,29 @@ pub struct MemberTarget {
     pub client_url: Option<String>,
 }
 
+impl MemberTarget {
+    /// Compares in any order.
+    pub fn has_peer_urls(&self, urls: &[String]) -> bool {
+        self.peer_urls.len() == urls.len() && urls.iter().all(|url| self.peer_urls.contains(url))
+    }
+
+    pub fn is_same_member(&self, other: &Self) -> bool {
+        self.name == other.name && self.has_peer_urls(&other.peer_urls)
+    }
+
+    /// The error for an attempt to change a member that is already part of the new cluster.
+    pub(super) fn has_joined(name: &str, peer_urls: &[String]) -> AgentError {
+        let pairs: Vec<_> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
+        AgentError::refused(
+            format!("cannot change {name} or leave it out: it is already part of the new cluster"),
+            format!(
+                "Keep {} in --initial-cluster and replace the member after the recovery, or start over with --undo.",
+                pairs.join(",")
+            ),
+        )
+    }
+}
+
 /// A recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoverRequest {
@@ -63,6 +94,9 @@ pub struct RecoverRequest {
     pub source: SourceRequest,
     /// The members, the first one first: it is restored, the others join it.
     pub members: Vec<MemberTarget>,
+    /// Members that an earlier run planned and may have added as learners.
+    #[serde(default)]
+    pub dropped: Vec<MemberTarget>,
     /// Data directory to make for the first member; absent or empty.
     pub data_dir: PathBuf,
     /// Seed of the new ids.
@@ -92,16 +126,6 @@ pub struct RecoverRequest {
 }
 
 impl RecoverRequest {
-    /// Whether the other request makes the same cluster of the same data. How it is done may differ from run to run: the hook, the
-    /// patience, whether the old members are looked for.
-    pub fn is_same_work(&self, other: &Self) -> bool {
-        let what = |it: &Self| {
-            let source = (it.source.clone(), it.members.clone(), it.data_dir.clone());
-            (source, it.token.clone(), it.bump_revision)
-        };
-        what(self) == what(other)
-    }
-
     /// The member that is restored.
     pub fn first(&self) -> &MemberTarget {
         &self.members[0]

@@ -36,6 +36,8 @@ pub enum Origin {
         /// The last revision of the changes.
         revision: i64,
     },
+    /// A snapshot file.
+    File { path: PathBuf, manifest: Box<Manifest> },
 }
 
 /// How much is known for its content.
@@ -106,6 +108,7 @@ impl fmt::Display for Source {
             Origin::DataDir { path, .. } => write!(f, "{} ({})", path.display(), self.member),
             Origin::Backup { id } => write!(f, "backup {id}"),
             Origin::Recorded { id, .. } => write!(f, "backup {id} and changes"),
+            Origin::File { path, .. } => write!(f, "{}", path.display()),
         }
     }
 }

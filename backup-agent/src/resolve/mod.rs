@@ -2,6 +2,7 @@
 //!
 //! `resolver` plans from the catalogue alone, `replay` decides which recorded events to apply, and `materialize` does the I/O.
 
+mod imported;
 mod materialize;
 mod refusal;
 mod replay;

@@ -43,6 +43,8 @@ pub enum Refusal {
     FutureTime(Timestamp),
     /// The dates around this time are out of order.
     ClockJump(Timestamp),
+    /// Imported files have no common history, so only an ID selects one with certainty.
+    ImportsUnordered,
 }
 
 impl From<Refusal> for AgentError {
@@ -67,6 +69,12 @@ impl From<Refusal> for AgentError {
                         "cannot find the state at {time}: the recorded times around it are out of order or in the future, so an agent's clock was wrong"
                     ),
                     format!("Use --revision or a backup ID instead. To see both, run `{list}`."),
+                );
+            }
+            Refusal::ImportsUnordered => {
+                return Self::refused(
+                    "cannot choose an imported file: their dates are not exact, and they may come from different clusters or histories",
+                    format!("Name a backup by its ID. To see the IDs, run `{list}`."),
                 );
             }
             Refusal::EmptyStore => ("the store has no backups".to_owned(), None),

@@ -4,11 +4,13 @@
 
 use jiff::Timestamp;
 
+use super::imported;
 use super::refusal::Refusal;
 use super::windows::windows;
 use crate::backup_id::BackupId;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::delta::DeltaName;
+use crate::import::is_imported;
 use crate::manifest::Manifest;
 use crate::timeline::{cluster_of, is_of, live_clusters, number};
 
@@ -90,6 +92,9 @@ pub fn resolve(
         }
         Target::Revision(revision) => {
             let timeline = unambiguous_timeline(catalogue, scope)?;
+            if is_imported(timeline) {
+                return Err(Refusal::ImportsUnordered);
+            }
             at_revision(catalogue, timeline, *revision)
                 .ok_or_else(|| no_revision(catalogue, timeline, *revision))
         }
@@ -159,6 +164,9 @@ fn by_id<'a>(
 
 fn newest<'a>(catalogue: &'a Catalogue, scope: Option<&str>) -> Result<&'a Manifest, Refusal> {
     let timeline = unambiguous_timeline(catalogue, scope)?;
+    if is_imported(timeline) {
+        return imported::newest(catalogue);
+    }
     catalogue.newest_of(timeline).ok_or_else(|| Refusal::NoUsableBackup {
         timeline: timeline.to_owned(),
         elsewhere: other_timeline(catalogue, timeline, |it| catalogue.newest_of(it).is_some()),
@@ -191,6 +199,9 @@ fn no_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Refusal 
 
 fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Result<Plan, Refusal> {
     let current = select_timeline(catalogue, scope)?;
+    if is_imported(current) {
+        return Err(Refusal::ImportsUnordered);
+    }
     if time > catalogue.read_at() {
         return Err(Refusal::FutureTime(time));
     }

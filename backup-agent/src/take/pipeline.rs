@@ -17,6 +17,8 @@ use super::verify::{SnapshotContent, hash_after_compaction, inspect};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::file_hash::hash_file;
+use crate::import::{ExternalSnapshot, IMPORTED};
+use crate::included;
 use crate::manifest::{Manifest, Verdict};
 use crate::packing::Packing;
 use crate::pins::Pin;
@@ -33,6 +35,8 @@ pub struct TakeOptions {
     pub read_back: ReadBack,
     /// How the snapshot is packed.
     pub packing: Packing,
+    /// Files and directories to store with the snapshot.
+    pub include: Vec<PathBuf>,
 }
 
 /// Takes one backup and returns its manifest, which is in the store by then.
@@ -46,6 +50,7 @@ pub async fn take(
 ) -> Result<Manifest> {
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
+    let included = included::pack(options, spool.path()).await?;
     let survey = Survey::make(client).await?;
     // Read before the snapshot, so that the store cannot be ahead of a cluster that continues its timeline.
     let catalogue = Catalogue::read(store).await?;
@@ -61,6 +66,7 @@ pub async fn take(
         let file = spool.path().join(format!("snapshot-{number}.db"));
         match context.take_from(state, &file, started_at).await {
             Ok((manifest, placement)) if manifest.is_counted() => {
+                let manifest = Manifest { included, ..manifest };
                 return finish(manifest, placement, store, &file, options, spool.path()).await;
             }
             Ok(taken) => disputed = Some((taken, file)),
@@ -156,6 +162,25 @@ pub async fn store_snapshot(
     finish(manifest, placement, store, file, options, spool.path()).await
 }
 
+/// Stores a file of another tool, pinned, so that only an operator's decision deletes it.
+pub async fn store_import(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    snapshot: ExternalSnapshot,
+    options: &TakeOptions,
+    spool: &Path,
+) -> Result<Manifest> {
+    let ExternalSnapshot { file, content, manifest } = snapshot;
+    let placement = {
+        let (history, captured_at) =
+            (&SnapshotHistory::open(&file, &content)?, manifest.started_at);
+        let capture = Capture { manifest: &manifest, history, captured_at, has_quorum: false };
+        capture.within(catalogue, IMPORTED)?
+    };
+    Pin::Manual.set(store, &manifest).await?;
+    finish(manifest, placement, store, &file, options, spool).await
+}
+
 async fn finish(
     mut manifest: Manifest,
     placement: Placement,
@@ -219,6 +244,7 @@ async fn store_at(
         Pin::KeyLoss.set(store, backup).await?;
     }
     upload(store, &manifest.snapshot, object, options.read_back, spool).await?;
+    included::upload(store, manifest, spool).await?;
     manifest.finished_at = Timestamp::now();
     write_manifest(store, manifest).await
 }

@@ -75,5 +75,7 @@ pub fn seal(
         finished_at: started_at,
         tool_version: env!("CARGO_PKG_VERSION").to_owned(),
         lineage: None,
+        import: None,
+        included: None,
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::durable::create_private_dir;
 use crate::error::{AgentError, Result};
 use crate::file_hash::hash_file;
+use crate::included;
 use crate::keys::Keys;
 use crate::manifest::{Manifest, SnapshotFacts};
 use crate::packing::{Packing, pack, unpack};
@@ -73,6 +74,7 @@ pub async fn copy_backup(
     let (size, sha256) = (snapshot.object_bytes(), snapshot.object_sha256());
     check_file(&snapshot.object, &object, size, sha256).await?;
     upload(to, snapshot, &object, ReadBack::Head, spool).await?;
+    included::copy(manifest, from, to, spool).await?;
     write_manifest(to, manifest).await
 }
 
@@ -145,7 +147,7 @@ async fn fetch_from(
     check_file(name, target, snapshot.size_bytes, &snapshot.sha256).await
 }
 
-async fn check_file(name: &str, file: &Path, size_bytes: u64, sha256: &str) -> Result<()> {
+pub async fn check_file(name: &str, file: &Path, size_bytes: u64, sha256: &str) -> Result<()> {
     let (size, hash) = hash_file(file).await?;
     if size == size_bytes && hash == sha256 {
         return Ok(());
@@ -155,7 +157,7 @@ async fn check_file(name: &str, file: &Path, size_bytes: u64, sha256: &str) -> R
     )))
 }
 
-async fn blocking<T: Send + 'static>(
+pub async fn blocking<T: Send + 'static>(
     work: impl FnOnce() -> Result<T> + Send + 'static,
 ) -> Result<T> {
     tokio::task::spawn_blocking(work).await.map_err(|_| AgentError::Cancelled)?

@@ -4,13 +4,18 @@
 
 use super::name::cluster_of;
 use crate::catalogue::Catalogue;
+use crate::import::is_imported;
 use crate::manifest::Manifest;
 
-/// The current timelines of the clusters that no other cluster has replaced. Undone recoveries count only if nothing else is left.
+/// The current timelines of the clusters that no other cluster has replaced. Undone recoveries and imported files count only if
+/// nothing else is left.
 pub fn live_clusters(catalogue: &Catalogue) -> Vec<&str> {
     let mut all = catalogue.current_timelines();
     if all.iter().any(|timeline| !catalogue.is_undone(timeline)) {
         all.retain(|timeline| !catalogue.is_undone(timeline));
+    }
+    if all.iter().any(|timeline| !is_imported(timeline)) {
+        all.retain(|timeline| !is_imported(timeline));
     }
     let is_live = |old: &&str| !all.iter().any(|new| replaces(catalogue, new, old));
     all.iter().copied().filter(is_live).collect()
@@ -31,15 +36,16 @@ pub(super) fn predecessor<'a>(catalogue: &'a Catalogue, first: &Manifest) -> Opt
     let has_address = |timeline: &&str| {
         catalogue.manifests(timeline).last().is_some_and(|last| share_an_address(last, first))
     };
-    let source = catalogue.timelines().find(is_source);
-    source.or_else(|| live_clusters(catalogue).into_iter().find(has_address))
+    let is_real = |timeline: &&str| !is_imported(timeline);
+    let source = catalogue.timelines().filter(is_real).find(is_source);
+    source.or_else(|| live_clusters(catalogue).into_iter().filter(is_real).find(has_address))
 }
 
 /// `new` replaces `old` if it began after `old` had ended, at one of its addresses. A restored copy elsewhere replaces nothing.
 fn replaces(catalogue: &Catalogue, new: &str, old: &str) -> bool {
     // A wrong clock must not turn a cluster into the successor of its own child.
     let is_parent = catalogue.origin(old).is_some_and(|it| it.parent.as_deref() == Some(new));
-    if cluster_of(new) == cluster_of(old) || is_parent {
+    if cluster_of(new) == cluster_of(old) || is_parent || is_imported(new) || is_imported(old) {
         return false;
     }
     let has_address = catalogue

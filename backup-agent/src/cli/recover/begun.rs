@@ -1,11 +1,14 @@
 //! What an earlier run has left in the work directory: a recovery to go on with, or one that is over and makes room for the next.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::command::RecoverCommand;
 use super::predecessor::refuse_known;
+use super::request::absolute;
+use crate::catalogue::Wanted;
 use crate::error::{AgentError, Result};
-use crate::recover::{JOURNAL, Journal, RecoverRequest};
+use crate::recover::{JOURNAL, Journal, RecoverRequest, SourceRequest};
+use crate::timeline::is_of;
 
 impl RecoverCommand {
     /// The recovery to go on with, if there is one.
@@ -16,6 +19,9 @@ impl RecoverCommand {
             return Ok(Some(request));
         } else if journal.is_undone() {
             "was taken back"
+        } else if journal.has_changed_nothing() && self.chooses_again(&journal)? {
+            journal.lock()?;
+            "has not changed anything"
         } else if journal.is_finished(has_store) && !self.serves(&request).await? {
             refuse_known(&request, &self.from_data_dir)?;
             "is finished, and its cluster does not answer any more"
@@ -33,9 +39,36 @@ impl RecoverCommand {
         Ok(None)
     }
 
+    /// Whether the flags name another source, or name any while the earlier one has not been read successfully.
+    fn chooses_again(&self, journal: &Journal) -> Result<bool> {
+        if self.from_data_dir.is_empty() && self.from_backup.is_none() && self.from_file.is_none() {
+            return Ok(false);
+        }
+        let paths = self.from_data_dir.iter().chain(&self.from_file);
+        let paths = paths.map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
+        let is_same = match (&journal.request().source, &self.from_backup) {
+            (SourceRequest::DataDir { path, tail, .. }, _) => {
+                paths.contains(path) && *tail == self.tail
+            }
+            (SourceRequest::File { path, .. }, _) => paths.contains(path),
+            (SourceRequest::Backup { id, .. }, Some(Wanted::Id(named))) => id == named.as_str(),
+            (SourceRequest::Backup { cluster_id, .. }, Some(Wanted::Latest)) => {
+                self.cluster_id.as_deref().is_none_or(|scope| is_of(cluster_id, scope))
+            }
+            (SourceRequest::Backup { .. }, None) => false,
+        };
+        // `latest` and a file name can stand for other data than before.
+        let may_differ = self.from_data_dir.is_empty() && !journal.has_snapshot();
+        Ok(!is_same || may_differ)
+    }
+
     fn aside(&self, began: &str) -> PathBuf {
-        let mut name = self.work_dir.as_os_str().to_owned();
+        // Collecting the components drops a trailing slash.
+        let mut name = self.work_dir.components().collect::<PathBuf>().into_os_string();
         name.push(format!(".{began}"));
+        while Path::new(&name).exists() {
+            name.push("+");
+        }
         name.into()
     }
 

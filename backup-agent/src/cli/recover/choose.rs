@@ -12,11 +12,13 @@ use crate::cli::flags::Output;
 use crate::cli::print;
 use crate::cli::question::{ask, is_interactive};
 use crate::error::{AgentError, Result};
+use crate::import::ExternalSnapshot;
 use crate::recover::{
     BackupFacts, Comparison, Inventory, Origin, RecordedFacts, RecoverRequest, Source,
     SourceRequest, Trust, Unreadable, age, read_survivor, recorded_at,
 };
 use crate::resolve::find_backup;
+use crate::spool::Spool;
 use crate::store::SnapshotStore;
 
 /// Backups that are shown; there may be thousands, of which the newest matter.
@@ -46,13 +48,16 @@ impl RecoverCommand {
             eprintln!("There is a recovery in {}: this {aim}.", self.work_dir.display());
             return Ok((self.begun_with(begun)?, None));
         }
+        if let Some(path) = &self.from_file {
+            return Ok((file_source(path).await?, None));
+        }
         let is_asked = is_interactive() && !self.yes;
         let is_named = !self.from_data_dir.is_empty() || self.from_backup.is_some();
         if !is_named {
             if !is_asked {
                 return Err(AgentError::configuration(
                     "it is not said where the data comes from",
-                    "Give --from-data-dir DIR or --from-backup ID.",
+                    "Give --from-data-dir DIR, --from-backup ID or --from-file FILE.",
                 ));
             }
             self.ask_for_survivors()?;
@@ -92,7 +97,14 @@ impl RecoverCommand {
     fn begun_with(&mut self, begun: &RecoverRequest) -> Result<Chosen> {
         let given =
             self.from_data_dir.iter().map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
+        let file = self.from_file.as_deref().map(absolute).transpose()?;
         let origin = match (&begun.source, &self.from_backup) {
+            (SourceRequest::File { path, manifest }, None)
+                if given.is_empty() && file.as_ref().is_none_or(|file| file == path) =>
+            {
+                Origin::File { path: path.clone(), manifest: manifest.clone() }
+            }
+            _ if file.is_some() => return Err(self.another_source()),
             (SourceRequest::DataDir { path, wal_dir, tail, .. }, None) => {
                 if given.is_empty() {
                     self.tail = *tail;
@@ -110,14 +122,16 @@ impl RecoverCommand {
                     None => Origin::Backup { id: id.clone() },
                 }
             }
-            (SourceRequest::DataDir { .. } | SourceRequest::Backup { .. }, _) => {
-                return Err(AgentError::refused(
-                    format!("the recovery in {} has another source", self.work_dir.display()),
-                    "Leave the source out to go on, say --undo to take it back, or give another --work-dir.",
-                ));
-            }
+            _ => return Err(self.another_source()),
         };
         Ok(Chosen { origin, known_revision: begun.known_revision })
+    }
+
+    fn another_source(&self) -> AgentError {
+        AgentError::refused(
+            format!("the recovery in {} has another source", self.work_dir.display()),
+            "Leave the source out to go on, say --undo to take it back, or give another --work-dir.",
+        )
     }
 
     fn ask_for_survivors(&mut self) -> Result<()> {
@@ -231,6 +245,13 @@ impl RecoverCommand {
                 let survivor = read_survivor(path, wal_dir.as_deref()).await?;
                 return Ok(Inventory::Survivor(Box::new(survivor)));
             }
+            Origin::File { manifest, .. } => {
+                let age_seconds =
+                    Timestamp::now().duration_since(manifest.started_at).as_secs().max(0);
+                let facts =
+                    BackupFacts { manifest: (**manifest).clone(), recorded: None, age_seconds };
+                return Ok(Inventory::Backup(Box::new(facts)));
+            }
             Origin::Backup { id } => (id, None),
             Origin::Recorded { id, revision } => (id, Some(*revision)),
         };
@@ -247,6 +268,14 @@ impl RecoverCommand {
         facts.age_seconds = Timestamp::now().duration_since(facts.as_of()).as_secs();
         Ok(Inventory::Backup(Box::new(facts)))
     }
+}
+
+/// A file is not compared with the store's backups, because nothing proves that they belong to the same cluster.
+async fn file_source(path: &Path) -> Result<Chosen> {
+    let spool = Spool::open(&std::env::temp_dir())?;
+    let snapshot = Box::pin(ExternalSnapshot::open(path, spool.path(), None)).await?;
+    let origin = Origin::File { path: absolute(path)?, manifest: Box::new(snapshot.manifest) };
+    Ok(Chosen { origin, known_revision: 0 })
 }
 
 fn is_begun_with(begun: &RecoverRequest, wanted: &BackupId) -> bool {

@@ -16,7 +16,7 @@ use crate::error::{AgentError, Result};
 use crate::progress::say;
 use crate::recover::{
     Access, Comparison, Inventory, Journal, Plan, RecoverRequest, RecoveryReport, Seen, Tail,
-    Workspace, execute, make_plan, undo,
+    Workspace, check_dropped, execute, make_plan, undo,
 };
 use crate::store::SnapshotStore;
 
@@ -36,6 +36,9 @@ pub struct RecoverCommand {
     /// Recover from a backup in --store: an id, or `latest` for the newest state it has, recorded changes included
     #[arg(long, help_heading = "Source")]
     pub(super) from_backup: Option<Wanted>,
+    /// Recover from a snapshot file: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd. No store is needed
+    #[arg(long, conflicts_with_all = ["from_data_dir", "from_backup"], value_name = "FILE", help_heading = "Source")]
+    pub(super) from_file: Option<PathBuf>,
     /// Which cluster's `latest`, where several share the store (hexadecimal id)
     #[arg(long, help_heading = "Source")]
     pub(super) cluster_id: Option<String>,
@@ -43,7 +46,8 @@ pub struct RecoverCommand {
     /// Member to restore first; by default the survivor, or the first of --initial-cluster
     #[arg(long, help_heading = "Target")]
     pub(super) name: Option<String>,
-    /// Members the cluster shall have: name=peer-url,…; by default those it had
+    /// Members the cluster shall have: name=peer-url,…; by default those it had. When resuming, members that have not joined can be
+    /// changed or left out
     #[arg(long, help_heading = "Target")]
     pub(super) initial_cluster: Option<String>,
     /// Where clients reach each member: name=client-url,…; by default as they were
@@ -70,7 +74,8 @@ pub struct RecoverCommand {
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     pub(super) server_binary: Option<PathBuf>,
     /// Shell command that starts a member, told which by QUORATE_RECOVER_NAME, _DATA_DIR (first member only),
-    /// _PEER_URLS, _CLIENT_URLS, _INITIAL_CLUSTER, _INITIAL_CLUSTER_STATE and _QUOTA_BACKEND_BYTES. Without it the start lines are shown
+    /// _PEER_URLS, _CLIENT_URLS, _LISTEN_PEER_URLS, _LISTEN_CLIENT_URLS, _INITIAL_CLUSTER,
+    /// _INITIAL_CLUSTER_STATE and _QUOTA_BACKEND_BYTES. Without it the start lines are shown
     #[arg(long)]
     pub(super) start_hook: Option<String>,
     /// Seconds to wait for each member to start and to catch up
@@ -140,6 +145,9 @@ impl RecoverCommand {
         }
         self.confirm(inventory.cluster_id())?;
         let workspace = self.workspace(request, inventory, store)?;
+        if !self.undo {
+            check_dropped(&workspace).await?;
+        }
         let mut journal = Journal::open(&workspace.journal(), &workspace.request)?;
         if self.undo {
             return undo(&workspace, &mut journal).await;

@@ -3,6 +3,7 @@
 mod begun;
 mod choose;
 mod command;
+mod members;
 mod predecessor;
 mod request;
 mod stored;

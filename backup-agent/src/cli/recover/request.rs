@@ -7,9 +7,8 @@ use quorate_etcd_files::datadir::has_only_unfinished;
 use super::choose::Chosen;
 use super::command::RecoverCommand;
 use crate::cli::question::{ask, is_interactive};
-use crate::cli::restore::parse_initial_cluster;
 use crate::error::{AgentError, Result};
-use crate::manifest::MemberFacts;
+use crate::mount_point::is_vacant_volume;
 use crate::recover::{Inventory, MemberTarget, Origin, RecoverRequest, ServerKind, SourceRequest};
 use crate::restore::{quota_for, token_for};
 
@@ -26,17 +25,18 @@ impl RecoverCommand {
         begun: Option<&RecoverRequest>,
     ) -> Result<RecoverRequest> {
         let source = self.source(chosen, inventory)?;
-        let members = self.members(inventory)?;
+        let members = self.members(inventory, begun)?;
         let usual = || match source {
             // Alone, it had every write that was acknowledged. Beside a voter, a learner had not.
             SourceRequest::DataDir { .. } if inventory.members().len() == 1 => 0,
-            SourceRequest::DataDir { .. } | SourceRequest::Backup { .. } => BUMP,
+            _ => BUMP,
         };
         let earlier = begun.map(|begun| begun.bump_revision.unwrap_or(0));
         let bump = self.bump_revision.or(earlier).unwrap_or_else(usual);
         let data_dir = self.new_data_dir(&members[0].name, begun)?;
         Ok(RecoverRequest {
             source,
+            dropped: begun.map(|begun| dropped(begun, &members)).unwrap_or_default(),
             members,
             data_dir,
             // The same for every run with this work directory, so that a resumed run asks for the same.
@@ -75,6 +75,9 @@ impl RecoverCommand {
                     tail: self.tail,
                 }
             }
+            (Origin::File { path, manifest }, _) => {
+                SourceRequest::File { path: path.clone(), manifest: manifest.clone() }
+            }
             (_, Inventory::Backup(backup)) => SourceRequest::Backup {
                 id: backup.manifest.id.to_string(),
                 cluster_id: backup.manifest.cluster_id.clone(),
@@ -102,7 +105,7 @@ impl RecoverCommand {
                 ));
             }
         };
-        if begun.is_none() && is_occupied(&data_dir) {
+        if begun.is_none_or(|begun| begun.data_dir != data_dir) && is_occupied(&data_dir) {
             return Err(AgentError::refused(
                 format!("{} is not empty, or no directory", data_dir.display()),
                 "Give --data-dir with a new path. Old data directories stay where they are until all is well again. To go on with a \
@@ -130,63 +133,17 @@ impl RecoverCommand {
             begun.map_or_else(|| quota_for(inventory.size_bytes()), |begun| begun.quota_bytes);
         self.quota_backend_bytes.or(needed)
     }
+}
 
-    /// The members to bring back, the first one first.
-    fn members(&self, inventory: &Inventory) -> Result<Vec<MemberTarget>> {
-        let known = inventory.members();
-        // A learner that has survived gets a vote: it is the machine that is there.
-        let source_id = inventory.source_member().map(|member| member.id.as_str());
-        let is_wanted = |member: &&MemberFacts| {
-            !member.name.is_empty() && (!member.is_learner || source_id == Some(&*member.id))
-        };
-        let peer_urls = match &self.initial_cluster {
-            Some(text) => parse_initial_cluster(text)?,
-            None => known
-                .iter()
-                .filter(is_wanted)
-                .map(|member| (member.name.clone(), member.peer_urls.clone()))
-                .collect(),
-        };
-        let client_urls = match &self.client_urls {
-            Some(text) => parse_initial_cluster(text)?,
-            None => known
-                .iter()
-                .map(|member| (member.name.clone(), member.client_urls.clone()))
-                .collect(),
-        };
-        let source_name = inventory.source_member().map(|member: &MemberFacts| member.name.clone());
-        let first = self
-            .name
-            .clone()
-            .or(source_name.filter(|name| peer_urls.contains_key(name)))
-            .or_else(|| peer_urls.keys().next().cloned())
-            .unwrap_or_default();
-        if peer_urls.is_empty() {
-            return Err(AgentError::configuration(
-                "what is left of the cluster does not say how its members are called",
-                "Give --initial-cluster NAME=PEER-URL, as the member had it.",
-            ));
-        }
-        if !peer_urls.contains_key(&first) {
-            return Err(AgentError::configuration(
-                format!("member \"{first}\" is not in the cluster to be"),
-                "Give --name with one of the names in --initial-cluster.",
-            ));
-        }
-        let target = |(name, peer_urls): (String, Vec<String>)| MemberTarget {
-            client_url: client_urls.get(&name).and_then(|urls| urls.first().cloned()),
-            name,
-            peer_urls,
-        };
-        let mut members: Vec<_> = peer_urls.into_iter().map(target).collect();
-        members.sort_by_key(|member| member.name != first);
-        Ok(members)
-    }
+/// The members that any earlier run planned and this one does not.
+fn dropped(begun: &RecoverRequest, members: &[MemberTarget]) -> Vec<MemberTarget> {
+    let earlier = begun.dropped.iter().chain(begun.others());
+    earlier.filter(|old| !members.iter().any(|new| new.is_same_member(old))).cloned().collect()
 }
 
 /// True where a data directory cannot be made.
 fn is_occupied(path: &Path) -> bool {
-    if has_only_unfinished(path) {
+    if has_only_unfinished(path) || is_vacant_volume(path) {
         return false;
     }
     match std::fs::read_dir(path) {

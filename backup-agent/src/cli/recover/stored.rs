@@ -44,7 +44,12 @@ impl RecoverCommand {
         }
         let wanted = self.from_backup.as_ref().unwrap_or(&Wanted::Latest);
         let backup = find_backup(&catalogue, self.cluster_id.as_deref(), wanted)?;
-        Ok(in_store(&catalogue, &backup.cluster_id))
+        let mut sources = in_store(&catalogue, &backup.cluster_id);
+        // The revisions of other imported files may belong to other clusters.
+        if backup.import.is_some() {
+            sources.retain(|source| source.origin == Origin::Backup { id: backup.id.to_string() });
+        }
+        Ok(sources)
     }
 }
 

@@ -165,5 +165,5 @@ fn compare_with(backup: &Manifest, rescued: &Path, content: &SnapshotContent) ->
 fn options(workspace: &Workspace, read_back: ReadBack) -> TakeOptions {
     let spool_dir = workspace.directory.clone();
     let packing = Packing { keys: workspace.keys.clone(), ..Packing::default() };
-    TakeOptions { spool_dir, read_back, packing }
+    TakeOptions { spool_dir, read_back, packing, include: Vec::new() }
 }

@@ -4,6 +4,7 @@ use async_trait::async_trait;
 use quorate_client::EtcdError;
 
 use super::Step;
+use super::dropped::remove_dropped;
 use super::start::wait_for;
 use crate::error::{AgentError, Result};
 use crate::loopback_server::is_auth_error;
@@ -30,8 +31,8 @@ impl Step for Confirm {
         }
     }
 
-    async fn act(&self, _workspace: &Workspace) -> Result<()> {
-        Ok(())
+    async fn act(&self, workspace: &Workspace) -> Result<()> {
+        remove_dropped(workspace).await
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {

@@ -26,7 +26,7 @@ impl Step for FetchBackup {
             SourceRequest::Backup { id, until_revision: Some(revision), .. } => {
                 (id.as_str(), format!(" and the changes behind it up to revision {revision}"))
             }
-            SourceRequest::DataDir { .. } => ("", String::new()),
+            SourceRequest::DataDir { .. } | SourceRequest::File { .. } => ("", String::new()),
         };
         PlannedStep {
             id: "fetch".into(),
@@ -54,7 +54,7 @@ impl Step for FetchBackup {
             target: &by_revision.unwrap_or_else(|| Target::Backup(base.id.clone())),
             directory: spool.path(),
         };
-        let state = materialize(&request, &catalogue).await?;
+        let state = materialize(&request, &catalogue).await.map_err(suggest_another)?;
         seal_file(&state.file, &workspace.snapshot())?;
         // Saves the check a second pass over the file.
         let _ = workspace.seen.snapshot.set(state.content);
@@ -81,6 +81,14 @@ impl Step for FetchBackup {
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
         remove_snapshot(workspace)
     }
+}
+
+/// The operator has confirmed the loss of one particular state, so an older one is not substituted without asking.
+fn suggest_another(error: AgentError) -> AgentError {
+    let AgentError::Integrity { what, .. } = error else { return error };
+    let hint = "Nothing has been changed. Run this command again with --from-backup latest, which skips backups that are marked as \
+                damaged, or with the ID of another backup.";
+    AgentError::Integrity { what, hint: hint.into() }
 }
 
 /// Deletes the snapshot in the work directory.

@@ -11,6 +11,7 @@ use quorate_client::proto::etcdserverpb::Member;
 use quorate_client::{Client, ClientError, EtcdError};
 
 use super::Step;
+use super::dropped::remove_dropped;
 use super::start::{refuse_old_data, start, start_command, wait_for};
 use crate::error::{AgentError, Result};
 use crate::recover::plan::PlannedStep;
@@ -48,6 +49,7 @@ impl Step for Join {
     async fn act(&self, workspace: &Workspace) -> Result<()> {
         let member = &workspace.request.members[self.index];
         let client = workspace.client(workspace.request.first()).await?;
+        remove_dropped(workspace).await?;
         let id = match find(&client, member).await? {
             Some(there) if !there.is_learner => return start(workspace, self.index).await,
             Some(there) => there.id,

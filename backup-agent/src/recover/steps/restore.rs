@@ -1,5 +1,6 @@
 //! Step `restore`: makes the first member's data directory, with new ids, for a cluster of one.
 
+use std::ffi::OsString;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,6 +11,8 @@ use quorate_etcd_files::wal::{Reader, Replay};
 use super::Step;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
+use crate::import::is_imported;
+use crate::mount_point::{UNDONE_PREFIX, is_volume_root};
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
@@ -67,7 +70,9 @@ impl Step for RestoreFirst {
             bump_revision: request.bump_revision,
         };
         let restored = restore(&workspace.snapshot(), content, &target).await?;
-        if let Some(store) = &workspace.store {
+        if let Some(store) = &workspace.store
+            && !is_imported(workspace.inventory.cluster_id())
+        {
             note_successor(store.as_ref(), workspace, &restored).await;
         }
         // Set once: a step acts once in a run.
@@ -101,9 +106,15 @@ impl Step for RestoreFirst {
         if !is_ours(&workspace.request).await? {
             return Ok(format!("{} is not of this recovery and left alone", path.display()));
         }
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(format!(".undone-{}", jiff::Timestamp::now().as_second()));
-        std::fs::rename(path, &aside).map_err(AgentError::io("rename", path))?;
+        let now = jiff::Timestamp::now().as_second();
+        let (moved, aside): (_, OsString) = if is_volume_root(path) {
+            (DataDir::new(path, None).member(), path.join(format!("{UNDONE_PREFIX}{now}")).into())
+        } else {
+            let mut aside = path.as_os_str().to_owned();
+            aside.push(format!(".undone-{now}"));
+            (path.clone(), aside)
+        };
+        std::fs::rename(&moved, &aside).map_err(AgentError::io("rename", &moved))?;
         Ok(format!("renamed to {}; what was written since is in it", aside.to_string_lossy()))
     }
 }
@@ -143,7 +154,7 @@ async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
 }
 
 /// The id of the cluster that this recovery makes.
-fn cluster_id(request: &RecoverRequest) -> Result<u64> {
+pub(super) fn cluster_id(request: &RecoverRequest) -> Result<u64> {
     let cluster = InitialCluster::new(&request.first_cluster(), &request.token);
     Ok(cluster.map_err(file_error)?.cluster_id)
 }

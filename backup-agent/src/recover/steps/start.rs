@@ -10,11 +10,15 @@ use quorate_client::{ClientError, EtcdError};
 use tokio::process::Command;
 
 use super::Step;
+use super::quota::ensure_room;
+use super::restore::cluster_id;
 use crate::error::{AgentError, Result};
+use crate::import::is_imported;
 use crate::loopback_server::{auth_refused, is_auth_error};
 use crate::recover::left_running::LeftRunning;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{MemberTarget, RecoverRequest};
+use crate::recover::urls::listen_urls;
 use crate::recover::workspace::Workspace;
 
 /// Longest run of a start hook.
@@ -42,7 +46,7 @@ impl Step for StartFirst {
     async fn check(&self, workspace: &Workspace) -> Result<String> {
         let first = workspace.request.first();
         let status = wait_for(workspace, first, "serve", |status| status.leader != 0).await?;
-        check_quota(first, &status)?;
+        ensure_room(workspace, &status).await?;
         let revision = status.header.unwrap_or_default().revision;
         let content = workspace.content().await?;
         let wanted = content.revision + bump(&workspace.request);
@@ -103,6 +107,7 @@ pub fn start_command(request: &RecoverRequest, index: usize) -> String {
         "EMPTY-DATA-DIR".to_owned()
     };
     let peers = member.peer_urls.join(",");
+    let (listen_client, listen_peers) = (listen_urls(&[client]), listen_urls(&member.peer_urls));
     let state = if index == 0 {
         String::new()
     } else {
@@ -112,8 +117,8 @@ pub fn start_command(request: &RecoverRequest, index: usize) -> String {
     let quota = request.quota_bytes.map(|bytes| format!(" --quota-backend-bytes {bytes}"));
     let quota = quota.unwrap_or_default();
     format!(
-        "{} --name {} --data-dir {data_dir} --listen-client-urls {client} --advertise-client-urls {client} \
-         --listen-peer-urls {peers} --initial-advertise-peer-urls {peers}{state}{quota}",
+        "{} --name {} --data-dir {data_dir} --listen-client-urls {listen_client} --advertise-client-urls {client} \
+         --listen-peer-urls {listen_peers} --initial-advertise-peer-urls {peers}{state}{quota}",
         request.server_binary.display(),
         member.name
     )
@@ -136,6 +141,16 @@ pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
         }
         (workspace.say)(&format!("        {}", start_command(request, index)));
         (workspace.say)("      with its other flags as they were, those of TLS above all");
+        if start_command(request, index).contains("://0.0.0.0:") {
+            (workspace.say)(
+                "      0.0.0.0 listens on all interfaces; replace it with the host's IP address to restrict that",
+            );
+        }
+        if index > 0 {
+            (workspace.say)(
+                "      To change this member or leave it out, stop this command and run it again with another --initial-cluster.",
+            );
+        }
         return Ok(());
     };
     LeftRunning::adopt();
@@ -162,6 +177,8 @@ fn hook_command(request: &RecoverRequest, index: usize, hook: &str) -> Command {
         .env("QUORATE_RECOVER_NAME", &member.name)
         .env("QUORATE_RECOVER_PEER_URLS", member.peer_urls.join(","))
         .env("QUORATE_RECOVER_CLIENT_URLS", member.client_url.as_deref().unwrap_or_default())
+        .env("QUORATE_RECOVER_LISTEN_PEER_URLS", listen_urls(&member.peer_urls))
+        .env("QUORATE_RECOVER_LISTEN_CLIENT_URLS", listen_urls(member.client_url.as_slice()))
         .env("QUORATE_RECOVER_INITIAL_CLUSTER", request.initial_cluster(index + 1))
         .env("QUORATE_RECOVER_INITIAL_CLUSTER_STATE", if index == 0 { "new" } else { "existing" })
         .env("QUORATE_RECOVER_INITIAL_CLUSTER_TOKEN", &request.token)
@@ -203,6 +220,11 @@ pub async fn is_running(workspace: &Workspace, member: &MemberTarget) -> Result<
 }
 
 fn is_of_old_cluster(workspace: &Workspace, status: &StatusResponse) -> bool {
+    // A snapshot file does not name its cluster, so any cluster but the new one counts as the old one.
+    if is_imported(workspace.inventory.cluster_id()) {
+        let ids = status.header.zip(cluster_id(&workspace.request).ok());
+        return ids.is_some_and(|(header, new)| header.cluster_id != new);
+    }
     // Behind a point there is the number of its history.
     let id = workspace.inventory.cluster_id().split('.').next().unwrap_or_default();
     let old = u64::from_str_radix(id, 16).ok();
@@ -274,20 +296,4 @@ pub async fn wait_for(
         };
         waiting.pause(&stands).await?;
     }
-}
-
-/// A database that fills its quota raises NOSPACE at the first write: the member serves, and takes nothing.
-fn check_quota(member: &MemberTarget, status: &StatusResponse) -> Result<()> {
-    let (size, quota) = (status.db_size, status.db_size_quota);
-    let is_full = quota > 0 && size >= quota;
-    if !is_full && !status.errors.iter().any(|error| error.contains("NOSPACE")) {
-        return Ok(());
-    }
-    Err(AgentError::refused(
-        format!(
-            "{} takes no writes: its database has {size} bytes, its quota is {quota}",
-            member.name
-        ),
-        "Stop it, start it with a larger --quota-backend-bytes, and run this again.",
-    ))
 }

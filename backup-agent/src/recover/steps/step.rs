@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::{backup, confirm, fence, fetch, join, rescue, restore, start};
+use super::{backup, confirm, fence, fetch, join, read_file, rescue, restore, start};
 use crate::error::Result;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{RecoverRequest, SourceRequest};
@@ -38,6 +38,10 @@ pub fn build(request: &RecoverRequest, has_store: bool) -> Vec<Box<dyn Step>> {
             }
         }
         SourceRequest::Backup { .. } => steps.push(Box::new(fetch::FetchBackup)),
+        SourceRequest::File { path, manifest } => {
+            let sha256 = manifest.snapshot.database_sha256.clone();
+            steps.push(Box::new(read_file::ReadFile { path: path.clone(), sha256 }));
+        }
     }
     steps.push(Box::new(restore::RestoreFirst));
     if request.is_online() {

@@ -1,0 +1,162 @@
+//! `import`: stores snapshot files that other tools wrote.
+
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::flags::{Output, StoreFlags};
+use super::print;
+use super::selection::parse_time;
+use crate::backup_id::BackupId;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::import::{DateSource, ExternalSnapshot, IMPORTED};
+use crate::manifest::Manifest;
+use crate::packing::{Compression, Packing};
+use crate::spool::Spool;
+use crate::store::SnapshotStore;
+use crate::take::{ReadBack, TakeOptions, store_import};
+
+#[derive(Args, Debug)]
+pub struct ImportCommand {
+    /// Snapshots of etcdctl, k3s or RKE2, or copies of member/snap/db; plain, or compressed with zip, gzip or zstd
+    #[arg(value_name = "FILE", required = true)]
+    files: Vec<PathBuf>,
+    /// When the snapshot was taken, for a single file [default: the time in a k3s or RKE2 file name, else the modification time]
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    taken_at: Option<Timestamp>,
+    /// How the snapshot is compressed in the store
+    #[arg(long, env = "QUORATE_BACKUP_COMPRESSION", value_enum, default_value_t)]
+    compression: Compression,
+    /// Directory for the local copy while it is verified and uploaded
+    #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
+    spool_dir: PathBuf,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+#[derive(Default, Serialize)]
+struct Report<'a> {
+    imported: Vec<Imported<'a>>,
+    failed: Vec<Failed<'a>>,
+}
+
+#[derive(Serialize)]
+struct Imported<'a> {
+    file: &'a Path,
+    id: BackupId,
+    /// False if the store already had this content.
+    is_new: bool,
+    revision: i64,
+    total_keys: u64,
+    taken_at: Timestamp,
+    dated_by: Option<DateSource>,
+    warnings: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Failed<'a> {
+    file: &'a Path,
+    error: String,
+}
+
+impl ImportCommand {
+    /// One bad file does not stop the others. The exit code is that of the first failure.
+    pub async fn run(self, output: Output) -> Result<()> {
+        if self.taken_at.is_some() && self.files.len() > 1 {
+            return Err(AgentError::configuration(
+                format!("--taken-at dates one file, but {} were named", self.files.len()),
+                "Import them one at a time.",
+            ));
+        }
+        let store = self.store.open().await?;
+        let mut catalogue = Catalogue::read(store.as_ref()).await?;
+        let options = TakeOptions {
+            spool_dir: self.spool_dir.clone(),
+            // The operator may delete the original next.
+            read_back: ReadBack::Full,
+            packing: Packing { compression: self.compression, keys: self.store.keys()? },
+            include: Vec::new(),
+        };
+        let (mut report, mut first_error) = (Report::default(), None);
+        for file in &self.files {
+            match Box::pin(self.import(file, store.as_ref(), &mut catalogue, &options)).await {
+                Ok(imported) => {
+                    if output == Output::Table {
+                        print_imported(&imported);
+                    }
+                    report.imported.push(imported);
+                }
+                Err(error) => {
+                    tracing::error!(file = %file.display(), %error, "not imported");
+                    report.failed.push(Failed { file, error: error.to_string() });
+                    first_error.get_or_insert(error);
+                }
+            }
+        }
+        if output == Output::Json {
+            print::json(&report);
+        }
+        first_error.map_or(Ok(()), Err)
+    }
+
+    async fn import<'a>(
+        &self,
+        file: &'a Path,
+        store: &dyn SnapshotStore,
+        catalogue: &mut Catalogue,
+        options: &TakeOptions,
+    ) -> Result<Imported<'a>> {
+        let spool = Spool::open(&self.spool_dir)?;
+        let snapshot = ExternalSnapshot::open(file, spool.path(), self.taken_at).await?;
+        let is_same = |it: &&Manifest| it.snapshot.sha256 == snapshot.manifest.snapshot.sha256;
+        if let Some(known) = catalogue.counted(Some(IMPORTED)).find(is_same) {
+            let mut imported = Imported::of(file, known, false);
+            if self.taken_at.is_some_and(|at| at != known.started_at) {
+                imported.warnings.push("--taken-at is ignored: an import keeps its date".into());
+            }
+            return Ok(imported);
+        }
+        let taken_at = snapshot.manifest.started_at;
+        if taken_at > Timestamp::now() && catalogue.is_in_future(taken_at) {
+            return Err(AgentError::configuration(
+                format!("the date of {} is in the future: {taken_at}", file.display()),
+                "Give the time at which the snapshot was taken with --taken-at.",
+            ));
+        }
+        let manifest = store_import(store, catalogue, snapshot, options, spool.path()).await?;
+        let imported = Imported::of(file, &manifest, true);
+        catalogue.backups.push(manifest);
+        Ok(imported)
+    }
+}
+
+impl<'a> Imported<'a> {
+    fn of(file: &'a Path, backup: &Manifest, is_new: bool) -> Self {
+        Self {
+            file,
+            id: backup.id.clone(),
+            is_new,
+            revision: backup.snapshot.revision,
+            total_keys: backup.snapshot.total_keys,
+            taken_at: backup.started_at,
+            dated_by: backup.import.as_ref().map(|import| import.dated_by),
+            warnings: backup.import_warning().into_iter().collect(),
+        }
+    }
+}
+
+fn print_imported(imported: &Imported<'_>) {
+    let Imported { file, id, revision, total_keys, .. } = imported;
+    match imported.is_new {
+        true => println!("{} imported as backup {id} and pinned", file.display()),
+        false => println!("{} was already imported as backup {id}", file.display()),
+    }
+    let source = imported.dated_by.map_or("its manifest", DateSource::describe);
+    println!("  taken     {} (from {source})", print::time(imported.taken_at));
+    println!("  revision  {revision}");
+    println!("  keys      {total_keys}");
+    imported.warnings.iter().for_each(|warning| println!("  warning   {warning}"));
+}

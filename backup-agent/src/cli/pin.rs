@@ -1,0 +1,101 @@
+//! `pin` and `unpin`. Both check every ID before they change anything.
+
+use clap::Args;
+use serde::Serialize;
+
+use super::flags::{Output, StoreFlags};
+use super::print;
+use crate::backup_id::BackupId;
+use crate::catalogue::{Catalogue, Wanted};
+use crate::error::{AgentError, Result};
+use crate::pins::Pin;
+use crate::resolve::find_backup;
+
+#[derive(Args, Debug)]
+pub struct PinCommand {
+    /// Backup IDs, or `latest`
+    #[arg(value_name = "ID", required = true)]
+    ids: Vec<Wanted>,
+    /// The cluster that `latest` refers to, if several share the store
+    #[arg(long, value_name = "ID")]
+    cluster_id: Option<String>,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+#[derive(Args, Debug)]
+pub struct UnpinCommand {
+    /// Backup IDs
+    #[arg(value_name = "ID", required = true)]
+    ids: Vec<BackupId>,
+    #[command(flatten)]
+    store: StoreFlags,
+}
+
+#[derive(Serialize)]
+struct Change {
+    id: BackupId,
+    was_pinned: bool,
+    is_pinned: bool,
+}
+
+impl PinCommand {
+    pub async fn run(self, output: Output) -> Result<()> {
+        let store = self.store.open().await?;
+        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let find = |wanted| find_backup(&catalogue, self.cluster_id.as_deref(), wanted);
+        let backups = self.ids.iter().map(find).collect::<Result<Vec<_>, _>>()?;
+        let mut changes = Vec::new();
+        for backup in backups {
+            Pin::Manual.set(store.as_ref(), &backup).await?;
+            if store.stat(&backup.id.manifest_object(&backup.cluster_id)).await?.is_none() {
+                store.delete(&Pin::Manual.object(&backup)).await?;
+                let what = format!("backup {} was pruned before it could be pinned", backup.id);
+                return Err(AgentError::NotFound { what });
+            }
+            let was_pinned = catalogue.pins(&backup.id).next().is_some();
+            changes.push(Change { id: backup.id, was_pinned, is_pinned: true });
+        }
+        report(&changes, output);
+        Ok(())
+    }
+}
+
+impl UnpinCommand {
+    /// Works from the listing, so that it also removes the pins of a backup that is damaged or gone.
+    pub async fn run(self, output: Output) -> Result<()> {
+        let store = self.store.open().await?;
+        let objects = store.list().await?;
+        for id in &self.ids {
+            if !objects.iter().any(|object| object.name.contains(&format!("/{id}."))) {
+                return Err(AgentError::NotFound { what: format!("backup {id} not found") });
+            }
+        }
+        let mut changes = Vec::new();
+        for id in self.ids {
+            let mut was_pinned = false;
+            for object in &objects {
+                if Pin::parse(&object.name).is_some_and(|(pinned, _)| pinned == id) {
+                    store.delete(&object.name).await?;
+                    was_pinned = true;
+                }
+            }
+            changes.push(Change { id, was_pinned, is_pinned: false });
+        }
+        report(&changes, output);
+        Ok(())
+    }
+}
+
+fn report(changes: &[Change], output: Output) {
+    if output == Output::Json {
+        return print::json(&changes);
+    }
+    for Change { id, was_pinned, is_pinned } in changes {
+        match (was_pinned, is_pinned) {
+            (_, true) => println!("backup {id} is pinned: retention keeps it"),
+            (true, false) => println!("backup {id} is unpinned: retention may delete it"),
+            (false, false) => println!("backup {id} was not pinned"),
+        }
+    }
+}

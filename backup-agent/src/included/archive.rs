@@ -1,0 +1,99 @@
+//! Collects the included files into a tar archive. Symbolic links are followed, because mounted secrets and the k3s token are links.
+
+use std::fs::{self, File, Metadata};
+use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Component, Path, PathBuf};
+
+use super::tar;
+
+/// Far more than any configuration needs. It stops a data directory that was included by mistake.
+const ARCHIVE_BYTES_MAX: usize = 16 << 20;
+const PROBLEMS_MAX: usize = 10;
+
+#[derive(Default)]
+pub(super) struct Archive {
+    pub bytes: Vec<u8>,
+    pub n_files: u64,
+    /// The first paths that could not be read, each with the reason.
+    pub problems: Vec<String>,
+    /// Device and inode of the directories that are being read.
+    ancestors: Vec<(u64, u64)>,
+}
+
+impl Archive {
+    pub fn of(paths: &[PathBuf]) -> Self {
+        let mut archive = Self::default();
+        for path in paths {
+            // tar does not extract a name that contains `..`.
+            let absolute = match path.components().any(|part| part == Component::ParentDir) {
+                true => path.canonicalize(),
+                false => std::path::absolute(path),
+            };
+            let added = absolute.and_then(|path| archive.add(&path));
+            archive.note(path, added);
+        }
+        tar::finish(&mut archive.bytes).expect("writing to memory cannot fail");
+        archive
+    }
+
+    fn note(&mut self, path: &Path, outcome: io::Result<()>) {
+        if let Err(error) = outcome
+            && self.problems.len() < PROBLEMS_MAX
+        {
+            self.problems.push(format!("{}: {error}", path.display()));
+        }
+    }
+
+    fn add(&mut self, path: &Path) -> io::Result<()> {
+        let metadata = fs::metadata(path)?;
+        if metadata.is_dir() {
+            return self.add_directory(path, &metadata);
+        }
+        if !metadata.is_file() {
+            // A socket in an included directory has no content to lose.
+            let is_named = self.ancestors.is_empty();
+            return if is_named { Err(io::Error::other("not a regular file")) } else { Ok(()) };
+        }
+        let mut content = Vec::new();
+        File::open(path)?.take(self.room() as u64 + 1).read_to_end(&mut content)?;
+        self.append(path, &metadata, &content)?;
+        self.n_files += 1;
+        Ok(())
+    }
+
+    fn add_directory(&mut self, path: &Path, metadata: &Metadata) -> io::Result<()> {
+        let identity = (metadata.dev(), metadata.ino());
+        if self.ancestors.contains(&identity) {
+            return Ok(());
+        }
+        self.append(path, metadata, &[])?;
+        let entries = fs::read_dir(path)?;
+        self.ancestors.push(identity);
+        for entry in entries {
+            match entry.map(|entry| entry.path()) {
+                Ok(child) => {
+                    let added = self.add(&child);
+                    self.note(&child, added);
+                }
+                Err(error) => self.note(path, Err(error)),
+            }
+        }
+        self.ancestors.pop();
+        Ok(())
+    }
+
+    fn room(&self) -> usize {
+        ARCHIVE_BYTES_MAX.saturating_sub(self.bytes.len())
+    }
+
+    fn append(&mut self, path: &Path, metadata: &Metadata, content: &[u8]) -> io::Result<()> {
+        if content.len() >= self.room() {
+            let limit = ARCHIVE_BYTES_MAX >> 20;
+            return Err(io::Error::other(format!("the included files exceed {limit} MiB")));
+        }
+        let relative = Path::new(".").join(path.strip_prefix("/").unwrap_or(path));
+        tar::append(&mut self.bytes, relative.as_os_str().as_bytes(), metadata, content)
+    }
+}

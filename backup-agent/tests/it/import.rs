@@ -1,0 +1,238 @@
+//! `import`, `--from-file`, `pin` and `unpin`, with files that real etcd and its tools wrote.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use serde_json::{Value, json};
+
+use crate::support::{Agent, Cluster, Hook, client, get_all, put_many, server_binary, text, tool};
+
+const VERSION: &str = "3.5.1";
+
+/// Runs a shell command with the agent in its `PATH`, and returns standard output.
+pub fn shell(directory: &Path, line: &str) -> String {
+    let agent = Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+    let path = std::env::var("PATH").expect("a PATH");
+    let path = format!("{}:{path}", text(agent.parent().expect("a directory")));
+    let mut command = Command::new("sh");
+    let output = command.args(["-ec", line]).env("PATH", path).current_dir(directory).output();
+    let output = output.expect("sh runs");
+    assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+    String::from_utf8(output.stdout).expect("text")
+}
+
+fn save(cluster: &Cluster, directory: &Path, name: &str) -> PathBuf {
+    let (etcdctl, endpoint) = (tool(VERSION, "etcdctl"), &cluster.members[0].client_url);
+    shell(directory, &format!("{} --endpoints {endpoint} snapshot save '{name}'", text(&etcdctl)));
+    directory.join(name)
+}
+
+/// A zip archive as k3s writes it: the sizes and the CRC follow the data.
+fn zip(content: &[u8], is_zip64: bool) -> Vec<u8> {
+    let mut encoder = flate2::write::DeflateEncoder::new(Vec::new(), flate2::Compression::fast());
+    std::io::Write::write_all(&mut encoder, content).expect("written");
+    let (data, mut crc) = (encoder.finish().expect("compressed"), flate2::Crc::new());
+    crc.update(content);
+    let (crc, packed, size) = (u64::from(crc.sum()), data.len() as u64, content.len() as u64);
+    let fields = |fields: &[(u64, usize)]| -> Vec<u8> {
+        fields.iter().flat_map(|(value, n)| value.to_le_bytes()[..*n].to_vec()).collect()
+    };
+    let local = fields(&[(20, 2), (8, 2), (8, 2), (0, 8), (0, 8), (1, 2), (0, 2)]);
+    let descriptor = fields(&[(crc, 4), (packed, 4), (size, 4)]);
+    let body = [&b"PK\x03\x04"[..], &local, b"s", &data, b"PK\x07\x08", &descriptor].concat();
+    let short = |value| if is_zip64 { 0xffff_ffff } else { value };
+    let extra = if is_zip64 { fields(&[(1, 2), (16, 2), (size, 8), (packed, 8)]) } else { vec![] };
+    let head = fields(&[(20, 4), (8, 2), (8, 2), (0, 4), (crc, 4), (short(packed), 4)]);
+    let rest = fields(&[(short(size), 4), (1, 2), (extra.len() as u64, 2), (0, 6), (0, 8)]);
+    let entry = [&b"PK\x01\x02"[..], &head, &rest, b"s", &extra].concat();
+    let (at, length) = (body.len() as u64, entry.len() as u64);
+    let record = fields(&[(44, 8), (45, 4), (0, 8), (1, 8), (1, 8), (length, 8), (at, 8)]);
+    let locator = fields(&[(0, 4), (at + length, 8), (1, 4)]);
+    let zip64 = [&b"PK\x06\x06"[..], &record, b"PK\x06\x07", &locator].concat();
+    let end = fields(&[(0, 4), (1, 2), (1, 2), (length, 4), (short(at), 4), (0, 2)]);
+    [&body[..], &entry, if is_zip64 { &zip64[..] } else { &[] }, b"PK\x05\x06", &end].concat()
+}
+
+async fn json_of(agent: &Agent, arguments: &[&str]) -> Value {
+    agent.run(&[arguments, &["--output", "json"]].concat()).await.ok().json()
+}
+
+async fn import(store: &Agent, file: &Path) -> Value {
+    json_of(store, &["import", text(file)]).await["imported"][0].clone()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn files_are_recognised_verified_dated_and_imported_once() {
+    let mut cluster = Cluster::start(VERSION, 1).await;
+    let revision = put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name);
+    let store = Agent::with_directory(&path("store"));
+    let bytes = std::fs::read(save(&cluster, directory.path(), "plain")).expect("read");
+    let k3s = path("etcd-snapshot-cp-1-1700000000.zip");
+    std::fs::write(&k3s, zip(&bytes, false)).expect("written");
+    std::fs::write(path("zip64"), zip(&bytes, true)).expect("written");
+    shell(directory.path(), "gzip < plain > misnamed.zip");
+
+    let first = import(&store, &k3s).await;
+    assert_eq!((&first["revision"], &first["total_keys"]), (&json!(revision), &json!(5)));
+    assert_eq!(first["taken_at"], "2023-11-14T22:13:20Z");
+    for name in ["plain", "zip64", "misnamed.zip"] {
+        let again = import(&store, &path(name)).await;
+        assert_eq!((&again["id"], &again["is_new"]), (&first["id"], &json!(false)), "{name}");
+    }
+    store.run(&["fetch", "latest", text(&path("fetched"))]).await.ok();
+    assert!(std::fs::read(path("fetched")).expect("read") == bytes);
+    store.run(&["check", "--max-age", "100000h"]).await.fails(9);
+
+    let mut flipped = bytes.clone();
+    flipped[bytes.len() / 2] ^= 1;
+    let zipped = zip(&bytes, false);
+    let bad = [&flipped[..], &bytes[..9000], &bytes[..8192], &zipped[..200], b"hello", b""];
+    for content in bad {
+        std::fs::write(path("bad"), content).expect("written");
+        let ran = store.run(&["import", text(&path("bad")), text(&k3s)]).await.fails(3);
+        assert!(ran.stdout.contains("already imported"), "{}", ran.stdout);
+    }
+
+    let database = cluster.members[0].data_dir.join("member/snap/db");
+    store.run(&["import", text(&database)]).await.fails(7);
+    // A snapshot commits the database, so the stopped member's file has every key.
+    cluster.kill(0);
+    shell(
+        directory.path(),
+        &format!("cp {} db; touch -d 2024-01-01T00:00:00Z db", text(&database)),
+    );
+    let bare = import(&store, &path("db")).await;
+    assert_eq!(
+        (&bare["taken_at"], &bare["total_keys"]),
+        (&json!("2024-01-01T00:00:00Z"), &json!(5))
+    );
+    let id = bare["id"].as_str().expect("an ID");
+    let restored = json_of(&store, &["restore", id, "--data-dir", text(&path("data"))]).await;
+    for warnings in [&bare["warnings"], &restored["warnings"]] {
+        assert!(warnings.to_string().contains("write-ahead log"), "{warnings}");
+    }
+    // A modification time does not order two files.
+    store.run(&["verify", "latest"]).await.fails(7);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn imports_stay_apart_from_a_real_cluster() {
+    let cluster = Cluster::start(VERSION, 1).await;
+    let writer = client(&cluster.endpoints()).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&directory.path().join("store"));
+    let mut ids = Vec::new();
+    for name in ["on-demand-m1-1700000000", "on-demand-m1-1700000100"] {
+        put_many(&writer, name, 2, 10).await;
+        ids.push(import(&store, &save(&cluster, directory.path(), name)).await["id"].clone());
+    }
+    assert_eq!(json_of(&store, &["verify", "latest"]).await["id"], ids[1]);
+    let out = directory.path().join("out");
+    store.run(&["fetch", "--revision", "3", text(&out)]).await.fails(7);
+    let refused =
+        store.run(&["fetch", "--time", "2024-01-01T00:00:00Z", text(&out)]).await.fails(7);
+    let advice = refused.stderr.split('`').nth(1).expect("a command");
+    assert!(shell(directory.path(), advice).contains(ids[0].as_str().expect("an ID")));
+
+    // A higher revision with an older date: one of them is wrong, or the cluster was rolled back.
+    put_many(&writer, "third", 2, 10).await;
+    let third = save(&cluster, directory.path(), "third");
+    store.run(&["import", text(&third), "--taken-at", "2999-01-01T00:00:00Z"]).await.fails(2);
+    store.run(&["import", text(&third), "--taken-at", "2021-01-01T00:00:00Z"]).await.ok();
+    store.run(&["verify", "latest"]).await.fails(7);
+
+    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let real = json_of(&take, &["backup", "now"]).await;
+    assert_eq!(real["lineage"]["origin"]["cause"], "first_backup");
+    put_many(&writer, "newest", 2, 10).await;
+    import(&store, &save(&cluster, directory.path(), "newest")).await;
+    assert_eq!(json_of(&store, &["verify", "latest"]).await["id"], real["id"]);
+
+    let n_imported = async || {
+        let listed = json_of(&store, &["list", "--cluster-id", "imported"]).await;
+        listed["backups"].as_array().expect("backups").len()
+    };
+    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    assert_eq!(n_imported().await, 4);
+    store.run(&["unpin", ids[0].as_str().expect("an ID")]).await.ok();
+    take.run(&["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"]).await.ok();
+    assert_eq!(n_imported().await, 4);
+    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    assert_eq!(n_imported().await, 3);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
+    let mut cluster = Cluster::start(VERSION, 1).await;
+    put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
+    let (before, revision) = get_all(&client(&cluster.endpoints()).await).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let path = |name: &str| directory.path().join(name);
+    save(&cluster, directory.path(), "my snapshot");
+    shell(directory.path(), "gzip 'my snapshot'");
+    let agent = Agent::default().with("--from-file", text(&path("my snapshot.gz")));
+    Agent::default().run(&["verify", "latest"]).await.fails(2);
+    agent.run(&["verify", "latest"]).await.fails(2);
+
+    let verified = json_of(&agent, &["verify"]).await;
+    assert_eq!(verified["revision"], revision);
+    let binary = server_binary(VERSION);
+    let drilled = json_of(&agent, &["drill", "--server-binary", text(&binary)]).await;
+    assert_eq!(drilled["hash_kv"], verified["hash_kv"]);
+
+    let two = "a=http://127.0.0.1:1,b=http://127.0.0.1:2";
+    let restore = agent.clone().with("--initial-cluster", two).with("--name", "a");
+    let restored = json_of(&restore, &["restore", "--data-dir", text(&path("a"))]).await;
+    shell(directory.path(), "touch -d 2024-01-01 'my snapshot.gz'");
+    let command = restored["other_members"][0]["command"].as_str().expect("a command");
+    let printed = shell(Path::new("/"), command);
+    assert!(printed.contains(restored["cluster_id"].as_str().expect("an ID")), "{printed}");
+
+    let place = Agent::default().with("--work-dir", text(&path("work")));
+    let recover = agent.with("--work-dir", text(&path("work")));
+    let recover = recover.with("--data-dir", text(&path("new"))).with("--start-hook", "false");
+    let refused = recover.run(&["recover", "--yes"]).await.fails(7);
+    assert!(refused.stderr.contains("members answer: m1"), "{}", refused.stderr);
+    cluster.kill(0);
+    recover.run(&["recover", "--yes"]).await.fails(8);
+    std::fs::remove_file(path("my snapshot.gz")).expect("removed");
+    let hook = Hook::new(VERSION);
+    let resume = place.with("--start-hook", &hook.command()).with("--wait", "60");
+    cluster.restart(0).await;
+    let refused = resume.run(&["recover", "--yes"]).await.fails(7);
+    assert!(refused.stderr.contains("runs on its old data"), "{}", refused.stderr);
+    cluster.kill(0);
+    resume.run(&["recover", "--yes"]).await.ok();
+    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0, before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pins_outlast_retention_and_the_printed_unpin_ends_a_key_loss_alert() {
+    let cluster = Cluster::start(VERSION, 1).await;
+    let writer = client(&cluster.endpoints()).await;
+    put_many(&writer, "k", 12, 10).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&directory.path().join("store"));
+    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let first = json_of(&take, &["backup", "now"]).await["id"].clone();
+    let unknown = "20200101T000000Z-1-00000000";
+    store.run(&["pin", "latest", unknown]).await.fails(4);
+    store.run(&["unpin", unknown]).await.fails(4);
+    assert_eq!(json_of(&store, &["list"]).await["pinned"], json!([]));
+    store.run(&["pin", "latest"]).await.ok();
+    put_many(&writer, "more", 1, 10).await;
+    take.run(&["backup", "now"]).await.ok();
+    assert_eq!(json_of(&store, &["prune", "--keep-last", "1"]).await["done"]["n_backups"], 0);
+    assert_eq!(json_of(&store, &["list"]).await["pinned"], json!([first]));
+
+    let etcdctl = tool(VERSION, "etcdctl");
+    let delete = format!("{} --endpoints {} del --prefix k", text(&etcdctl), cluster.endpoints());
+    shell(directory.path(), &delete);
+    take.run(&["backup", "now"]).await.ok();
+    let alert = store.run(&["check"]).await.fails(3).stderr;
+    shell(directory.path(), alert.split('`').nth(1).expect("a command"));
+    store.run(&["check"]).await.ok();
+    assert_eq!(json_of(&store, &["prune", "--keep-last", "1"]).await["done"]["n_backups"], 2);
+}

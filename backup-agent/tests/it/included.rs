@@ -1,0 +1,58 @@
+//! `--include`: files are stored encrypted next to a backup, follow it through `copy` and `prune`, and come back with `tar`.
+
+use age::secrecy::ExposeSecret;
+
+use crate::import::shell;
+use crate::support::{Agent, Cluster, text};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn included_files_follow_their_backup_and_come_back() {
+    let cluster = Cluster::start("3.5.1", 1).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (root, path) = (directory.path(), |name: &str| directory.path().join(name));
+    let long = "n".repeat(120);
+    shell(root, &format!("mkdir -p pki/etcd; echo key > 'pki/etcd/c a.key'; echo x > pki/{long}"));
+    shell(root, "chmod 600 pki/etcd/*; echo secret > real; ln -s real token; ln -s .. pki/etcd/up");
+    let identity = age::pq::Identity::generate();
+    std::fs::write(path("key"), identity.to_string().expose_secret()).expect("written");
+    let store = Agent::with_directory(&path("one"));
+    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let take = take.with("--include", text(&path("pki"))).with("--include", text(&path("token")));
+    for command in [&["backup", "now"][..], &["run", "--schedule", "0 0 1 1 *", "--runs", "1"]] {
+        let refused = take.run(command).await.fails(2);
+        assert!(refused.stderr.contains("--encrypt-to"), "{}", refused.stderr);
+    }
+    let take = take.with("--encrypt-to", &identity.to_public().to_string());
+    take.run(&["backup", "now"]).await.ok();
+    assert_eq!(shell(root, "head -c 18 one/*/*.included.*"), "age-encryption.org");
+
+    let second = format!("file://{}", text(&path("two")));
+    store.clone().with("--store", &second).run(&["copy"]).await.ok();
+    let copy = Agent::with_directory(&path("two"));
+    let archive = path("files.tar");
+    let fetch = ["fetch", "--included", "latest", text(&archive)];
+    copy.run(&fetch).await.fails(7);
+    let copy = copy.with("--identity-file", text(&path("key")));
+    copy.run(&fetch).await.ok();
+    let read = format!(
+        "stat -c %a files.tar; mkdir -m 700 out; tar -xpf files.tar -C out; cd out{}; \
+         stat -c %a pki/etcd/c*; cat 'pki/etcd/c a.key' pki/{long} token",
+        text(root)
+    );
+    assert_eq!(shell(root, &read), "600\n600\nkey\nx\nsecret\n");
+
+    // Damage to the files is reported, and leaves the snapshot usable.
+    copy.run(&["verify", "latest"]).await.ok();
+    shell(root, "for file in two/*/*.included.*; do echo more >> $file; done");
+    copy.run(&["verify", "latest"]).await.fails(3);
+    copy.run(&["fetch", "latest", text(&path("snapshot.db"))]).await.ok();
+
+    // A file that has gone fails the run, but the backup is stored and retention goes on.
+    shell(root, "rm real");
+    let once = ["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"];
+    for command in [&["backup", "now"][..], &once] {
+        let failed = take.run(command).await.fails(2);
+        assert!(failed.stderr.contains("is stored without"), "{}", failed.stderr);
+    }
+    assert_eq!(shell(root, "ls one/*/*.included.* one/*/*.manifest.json | wc -l").trim(), "2");
+}

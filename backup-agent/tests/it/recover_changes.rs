@@ -1,0 +1,127 @@
+//! Recoveries that used to get stuck: a stored alarm, a damaged backup, a replaced host, and a data directory that is a volume.
+
+use std::path::Path;
+
+use quorate_client::proto::etcdserverpb as pb;
+
+use crate::import::shell;
+use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, text};
+
+fn recovery(agent: Agent, work: &Path) -> Agent {
+    agent
+        .with("--data-dir", text(&work.join("new")))
+        .with("--work-dir", text(&work.join("work")))
+        .with("--wait", "60")
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_nospace_alarm_is_shown_and_cleared() {
+    for version in ["3.5.1", QUORATE] {
+        let mut cluster = Cluster::start_with(version, 1, &["--quota-backend-bytes=500000"]).await;
+        let writer = client(&cluster.endpoints()).await;
+        put_many(&writer, "k", 3, 10).await;
+        let value = vec![0; 1_000_000].into();
+        let large = pb::PutRequest { key: "large".into(), value, ..Default::default() };
+        let error = writer.kv().put(large).await.expect_err("over the quota");
+        assert!(error.to_string().contains("space exceeded"), "{error}");
+        cluster.kill(0);
+
+        let (work, hook) = (tempfile::tempdir().expect("a directory"), Hook::new(version));
+        let agent = recovery(Agent::default(), work.path())
+            .with("--from-data-dir", text(&cluster.members[0].data_dir))
+            .with("--start-hook", &hook.command());
+        let ran = agent.run(&["recover", "--yes"]).await.ok();
+        assert!(ran.stdout.contains("alarm NOSPACE"), "{}", ran.stdout);
+        put_many(&client(&cluster.endpoints()).await, "after", 1, 10).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_source_can_change_until_the_data_directory_is_written() {
+    let mut cluster = Cluster::start("3.5.1", 1).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let mut ids = Vec::new();
+    for prefix in ["a", "b", "c", "d"] {
+        put_many(&client(&cluster.endpoints()).await, prefix, 1, 10).await;
+        let taken = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
+        ids.push(taken["id"].as_str().expect("an ID").to_owned());
+    }
+    cluster.kill(0);
+    for id in &ids[2..] {
+        let file = format!("$(ls store/*/{id}.snapshot*)");
+        shell(work.path(), &format!("printf damage | dd of={file} bs=1 seek=50 conv=notrunc"));
+    }
+    store.run(&["verify", &ids[3]]).await.fails(3);
+
+    let agent = recovery(store, work.path());
+    let from = async |source: &str, hook: &str| {
+        agent.run(&["recover", "--yes", "--from-backup", source, "--start-hook", hook]).await
+    };
+    from(&ids[3], "false").await.fails(3);
+    let failed = from("latest", "false").await.fails(3);
+    assert!(failed.stdout.contains(&format!("download backup {}", ids[2])), "{}", failed.stdout);
+    assert!(failed.stderr.contains("again with --from-backup latest"), "{}", failed.stderr);
+    from("latest", "false").await.fails(8);
+    from(&ids[0], "false").await.fails(7);
+    let hook = Hook::new("3.5.1");
+    from("latest", &hook.command()).await.ok();
+    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn members_that_have_not_joined_can_be_changed_or_left_out() {
+    let mut cluster = Cluster::start("3.5.1", 3).await;
+    put_many(&client(&cluster.members[0].client_url).await, "k", 3, 10).await;
+    (0..3).for_each(|index| cluster.kill(index));
+    let (work, hook) = (tempfile::tempdir().expect("a directory"), Hook::new("3.5.1"));
+    let [m1, m2, _] = &cluster.members[..] else { panic!("three members") };
+    let agent = recovery(Agent::default(), work.path()).with("--from-data-dir", text(&m1.data_dir));
+    let with = |members: &str| {
+        let agent = agent.clone().with("--start-hook", &hook.command());
+        agent.with("--initial-cluster", &format!("m1={},{members}", m1.peer_url))
+    };
+
+    let plan = with("m2=http://m2.invalid:2380").run(&["recover", "--dry-run"]).await.ok().stdout;
+    let urls = "--listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://m2.inv";
+    assert!(plan.contains(urls) && plan.contains("-client-urls http://m2.invalid:"), "{plan}");
+
+    // The learner for m2 is added, and its host does not come back.
+    let only_first = format!("test $QUORATE_RECOVER_NAME = m1 && {}", hook.command());
+    agent.clone().with("--start-hook", &only_first).run(&["recover", "--yes"]).await.fails(8);
+    let moved = |url: &str| url.replace("127.0.0.1", "127.0.0.2");
+    let renamed = with(&format!("a={}", moved(&m2.peer_url))).run(&["recover", "--yes"]).await;
+    assert!(renamed.fails(2).stderr.contains("--client-urls a=URL"));
+    with(&format!("m2={}", moved(&m2.peer_url))).run(&["recover", "--yes"]).await.ok();
+
+    let back = client(&moved(&m2.client_url)).await;
+    assert_eq!(get_all(&back).await.0.len(), 3);
+    assert_eq!(back.cluster().member_list().await.expect("a list").members.len(), 2);
+    let refused = with(&format!("m2={}", m2.peer_url)).run(&["recover", "--yes"]).await.fails(7);
+    assert!(refused.stderr.contains("cannot change m2"), "{}", refused.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_volume_with_only_lost_and_found_is_empty() {
+    let mut cluster = Cluster::start("3.5.1", 1).await;
+    put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
+    cluster.kill(0);
+    shell(work.path(), "mkdir -p new/lost+found volume/lost+found volume/restore.tmp/member");
+
+    let restore = store.clone().with("--data-dir", text(&work.path().join("volume")));
+    restore.run(&["restore", "latest"]).await.ok();
+    assert_eq!(shell(work.path(), "ls volume"), "lost+found\nmember\n");
+    restore.run(&["restore", "latest"]).await.fails(7);
+
+    let agent = recovery(store, work.path()).with("--from-backup", "latest");
+    agent.run(&["recover", "--yes", "--start-hook", "false"]).await.fails(8);
+    agent.run(&["recover", "--yes", "--undo"]).await.ok();
+    assert!(shell(work.path(), "ls new").starts_with("lost+found\nmember.undone-"));
+    let hook = Hook::new("3.5.1");
+    agent.run(&["recover", "--yes", "--start-hook", &hook.command()]).await.ok();
+    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 3);
+}
