@@ -194,7 +194,21 @@ fn afterwards(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
             }
         });
     }
+    for unnamed in inventory.members().iter().filter(|it| it.name.is_empty() && !it.is_learner) {
+        if !request.members.iter().any(|member| member.has_peer_urls(&unnamed.peer_urls)) {
+            lines.push(format!(
+                "The member at {} is left out because the source does not record its name. To include it, name all members in --initial-cluster.",
+                unnamed.peer_urls.join(",")
+            ));
+        }
+    }
     if !request.is_online() {
+        let unknown = request.members.iter().filter(|member| member.client_url.is_none());
+        let unknown: Vec<_> = unknown.map(|member| format!("{}=URL", member.name)).collect();
+        lines.push(format!(
+            "No member is started, because client URLs are missing. Run this command again with --client-urls {}, or continue by hand:",
+            unknown.join(",")
+        ));
         lines.push(format!(
             "Start {} from {}, then for every other member: add it as a learner, start it with an empty data \
              directory and --initial-cluster-state=existing, promote it.",

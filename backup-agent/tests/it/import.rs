@@ -97,7 +97,7 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
 
     let database = cluster.members[0].data_dir.join("member/snap/db");
     store.run(&["import", text(&database)]).await.fails(7);
-    // A snapshot commits the database, so the stopped member's file has every key.
+    // Saving the snapshot committed the database, so the stopped member's file has every key.
     cluster.kill(0);
     shell(
         directory.path(),
@@ -113,6 +113,9 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
     for warnings in [&bare["warnings"], &restored["warnings"]] {
         assert!(warnings.to_string().contains("write-ahead log"), "{warnings}");
     }
+    let recover = store.clone().with("--data-dir", text(&path("new"))).with("--from-backup", id);
+    let done = json_of(&recover, &["recover", "--yes", "--work-dir", text(&path("work"))]).await;
+    assert!(done["report"]["lost"].to_string().contains("write-ahead log"), "{done}");
     // A modification time does not order two files.
     store.run(&["verify", "latest"]).await.fails(7);
 }
@@ -192,14 +195,17 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
 
     let place = Agent::default().with("--work-dir", text(&path("work")));
     let recover = agent.with("--work-dir", text(&path("work")));
-    let recover = recover.with("--data-dir", text(&path("new"))).with("--start-hook", "false");
+    let recover = recover.with("--data-dir", text(&path("new")));
     let refused = recover.run(&["recover", "--yes"]).await.fails(7);
     assert!(refused.stderr.contains("members answer: m1"), "{}", refused.stderr);
     cluster.kill(0);
-    recover.run(&["recover", "--yes"]).await.fails(8);
+    // This release of etcd keeps no client URLs in its database.
+    let offline = recover.run(&["recover", "--yes"]).await.ok().stdout;
+    assert!(offline.contains("again with --client-urls m1=URL"), "{offline}");
     std::fs::remove_file(path("my snapshot.gz")).expect("removed");
     let hook = Hook::new(VERSION);
     let resume = place.with("--start-hook", &hook.command()).with("--wait", "60");
+    let resume = resume.with("--client-urls", &format!("m1={}", cluster.endpoints()));
     cluster.restart(0).await;
     let refused = resume.run(&["recover", "--yes"]).await.fails(7);
     assert!(refused.stderr.contains("runs on its old data"), "{}", refused.stderr);
