@@ -9,6 +9,9 @@ use aws_smithy_http_client::proxy::ProxyConfig;
 use aws_smithy_http_client::tls::rustls_provider::CryptoMode;
 use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use aws_smithy_runtime_api::client::http::{HttpConnectorSettings, SharedHttpConnector};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use quorate_host::Authorities;
 
 use crate::error::{AgentError, Result};
 
@@ -32,12 +35,21 @@ pub fn connector(ca_file: Option<&Path>) -> Result<SharedHttpConnector> {
 }
 
 fn tls_context(ca_file: &Path) -> Result<TlsContext> {
-    let pem = std::fs::read(ca_file).map_err(AgentError::io("read", ca_file))?;
-    let trust = TrustStore::empty().with_pem_certificate(pem);
-    TlsContext::builder().with_trust_store(trust).build().map_err(|error| {
+    let unusable = |error: String| {
         AgentError::configuration(
             format!("certificate authorities in {} are not usable: {error}", ca_file.display()),
-            "Give a PEM file with at least one certificate.",
+            "Give a complete PEM file with at least one certificate.",
         )
-    })
+    };
+    let text = std::fs::read(ca_file).map_err(AgentError::io("read", ca_file))?;
+    let mut trust = TrustStore::empty();
+    // The SDK panics on anything that it cannot parse, so it only gets certificates that rustls has accepted.
+    for certificate in quorate_host::certificates(&text).map_err(unusable)? {
+        let encoded = BASE64.encode(&certificate);
+        Authorities::new(vec![certificate]).map_err(|error| unusable(error.to_string()))?;
+        let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
+        trust = trust.with_pem_certificate(pem);
+    }
+    let context = TlsContext::builder().with_trust_store(trust).build();
+    context.map_err(|error| unusable(error.to_string()))
 }

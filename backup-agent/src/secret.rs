@@ -39,6 +39,13 @@ pub fn systemd_credential(name: &str) -> Option<PathBuf> {
     bytes.iter().any(|byte| !byte.is_ascii_whitespace()).then_some(path)
 }
 
+/// The files of all systemd credentials.
+pub fn systemd_credentials() -> Vec<PathBuf> {
+    let directory = std::env::var_os("CREDENTIALS_DIRECTORY");
+    let entries = directory.and_then(|directory| std::fs::read_dir(directory).ok());
+    entries.into_iter().flatten().flatten().map(|entry| entry.path()).collect()
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -151,6 +151,11 @@ impl Catalogue {
         Pin::ALL.into_iter().filter(move |pin| self.pins.contains(&(id.clone(), *pin)))
     }
 
+    /// Adds pins that are stored elsewhere.
+    pub fn add_pins(&mut self, pins: impl IntoIterator<Item = (BackupId, Pin)>) {
+        self.pins.extend(pins);
+    }
+
     /// The unacknowledged key loss in a timeline or one of its predecessors.
     pub fn key_loss(&self, timeline: &str) -> Option<KeyLoss> {
         let ids = self.pins.iter().filter(|(_, pin)| *pin == Pin::KeyLoss).map(|(id, _)| id);

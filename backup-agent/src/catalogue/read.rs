@@ -13,7 +13,7 @@ use crate::error::{AgentError, Result};
 use crate::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::notes::{Notes, notes_object};
 use crate::pins::Pin;
-use crate::store::{SnapshotStore, StoredObject};
+use crate::store::{SnapshotStore, StoredObject, unreadable_directory};
 use crate::suspects::{read_suspects, suspects_object};
 use crate::timeline::checkpoint_object;
 
@@ -43,6 +43,11 @@ impl Catalogue {
                 catalogue
                     .unfinished
                     .extend((!finished.contains(id.as_str())).then(|| object.clone()));
+            } else if let Some(directory) = unreadable_directory(&object.name) {
+                let timeline = directory.split('/').next().unwrap_or(directory);
+                catalogue.timelines.entry(timeline.to_owned()).or_default();
+                let reason = format!("unreadable: directory {directory}: permission denied");
+                catalogue.damaged.push((directory.to_owned(), reason));
             }
             catalogue.pins.extend(Pin::parse(&object.name));
         }

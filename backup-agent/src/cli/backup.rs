@@ -6,10 +6,13 @@ use clap::{Args, Subcommand};
 use quorate_cluster::text::printable;
 
 use super::flags::{ClusterFlags, Output, StoreFlags, TakeFlags};
+use super::notify::NotifyFlags;
 use super::print;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
+use crate::included::require_complete;
 use crate::manifest::{Manifest, Verdict};
+use crate::notify::{Event, Kind, no_quorum};
 use crate::take::{disputed, take};
 
 /// Flags of `backup`.
@@ -37,8 +40,10 @@ struct NowCommand {
     store: StoreFlags,
     #[command(flatten)]
     take: TakeFlags,
+    #[command(flatten)]
+    notify: NotifyFlags,
     /// Give up after this many seconds
-    #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600)]
+    #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600, help_heading = "Backup")]
     deadline: u64,
 }
 
@@ -46,11 +51,35 @@ impl BackupCommand {
     /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let When::Now(command) = self.when;
-        let heartbeat = command.take.heartbeat()?;
-        let client = command.cluster.connect().await?;
-        let store = command.store.open().await?;
-        let deadline = Duration::from_secs(command.deadline);
-        let options = command.take.options(command.store.keys()?);
+        let notifier = command.notify.notifier(&command.cluster, &command.store, &command.take)?;
+        let taken = Box::pin(command.back_up(output)).await;
+        let mut events = taken.as_ref().map(Event::findings).unwrap_or_default();
+        let failed = |error: &AgentError| Event::of_error(Kind::BackupFailed, error);
+        events.push(match &taken {
+            Err(error) => failed(error),
+            Ok(backup) if !backup.is_counted() => failed(&disputed(backup)).about(backup),
+            Ok(backup) if !backup.has_quorum() => failed(&no_quorum(backup)).about(backup),
+            Ok(backup) => match require_complete(backup) {
+                Ok(()) => Event::succeeded(backup),
+                Err(error) => failed(&error).about(backup),
+            },
+        });
+        for event in events {
+            // The notifier logs its failures, and they do not change the exit code.
+            let _ = notifier.send(event).await;
+        }
+        let manifest = taken?;
+        if manifest.is_counted() { require_complete(&manifest) } else { Err(disputed(&manifest)) }
+    }
+}
+
+impl NowCommand {
+    async fn back_up(&self, output: Output) -> Result<Manifest> {
+        let heartbeat = self.take.heartbeat()?;
+        let client = self.cluster.connect().await?;
+        let store = self.store.open().await?;
+        let deadline = Duration::from_secs(self.deadline);
+        let options = self.take.options(self.store.keys()?);
         let taken = tokio::time::timeout(deadline, take(&client, store.as_ref(), &options));
         let manifest = taken.await.map_err(|_| AgentError::Cluster {
             what: format!("the backup was not finished within {deadline:?}"),
@@ -63,16 +92,15 @@ impl BackupCommand {
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {
             catalogue.keep_index(store.as_ref(), &manifest.cluster_id).await;
         }
-        if manifest.is_counted() {
-            crate::included::require_complete(&manifest)?;
-            if let Some(heartbeat) = heartbeat
-                && let Err(error) = heartbeat.beat().await
-            {
-                tracing::warn!(%error, "the backup is stored, the heartbeat URL was not reached");
-            }
-            return Ok(());
+        if let Some(heartbeat) = heartbeat
+            && manifest.is_counted()
+            && manifest.has_quorum()
+            && require_complete(&manifest).is_ok()
+            && let Err(error) = heartbeat.beat().await
+        {
+            tracing::warn!(%error, "the backup is stored, the heartbeat URL was not reached");
         }
-        Err(disputed(&manifest))
+        Ok(manifest)
     }
 }
 

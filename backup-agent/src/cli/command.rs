@@ -21,6 +21,7 @@ use super::recover::RecoverCommand;
 use super::restore::RestoreCommand;
 use super::run::{PRINT_CONFIG, RunCommand};
 use super::settings::{print_settings, store_arguments, with_settings};
+use super::variables::with_clean_variables;
 use super::verify::VerifyCommand;
 use crate::advice;
 use crate::error::Result;
@@ -120,8 +121,8 @@ enum Command {
 /// # Errors
 /// The settings file is not one.
 pub fn read_command_line() -> Result<CommandLine> {
-    let arguments: Vec<_> = std::env::args_os().collect();
-    let (mut command, doubts) = with_settings(CommandLine::command(), &arguments)?;
+    let arguments = with_clean_variables(&CommandLine::command(), std::env::args_os().collect())?;
+    let (mut command, doubts, file) = with_settings(CommandLine::command(), &arguments)?;
     if arguments.iter().any(|argument| argument == PRINT_CONFIG) {
         // A setting that has to be given need not be, to be shown.
         command = command.mut_subcommand("run", |run| run.mut_args(|arg| arg.required(false)));
@@ -130,7 +131,7 @@ pub fn read_command_line() -> Result<CommandLine> {
         if let (Some(run), Some(("run", given))) =
             (command.find_subcommand("run"), matches.subcommand())
         {
-            print!("{}", print_settings(run, given));
+            print!("{}", print_settings(run, given, &file));
             std::process::exit(0);
         }
     }

@@ -117,6 +117,12 @@ impl AccessFlags {
         Ok(config)
     }
 
+    /// The files with keys, certificates and the password that the flags name.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let files = [&self.cacert, &self.cert, &self.key, &self.password_file];
+        files.into_iter().flatten().cloned().collect()
+    }
+
     /// The TLS files, where any is named.
     pub fn tls(&self) -> Option<Tls> {
         let is_named = self.cacert.is_some() || self.cert.is_some();
@@ -177,6 +183,24 @@ impl StoreFlags {
     /// The keys of encrypted backups.
     pub fn keys(&self) -> Result<Keys> {
         self.s3.keys()
+    }
+
+    /// The stores' URLs without their options.
+    pub fn describe(&self) -> String {
+        let specs = self.store.iter().flat_map(|list| &list.0);
+        specs.map(|spec| spec.location.to_string()).collect::<Vec<_>>().join(", ")
+    }
+
+    /// The files with keys and certificates that the flags name.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let common = self.s3.options().unwrap_or_default();
+        let specs = self.store.iter().flat_map(|list| &list.0);
+        let mut files = Vec::from_iter(self.s3.identity_file.clone());
+        for options in specs.filter_map(|spec| spec.s3_options(&common).ok()) {
+            files.extend(options.ca_file);
+            files.extend(options.key_files.into_iter().flat_map(<[PathBuf; 2]>::from));
+        }
+        files
     }
 
     /// Opens the store, or all of them as one.
@@ -344,7 +368,7 @@ pub struct TakeFlags {
     /// Directory for the local copy while it is verified and uploaded
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
     pub spool_dir: PathBuf,
-    /// What is read back after the upload
+    /// How the snapshot is checked after the upload: full downloads and hashes it, head only compares its size and metadata
     #[arg(long, env = "QUORATE_BACKUP_VERIFY", value_enum, default_value_t)]
     pub verify: ReadBack,
     /// File whose first line is a URL that is called after each good run: a monitor raises the alarm when the calls stop. Else

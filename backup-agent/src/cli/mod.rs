@@ -11,6 +11,7 @@ mod flags;
 mod holding;
 mod import;
 mod list;
+mod notify;
 mod pin;
 mod print;
 mod prune;
@@ -21,6 +22,7 @@ mod run;
 mod selection;
 mod settings;
 mod timelines;
+mod variables;
 mod verify;
 
 pub use command::{CommandLine, execute, init_logs, read_command_line};

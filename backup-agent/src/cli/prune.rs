@@ -7,11 +7,13 @@ use serde::Serialize;
 use super::flags::{Output, RetentionFlags, StoreFlags};
 use super::print;
 use super::question::{confirm, is_interactive};
+use crate::backup_id::BackupId;
 use crate::catalogue::Catalogue;
 use crate::error::Result;
+use crate::pins::Pin;
 use crate::policy::Decision;
 use crate::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
-use crate::store::{Place, places};
+use crate::store::{PinsAcrossStores, Place, places};
 use crate::timeline::is_of;
 
 /// Flags of `prune`.
@@ -48,12 +50,13 @@ impl PruneCommand {
         let store = self.store.open().await?;
         let places = places(&store);
         let mut outcomes = Vec::new();
-        for place in &places {
+        for (index, place) in places.iter().enumerate() {
             let name = (places.len() > 1).then(|| place.store.describe());
             if let (Some(name), Output::Table) = (&name, output) {
                 println!("{name}");
             }
-            outcomes.push(self.prune_place(place, name, output).await?);
+            let pins = PinsAcrossStores::default().of_others(&places, index).await?;
+            outcomes.push(self.prune_place(place, pins, name, output).await?);
         }
         match (output, outcomes.as_slice()) {
             (Output::Json, [only]) => print::json(only),
@@ -66,11 +69,13 @@ impl PruneCommand {
     async fn prune_place(
         &self,
         place: &Place,
+        other_pins: Vec<(BackupId, Pin)>,
         name: Option<String>,
         output: Output,
     ) -> Result<Outcome> {
         let store = place.store.as_ref();
-        let catalogue = Catalogue::read(store).await?;
+        let mut catalogue = Catalogue::read(store).await?;
+        catalogue.add_pins(other_pins);
         let rules = place.retention(&self.retention.policy());
         let wanted = self.cluster_id.as_deref();
         let is_wanted = |id: &str| wanted.is_none_or(|wanted| is_of(id, wanted));

@@ -2,8 +2,10 @@
 
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::rc::Rc;
 use std::time::Duration;
 
+use async_trait::async_trait;
 use clap::Args;
 use jiff::SignedDuration;
 use quorate_host::ServiceManager;
@@ -11,9 +13,13 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
 use super::flags::{ClusterFlags, RetentionFlags, StoreFlags, TakeFlags};
-use crate::daemon::{Daemon, DaemonOptions, DrillOptions, StatusFile, serve};
+use super::notify::{NotifyFlags, host_name, state_file};
+use crate::daemon::{
+    Connect, Connections, Daemon, DaemonOptions, DrillOptions, Reloader, StatusFile, serve,
+};
 use crate::error::{AgentError, Result};
 use crate::policy::{Jitter, Schedule, parse_duration};
+use crate::secret::systemd_credentials;
 
 /// The flag that shows the settings instead of running.
 pub const PRINT_CONFIG: &str = "--print-config";
@@ -28,8 +34,10 @@ pub struct RunCommand {
     #[command(flatten)]
     take: TakeFlags,
     #[command(flatten)]
+    notify: NotifyFlags,
+    #[command(flatten)]
     retention: RetentionFlags,
-    /// Cron expression: five fields, six with seconds first, or a name such as @hourly
+    /// Cron expression: five fields, six with seconds first, a name such as @hourly, or "@every 90m"
     #[arg(long, env = "QUORATE_BACKUP_SCHEDULE", default_value = "0 * * * *")]
     schedule: String,
     /// Time zone of the schedule: an IANA name, UTC or local
@@ -38,12 +46,18 @@ pub struct RunCommand {
     /// Also write every change between backups, this often: any moment can be restored, and at most this much is lost
     #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = parse_duration)]
     delta_every: Option<SignedDuration>,
-    /// Delay every run by a fixed part of this, the same for this host and store at every run
+    /// Delay every run by a fixed part of this, the same for this host and store at every run. The delay is always shorter than the time between two runs
     #[arg(long, env = "QUORATE_BACKUP_JITTER", default_value = "0s", value_parser = parse_duration)]
     jitter: SignedDuration,
     /// Give a run up after this many seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600)]
     deadline: u64,
+    /// Report as unhealthy when a backup has not started this long after it was due
+    #[arg(long, env = "QUORATE_BACKUP_OVERDUE_AFTER", value_name = "DURATION", default_value = "60s", value_parser = parse_interval)]
+    overdue_after: Duration,
+    /// With several agents on one store, a standby takes over when the active agent has not renewed its lease for this long
+    #[arg(long, env = "QUORATE_BACKUP_LEASE_DURATION", value_name = "DURATION", default_value = "30s", value_parser = parse_interval)]
+    lease_duration: Duration,
     /// Seconds a run may go on after SIGTERM
     #[arg(long, env = "QUORATE_BACKUP_GRACE", default_value_t = 30)]
     grace: u64,
@@ -62,7 +76,7 @@ pub struct RunCommand {
     /// Print a settings file with every setting and what it is for, and end
     #[arg(long)]
     pub print_config: bool,
-    /// Stop after this many runs
+    /// Stop after this many runs. They take place even if another agent is active
     #[arg(long, value_name = "N")]
     runs: Option<u32>,
 }
@@ -70,46 +84,82 @@ pub struct RunCommand {
 impl RunCommand {
     /// Runs the command.
     pub async fn run(self) -> Result<()> {
-        let heartbeat = self.take.heartbeat()?;
-        let client = self.cluster.connect().await?;
-        let store = self.store.open().await?;
-        let host = rustix::system::uname().nodename().to_string_lossy().into_owned();
-        let jitter = positive(self.jitter)?;
-        let drill = match &self.drill_schedule {
-            Some(cron) => Some(DrillOptions {
-                schedule: Schedule::parse(cron, &self.time_zone)?,
-                binary: self.server_binary.clone(),
-                credentials: self.cluster.access.credentials()?,
-            }),
-            None => None,
-        };
-        let keys = self.store.keys()?;
-        if drill.is_some() && keys.encrypts() && !keys.decrypts() {
+        // First, because the default action of SIGHUP ends the process.
+        let hangups = signal(SignalKind::hangup()).map_err(signal_error)?;
+        let options = self.options()?;
+        let (status, address) = (StatusFile::new(self.status_file.clone()), self.metrics_address);
+        let reloader = Reloader::open(Rc::new(self)).await?;
+        let connections = reloader.current();
+        let keys = &connections.take.packing.keys;
+        if options.drill.is_some() && keys.encrypts() && !keys.decrypts() {
             tracing::error!(
                 "no drill will succeed: backups are encrypted, and --identity-file names no key that reads them"
             );
         }
-        let options = DaemonOptions {
-            schedule: Schedule::parse(&self.schedule, &self.time_zone)?,
-            jitter: Jitter::stable(jitter, &format!("{host} {}", store.describe())),
-            retention: self.retention.policy(),
-            take: self.take.options(keys),
-            deadline: Duration::from_secs(self.deadline),
-            grace: Duration::from_secs(self.grace),
-            delta_every: self.delta_every.map(positive).transpose()?,
-            drill,
-            heartbeat,
-            runs_max: self.runs,
-        };
-        crate::included::check_options(&options.take)?;
+        crate::included::check_options(&connections.take)?;
         let stop = stop_on_signal()?;
-        let status = StatusFile::new(self.status_file);
-        if let Some(address) = self.metrics_address {
+        if let Some(address) = address {
             serve(address, status.subscribe()).await?;
         }
         let manager = ServiceManager::of_the_environment();
-        Box::pin(Daemon::new(client, store, options, status, manager).run(&stop)).await
+        Box::pin(Daemon::run(reloader, options, status, manager, hangups, &stop)).await
     }
+
+    fn options(&self) -> Result<DaemonOptions> {
+        let drill = match &self.drill_schedule {
+            Some(cron) => Some(DrillOptions {
+                schedule: Schedule::parse(cron, &self.time_zone)?,
+                binary: self.server_binary.clone(),
+            }),
+            None => None,
+        };
+        let host = host_name();
+        let jitter_seed = format!("{host} {}", self.store.describe());
+        Ok(DaemonOptions {
+            schedule: Schedule::parse(&self.schedule, &self.time_zone)?,
+            jitter: Jitter::stable(positive(self.jitter)?, &jitter_seed),
+            retention: self.retention.policy(),
+            deadline: Duration::from_secs(self.deadline),
+            overdue_after: self.overdue_after,
+            grace: Duration::from_secs(self.grace),
+            delta_every: self.delta_every.map(positive).transpose()?,
+            drill,
+            runs_max: self.runs,
+            lease_duration: self.lease_duration,
+            host,
+            identity_lock: state_file("lock", &self.cluster, &self.store, &self.take),
+        })
+    }
+}
+
+#[async_trait(?Send)]
+impl Connect for RunCommand {
+    fn files(&self) -> Vec<PathBuf> {
+        let urls = [&self.take.heartbeat_url_file, &self.notify.notify_url_file];
+        let urls = urls.into_iter().flatten().cloned().collect();
+        [self.cluster.access.files(), self.store.files(), urls, systemd_credentials()].concat()
+    }
+
+    async fn connect(&self) -> Result<Connections> {
+        Ok(Connections {
+            heartbeat: self.take.heartbeat()?,
+            notifier: self.notify.notifier(&self.cluster, &self.store, &self.take)?,
+            client: self.cluster.connect().await?,
+            store: self.store.open().await?,
+            take: self.take.options(self.store.keys()?),
+        })
+    }
+}
+
+fn parse_interval(text: &str) -> Result<Duration, String> {
+    match parse_duration(text)?.unsigned_abs() {
+        interval if (1..=86_400).contains(&interval.as_secs()) => Ok(interval),
+        _ => Err("must be between 1s and 24h".to_owned()),
+    }
+}
+
+fn signal_error(error: std::io::Error) -> AgentError {
+    AgentError::io("watch for signals in", std::path::Path::new("process"))(error)
 }
 
 fn positive(duration: SignedDuration) -> Result<Duration> {
@@ -119,10 +169,8 @@ fn positive(duration: SignedDuration) -> Result<Duration> {
 
 /// A token that SIGTERM or SIGINT cancels.
 fn stop_on_signal() -> Result<CancellationToken> {
-    let failed =
-        |error| AgentError::io("watch for signals in", std::path::Path::new("process"))(error);
-    let mut terminate = signal(SignalKind::terminate()).map_err(failed)?;
-    let mut interrupt = signal(SignalKind::interrupt()).map_err(failed)?;
+    let mut terminate = signal(SignalKind::terminate()).map_err(signal_error)?;
+    let mut interrupt = signal(SignalKind::interrupt()).map_err(signal_error)?;
     let stop = CancellationToken::new();
     let token = stop.clone();
     tokio::spawn(async move {

@@ -9,10 +9,11 @@ use std::path::{Path, PathBuf};
 use clap::builder::{OsStr, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command};
-use quorate_input::decode;
+use quorate_input::{decode, tidy};
 use toml::{Table, Value};
 
 use super::flags::StoreFlags;
+use super::variables::{canonical, is_replaced_global};
 use crate::error::{AgentError, Result};
 
 /// The variable that names the file where no flag does.
@@ -21,20 +22,23 @@ const VARIABLE: &str = "QUORATE_BACKUP_CONFIG";
 const PREFIX: &str = "QUORATE_BACKUP_";
 
 /// One setting: the flag's name, and its values as a command line would have them.
-type Setting = (String, Vec<String>);
+pub type Setting = (String, Vec<String>);
 
 /// Puts what the settings file says into the command's defaults, if the arguments or the environment name one; returns with it what
-/// may not be meant as it stands.
+/// may not be meant as it stands, and the file's settings.
 ///
 /// # Errors
 /// The file cannot be read, is no TOML, or holds a key that is no setting.
-pub fn with_settings(command: Command, arguments: &[OsString]) -> Result<(Command, Vec<String>)> {
+pub fn with_settings(
+    command: Command,
+    arguments: &[OsString],
+) -> Result<(Command, Vec<String>, Vec<Setting>)> {
     let settings = match named_file(arguments) {
         Some(path) => known_settings(&path, &command)?,
         None => Vec::new(),
     };
     let doubts = doubts(&command, arguments, &settings);
-    Ok((without_empty_variables(apply(command, &settings)), doubts))
+    Ok((without_empty_variables(apply(command, &settings)), doubts, settings))
 }
 
 /// The flags that tell another invocation where the store is and how to read it, whether they came as flags or as variables.
@@ -77,9 +81,9 @@ fn without_empty_variables(command: Command) -> Command {
     let below: Vec<_> = command.get_subcommands().map(|it| it.get_name().to_owned()).collect();
     let is_empty = |arg: &Arg| {
         let value = arg.get_env().and_then(std::env::var_os);
-        value.is_some_and(|value| value.to_string_lossy().trim().is_empty())
+        value.is_some_and(|value| tidy(&value.to_string_lossy()).value.is_empty())
     };
-    let command = command.mut_args(|arg| match is_empty(&arg) {
+    let command = command.mut_args(|arg| match is_empty(&arg) || is_replaced_global(&arg) {
         true => arg.env(Resettable::<OsStr>::Reset),
         false => arg,
     });
@@ -97,7 +101,9 @@ fn named_file(arguments: &[OsString]) -> Option<PathBuf> {
             return Some(path.into());
         }
     }
-    std::env::var_os(VARIABLE).filter(|path| !path.is_empty()).map(PathBuf::from)
+    std::env::var_os(VARIABLE)
+        .filter(|path| !tidy(&path.to_string_lossy()).value.is_empty())
+        .map(PathBuf::from)
 }
 
 fn read(path: &Path) -> Result<Vec<Setting>> {
@@ -162,7 +168,7 @@ fn apply(command: Command, settings: &[Setting]) -> Command {
     let command = command.mut_args(|arg| {
         let found = setting_name(&arg)
             .and_then(|name| settings.iter().find(|(known, _)| known == name))
-            .map(|(_, values)| values.clone())
+            .map(|(_, values)| values.iter().map(|it| canonical(&arg, it)).collect::<Vec<_>>())
             .filter(|values| values.iter().any(|value| !value.trim().is_empty()));
         match found {
             // clap keeps defaults for as long as the program runs.
@@ -206,7 +212,7 @@ fn encryption_to_nobody(arguments: &[OsString], settings: &[Setting]) -> Option<
         return None;
     }
     let told = |place: &str| Some(format!("{place} is empty: nothing is encrypted"));
-    let is_blank = |value: &String| value.trim().is_empty();
+    let is_blank = |value: &String| tidy(value).value.is_empty();
     let in_file = settings.iter().find(|(name, _)| name == ENCRYPTION_FLAG);
     let names_keys = in_file.is_some_and(|(_, keys)| !keys.iter().all(is_blank));
     match std::env::var(ENCRYPTION) {
@@ -234,7 +240,7 @@ fn similar(unknown: &str, known: &[String]) -> String {
 }
 
 /// Every setting of a command as TOML, with what it is for. What is a default stands there as a comment.
-pub fn print_settings(command: &Command, matches: &ArgMatches) -> String {
+pub fn print_settings(command: &Command, matches: &ArgMatches, file: &[Setting]) -> String {
     let mut text = String::from(
         "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags stand above them.\n\
          # Secrets have no place here: name files that hold them.\n",
@@ -253,20 +259,29 @@ pub fn print_settings(command: &Command, matches: &ArgMatches) -> String {
             matches.value_source(arg.get_id().as_str()),
             Some(ValueSource::CommandLine | ValueSource::EnvVariable)
         );
-        let mark = if is_given { "" } else { "# " };
-        let value = match values.as_slice() {
-            [] => "\"\"".to_owned(),
-            [one] => one.clone(),
-            several => format!("[{}]", several.join(", ")),
-        };
-        let _ = writeln!(text, "{mark}{name} = {value}");
+        let is_in_file = file.iter().any(|(known, _)| known == name);
+        let mark = if is_given || is_in_file { "" } else { "# " };
+        let _ = writeln!(text, "{mark}{name} = {}", toml_value(&values));
+    }
+    let own = names(command);
+    for (name, values) in file.iter().filter(|(name, _)| !own.contains(name)) {
+        let values: Vec<_> = values.iter().map(|value| toml_word(value)).collect();
+        let _ = writeln!(text, "\n# Used by another command\n{name} = {}", toml_value(&values));
     }
     text
 }
 
+fn toml_value(words: &[String]) -> String {
+    match words {
+        [] => "\"\"".to_owned(),
+        [one] => one.clone(),
+        several => format!("[{}]", several.join(", ")),
+    }
+}
+
 fn toml_word(text: &str) -> String {
     match (text.parse::<i64>(), text.parse::<bool>()) {
-        (Ok(number), _) => number.to_string(),
+        (Ok(number), _) if number.to_string() == text => number.to_string(),
         (_, Ok(is_so)) => is_so.to_string(),
         _ => Value::String(text.to_owned()).to_string(),
     }

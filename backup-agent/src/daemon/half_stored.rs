@@ -25,8 +25,9 @@ impl Daemon {
     /// The backup to complete: until the schedule wants a newer one.
     pub(super) fn to_complete(&self) -> Option<&Manifest> {
         let backup = self.half_stored.as_ref()?;
-        let next = self.options.schedule.next_after(backup.started_at).ok()?;
-        (next + self.options.jitter.delay() > Timestamp::now()).then_some(backup)
+        let next =
+            self.options.schedule.next_delayed(backup.started_at, self.options.jitter).ok()?;
+        (next > Timestamp::now()).then_some(backup)
     }
 
     /// Copies it to every store that lacks it.
@@ -46,7 +47,7 @@ impl Daemon {
                 what: format!("backup {} is gone", backup.id),
             }));
         };
-        let spool = Spool::open(&self.options.take.spool_dir)?;
+        let spool = Spool::open(&self.connections.take.spool_dir)?;
         let mut n_good = having.len();
         for to in lacking {
             match copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await {

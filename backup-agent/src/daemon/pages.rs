@@ -7,13 +7,16 @@ use axum::extract::State;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use prometheus::{Encoder, Gauge, Registry, TextEncoder};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
 use super::status_file::{DaemonState, Status};
 use crate::error::{AgentError, Result};
+use crate::timeline::number;
+
+const STALE_AFTER: SignedDuration = SignedDuration::from_mins(1);
 
 /// Serves the pages until the agent ends.
 pub async fn serve(address: SocketAddr, status: watch::Receiver<Status>) -> Result<()> {
@@ -43,13 +46,21 @@ async fn metrics(State(status): State<watch::Receiver<Status>>) -> impl IntoResp
 
 async fn health(State(status): State<watch::Receiver<Status>>) -> impl IntoResponse {
     let status = status.borrow();
-    let failed = (status.state == DaemonState::Failing).then_some(status.last_error.as_deref());
-    let reason = failed.map(Option::unwrap_or_default).or(status.recording_error.as_deref());
+    let reason = problem(&status);
     let (is_well, reason) = (reason.is_none(), reason.unwrap_or_default());
     // The words of etcd's own page, so that one probe reads both.
     let body = serde_json::json!({ "health": is_well.to_string(), "reason": reason });
     let code = if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
+}
+
+/// The watchdog refreshes the status every few seconds. If it has stopped, the status is no evidence.
+fn problem(status: &Status) -> Option<&str> {
+    let is_stale =
+        status.updated_at.is_some_and(|at| Timestamp::now().duration_since(at) > STALE_AFTER);
+    let stale =
+        is_stale.then_some("the agent is stuck: its status has not been updated for a minute");
+    status.problem.as_deref().or(stale)
 }
 
 /// A figure: its name, what it is, and its value, absent where there is none yet.
@@ -66,7 +77,7 @@ fn figures(status: &Status) -> [Figure; 20] {
         ),
         ("next_run_timestamp_seconds", "When the next run is due.", time(status.next_run_at)),
         ("running", "1 while a backup is taken.", flag(status.state == DaemonState::Running)),
-        ("failing", "1 while the last run has failed.", flag(status.state == DaemonState::Failing)),
+        ("failing", "1 while the last run has failed.", flag(status.is_failing())),
         ("failures", "Failed runs since the last success.", Some(f64::from(status.n_failures))),
         (
             "prune_failing",
@@ -122,13 +133,47 @@ fn figures(status: &Status) -> [Figure; 20] {
     ]
 }
 
+fn health_figures(status: &Status) -> [Figure; 7] {
+    let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
+    let timeline = status.timeline.as_deref();
+    [
+        ("healthy", "1 while /health reports true.", flag(problem(status).is_none())),
+        (
+            "active",
+            "1 while this agent does the work, 0 on a standby.",
+            flag(status.role.is_working()),
+        ),
+        ("overdue", "1 while a backup is late.", flag(status.overdue.is_some())),
+        (
+            "key_loss",
+            "1 from the loss of most keys until it is acknowledged with unpin.",
+            flag(status.key_loss.is_some()),
+        ),
+        (
+            "timeline",
+            "Number of the cluster's current timeline.",
+            timeline.map(|name| f64::from(number(name))),
+        ),
+        (
+            "timeline_changed_timestamp_seconds",
+            "When the current timeline replaced an earlier one, else 0.",
+            timeline.map(|_| changed_at),
+        ),
+        (
+            "notification_failing",
+            "1 while the last webhook call or notification command has failed.",
+            flag(status.last_notification_error.is_some()),
+        ),
+    ]
+}
+
 fn flag(is_so: bool) -> Option<f64> {
     Some(f64::from(u8::from(is_so)))
 }
 
 fn metrics_text(status: &Status) -> Vec<u8> {
     let registry = Registry::new();
-    for (name, help, value) in figures(status) {
+    for (name, help, value) in figures(status).into_iter().chain(health_figures(status)) {
         let Some(value) = value else { continue };
         let gauge = Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name");
         gauge.set(value);
@@ -142,6 +187,15 @@ fn metrics_text(status: &Status) -> Vec<u8> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_status_that_is_no_longer_updated_is_unhealthy() {
+        let updated = |seconds| Status {
+            updated_at: Some(Timestamp::now() - SignedDuration::from_secs(seconds)),
+            ..Status::default()
+        };
+        assert!(problem(&updated(1)).is_none() && problem(&updated(61)).is_some());
+    }
 
     /// What has not happened yet has no figure; what has, has its own.
     #[test]

@@ -4,8 +4,8 @@
 use std::path::PathBuf;
 
 use jiff::Timestamp;
-use quorate_client::Credentials;
 
+use super::reload::Connections;
 use crate::catalogue::Catalogue;
 use crate::drill::drill;
 use crate::error::Result;
@@ -13,8 +13,6 @@ use crate::manifest::Manifest;
 use crate::notes::Proved;
 use crate::policy::{Due, Jitter, Schedule, next_due};
 use crate::spool::Spool;
-use crate::store::SnapshotStore;
-use crate::take::TakeOptions;
 
 /// When and how to drill.
 #[derive(Clone, Debug)]
@@ -23,17 +21,15 @@ pub struct DrillOptions {
     pub schedule: Schedule,
     /// The server that boots.
     pub binary: PathBuf,
-    /// Credentials, where authentication is on in the backups.
-    pub credentials: Option<Credentials>,
 }
 
 /// Proves a backup where that is due; `None` where it is not.
 pub async fn prove_when_due(
     options: &DrillOptions,
-    take: &TakeOptions,
-    store: &dyn SnapshotStore,
+    connections: &Connections,
     manifest: &Manifest,
 ) -> Result<Option<Proved>> {
+    let (store, take) = (connections.store.as_ref(), &connections.take);
     let catalogue = Catalogue::read(store).await?;
     let notes = catalogue.notes(&manifest.cluster_id);
     let last = notes.proved.as_ref().map(|proved| proved.at);
@@ -42,7 +38,7 @@ pub async fn prove_when_due(
         return Ok(None);
     }
     let spool = Spool::open(&take.spool_dir)?;
-    let (binary, credentials) = (&options.binary, options.credentials.clone());
+    let (binary, credentials) = (&options.binary, connections.client.config().credentials.clone());
     let keys = &take.packing.keys;
     let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
     tracing::info!(id = %report.id, seconds = report.seconds, "restore proved by a drill");

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 use super::scheduler::Daemon;
 use crate::catalogue::Catalogue;
 use crate::delta_merge::merge_deltas;
-use crate::error::Result;
+use crate::error::{AgentError, Result};
 use crate::prune::{Pruned, plan_prune, prune};
 use crate::store::{Place, SnapshotStore, places};
 use crate::timeline::{Checkpoint, checkpoint_object, cluster_of, replaced_by};
@@ -16,8 +16,14 @@ impl Daemon {
     pub(super) async fn prune(&mut self) {
         let cluster_id = self.cluster_id.clone().unwrap_or_default();
         let (mut all, mut failed) = (Pruned::default(), None);
-        for place in places(&self.store) {
-            match self.prune_place(&place, &cluster_id).await {
+        let (places, deadline) = (places(&self.store), self.options.deadline);
+        for (index, place) in places.iter().enumerate() {
+            let pruned = Box::pin(self.prune_place(&places, index, &cluster_id));
+            let timed_out = |_| {
+                let what = format!("pruning was not finished within {deadline:?}");
+                Err(AgentError::Store { store: place.store.describe(), what, retryable: true })
+            };
+            match tokio::time::timeout(deadline, pruned).await.unwrap_or_else(timed_out) {
                 Ok(done) => {
                     all.n_backups += done.n_backups;
                     all.n_abandoned += done.n_abandoned;
@@ -47,9 +53,15 @@ impl Daemon {
         }
     }
 
-    async fn prune_place(&self, place: &Place, cluster_id: &str) -> Result<Pruned> {
+    async fn prune_place(
+        &mut self,
+        places: &[Place],
+        index: usize,
+        cluster_id: &str,
+    ) -> Result<Pruned> {
+        let place = &places[index];
         let (store, rules) = (&*place.store, place.retention(&self.options.retention));
-        let catalogue = Catalogue::read(store).await?;
+        let mut catalogue = Catalogue::read(store).await?;
         if self.options.delta_every.is_some()
             && let Err(error) = merge_deltas(store, &catalogue, cluster_id).await
         {
@@ -62,6 +74,7 @@ impl Daemon {
             catalogue.keep_index(store, cluster_id).await;
             return Ok(Pruned::default());
         }
+        catalogue.add_pins(self.pins.of_others(places, index).await?);
         // Other clusters in the store have agents and rules of their own.
         let ours = own_clusters(&catalogue, cluster_id);
         let is_ours = |timeline: &str| ours.contains(&cluster_of(timeline));

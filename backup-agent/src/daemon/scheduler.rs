@@ -2,29 +2,34 @@
 //! with growing pauses; after every backup that counts, retention prunes.
 
 use std::future::Future;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
-use quorate_client::Client;
 use quorate_host::ServiceManager;
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::backup_requests::BackupRequests;
 use super::clock::{Woken, wait_until};
 use super::delta_writer::DeltaWriter;
+use super::election::Decision;
 use super::filled::Filled;
-use super::proof::{DrillOptions, prove_when_due};
+use super::notifications::Notifications;
+use super::probe::Reach;
+use super::proof::DrillOptions;
 use super::recorder::Recorder;
-use super::status_file::{DaemonState, LastBackup, StatusFile};
+use super::reload::{Connections, Reloader};
+use super::status_file::StatusFile;
+use super::watchdog::Expectation;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::heartbeat::Heartbeat;
 use crate::manifest::Manifest;
 use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
-use crate::store::SnapshotStore;
-use crate::take::{Survey, TakeOptions, disputed, take};
+use crate::store::{PinsAcrossStores, SnapshotStore};
+use crate::take::Survey;
 
 /// First pause after a failure; it doubles with every further one.
 const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);
@@ -40,8 +45,6 @@ pub struct DaemonOptions {
     pub jitter: Jitter,
     /// What to keep; an empty policy prunes nothing.
     pub retention: RetentionPolicy,
-    /// How to take a backup.
-    pub take: TakeOptions,
     /// Limit of one run.
     pub deadline: Duration,
     /// How long a run may go on after the agent was told to stop.
@@ -50,114 +53,205 @@ pub struct DaemonOptions {
     pub delta_every: Option<Duration>,
     /// When to prove a backup by a drill; never where absent.
     pub drill: Option<DrillOptions>,
-    /// Called after each good run.
-    pub heartbeat: Option<Heartbeat>,
     /// Stop after this many runs (for tests and for a oneshot unit); never where absent.
     pub runs_max: Option<u32>,
+    /// How late a backup may start before the agent reports a problem.
+    pub overdue_after: Duration,
+    pub lease_duration: Duration,
+    pub host: String,
+    /// The file by which a restarted agent recognizes its own lease.
+    pub identity_lock: PathBuf,
 }
 
-/// How one run ended.
-#[derive(Debug)]
-pub enum Outcome {
-    /// A backup that counts.
-    Stored(Box<Manifest>),
-    /// A backup another member contradicts: kept as evidence, and not tried again before the next run is due.
-    Disputed(Box<Manifest>),
+/// When the next backup is taken, given how the last one ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Retry {
+    OnSchedule,
+    AfterPause,
+    /// On schedule, or once the quorum is back. Retrying without one would only store the same stale data again.
+    WithQuorum,
 }
 
 /// The scheduled agent.
 pub struct Daemon {
-    client: Client,
+    reloader: Reloader,
+    pub(super) connections: Arc<Connections>,
     pub(super) store: Arc<dyn SnapshotStore>,
     pub(super) options: DaemonOptions,
     pub(super) status: StatusFile,
-    manager: ServiceManager,
+    pub(super) manager: ServiceManager,
+    pub(super) notifications: Notifications,
+    pub(super) decisions: watch::Receiver<Decision>,
+    pub(super) expectation: watch::Sender<Option<Expectation>>,
     pub(super) cluster_id: Option<String>,
-    last_run_at: Option<Timestamp>,
+    pub(super) last_run_at: Option<Timestamp>,
+    pub(super) retry: Retry,
+    pub(super) n_runs: u32,
+    /// The store has been usable, so a later error is no reason to exit.
+    pub(super) has_started: bool,
     /// Stores that have had a backup.
-    filled: Filled,
+    pub(super) filled: Filled,
     /// A backup that too few places have.
     pub(super) half_stored: Option<Manifest>,
     /// How the last run failed, for an agent that ends with it.
-    last_failure: Option<AgentError>,
-    requests: BackupRequests,
+    pub(super) last_failure: Option<AgentError>,
+    pub(super) requests: BackupRequests,
+    pub(super) pins: PinsAcrossStores,
+    /// The objects whose removal acknowledges the reported key loss.
+    pub(super) key_loss_pins: Vec<String>,
+    recorder: Option<(CancellationToken, JoinSet<()>)>,
 }
 
 impl Daemon {
-    /// Prepares the agent.
-    pub fn new(
-        client: Client,
-        store: Arc<dyn SnapshotStore>,
+    pub(super) fn new(
+        reloader: Reloader,
         options: DaemonOptions,
         status: StatusFile,
         manager: ServiceManager,
+        notifications: Notifications,
+        decisions: watch::Receiver<Decision>,
     ) -> Self {
+        let connections = reloader.current();
         Self {
-            client,
-            store,
+            reloader,
+            store: Arc::clone(&connections.store),
+            connections,
             options,
             status,
             manager,
+            notifications,
+            decisions,
+            expectation: watch::Sender::new(None),
             cluster_id: None,
             last_run_at: None,
+            retry: Retry::OnSchedule,
+            n_runs: 0,
+            has_started: false,
             filled: Filled::default(),
             half_stored: None,
             last_failure: None,
             requests: BackupRequests::default(),
+            pins: PinsAcrossStores::default(),
+            key_loss_pins: Vec::new(),
+            recorder: None,
         }
     }
 
-    /// Runs until `stop` is cancelled, or the given number of runs is done.
-    pub async fn run(&mut self, stop: &CancellationToken) -> Result<()> {
-        let expression = self.options.schedule.expression().to_owned();
-        tracing::info!(schedule = %expression, store = %self.store.describe(), "agent started");
-        if let Err(error) = self.manager.ready("waiting") {
-            tracing::warn!(%error, "service manager not told");
-        }
-        let stop_recording = stop.child_token();
-        let recording = self.record(&stop_recording);
-        let mut n_runs = 0;
+    pub(super) fn has_done_all_runs(&self) -> bool {
+        self.options.runs_max.is_some_and(|max| self.n_runs >= max.max(1))
+    }
+
+    /// Takes backups and records changes until `term` is cancelled, or the given number of runs is done.
+    pub(super) async fn work(&mut self, term: &CancellationToken) -> Result<()> {
+        // Another agent may have worked since this one last did.
+        (self.cluster_id, self.last_run_at, self.half_stored) = (None, None, None);
+        (self.retry, self.requests) = (Retry::OnSchedule, BackupRequests::default());
+        self.adopt_reload(term).await;
+        self.start_recorder(term);
         let result = loop {
             let now = Timestamp::now();
-            let due_at = match self.due(now).await {
-                Ok(due_at) => due_at,
-                Err(error) if error.is_retryable() && self.options.runs_max.is_none() => {
-                    self.note_failure(&error);
+            self.expect(now, "cannot schedule a backup: still reading the store".to_owned());
+            let due_at = match term.run_until_cancelled(Box::pin(self.due(now))).await {
+                None => break Ok(()),
+                Some(Ok(due_at)) => due_at,
+                Some(Err(error)) => {
+                    self.note_failure(&error, None, Retry::AfterPause);
+                    let may_pass = error.is_retryable() || self.has_started;
+                    if !may_pass || self.options.runs_max.is_some() {
+                        break Err(error);
+                    }
                     now + retry_pause(self.status.status().n_failures)
                 }
-                Err(error) => {
-                    self.note_failure(&error);
-                    break Err(error);
-                }
             };
+            self.has_started = true;
             self.status.update(|status| status.next_run_at = Some(due_at));
-            let (woken, is_new_wanted) = tokio::select! {
-                woken = wait_until(due_at, stop) => (woken, false),
-                () = self.requests.requested() => (Woken::Due, true),
-            };
-            if is_new_wanted {
-                self.half_stored = None;
+            self.expect(
+                due_at.max(Timestamp::now()),
+                format!("the backup due at {due_at:.0} has not started"),
+            );
+            match Box::pin(self.wait(due_at, term)).await {
+                Woken::Stopped => break Ok(()),
+                Woken::SetBack => self.forget_times(),
+                Woken::Due => {
+                    Box::pin(self.run_once(term)).await;
+                    self.n_runs += 1;
+                }
             }
-            if woken == Woken::SetBack {
-                self.forget_times();
-                continue;
-            }
-            if woken == Woken::Stopped || !self.run_once(stop).await {
-                break Ok(());
-            }
-            n_runs += 1;
-            if self.options.runs_max.is_some_and(|max| n_runs >= max) {
+            if self.has_done_all_runs() {
                 break self.last_failure.take().map_or(Ok(()), Err);
             }
         };
-        self.manager.stopping();
-        stop_recording.cancel();
-        if tokio::time::timeout(self.options.grace, recording.join_all()).await.is_err() {
-            tracing::error!("stopping although the last changes are not stored");
-        }
-        self.status.update(|status| status.state = DaemonState::Stopped);
-        tracing::info!(n_runs, "agent stopped");
+        self.expectation.send_replace(None);
+        self.stop_recorder().await;
         result
+    }
+
+    /// The watchdog reports `otherwise` unless the next expectation is set within `--overdue-after` of `at`.
+    pub(super) fn expect(&self, at: Timestamp, otherwise: String) {
+        let by = at.checked_add(self.options.overdue_after).unwrap_or(Timestamp::MAX);
+        self.expectation.send_replace(Some(Expectation { by, otherwise }));
+    }
+
+    /// Waits until a backup is due, is requested, or is worth retrying early.
+    async fn wait(&mut self, due_at: Timestamp, term: &CancellationToken) -> Woken {
+        let (requests, mut decisions) = (self.requests.clone(), self.decisions.clone());
+        let (retry, mut reloads) = (self.retry, self.reloader.subscribe());
+        let pause = retry_pause(self.status.status().n_failures).unsigned_abs();
+        let quorum_retry_at = tokio::time::Instant::now() + pause;
+        let woken = loop {
+            // New credentials may be what the failed backup was missing.
+            if self.adopt_reload(term).await && retry == Retry::AfterPause {
+                break Woken::Due;
+            }
+            let quorum = async {
+                tokio::time::sleep_until(quorum_retry_at).await;
+                let _ = decisions.wait_for(|decision| decision.reach == Reach::Quorum).await;
+            };
+            tokio::select! {
+                woken = wait_until(due_at, term) => break woken,
+                () = quorum, if retry == Retry::WithQuorum => break Woken::Due,
+                () = requests.requested() => {
+                    self.half_stored = None;
+                    break Woken::Due;
+                }
+                _ = reloads.changed() => {}
+                never = self.watch_timeline() => match never {},
+            }
+        };
+        if woken != Woken::Due {
+            return woken;
+        }
+        self.reloader.reload(false).await;
+        self.adopt_reload(term).await;
+        // After a pause of this process, another agent may have the lease by now.
+        let (age_max, has_no_lease) =
+            (self.options.lease_duration, self.options.runs_max.is_some());
+        let is_current =
+            |it: &Decision| it.role.is_working() && (has_no_lease || it.at.elapsed() < age_max);
+        match term.run_until_cancelled(decisions.wait_for(is_current)).await {
+            Some(_) => Woken::Due,
+            None => Woken::Stopped,
+        }
+    }
+
+    /// Switches to reloaded connections, if there are any. A running recorder reconnects.
+    async fn adopt_reload(&mut self, term: &CancellationToken) -> bool {
+        let current = self.reloader.current();
+        if Arc::ptr_eq(&current, &self.connections) {
+            return false;
+        }
+        let has_new_password =
+            current.client.config().credentials != self.connections.client.config().credentials;
+        (self.store, self.connections) = (Arc::clone(&current.store), current);
+        if self.recorder.is_some() {
+            self.stop_recorder().await;
+            self.start_recorder(term);
+            // Deltas do not show a change of users, and the new recorder does not know that there was one.
+            if has_new_password {
+                self.requests.request_fresh();
+            }
+        }
+        true
     }
 
     /// What was dated by a clock that was ahead says nothing: the store tells anew when the last backup was taken.
@@ -167,27 +261,33 @@ impl Daemon {
         self.status.update(|status| status.last_success_at = None);
     }
 
-    fn record(&self, stop: &CancellationToken) -> JoinSet<()> {
-        let mut recording = JoinSet::new();
-        if let Some(every) = self.options.delta_every {
-            let recorder = Recorder {
-                client: self.client.clone(),
-                writer: DeltaWriter::new(Arc::clone(&self.store)),
-                status: self.status.clone(),
-                keys: self.options.take.packing.keys.clone(),
-                every,
-                requests: self.requests.clone(),
-            };
-            recording.spawn(recorder.run(stop.clone()));
+    fn start_recorder(&mut self, term: &CancellationToken) {
+        let Some(every) = self.options.delta_every else { return };
+        let recorder = Recorder {
+            client: self.connections.client.clone(),
+            writer: DeltaWriter::new(Arc::clone(&self.store)),
+            status: self.status.clone(),
+            keys: self.connections.take.packing.keys.clone(),
+            every,
+            requests: self.requests.clone(),
+        };
+        let (stop, mut task) = (term.child_token(), JoinSet::new());
+        task.spawn(recorder.run(stop.clone()));
+        self.recorder = Some((stop, task));
+    }
+
+    async fn stop_recorder(&mut self) {
+        let Some((stop, task)) = self.recorder.take() else { return };
+        stop.cancel();
+        if tokio::time::timeout(self.options.grace, task.join_all()).await.is_err() {
+            tracing::error!("stopping although the last changes are not stored");
         }
-        recording
     }
 
     /// When the next run is due; not later than now when one was missed or a failed one is to be tried again.
     async fn due(&mut self, now: Timestamp) -> Result<Timestamp> {
-        let n_failures = self.status.status().n_failures;
-        if n_failures > 0 {
-            return Ok(now + retry_pause(n_failures));
+        if self.retry == Retry::AfterPause {
+            return Ok(now + retry_pause(self.status.status().n_failures));
         }
         if self.last_run_at.is_none() {
             self.learn_history().await?;
@@ -214,7 +314,7 @@ impl Daemon {
     async fn learn_history(&mut self) -> Result<()> {
         let catalogue = Catalogue::read(self.store.as_ref()).await?;
         if self.cluster_id.is_none() {
-            match Survey::make(&self.client).await {
+            match Survey::make(&self.connections.client).await {
                 Ok(survey) => {
                     let id = survey.states.first().map(|state| format!("{:x}", state.cluster_id));
                     self.cluster_id =
@@ -231,149 +331,14 @@ impl Daemon {
             self.filled.note(&self.store, newest).await;
         }
         let last_success_at = self.last_run_at;
-        self.status.update(|status| status.last_success_at = last_success_at);
+        let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
+        let proved = timeline.and_then(|timeline| catalogue.notes(timeline).proved.as_ref());
+        self.status.update(|status| {
+            status.last_success_at = last_success_at;
+            status.last_proved_at = proved.map(|proved| proved.at);
+        });
+        self.report_timeline(&catalogue);
         Ok(())
-    }
-
-    /// One run with everything after it. Says whether to go on.
-    async fn run_once(&mut self, stop: &CancellationToken) -> bool {
-        self.status.update(|status| status.state = DaemonState::Running);
-        self.manager.status("taking a backup");
-        self.requests.backup_started();
-        let started_at = Timestamp::now();
-        let grace = self.options.grace;
-        let outcome = with_grace(Box::pin(self.attempt()), stop, grace).await;
-        match outcome {
-            Ok(Outcome::Stored(manifest)) => {
-                (self.last_run_at, self.last_failure) = (Some(manifest.started_at), None);
-                self.half_stored = None;
-                self.note_success(&manifest);
-                let is_complete = crate::included::require_complete(&manifest);
-                match &is_complete {
-                    Ok(()) => self.beat().await,
-                    Err(error) => self.note_failure(error),
-                }
-                self.last_failure = is_complete.err();
-                self.prune().await;
-                self.prove(&manifest).await;
-            }
-            Ok(Outcome::Disputed(manifest)) => {
-                self.last_run_at = Some(started_at);
-                let error = disputed(&manifest);
-                let what = error.to_string();
-                self.status.update(|status| {
-                    status.state = DaemonState::Failing;
-                    status.last_error = Some(what);
-                });
-                self.last_failure = Some(error);
-            }
-            Err(AgentError::Cancelled) => {
-                tracing::warn!("told to stop: the backup under way was given up");
-                return false;
-            }
-            Err(error) => {
-                self.note_failure(&error);
-                self.note_half_stored(started_at).await;
-                // What no keep rule wants goes before the next try, where there is no room as well as where one store has it.
-                if error.is_full() || self.half_stored.is_some() {
-                    self.prune().await;
-                }
-                self.last_failure = Some(error);
-            }
-        }
-        !stop.is_cancelled()
-    }
-
-    /// Takes a backup, or gives the one of the last try to the stores that lack it.
-    async fn attempt(&mut self) -> Result<Outcome> {
-        self.filled.check(&self.store).await?;
-        let deadline = self.options.deadline;
-        let taken = tokio::time::timeout(deadline, async {
-            match self.to_complete() {
-                Some(manifest) => self.complete(manifest).await,
-                None => take(&self.client, &*self.store, &self.options.take).await,
-            }
-        });
-        let manifest = taken.await.map_err(|_| AgentError::Cluster {
-            what: format!("the backup was not finished within {deadline:?}"),
-        })??;
-        if !manifest.is_counted() {
-            return Ok(Outcome::Disputed(Box::new(manifest)));
-        }
-        self.filled.note(&self.store, &manifest).await;
-        // A disk may have been taken off while the backup was under way.
-        if let Some(emptied) = self.filled.check(&self.store).await? {
-            tracing::error!("{emptied}");
-        }
-        Ok(Outcome::Stored(Box::new(manifest)))
-    }
-
-    fn note_success(&mut self, manifest: &Manifest) {
-        self.cluster_id = Some(manifest.cluster_id.clone());
-        self.requests.backup_stored(manifest);
-        self.manager.status(&format!("backup {} stored", manifest.id));
-        self.status.update(|status| {
-            status.state = DaemonState::Waiting;
-            status.last_backup_id = Some(manifest.id.to_string());
-            status.last_success_at = Some(manifest.started_at);
-            status.last_error = None;
-            status.n_stored += 1;
-            status.last_backup = Some(last_backup(manifest));
-            status.corrupt_members =
-                manifest.contradicting().map(|answer| answer.endpoint.clone()).collect();
-            status.n_failures = 0;
-        });
-    }
-
-    fn note_failure(&mut self, error: &AgentError) {
-        tracing::error!(%error, hint = error.hint(), "backup failed");
-        self.manager.status(&format!("failing: {error}"));
-        self.status.update(|status| {
-            status.state = DaemonState::Failing;
-            status.last_error = Some(error.to_string());
-            status.n_failures += 1;
-            status.n_failed += 1;
-        });
-    }
-
-    /// A heartbeat that does not arrive is told, and fails no backup.
-    async fn beat(&mut self) {
-        let Some(heartbeat) = &self.options.heartbeat else { return };
-        let error = heartbeat.beat().await.err();
-        if let Some(error) = &error {
-            tracing::warn!(%error, "the backup is stored, the heartbeat URL was not reached");
-        }
-        self.status.update(|status| status.last_heartbeat_error = error);
-    }
-
-    /// A failed drill is told and tried again after the next backup.
-    async fn prove(&mut self, manifest: &Manifest) {
-        let Some(options) = &self.options.drill else { return };
-        self.manager.status("proving a restore");
-        match prove_when_due(options, &self.options.take, &*self.store, manifest).await {
-            Ok(None) => {}
-            Ok(Some(proved)) => self.status.update(|status| {
-                status.last_proved_at = Some(proved.at);
-                status.last_drill_error = None;
-            }),
-            Err(error) => {
-                tracing::error!(%error, "drill failed");
-                let error = format!("the backup is stored, its drill failed: {error}");
-                self.status.update(|status| {
-                    status.last_error = Some(error.clone());
-                    status.last_drill_error = Some(error);
-                });
-            }
-        }
-    }
-}
-
-fn last_backup(manifest: &Manifest) -> LastBackup {
-    LastBackup {
-        revision: manifest.snapshot.revision,
-        size_bytes: manifest.snapshot.size_bytes,
-        stored_bytes: manifest.snapshot.object_bytes(),
-        seconds: manifest.finished_at.duration_since(manifest.started_at).as_secs_f64(),
     }
 }
 
@@ -383,7 +348,7 @@ fn retry_pause(n_failures: u32) -> SignedDuration {
 }
 
 /// Lets a run go on for `grace` after a stop, then gives it up.
-async fn with_grace<T>(
+pub(super) async fn with_grace<T>(
     run: impl Future<Output = Result<T>>,
     stop: &CancellationToken,
     grace: Duration,

@@ -24,6 +24,42 @@ pub enum DaemonState {
     Stopped,
 }
 
+/// The agent's part among the agents of one cluster.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Role {
+    /// The first election is still under way.
+    #[default]
+    Starting,
+    /// It holds the lease and does the work.
+    Active,
+    /// Another agent holds the lease.
+    Standby,
+    /// It does the work without a lease: because of `--runs`, or because of `lease_error`.
+    Uncoordinated,
+}
+
+impl Role {
+    pub fn is_working(self) -> bool {
+        matches!(self, Self::Active | Self::Uncoordinated)
+    }
+}
+
+/// The part of its status that the active agent shares with standbys, in the lease.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Report {
+    pub(super) problem: Option<String>,
+    pub(super) last_backup_id: Option<String>,
+    pub(super) last_success_at: Option<Timestamp>,
+    pub(super) last_proved_at: Option<Timestamp>,
+    pub(super) recorded_at: Option<Timestamp>,
+    pub(super) recorded_revision: Option<i64>,
+    pub(super) timeline: Option<String>,
+    pub(super) timeline_changed_at: Option<Timestamp>,
+    pub(super) key_loss: Option<String>,
+}
+
 /// Facts of the newest backup that counts.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LastBackup {
@@ -42,6 +78,25 @@ pub struct LastBackup {
 pub struct Status {
     /// What the agent is doing.
     pub state: DaemonState,
+    pub role: Role,
+    /// False whenever there is a `problem`.
+    pub healthy: bool,
+    /// The reason that `/health` gives.
+    pub problem: Option<String>,
+    /// For a standby: the holder of the lease.
+    pub active_agent: Option<String>,
+    #[serde(skip)]
+    pub standby_problem: Option<String>,
+    pub lease_error: Option<String>,
+    /// Set while a backup is late, with what the agent is busy with.
+    pub overdue: Option<String>,
+    /// The current timeline, as `--cluster-id` takes it.
+    pub timeline: Option<String>,
+    /// When it replaced an earlier one.
+    pub timeline_changed_at: Option<Timestamp>,
+    /// An unacknowledged key loss, and what to do about it.
+    pub key_loss: Option<String>,
+    pub last_notification_error: Option<String>,
     /// Its process id.
     pub pid: u32,
     /// The newest backup that counts.
@@ -82,6 +137,41 @@ pub struct Status {
     pub updated_at: Option<Timestamp>,
 }
 
+impl Status {
+    fn judge(&mut self) {
+        let by_state = match (self.state, self.role) {
+            (DaemonState::Stopped, _) => Some("the agent has stopped"),
+            (_, Role::Starting) => Some("the agent is starting"),
+            (_, Role::Standby) => self.standby_problem.as_deref(),
+            // A retry that is still running proves nothing yet.
+            _ if self.is_failing() => Some(self.last_error.as_deref().unwrap_or_default()),
+            _ => None,
+        };
+        let others = [&self.overdue, &self.recording_error, &self.key_loss];
+        let problem = by_state.or_else(|| others.into_iter().find_map(Option::as_deref));
+        self.problem = problem.map(str::to_owned);
+        self.healthy = self.problem.is_none();
+    }
+
+    pub(super) fn is_failing(&self) -> bool {
+        self.state == DaemonState::Failing || self.n_failures > 0
+    }
+
+    pub(super) fn report(&self) -> Report {
+        Report {
+            problem: self.problem.clone(),
+            last_backup_id: self.last_backup_id.clone(),
+            last_success_at: self.last_success_at,
+            last_proved_at: self.last_proved_at,
+            recorded_at: self.recorded_at,
+            recorded_revision: self.recorded_revision,
+            timeline: self.timeline.clone(),
+            timeline_changed_at: self.timeline_changed_at,
+            key_loss: self.key_loss.clone(),
+        }
+    }
+}
+
 /// Publishes the status, and writes it where a file was asked for. Clones are the same.
 #[derive(Clone, Debug)]
 pub struct StatusFile {
@@ -94,7 +184,8 @@ pub struct StatusFile {
 impl StatusFile {
     /// Prepares the file; nothing is written yet.
     pub fn new(path: Option<PathBuf>) -> Self {
-        let status = Status { pid: std::process::id(), ..Status::default() };
+        let mut status = Status { pid: std::process::id(), ..Status::default() };
+        status.judge();
         Self { path, published: watch::Sender::new(status), writing: Arc::default() }
     }
 
@@ -105,11 +196,24 @@ impl StatusFile {
 
     /// Changes the status and writes it. A file that cannot be written is logged: it must not stop backups.
     pub fn update(&self, change: impl FnOnce(&mut Status)) {
+        self.apply(change, true);
+    }
+
+    /// The same for a caller that polls, and must not cause a disk write each time.
+    pub fn update_if_changed(&self, change: impl FnOnce(&mut Status)) {
+        self.apply(change, false);
+    }
+
+    fn apply(&self, change: impl FnOnce(&mut Status), is_forced: bool) {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
-        self.published.send_modify(|status| {
-            change(status);
-            status.updated_at = Some(Timestamp::now());
-        });
+        let mut status = self.status();
+        change(&mut status);
+        status.judge();
+        if !is_forced && status == *self.published.borrow() {
+            return;
+        }
+        status.updated_at = Some(Timestamp::now());
+        self.published.send_replace(status);
         let Some(path) = &self.path else { return };
         let bytes = serde_json::to_vec_pretty(&self.status()).expect("a status is plain data");
         if let Err(error) = write_whole(path, &bytes) {

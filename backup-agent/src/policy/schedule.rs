@@ -12,20 +12,69 @@ use croner::parser::{CronParser, Seconds, Year};
 use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 
+use super::duration::parse_duration;
 use crate::error::{AgentError, Result};
 
 /// A parsed cron expression with its time zone.
 #[derive(Clone, Debug)]
 pub struct Schedule {
-    cron: Cron,
+    times: Times,
     expression: String,
     zone: TimeZone,
+}
+
+#[derive(Clone, Debug)]
+enum Times {
+    Cron(Box<Cron>),
+    /// Counted from the Unix epoch, so that neither a restart nor a takeover shifts the runs.
+    Every {
+        seconds: i64,
+    },
+}
+
+fn parse_times(text: &str) -> Result<Times, String> {
+    if let Some(interval) = text.strip_prefix("@every") {
+        let seconds = parse_duration(interval.trim())?.as_secs();
+        return match seconds {
+            1.. => Ok(Times::Every { seconds }),
+            _ => Err("the interval is shorter than one second".to_owned()),
+        };
+    }
+    let text = if text == "@midnight" { "@daily" } else { text };
+    let fields: Vec<_> = text.split_whitespace().collect();
+    // From the last field backwards: weekday, month, day, hour, minute, second.
+    let maxima = [6, 12, 31, 23].into_iter().chain(std::iter::repeat(59));
+    let fields =
+        fields.into_iter().rev().zip(maxima).map(|(field, max)| standard_field(field, max));
+    let mut fields: Vec<_> = fields.collect();
+    fields.reverse();
+    let parser = CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).build();
+    let cron = parser.parse(&fields.join(" ")).map_err(|error| error.to_string())?;
+    Ok(Times::Cron(Box::new(cron)))
+}
+
+/// Kubernetes reads `5/15` as `5-59/15`, and `?` as `*`.
+fn standard_field(field: &str, max: u8) -> String {
+    let item = |item: &str| match item.split_once('/') {
+        Some((start, step)) if !start.is_empty() && !start.contains(['*', '-']) => {
+            format!("{start}-{max}/{step}")
+        }
+        _ => item.to_owned(),
+    };
+    field.replace('?', "*").split(',').map(item).collect::<Vec<_>>().join(",")
 }
 
 impl Schedule {
     /// Parses five fields (minute first) or six (second first), or a name such as `@daily`; days of the week are
     /// 0 or 7 for Sunday, as in Vixie cron. `zone` is an IANA name, `UTC` or `local`.
+    ///
+    /// Also accepts what a Kubernetes CronJob does: `0/15`, `?`, `@midnight`, `@every 1h`, and a `CRON_TZ=` or `TZ=` prefix, which
+    /// overrides `zone`.
     pub fn parse(expression: &str, zone: &str) -> Result<Self> {
+        let text = quorate_input::tidy(expression).value;
+        let prefixed = text.strip_prefix("CRON_TZ=").or_else(|| text.strip_prefix("TZ="));
+        let prefixed = prefixed.and_then(|rest| rest.split_once(char::is_whitespace));
+        let (zone, text) = prefixed.unwrap_or((zone, text));
         let zone = match zone {
             "local" => TimeZone::system(),
             name => TimeZone::get(name).map_err(|error| {
@@ -35,16 +84,14 @@ impl Schedule {
                 )
             })?,
         };
-        let parser =
-            CronParser::builder().seconds(Seconds::Optional).year(Year::Disallowed).build();
-        let cron = parser.parse(expression).map_err(|error| {
+        let times = parse_times(&text.trim().to_lowercase()).map_err(|error| {
             AgentError::configuration(
                 format!("schedule \"{expression}\" is not a cron expression: {error}"),
                 "Give five fields (minute hour day month weekday), six with seconds first, \
-                 or a name such as @hourly.",
+                 a name such as @hourly, or an interval such as \"@every 90m\".",
             )
         })?;
-        let schedule = Self { cron, expression: expression.to_owned(), zone };
+        let schedule = Self { times, expression: expression.to_owned(), zone };
         // An expression such as "0 0 30 2 *" parses, and never comes.
         schedule.next_after(Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24 * 365 * 50))?;
         Ok(schedule)
@@ -52,14 +99,33 @@ impl Schedule {
 
     /// The first run strictly after `now`.
     pub fn next_after(&self, now: Timestamp) -> Result<Timestamp> {
-        let start = now.to_zoned(self.zone.clone());
-        let next = self.cron.find_next_occurrence(&start, false).map_err(|error| {
+        let next = match &self.times {
+            Times::Cron(cron) => {
+                let next = cron.find_next_occurrence(&now.to_zoned(self.zone.clone()), false);
+                next.map(|next| next.timestamp()).map_err(|error| error.to_string())
+            }
+            Times::Every { seconds } => {
+                let next = (now.as_second().div_euclid(*seconds) + 1).saturating_mul(*seconds);
+                Timestamp::from_second(next).map_err(|error| error.to_string())
+            }
+        };
+        next.map_err(|error| {
             AgentError::configuration(
                 format!("schedule \"{}\" has no next run: {error}", self.expression),
                 "Give an expression that names a date which exists.",
             )
-        })?;
-        Ok(next.timestamp())
+        })
+    }
+
+    /// The first run strictly after `now`, delayed by the jitter.
+    ///
+    /// A run that starts after the following one was due would replace it. So the delay stays within 90% of the time between them.
+    pub fn next_delayed(&self, now: Timestamp, jitter: Jitter) -> Result<Timestamp> {
+        let next = self.next_after(now)?;
+        let period = self.next_after(next)?.duration_since(next);
+        let limit = (period.as_millis().unsigned_abs() * 9 / 10).max(1);
+        let delay = u64::try_from(jitter.delay().as_millis() % limit).unwrap_or_default();
+        Ok(next + Duration::from_millis(delay))
     }
 
     /// The expression as it was given.
@@ -114,17 +180,16 @@ pub fn next_due(
     last_success: Option<Timestamp>,
     now: Timestamp,
 ) -> Result<Due> {
-    let delay = jitter.delay();
     let Some(last) = last_success else { return Ok(Due::First) };
     if last <= now {
         // A run belongs to the schedule time it was delayed from, so the next one is counted from there.
-        let missed_at = schedule.next_after(last)? + delay;
+        let missed_at = schedule.next_delayed(last, jitter)?;
         if missed_at <= now {
             return Ok(Due::CatchUp { missed_at });
         }
         return Ok(Due::At(missed_at));
     }
-    Ok(Due::At(schedule.next_after(now)? + delay))
+    Ok(Due::At(schedule.next_delayed(now, jitter)?))
 }
 
 #[cfg(test)]

@@ -107,6 +107,40 @@ fn jitter_is_stable_and_bounded() {
     assert!(delays.iter().any(|delay| *delay != delays[0]));
 }
 
+#[test]
+fn accepts_the_schedules_of_a_kubernetes_cron_job() {
+    for (expression, expected) in [
+        ("0/15 * * * *", ["21T09:00", "21T09:15"]),
+        ("5/30 9/12 ? * ?", ["21T09:05", "21T09:35"]),
+        ("0 0 * * mon/2", ["23T00:00", "25T00:00"]),
+        ("@midnight", ["22T00:00", "23T00:00"]),
+        ("@every 1h", ["21T09:00", "21T10:00"]),
+        ("'@EVERY 1h30m'\r", ["21T09:00", "21T10:30"]),
+        ("CRON_TZ=Europe/Berlin 0 3 * * *", ["22T02:00", "23T02:00"]),
+    ] {
+        let expected = expected.map(|time| format!("2026-11-{time}:00Z"));
+        assert_eq!(runs(expression, "UTC", "2026-11-21T08:58:57Z", 2), expected, "{expression}");
+    }
+    for expression in ["@every", "@every 0s", "@every 10ms", "@every soon", "0/0 * * * *"] {
+        assert!(Schedule::parse(expression, "UTC").is_err(), "{expression}");
+    }
+}
+
+#[test]
+fn a_jitter_longer_than_the_period_drops_no_run() {
+    let schedule = Schedule::parse("* * * * *", "UTC").expect("every minute");
+    for host in 0..50 {
+        let jitter = Jitter::stable(Duration::from_secs(300), &host.to_string());
+        let mut last = at("2026-11-21T08:00:30Z");
+        for minute in 1..10 {
+            let due = next_due(&schedule, jitter, Some(last), last).expect("due");
+            let Due::At(next) = due else { panic!("{due:?}") };
+            assert_eq!(next.as_second() / 60 % 60, minute, "host {host}");
+            last = next + SignedDuration::from_secs(2);
+        }
+    }
+}
+
 proptest! {
     /// The next run is always ahead, and asking from just before it gives the same run.
     #[test]

@@ -12,17 +12,20 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use sha2::{Digest, Sha256};
 
+use super::directory_write::write_object;
 use super::location::STORE_TIMEOUT;
 use super::snapshot_store::{ObjectFacts, SnapshotStore, StoredObject, check_name};
-use crate::durable::{
-    PART_SUFFIX, create_private_dir, create_private_file, part_path, seal_file, write_whole,
-};
+use crate::durable::{PART_SUFFIX, create_private_file};
 use crate::error::{AgentError, Result};
+use crate::manifest::hex;
 use crate::progress::Progress;
 
 /// Bytes copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;
+/// A timeline's directory that cannot be read is listed as one object with this suffix. Skipping it would hide that the timeline exists.
+const UNREADABLE_SUFFIX: &str = "/.unreadable";
 
 /// A store in a directory.
 #[derive(Clone, Debug)]
@@ -88,7 +91,11 @@ impl DirectoryStore {
 }
 
 /// Copies all of `input` and counts as it goes. Errors name the side that failed.
-fn copy(input: (&mut File, &Path), output: (&mut File, &Path), moved: &AtomicU64) -> Result<u64> {
+fn copy(
+    input: (&mut File, &Path),
+    output: (&mut impl Write, &Path),
+    moved: &AtomicU64,
+) -> Result<u64> {
     let total = input.0.metadata().map_err(AgentError::io("stat", input.1))?.len();
     let progress = Progress::bytes("copying", total);
     let mut chunk = vec![0; CHUNK_BYTES];
@@ -113,32 +120,42 @@ impl SnapshotStore for DirectoryStore {
 
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
         let (target, source, size) = (self.path(name)?, source.to_owned(), facts.size);
+        let root = self.root.clone();
         self.copying(move |moved| {
-            prepare_parent(&target)?;
-            let part = part_path(&target);
             let mut input = File::open(&source).map_err(AgentError::io("open", &source))?;
-            let mut output = create_private_file(&part)?;
-            let copied = copy((&mut input, &source), (&mut output, &part), moved);
-            drop(output);
-            let sealed = match copied {
-                Ok(copied) if copied != size => Err(AgentError::damaged(format!(
-                    "{} has {copied} bytes where {size} were verified",
-                    source.display()
-                ))),
-                Ok(_) => seal_file(&part, &target),
-                Err(error) => Err(error),
-            };
-            // Half a backup would fill the disk for the next one.
-            sealed.inspect_err(|_| drop(fs::remove_file(&part)))
+            write_object(&root, &target, |output, part| {
+                match copy((&mut input, &source), (output, part), moved)? {
+                    copied if copied == size => Ok(()),
+                    copied => Err(AgentError::damaged(format!(
+                        "{} has {copied} bytes where {size} were verified",
+                        source.display()
+                    ))),
+                }
+            })
         })
         .await
     }
 
     async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
-        let target = self.path(name)?;
+        let (root, target) = (self.root.clone(), self.path(name)?);
         self.blocking(move || {
-            prepare_parent(&target)?;
-            write_whole(&target, &bytes)
+            write_object(&root, &target, |output, _| {
+                output.write_all(&bytes).map_err(AgentError::io("write", &target))
+            })
+        })
+        .await
+    }
+
+    async fn read_sha256(&self, name: &str) -> Result<String> {
+        let path = self.path(name)?;
+        self.copying(move |moved| {
+            let mut input = File::open(&path).map_err(AgentError::io("open", &path))?;
+            // Otherwise a file that was just written is read from the page cache, not from the disk.
+            #[cfg(target_os = "linux")]
+            let _ = rustix::fs::fadvise(&input, 0, None, rustix::fs::Advice::DontNeed);
+            let mut hasher = Sha256::new();
+            copy((&mut input, &path), (&mut hasher, &path), moved)?;
+            Ok(hex(&hasher.finalize()))
         })
         .await
     }
@@ -184,10 +201,12 @@ impl SnapshotStore for DirectoryStore {
         self.blocking(move || {
             let mut objects = Vec::new();
             walk(&root, &mut |path, metadata| {
-                if let Some(name) = object_name(&root, path)
-                    && !name.ends_with(PART_SUFFIX)
-                {
+                let Some(name) = object_name(&root, path) else { return Ok(()) };
+                if metadata.is_file() && !name.ends_with(PART_SUFFIX) {
                     objects.push(object(name, path, metadata)?);
+                } else if metadata.is_dir() && is_in_timeline(&name) {
+                    tracing::warn!(path = %path.display(), "permission denied: the backups in this directory cannot be used");
+                    objects.push(object(name + UNREADABLE_SUFFIX, path, metadata)?);
                 }
                 Ok(())
             })?;
@@ -214,7 +233,7 @@ impl SnapshotStore for DirectoryStore {
             let mut n_swept = 0;
             walk(&root, &mut |path, metadata| {
                 let is_part = path.to_str().is_some_and(|path| path.ends_with(PART_SUFFIX));
-                if is_part && modified(path, metadata)? < before {
+                if is_part && metadata.is_file() && modified(path, metadata)? < before {
                     fs::remove_file(path).map_err(AgentError::io("remove", path))?;
                     n_swept += 1;
                 }
@@ -226,8 +245,15 @@ impl SnapshotStore for DirectoryStore {
     }
 }
 
-fn prepare_parent(target: &Path) -> Result<()> {
-    target.parent().map_or(Ok(()), create_private_dir)
+/// The directory, if a listed name stands for one that could not be read.
+pub fn unreadable_directory(name: &str) -> Option<&str> {
+    name.strip_suffix(UNREADABLE_SUFFIX)
+}
+
+/// Other directories, such as `lost+found`, are none of the agent's business.
+fn is_in_timeline(name: &str) -> bool {
+    let cluster_id = name.split(['/', '.']).next().unwrap_or_default();
+    u64::from_str_radix(cluster_id, 16).is_ok()
 }
 
 fn object_name(root: &Path, path: &Path) -> Option<String> {
@@ -246,7 +272,7 @@ fn object(name: String, path: &Path, metadata: &fs::Metadata) -> Result<StoredOb
     Ok(StoredObject { name, size: metadata.len(), modified, sha256: None })
 }
 
-/// Visits every file below `directory`; a directory that is not there holds none. Links are not followed.
+/// Visits every file and every unreadable subdirectory below `directory`; a directory that is not there holds none. Links are not followed.
 fn walk(directory: &Path, visit: &mut dyn FnMut(&Path, &fs::Metadata) -> Result<()>) -> Result<()> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,
@@ -263,7 +289,14 @@ fn walk(directory: &Path, visit: &mut dyn FnMut(&Path, &fs::Metadata) -> Result<
             Err(error) => return Err(AgentError::io("stat", &path)(error)),
         };
         if metadata.is_dir() {
-            walk(&path, visit)?;
+            match walk(&path, visit) {
+                Err(AgentError::Io { source, .. })
+                    if source.kind() == io::ErrorKind::PermissionDenied =>
+                {
+                    visit(&path, &metadata)?;
+                }
+                walked => walked?,
+            }
         } else if metadata.is_file() {
             visit(&path, &metadata)?;
         }

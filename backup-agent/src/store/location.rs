@@ -54,6 +54,15 @@ impl FromStr for StoreLocation {
     }
 }
 
+impl std::fmt::Display for StoreLocation {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Directory(path) => write!(f, "file://{}", path.display()),
+            Self::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
+        }
+    }
+}
+
 /// How long a store may stay silent before a call is given up.
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 

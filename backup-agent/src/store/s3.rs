@@ -11,16 +11,20 @@ use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
+use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use super::location::S3Options;
 use super::s3_client::{connect, store_error};
+use super::s3_conditional::Precondition;
+use super::s3_hidden::HiddenVersions;
 use super::s3_upload::{SHA256_METADATA, Upload};
-use super::snapshot_store::{ObjectFacts, SnapshotStore, StoredObject, check_name};
+use super::snapshot_store::{ObjectFacts, Observed, SnapshotStore, StoredObject, check_name};
 use crate::backup_id::{ObjectKind, object_kind};
 use crate::durable::create_private_file;
 use crate::error::{AgentError, Result};
+use crate::manifest::hex;
 use crate::progress::Progress;
 
 /// Pause before a broken download is resumed; it grows as long as nothing comes.
@@ -36,6 +40,24 @@ pub struct S3Store {
     pub(super) options: S3Options,
     /// Set once the store has refused a checksum header that nobody had asked for.
     pub(super) refuses_checksums: Arc<AtomicBool>,
+    pub(super) rejects_preconditions: Arc<AtomicBool>,
+    pub(super) hidden: Arc<HiddenVersions>,
+}
+
+/// Where a download goes.
+enum Sink<'a> {
+    File(&'a mut tokio::fs::File),
+    Hash(&'a mut Sha256),
+}
+
+impl Sink<'_> {
+    async fn write(&mut self, chunk: &[u8]) -> std::io::Result<()> {
+        match self {
+            Self::File(file) => file.write_all(chunk).await?,
+            Self::Hash(hasher) => hasher.update(chunk),
+        }
+        Ok(())
+    }
 }
 
 impl S3Store {
@@ -47,6 +69,8 @@ impl S3Store {
             prefix: prefix.to_owned(),
             options: options.clone(),
             refuses_checksums: Arc::default(),
+            rejects_preconditions: Arc::default(),
+            hidden: Arc::default(),
         })
     }
 
@@ -74,8 +98,53 @@ impl S3Store {
         Ok(format!("{}{name}", self.key_prefix()))
     }
 
-    fn key_prefix(&self) -> String {
+    pub(super) fn key_prefix(&self) -> String {
         if self.prefix.is_empty() { String::new() } else { format!("{}/", self.prefix) }
+    }
+
+    pub(super) async fn read_body(
+        &self,
+        name: &str,
+        body: &mut ByteStream,
+        size_max: u64,
+    ) -> Result<Bytes> {
+        let mut bytes = Vec::new();
+        while let Some(chunk) = self.next_chunk(name, body).await? {
+            bytes.extend_from_slice(&chunk);
+            if bytes.len() as u64 > size_max {
+                return Err(AgentError::damaged(format!(
+                    "{name} has more than the {size_max} bytes allowed"
+                )));
+            }
+        }
+        Ok(bytes.into())
+    }
+
+    /// Reads a whole object, and resumes where a connection broke.
+    async fn download(&self, name: &str, output: &mut Sink<'_>) -> Result<()> {
+        let key = self.key(name)?;
+        let (mut offset, mut etag, mut pause) = (0, None, RESUME_PAUSE);
+        let mut last_byte_at = Instant::now();
+        let progress = Progress::bytes("downloading", 0);
+        loop {
+            let download = self.download_from(&key, offset, &mut etag, output, &progress);
+            let (n_read, result) = download.await;
+            offset += n_read;
+            if n_read > 0 {
+                (last_byte_at, pause) = (Instant::now(), RESUME_PAUSE);
+            }
+            match result {
+                Ok(()) => return Ok(()),
+                Err(error)
+                    if error.is_retryable() && last_byte_at.elapsed() < self.options.timeout =>
+                {
+                    tracing::warn!(%key, offset, %error, "download broke, resuming");
+                    tokio::time::sleep(pause).await;
+                    pause = (pause * 2).min(RESUME_PAUSE_MAX);
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Appends the object's bytes from `offset` on to `output`; says how many came before the connection broke.
@@ -84,10 +153,11 @@ impl S3Store {
         key: &str,
         offset: u64,
         etag: &mut Option<String>,
-        output: &mut tokio::fs::File,
+        output: &mut Sink<'_>,
         progress: &Progress,
     ) -> (u64, Result<()>) {
         let mut request = self.client.get_object().bucket(&self.bucket).key(key);
+        request = request.set_version_id(self.hidden.version_of(key));
         if offset > 0 {
             request = request.range(format!("bytes={offset}-")).set_if_match(etag.clone());
         }
@@ -102,7 +172,7 @@ impl S3Store {
         loop {
             match self.next_chunk(key, &mut answer.body).await {
                 Ok(Some(chunk)) => {
-                    if let Err(error) = output.write_all(&chunk).await {
+                    if let Err(error) = output.write(&chunk).await {
                         return (n_read, Err(AgentError::io("write", Path::new(key))(error)));
                     }
                     n_read += chunk.len() as u64;
@@ -133,59 +203,44 @@ impl SnapshotStore for S3Store {
         let key = self.key(name)?;
         // Notes, the index and recorded changes are replaced again and again.
         let is_locked = matches!(object_kind(name), ObjectKind::Manifest(_));
-        let put = || self.put_object(&key, bytes.clone(), None, is_locked);
+        let put = || self.put_object(&key, bytes.clone(), None, is_locked, Precondition::None);
         self.with_accepted_checksum(put).await
     }
 
     async fn get_bytes(&self, name: &str, size_max: u64) -> Result<Bytes> {
         let key = self.key(name)?;
         let request = self.client.get_object().bucket(&self.bucket).key(&key);
+        let request = request.set_version_id(self.hidden.version_of(&key));
         let mut answer =
             request.send().await.map_err(|error| store_error(&self.describe(), "read", &error))?;
-        let mut bytes = Vec::new();
-        while let Some(chunk) = self.next_chunk(name, &mut answer.body).await? {
-            bytes.extend_from_slice(&chunk);
-            if bytes.len() as u64 > size_max {
-                return Err(AgentError::damaged(format!(
-                    "{name} has more than the {size_max} bytes allowed"
-                )));
-            }
-        }
-        Ok(bytes.into())
+        self.read_body(name, &mut answer.body, size_max).await
     }
 
     async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
-        let key = self.key(name)?;
-        let file = create_private_file(target)?;
-        let mut output = tokio::fs::File::from_std(file);
-        let (mut offset, mut etag, mut pause) = (0, None, RESUME_PAUSE);
-        let mut last_byte_at = Instant::now();
-        let progress = Progress::bytes("downloading", 0);
-        loop {
-            let download = self.download_from(&key, offset, &mut etag, &mut output, &progress);
-            let (n_read, result) = download.await;
-            offset += n_read;
-            if n_read > 0 {
-                (last_byte_at, pause) = (Instant::now(), RESUME_PAUSE);
-            }
-            match result {
-                Ok(()) => break,
-                Err(error)
-                    if error.is_retryable() && last_byte_at.elapsed() < self.options.timeout =>
-                {
-                    tracing::warn!(%key, offset, %error, "download broke, resuming");
-                    tokio::time::sleep(pause).await;
-                    pause = (pause * 2).min(RESUME_PAUSE_MAX);
-                }
-                Err(error) => return Err(error),
-            }
-        }
-        output.sync_all().await.map_err(AgentError::io("sync", target))
+        let mut file = tokio::fs::File::from_std(create_private_file(target)?);
+        self.download(name, &mut Sink::File(&mut file)).await?;
+        file.flush().await.map_err(AgentError::io("write", target))?;
+        file.sync_all().await.map_err(AgentError::io("sync", target))
+    }
+
+    async fn read_sha256(&self, name: &str) -> Result<String> {
+        let mut hasher = Sha256::new();
+        self.download(name, &mut Sink::Hash(&mut hasher)).await?;
+        Ok(hex(&hasher.finalize()))
+    }
+
+    async fn observe(&self, name: &str) -> Result<Option<Observed>> {
+        self.observe_object(name).await
+    }
+
+    async fn replace(&self, name: &str, bytes: Bytes, previous: Option<&Observed>) -> Result<bool> {
+        self.replace_object(name, bytes, previous).await
     }
 
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {
         let key = self.key(name)?;
-        match self.client.head_object().bucket(&self.bucket).key(&key).send().await {
+        let request = self.client.head_object().bucket(&self.bucket).key(&key);
+        match request.set_version_id(self.hidden.version_of(&key)).send().await {
             Ok(head) => Ok(Some(StoredObject {
                 name: name.to_owned(),
                 size: head.content_length.and_then(|size| size.try_into().ok()).unwrap_or(0),
@@ -227,7 +282,9 @@ impl SnapshotStore for S3Store {
                 _ => break,
             }
         }
+        objects.extend(self.list_hidden().await?);
         objects.sort_by(|a, b| a.name.cmp(&b.name));
+        objects.dedup_by(|a, b| a.name == b.name);
         Ok(objects)
     }
 
@@ -289,7 +346,7 @@ impl SnapshotStore for S3Store {
 }
 
 /// S3's time stamp, or now where a store leaves it out: an object of unknown age must look young to a sweep.
-fn timestamp(time: Option<&aws_sdk_s3::primitives::DateTime>) -> Timestamp {
+pub(super) fn timestamp(time: Option<&aws_sdk_s3::primitives::DateTime>) -> Timestamp {
     let parsed = time.and_then(|time| Timestamp::from_second(time.secs()).ok());
     parsed.unwrap_or_else(|| Timestamp::now() + SignedDuration::from_secs(1))
 }

@@ -23,6 +23,8 @@ const SLOWEST_RATE: u64 = 64 << 10;
 const ATTEMPTS_MAX: u32 = 6;
 /// What a store answers to a request that it will never understand.
 const NOT_IMPLEMENTED: u16 = 501;
+/// The error code for an object in an archive storage class. No retry helps, whatever status comes with it.
+const ARCHIVED: &str = "InvalidObjectState";
 const DEFAULT_REGION: &str = "us-east-1";
 /// Names of the systemd credentials that hold the S3 keys.
 const SYSTEMD_KEYS: (&str, &str) = ("s3-access-key-id", "s3-secret-access-key");
@@ -102,7 +104,7 @@ where
             let code = service.err().code().unwrap_or("no error code");
             let message = service.err().message().unwrap_or("no message");
             let is_busy = (status >= 500 && status != NOT_IMPLEMENTED) || status == 429;
-            (format!("{code}: {message} (HTTP {status})"), is_busy)
+            (format!("{code}: {message} (HTTP {status})"), is_busy && code != ARCHIVED)
         }
         SdkError::TimeoutError(_) => ("no answer within --store-timeout".to_owned(), true),
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),

@@ -43,6 +43,9 @@ impl ObjectLock {
 impl S3Store {
     /// Until when an object is locked, as far as the store tells this key.
     pub(super) async fn lock_of(&self, key: &str) -> Result<Option<Timestamp>> {
+        if let Some(end) = self.hidden.lock_end_of(key) {
+            return Ok((end > Timestamp::now()).then_some(end));
+        }
         let head = match self.client.head_object().bucket(&self.bucket).key(key).send().await {
             Ok(head) => head,
             Err(error) if error.as_service_error().is_some_and(|e| e.is_not_found()) => {

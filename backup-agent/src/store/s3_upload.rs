@@ -24,6 +24,7 @@ use md5::{Digest, Md5};
 use super::location::S3Checksum;
 use super::s3::S3Store;
 use super::s3_client::{store_error, timeouts};
+use super::s3_conditional::Precondition;
 use super::s3_lock::ObjectLock;
 use super::snapshot_store::{ObjectFacts, SnapshotStore};
 use crate::error::{AgentError, Result};
@@ -60,6 +61,7 @@ impl S3Store {
         bytes: Bytes,
         sha256: Option<&str>,
         is_locked: bool,
+        precondition: Precondition<'_>,
     ) -> Result<()> {
         let config = self.body_config(bytes.len() as u64);
         let (lock_mode, lock_until) = self.lock_headers(is_locked);
@@ -67,6 +69,11 @@ impl S3Store {
         if let Some(sha256) = sha256 {
             request = request.metadata(SHA256_METADATA, sha256);
         }
+        request = match precondition {
+            Precondition::None => request,
+            Precondition::Absent => request.if_none_match("*"),
+            Precondition::HasEtag(etag) => request.if_match(etag),
+        };
         request
             .set_checksum_algorithm(self.checksum())
             .set_content_md5(self.md5(&bytes))
@@ -161,7 +168,7 @@ impl<'a> Upload<'a> {
         if size <= PART_SIZE {
             let body = read_part(&file, source, 0, size).await?;
             let sha256 = Some(self.facts.sha256.as_str());
-            return self.store.put_object(&self.key, body, sha256, true).await;
+            return self.store.put_object(&self.key, body, sha256, true, Precondition::None).await;
         }
         let multipart = self.begin().await?;
         let result = match self.send_parts(&multipart, &file, source, &progress).await {

@@ -6,9 +6,21 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use sha2::{Digest, Sha256};
 
 use crate::error::{AgentError, Result};
+use crate::manifest::hex;
 use crate::policy::RetentionPolicy;
+
+/// The largest object that [`SnapshotStore::observe`] reads, in bytes.
+pub(super) const SMALL_OBJECT_MAX: u64 = 1 << 20;
+
+/// A small object as it was when it was read.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Observed {
+    pub bytes: Bytes,
+    pub etag: Option<String>,
+}
 
 /// One object as the store lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,6 +109,30 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
 
     /// Downloads an object into a new file of mode 0600, resuming where a connection broke.
     async fn get_file(&self, name: &str, target: &Path) -> Result<()>;
+
+    /// Reads every byte of an object, and returns its SHA-256 in hexadecimal.
+    async fn read_sha256(&self, name: &str) -> Result<String> {
+        Ok(hex(&Sha256::digest(self.get_bytes(name, u64::MAX).await?)))
+    }
+
+    /// Reads a small object in order to replace it. `None` if it does not exist.
+    async fn observe(&self, name: &str) -> Result<Option<Observed>> {
+        if self.stat(name).await?.is_none() {
+            return Ok(None);
+        }
+        Ok(Some(Observed { bytes: self.get_bytes(name, SMALL_OBJECT_MAX).await?, etag: None }))
+    }
+
+    /// Writes an object if it is still as `previous` shows it, and returns whether it did.
+    ///
+    /// This is atomic only in a store with conditional writes. Elsewhere two writers can both succeed, and only a later read shows
+    /// which one was last.
+    async fn replace(&self, name: &str, bytes: Bytes, previous: Option<&Observed>) -> Result<bool> {
+        if self.observe(name).await?.as_ref() != previous {
+            return Ok(false);
+        }
+        self.put_bytes(name, bytes).await.map(|()| true)
+    }
 
     /// Facts of one object, or `None` where there is none.
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>>;

@@ -245,7 +245,7 @@ async fn store_at(
     for backup in protect {
         Pin::KeyLoss.set(store, backup).await?;
     }
-    upload(store, &manifest.snapshot, object, options.read_back, spool).await?;
+    upload(store, &manifest.snapshot, object, options.read_back).await?;
     included::upload(store, manifest, spool).await?;
     manifest.finished_at = Timestamp::now();
     write_manifest(store, manifest).await?;

@@ -2,7 +2,6 @@
 
 use std::path::{Path, PathBuf};
 
-use crate::durable::create_private_dir;
 use crate::error::{AgentError, Result};
 use crate::file_hash::hash_file;
 use crate::included;
@@ -15,9 +14,9 @@ use crate::store::{ObjectFacts, SnapshotStore};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum ReadBack {
     /// Its size and the hash kept beside it.
-    #[default]
     Head,
     /// Every byte.
+    #[default]
     Full,
 }
 
@@ -44,20 +43,20 @@ pub async fn upload(
     snapshot: &SnapshotFacts,
     object: &Path,
     read_back: ReadBack,
-    spool: &Path,
 ) -> Result<()> {
     let facts =
         ObjectFacts { size: snapshot.object_bytes(), sha256: snapshot.object_sha256().to_owned() };
     store.put_file(&snapshot.object, object, &facts).await?;
     check_stored(store, snapshot).await?;
     if read_back == ReadBack::Full {
-        let directory = spool.join("read-back");
-        create_private_dir(&directory)?;
         // Its hash is that of the packed file, which was made of a verified one: no key is needed.
-        let copy = directory.join("object");
-        store.get_file(&snapshot.object, &copy).await?;
-        check_file(&snapshot.object, &copy, facts.size, &facts.sha256).await?;
-        std::fs::remove_file(&copy).map_err(AgentError::io("remove", &copy))?;
+        let sha256 = store.read_sha256(&snapshot.object).await?;
+        if sha256 != facts.sha256 {
+            return Err(AgentError::damaged(format!(
+                "{} reads back with the hash {sha256}, {} was sent",
+                snapshot.object, facts.sha256
+            )));
+        }
     }
     Ok(())
 }
@@ -73,7 +72,7 @@ pub async fn copy_backup(
     from.get_file(&snapshot.object, &object).await?;
     let (size, sha256) = (snapshot.object_bytes(), snapshot.object_sha256());
     check_file(&snapshot.object, &object, size, sha256).await?;
-    upload(to, snapshot, &object, ReadBack::Head, spool).await?;
+    upload(to, snapshot, &object, ReadBack::Full).await?;
     included::copy(manifest, from, to, spool).await?;
     write_manifest(to, manifest).await
 }

@@ -1,7 +1,9 @@
 //! Tests of the backup agent against real parts: real etcd processes, a real S3 server, the agent's own program.
 
+mod alerting;
 mod backup;
 mod disaster;
+mod election;
 mod heartbeat;
 mod histories;
 mod import;
@@ -21,12 +23,15 @@ mod recover_hard;
 mod recover_sources;
 mod released;
 mod restore;
+mod rotation;
 mod s3_store;
 mod s3_trouble;
 mod schedule;
 mod settings;
 mod several_stores;
+mod store_access;
 mod support;
 mod timelines;
 mod traps;
 mod unit;
+mod variables;

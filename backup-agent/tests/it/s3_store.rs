@@ -6,6 +6,7 @@ use crate::support::{BUCKET, Fault, S3Server, key_files};
 
 async fn open(server: &S3Server, keys: &tempfile::TempDir, checksum: S3Checksum) -> S3Store {
     let options = S3Options {
+        region: Some("us-east-1".into()),
         endpoint: Some(server.url.clone()),
         key_files: Some(key_files(keys.path())),
         checksum,
@@ -60,6 +61,7 @@ async fn wrong_keys_are_told() {
     let files = key_files(keys.path());
     std::fs::write(&files.1, "not the secret").expect("written");
     let options = S3Options {
+        region: Some("us-east-1".into()),
         endpoint: Some(server.url.clone()),
         key_files: Some(files),
         ..S3Options::default()

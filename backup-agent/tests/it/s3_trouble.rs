@@ -116,6 +116,7 @@ async fn only_our_unfinished_uploads_are_ended() {
     }
     let keys = tempfile::tempdir().expect("a temporary directory");
     let options = S3Options {
+        region: Some("us-east-1".into()),
         endpoint: Some(server.url.clone()),
         key_files: Some(key_files(keys.path())),
         ..S3Options::default()

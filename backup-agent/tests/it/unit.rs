@@ -18,7 +18,7 @@ fn the_unit_starts_everywhere_and_its_status_stays() {
         values(key).filter_map(|value| Some(value.split_once(':')?.0)).collect()
     };
     assert_eq!(ids("LoadCredential"), ids("SetCredential"));
-    assert_eq!(ids("LoadCredential").len(), 6);
+    assert_eq!(ids("LoadCredential").len(), 7);
     assert!(!UNIT.contains("%d"));
     assert_eq!(values("RuntimeDirectoryPreserve").collect::<Vec<_>>(), ["yes"]);
 }
@@ -35,6 +35,7 @@ async fn blank_credentials_are_none() {
         "password",
         "identity",
         "heartbeat-url",
+        "notify-url",
     ];
     for name in names {
         std::fs::write(credentials.path().join(name), "\n").expect("written");

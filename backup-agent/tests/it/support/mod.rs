@@ -3,6 +3,7 @@
 mod agent;
 mod etcd;
 mod hook;
+mod observed;
 mod running;
 mod s3;
 mod strict_s3;
@@ -11,6 +12,7 @@ mod trouble;
 pub use agent::{Agent, Ran};
 pub use etcd::{Cluster, QUORATE, client, free_ports, get_all, put_many, server_binary, tool};
 pub use hook::Hook;
+pub use observed::{Inbox, Observed, YEARLY};
 pub use running::Running;
 pub use s3::{BUCKET, Fault, S3Server, key_files};
 pub use strict_s3::StrictS3;

@@ -28,6 +28,10 @@ pub enum Trouble {
     Refuse(&'static str, u16, &'static str),
     /// Requests with a checksum header are refused, in the words of Backblaze B2.
     RefuseChecksums,
+    /// Conditional writes are not implemented.
+    RefuseConditions,
+    /// Snapshots can be written, but not downloaded.
+    RefuseSnapshotReads,
 }
 
 struct Shared {
@@ -162,6 +166,14 @@ fn refusal(trouble: &Trouble, head: &str) -> Option<(u16, &'static str, &'static
             let message =
                 "Unsupported header 'x-amz-sdk-checksum-algorithm' received for this API call.";
             Some((400, "InvalidArgument", message))
+        }
+        Trouble::RefuseConditions if head.to_ascii_lowercase().contains("\r\nif-") => {
+            Some((501, "NotImplemented", "refused by the test"))
+        }
+        Trouble::RefuseSnapshotReads
+            if head.starts_with("GET") && head.contains(".snapshot.db") =>
+        {
+            Some((403, "AccessDenied", "refused by the test"))
         }
         _ => None,
     }

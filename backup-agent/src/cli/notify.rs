@@ -1,0 +1,66 @@
+//! The notification flags of `run` and `backup now`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use sha2::{Digest, Sha256};
+
+use super::flags::{ClusterFlags, StoreFlags, TakeFlags};
+use crate::error::Result;
+use crate::manifest::hex;
+use crate::notify::Notifier;
+use crate::secret::{first_line, systemd_credential};
+use crate::webhook::Webhook;
+
+const SYSTEMD_NOTIFY_URL: &str = "notify-url";
+
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Notifications")]
+pub struct NotifyFlags {
+    /// File whose first line is a webhook URL (Slack-compatible). Failures, recoveries, failed drills, new timelines and key losses
+    /// are posted to it as JSON. Default: the systemd credential "notify-url"
+    #[arg(long, env = "QUORATE_BACKUP_NOTIFY_URL_FILE", value_name = "FILE")]
+    pub notify_url_file: Option<PathBuf>,
+    /// Shell command to run on a failure, a failed drill, a new timeline or a key loss. The facts are in QUORATE_NOTIFY_* variables
+    #[arg(long, env = "QUORATE_BACKUP_ON_FAILURE", value_name = "COMMAND")]
+    on_failure: Option<String>,
+    /// Shell command to run after each good backup and on recovery from a failure. The facts are in QUORATE_NOTIFY_* variables
+    #[arg(long, env = "QUORATE_BACKUP_ON_SUCCESS", value_name = "COMMAND")]
+    on_success: Option<String>,
+}
+
+impl NotifyFlags {
+    pub fn notifier(
+        &self,
+        cluster: &ClusterFlags,
+        store: &StoreFlags,
+        take: &TakeFlags,
+    ) -> Result<Notifier> {
+        let file = self.notify_url_file.clone().or_else(|| systemd_credential(SYSTEMD_NOTIFY_URL));
+        let webhook = file.map(|file| Webhook::new("notification", &first_line(&file)?));
+        Ok(Notifier {
+            webhook: webhook.transpose()?,
+            on_failure: self.on_failure.clone(),
+            on_success: self.on_success.clone(),
+            host: host_name(),
+            store: store.describe(),
+            failure_marker: state_file("failed", cluster, store, take),
+        })
+    }
+}
+
+pub fn host_name() -> String {
+    rustix::system::uname().nodename().to_string_lossy().into_owned()
+}
+
+/// An empty file in the spool directory that outlives the process. Each user, cluster and store has a separate one.
+pub fn state_file(
+    extension: &str,
+    cluster: &ClusterFlags,
+    store: &StoreFlags,
+    take: &TakeFlags,
+) -> PathBuf {
+    let user = rustix::process::geteuid().as_raw();
+    let job = format!("{user} {} {}", cluster.endpoints.join(","), store.describe());
+    take.spool_dir.join(format!("quorate-backup.{}.{extension}", hex(&Sha256::digest(job)[..8])))
+}

@@ -1,0 +1,201 @@
+//! One run of the scheduled agent: the backup, the report of its outcome, and then pruning and the drill.
+
+use jiff::Timestamp;
+use tokio_util::sync::CancellationToken;
+
+use super::proof::prove_when_due;
+use super::scheduler::{Daemon, Retry, with_grace};
+use super::status_file::{DaemonState, LastBackup, Status};
+use crate::error::{AgentError, Result};
+use crate::included::require_complete;
+use crate::manifest::Manifest;
+use crate::notify::{Event, Kind, no_quorum};
+use crate::take::{disputed, take};
+
+impl Daemon {
+    pub(super) async fn run_once(&mut self, stop: &CancellationToken) {
+        self.status.update(|status| status.state = DaemonState::Running);
+        self.manager.status("taking a backup");
+        self.requests.backup_started();
+        let (started_at, deadline, grace) =
+            (Timestamp::now(), self.options.deadline, self.options.grace);
+        let finished_by = started_at.checked_add(deadline).unwrap_or(Timestamp::MAX);
+        self.expect(finished_by, format!("the backup that began at {started_at:.0} is stuck"));
+        let attempt = async {
+            let timed_out = AgentError::Cluster {
+                what: format!("the backup was not finished within {deadline:?}"),
+            };
+            tokio::time::timeout(deadline, Box::pin(self.attempt())).await.unwrap_or(Err(timed_out))
+        };
+        match with_grace(attempt, stop, grace).await {
+            Ok(manifest) => self.conclude(&manifest, stop).await,
+            Err(AgentError::Cancelled) => {
+                tracing::warn!("told to stop: the backup under way was given up");
+            }
+            Err(error) => {
+                self.note_failure(&error, None, Retry::AfterPause);
+                let cleanup = async {
+                    self.note_half_stored(started_at).await;
+                    // What no keep rule wants goes before the next try, where there is no room as well as where one store has it.
+                    if error.is_full() || self.half_stored.is_some() {
+                        self.prune().await;
+                    }
+                };
+                stop.run_until_cancelled(Box::pin(cleanup)).await;
+                self.last_failure = Some(error);
+            }
+        }
+    }
+
+    /// Takes a backup, or gives the one of the last try to the stores that lack it.
+    async fn attempt(&mut self) -> Result<Manifest> {
+        self.filled.check(&self.store).await?;
+        let manifest = match self.to_complete() {
+            Some(manifest) => self.complete(manifest).await?,
+            None => take(&self.connections.client, &*self.store, &self.connections.take).await?,
+        };
+        if manifest.is_counted() {
+            self.filled.note(&self.store, &manifest).await;
+            // A disk may have been taken off while the backup was under way.
+            if let Some(emptied) = self.filled.check(&self.store).await? {
+                tracing::error!("{emptied}");
+            }
+        }
+        Ok(manifest)
+    }
+
+    async fn conclude(&mut self, manifest: &Manifest, stop: &CancellationToken) {
+        self.last_run_at = Some(manifest.started_at);
+        Event::findings(manifest).into_iter().for_each(|event| self.notifications.send(event));
+        if !manifest.is_counted() {
+            let error = disputed(manifest);
+            self.note_failure(&error, Some(manifest), Retry::OnSchedule);
+            self.last_failure = Some(error);
+            return;
+        }
+        (self.cluster_id, self.half_stored) = (Some(manifest.cluster_id.clone()), None);
+        self.requests.backup_stored(manifest);
+        let complete = require_complete(manifest);
+        match (manifest.has_quorum(), &complete) {
+            (false, _) => {
+                self.note_failure(&no_quorum(manifest), Some(manifest), Retry::WithQuorum)
+            }
+            (true, Ok(())) => {
+                self.note_success(manifest);
+                self.beat().await;
+            }
+            (true, Err(error)) => {
+                self.status.update(|status| note_stored(status, manifest));
+                self.note_failure(error, Some(manifest), Retry::AfterPause);
+            }
+        }
+        self.last_failure = complete.err();
+        // Both are safe to interrupt, and are repeated after the next backup.
+        let upkeep = async {
+            self.expect_next_backup(manifest, "pruning");
+            self.refresh_timeline().await;
+            // Backups that may be stale must not push out those that a quorum has confirmed.
+            if manifest.has_quorum() {
+                self.prune().await;
+                self.expect_next_backup(manifest, "a drill");
+                self.prove(manifest).await;
+            }
+        };
+        stop.run_until_cancelled(Box::pin(upkeep)).await;
+    }
+
+    fn expect_next_backup(&self, last: &Manifest, activity: &str) {
+        let next = self.options.schedule.next_delayed(last.started_at, self.options.jitter);
+        // A backup that took longer than the period has already delayed the next one.
+        let Ok(due_at) = next.map(|next| next.max(last.finished_at)) else { return };
+        self.status.update_if_changed(|status| status.next_run_at = Some(due_at));
+        self.expect(due_at, format!("the backup due at {due_at:.0} is waiting for {activity}"));
+    }
+
+    fn note_success(&mut self, manifest: &Manifest) {
+        self.retry = Retry::OnSchedule;
+        self.notifications.send(Event::succeeded(manifest));
+        self.manager.status(&format!("backup {} stored", manifest.id));
+        self.status.update(|status| {
+            status.state = DaemonState::Waiting;
+            note_stored(status, manifest);
+            status.last_error = None;
+            status.n_failures = 0;
+        });
+    }
+
+    pub(super) fn note_failure(
+        &mut self,
+        error: &AgentError,
+        backup: Option<&Manifest>,
+        retry: Retry,
+    ) {
+        self.retry = retry;
+        let event = Event::of_error(Kind::BackupFailed, error);
+        self.notifications.send(match backup {
+            Some(backup) => event.about(backup),
+            None => Event { timeline: self.status.status().timeline, ..event },
+        });
+        tracing::error!(%error, hint = error.hint(), "backup failed");
+        self.manager.status(&format!("failing: {error}"));
+        self.status.update(|status| {
+            status.state = DaemonState::Failing;
+            status.last_error = Some(error.to_string());
+            status.n_failures += 1;
+            status.n_failed += 1;
+        });
+    }
+
+    /// A heartbeat that does not arrive is told, and fails no backup.
+    async fn beat(&mut self) {
+        let Some(heartbeat) = &self.connections.heartbeat else { return };
+        let error = heartbeat.beat().await.err();
+        if let Some(error) = &error {
+            tracing::warn!(%error, "the backup is stored, the heartbeat URL was not reached");
+        }
+        self.status.update(|status| status.last_heartbeat_error = error);
+    }
+
+    /// A failed drill is told and tried again after the next backup.
+    async fn prove(&mut self, manifest: &Manifest) {
+        let Some(options) = &self.options.drill else { return };
+        self.manager.status("proving a restore");
+        let deadline = self.options.deadline;
+        let drill = Box::pin(prove_when_due(options, &self.connections, manifest));
+        let timed_out = AgentError::Server { what: format!("not finished within {deadline:?}") };
+        match tokio::time::timeout(deadline, drill).await.unwrap_or(Err(timed_out)) {
+            Ok(None) => {}
+            Ok(Some(proved)) => self.status.update(|status| {
+                status.last_proved_at = Some(proved.at);
+                status.last_drill_error = None;
+            }),
+            Err(error) => {
+                tracing::error!(%error, "drill failed");
+                self.notifications.send(Event::of_error(Kind::DrillFailed, &error).about(manifest));
+                let error = format!("the backup is stored, its drill failed: {error}");
+                self.status.update(|status| {
+                    status.last_error = Some(error.clone());
+                    status.last_drill_error = Some(error);
+                });
+            }
+        }
+    }
+}
+
+fn note_stored(status: &mut Status, manifest: &Manifest) {
+    status.last_backup_id = Some(manifest.id.to_string());
+    status.last_success_at = Some(manifest.started_at);
+    status.n_stored += 1;
+    status.last_backup = Some(last_backup(manifest));
+    status.corrupt_members =
+        manifest.contradicting().map(|answer| answer.endpoint.clone()).collect();
+}
+
+fn last_backup(manifest: &Manifest) -> LastBackup {
+    LastBackup {
+        revision: manifest.snapshot.revision,
+        size_bytes: manifest.snapshot.size_bytes,
+        stored_bytes: manifest.snapshot.object_bytes(),
+        seconds: manifest.finished_at.duration_since(manifest.started_at).as_secs_f64(),
+    }
+}

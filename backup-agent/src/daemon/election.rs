@@ -1,0 +1,185 @@
+//! Keeps deciding whether this agent is the active one.
+//!
+//! The lease belongs to the cluster that the agent currently reaches, so after a recovery all agents move to the new cluster's lease. An
+//! agent that cannot use the lease works without one: a duplicate backup is better than none.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+use super::identity::Identity;
+use super::lease::{Candidate, Claim, Lease};
+use super::probe::{Contact, Reach};
+use super::reload::Connections;
+use super::status_file::{Role, StatusFile};
+use crate::store::{Place, places};
+
+/// How long one store may take before the next one is tried.
+const STORE_TIMEOUT: Duration = Duration::from_secs(8);
+
+/// The latest result of the election.
+#[derive(Clone, Debug)]
+pub(super) struct Decision {
+    pub(super) role: Role,
+    pub(super) at: Instant,
+    pub(super) reach: Reach,
+    /// For a standby: the active agent's lease.
+    pub(super) holder: Option<Box<Lease>>,
+    pub(super) is_renewed: bool,
+    /// Why the lease cannot be used.
+    pub(super) error: Option<String>,
+}
+
+impl Decision {
+    pub(super) fn new(role: Role) -> Self {
+        let (at, reach) = (Instant::now(), Reach::Nothing);
+        Self { role, at, reach, holder: None, is_renewed: false, error: None }
+    }
+}
+
+pub(super) struct Election {
+    connections: watch::Receiver<Arc<Connections>>,
+    status: StatusFile,
+    duration: Duration,
+    own: Lease,
+    cluster_id: Option<u64>,
+    /// One for each store.
+    candidates: Vec<Candidate>,
+    failing_since: Option<Instant>,
+    _identity: Identity,
+}
+
+impl Election {
+    pub(super) fn new(
+        connections: watch::Receiver<Arc<Connections>>,
+        status: StatusFile,
+        identity: Identity,
+        host: &str,
+        duration: Duration,
+    ) -> Self {
+        let own = Lease {
+            holder: format!("{host} (pid {})", std::process::id()),
+            agent: identity.agent.clone(),
+            process: format!("{:016x}", rand::random::<u64>()),
+            duration_seconds: duration.as_secs(),
+            ..Lease::default()
+        };
+        let (cluster_id, candidates, failing_since) = (None, Vec::new(), None);
+        Self {
+            connections,
+            status,
+            duration,
+            own,
+            cluster_id,
+            candidates,
+            failing_since,
+            _identity: identity,
+        }
+    }
+
+    /// Runs until `resign` is cancelled, and then releases the lease.
+    pub(super) async fn run(
+        mut self,
+        contact: watch::Receiver<Option<Contact>>,
+        decisions: watch::Sender<Decision>,
+        resign: CancellationToken,
+    ) {
+        resign.run_until_cancelled(Box::pin(self.campaign(contact, decisions))).await;
+        self.release().await;
+    }
+
+    async fn campaign(
+        &mut self,
+        mut contacts: watch::Receiver<Option<Contact>>,
+        decisions: watch::Sender<Decision>,
+    ) {
+        let _ = contacts.wait_for(Option::is_some).await;
+        loop {
+            let (contact, last) =
+                (contacts.borrow().unwrap_or_default(), decisions.borrow().clone());
+            let report = self.status.status().report();
+            let has_news = (contact.reach, contact.cluster_id) != (self.own.reach, self.cluster_id)
+                || report.problem != self.own.report.problem;
+            if last.role != Role::Active || has_news || last.at.elapsed() >= self.duration / 3 {
+                (self.own.reach, self.own.report) = (contact.reach, report);
+                self.own.sequence += 1;
+                let decision =
+                    Decision { reach: contact.reach, ..self.decide(contact, last.role).await };
+                if decision.role != last.role {
+                    log_role(&decision);
+                }
+                decisions.send_replace(decision);
+            }
+            tokio::time::sleep(self.duration / 15).await;
+        }
+    }
+
+    async fn decide(&mut self, contact: Contact, role: Role) -> Decision {
+        match self.claim(contact).await {
+            Ok(claim) => {
+                self.failing_since = None;
+                match claim {
+                    Claim::Won => Decision::new(Role::Active),
+                    Claim::Lost { holder, is_renewed } => {
+                        Decision { holder, is_renewed, ..Decision::new(Role::Standby) }
+                    }
+                }
+            }
+            Err(error) => {
+                let failing_for = self.failing_since.get_or_insert_with(Instant::now).elapsed();
+                let is_patient = role == Role::Standby && failing_for < self.duration;
+                let role = if is_patient { Role::Standby } else { Role::Uncoordinated };
+                Decision { error: Some(error), ..Decision::new(role) }
+            }
+        }
+    }
+
+    /// The lease is in the first store that works.
+    async fn claim(&mut self, contact: Contact) -> Result<Claim, String> {
+        let cluster_id = contact.cluster_id.ok_or("the cluster has not answered yet")?;
+        let stores = self.stores();
+        if self.cluster_id != Some(cluster_id) {
+            self.release().await;
+            self.cluster_id = Some(cluster_id);
+            self.candidates = stores.iter().map(|_| Candidate::new(cluster_id)).collect();
+        }
+        let mut errors = Vec::new();
+        for (candidate, Place { store, .. }) in self.candidates.iter_mut().zip(&stores) {
+            match timeout(STORE_TIMEOUT, candidate.claim(store.as_ref(), &self.own)).await {
+                Ok(Ok(claim)) => return Ok(claim),
+                Ok(Err(error)) => errors.push(error.to_string()),
+                Err(_) => errors.push(format!("{}: timed out", store.describe())),
+            }
+        }
+        Err(errors.join("; "))
+    }
+
+    async fn release(&self) {
+        let stores = self.stores();
+        for (candidate, Place { store, .. }) in self.candidates.iter().zip(&stores) {
+            let released = timeout(STORE_TIMEOUT, candidate.release(store.as_ref(), &self.own));
+            if !matches!(released.await, Ok(Ok(()))) {
+                tracing::warn!(store = %store.describe(), "cannot release the lease; it will expire");
+            }
+        }
+    }
+
+    /// Sorted, because agents may list the same stores in different orders. Buckets come first: a directory may be local to each host.
+    fn stores(&self) -> Vec<Place> {
+        let mut stores = places(&self.connections.borrow().store);
+        stores.sort_by_key(|place| std::cmp::Reverse(place.store.describe()));
+        stores
+    }
+}
+
+fn log_role(decision: &Decision) {
+    let holder = decision.holder.as_ref().map(|lease| lease.holder.as_str());
+    match (decision.role, &decision.error) {
+        (Role::Active, _) => tracing::info!("acquired the lease: this agent is active"),
+        (Role::Standby, _) => tracing::info!(holder, "another agent is active: standing by"),
+        (_, error) => tracing::warn!(error, "cannot use the lease: working without it"),
+    }
+}

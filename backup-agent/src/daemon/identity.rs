@@ -1,0 +1,45 @@
+//! Lets a restarted agent recognize the lease of its dead predecessor, and take it without waiting for it to expire.
+//!
+//! The identity belongs to a lock file. The kernel releases the lock when its process dies, so holding it proves that no earlier
+//! process with this identity is still running.
+
+use std::fs::File;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{FlockOperation, Mode, OFlags, flock};
+
+use crate::durable::create_private_dir;
+
+pub(super) struct Identity {
+    /// Survives a crash, if the lock file does.
+    pub(super) agent: String,
+    lock: Option<(File, PathBuf)>,
+}
+
+impl Identity {
+    /// Falls back to a random identity if another agent has the lock, or the file cannot be created.
+    pub(super) fn claim(path: &Path, host: &str) -> Self {
+        let random = || Self { agent: format!("{:016x}", rand::random::<u64>()), lock: None };
+        Self::lock(path, host).unwrap_or_else(random)
+    }
+
+    fn lock(path: &Path, host: &str) -> Option<Self> {
+        create_private_dir(path.parent()?).ok()?;
+        let flags = OFlags::RDWR | OFlags::CREATE | OFlags::NOFOLLOW | OFlags::CLOEXEC;
+        let file = File::from(rustix::fs::open(path, flags, Mode::RUSR | Mode::WUSR).ok()?);
+        flock(&file, FlockOperation::NonBlockingLockExclusive).ok()?;
+        let metadata = file.metadata().ok()?;
+        let agent =
+            format!("{host}-{}-{}.{}", metadata.ino(), metadata.mtime(), metadata.mtime_nsec());
+        Some(Self { agent, lock: Some((file, path.to_owned())) })
+    }
+}
+
+impl Drop for Identity {
+    fn drop(&mut self) {
+        if let Some((_, path)) = &self.lock {
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}

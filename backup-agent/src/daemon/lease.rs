@@ -1,0 +1,153 @@
+//! The lease: one object per cluster that names the active agent. This file holds the rules for one store.
+//!
+//! The holder rewrites the object regularly. It has expired once a standby has seen the same bytes for the whole lease duration, by the
+//! standby's monotonic clock, so the hosts' clocks need not agree. Releasing it is a write too, so no delete permission is needed.
+//!
+//! The lease only avoids duplicate work. Backups, deltas and pruning stay correct with two writers, so a holder that was paused, or a
+//! race in a store without conditional writes, does no harm. Every renewal reads first, which ends such an overlap.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
+use tokio::time::Instant;
+
+use super::probe::Reach;
+use super::status_file::Report;
+use crate::error::Result;
+use crate::store::{Observed, SnapshotStore};
+
+/// A new holder reads the lease back after this long, because a store may ignore the condition of a write.
+const SETTLE_TIME: Duration = Duration::from_millis(500);
+/// Bounds the wait for a lease whose duration is absurd.
+const DURATION_MAX: Duration = Duration::from_secs(86_400);
+
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub(super) struct Lease {
+    /// For people: the host and the process id.
+    pub(super) holder: String,
+    /// See `Identity`.
+    pub(super) agent: String,
+    /// Random for each process.
+    pub(super) process: String,
+    /// Makes every write differ from the last.
+    pub(super) sequence: u64,
+    pub(super) duration_seconds: u64,
+    pub(super) is_released: bool,
+    pub(super) reach: Reach,
+    pub(super) report: Report,
+}
+
+impl Lease {
+    fn encode(&self) -> Bytes {
+        serde_json::to_vec_pretty(self).expect("a lease is plain data").into()
+    }
+
+    /// `None` if it is damaged. Such a lease expires like any other.
+    fn decode(object: &Observed) -> Option<Self> {
+        serde_json::from_slice(&object.bytes).ok()
+    }
+}
+
+#[derive(Clone, Debug, PartialEq)]
+pub(super) enum Claim {
+    Won,
+    Lost {
+        /// `None` if the lease is damaged, or has just been taken by an unknown agent.
+        holder: Option<Box<Lease>>,
+        /// This agent has seen the holder renew it, and the last renewal is recent.
+        is_renewed: bool,
+    },
+}
+
+/// One agent's view of the lease in one store.
+pub(super) struct Candidate {
+    object: String,
+    sighting: Option<Sighting>,
+    /// Since when this agent has had better contact with the cluster than the holder.
+    better_since: Option<Instant>,
+    /// Hosts cloned from one image can share an identity. Inheriting only once keeps them from taking the lease from each other.
+    has_held: bool,
+}
+
+struct Sighting {
+    bytes: Bytes,
+    since: Instant,
+    is_renewal: bool,
+}
+
+impl Candidate {
+    pub(super) fn new(cluster_id: u64) -> Self {
+        let object = format!("{cluster_id:x}/lease.json");
+        Self { object, sighting: None, better_since: None, has_held: false }
+    }
+
+    /// Renews the lease, takes it if that is allowed, or reports who has it.
+    pub(super) async fn claim(&mut self, store: &dyn SnapshotStore, own: &Lease) -> Result<Claim> {
+        let current = store.observe(&self.object).await?;
+        let holder = current.as_ref().and_then(Lease::decode);
+        let is_own = holder.as_ref().is_some_and(|holder| holder.process == own.process);
+        if let Some(current) = current.as_ref().filter(|_| !is_own)
+            && let Some(is_renewed) = self.must_wait(current, holder.as_ref(), own)
+        {
+            return Ok(Claim::Lost { holder: holder.map(Box::new), is_renewed });
+        }
+        let bytes = own.encode();
+        let mut has_won = store.replace(&self.object, bytes.clone(), current.as_ref()).await?;
+        if has_won && !is_own {
+            tokio::time::sleep(SETTLE_TIME).await;
+            has_won = store.observe(&self.object).await?.is_some_and(|it| it.bytes == bytes);
+        }
+        (self.sighting, self.better_since) = (None, None);
+        self.has_held |= has_won;
+        Ok(if has_won { Claim::Won } else { Claim::Lost { holder: None, is_renewed: false } })
+    }
+
+    /// `None` if the lease may be taken. Otherwise, whether the holder is known to be renewing it.
+    fn must_wait(
+        &mut self,
+        current: &Observed,
+        holder: Option<&Lease>,
+        own: &Lease,
+    ) -> Option<bool> {
+        let sighting = match self.sighting.take() {
+            Some(last) if last.bytes == current.bytes => last,
+            last => Sighting {
+                bytes: current.bytes.clone(),
+                since: Instant::now(),
+                is_renewal: last.is_some(),
+            },
+        };
+        let (age, is_renewal) = (sighting.since.elapsed(), sighting.is_renewal);
+        self.sighting = Some(sighting);
+        let Some(holder) = holder else {
+            return (age < Duration::from_secs(own.duration_seconds)).then_some(false);
+        };
+        let duration = Duration::from_secs(holder.duration_seconds).min(DURATION_MAX);
+        // When the whole cluster restarts, agents notice at slightly different times. That is no reason for a takeover.
+        self.better_since =
+            (own.reach > holder.reach).then(|| self.better_since.unwrap_or_else(Instant::now));
+        let is_better = self.better_since.is_some_and(|since| since.elapsed() >= duration / 3);
+        let is_inherited = holder.agent == own.agent && !self.has_held;
+        let is_free = holder.is_released || age >= duration || is_better || is_inherited;
+        (!is_free).then_some(is_renewal)
+    }
+
+    /// Does nothing unless this process holds the lease.
+    pub(super) async fn release(&self, store: &dyn SnapshotStore, own: &Lease) -> Result<()> {
+        if !self.has_held {
+            return Ok(());
+        }
+        let current = store.observe(&self.object).await?;
+        if current.as_ref().and_then(Lease::decode).is_some_and(|it| it.process == own.process) {
+            let released = Lease { is_released: true, ..own.clone() };
+            store.replace(&self.object, released.encode(), current.as_ref()).await?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+#[path = "lease_tests.rs"]
+mod tests;

@@ -1,0 +1,78 @@
+//! Checks, without writing to the cluster, which cluster this agent reaches and how well.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use quorate_client::Client;
+use serde::{Deserialize, Serialize};
+use tokio::sync::watch;
+
+use super::reload::Connections;
+use crate::take::linearizable_read;
+
+const TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Ordered from worst to best.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum Reach {
+    #[default]
+    Nothing,
+    MemberWithoutQuorum,
+    Quorum,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct Contact {
+    pub(super) reach: Reach,
+    /// The cluster that answered last, even if it does not answer now.
+    pub(super) cluster_id: Option<u64>,
+}
+
+/// Publishes `None` until the first probe has finished.
+pub(super) async fn keep_probing(
+    connections: watch::Receiver<Arc<Connections>>,
+    contact: watch::Sender<Option<Contact>>,
+    every: Duration,
+) {
+    let mut known = None;
+    loop {
+        let client = connections.borrow().client.clone();
+        let found = probe(&client, known).await;
+        known = found.cluster_id;
+        contact.send_replace(Some(found));
+        tokio::time::sleep(every).await;
+    }
+}
+
+async fn probe(client: &Client, known: Option<u64>) -> Contact {
+    let mut answers = FuturesUnordered::new();
+    for endpoint in client.endpoints() {
+        for reach in [Reach::Quorum, Reach::MemberWithoutQuorum] {
+            answers.push(tokio::time::timeout(TIMEOUT, ask(client, endpoint.clone(), reach)));
+        }
+    }
+    let mut best = Contact { reach: Reach::Nothing, cluster_id: known };
+    while let Some(answer) = answers.next().await {
+        let Ok(Some(answer)) = answer else { continue };
+        // Among equals the known cluster wins, so that a stray endpoint cannot make the agent alternate between two leases.
+        if answer.reach == Reach::Quorum && known.is_none_or(|id| answer.cluster_id == Some(id)) {
+            return answer;
+        }
+        if (answer.reach, answer.cluster_id == known) > (best.reach, best.cluster_id == known) {
+            best = answer;
+        }
+    }
+    best
+}
+
+async fn ask(client: &Client, endpoint: String, reach: Reach) -> Option<Contact> {
+    let member = client.at(&endpoint).ok()?;
+    let header = match reach {
+        Reach::Quorum => linearizable_read(&member).await.ok()?,
+        _ => member.maintenance().status().await.ok()?.header?,
+    };
+    Some(Contact { reach, cluster_id: Some(header.cluster_id) })
+}

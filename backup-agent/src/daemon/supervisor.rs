@@ -1,0 +1,180 @@
+//! The life of the scheduled agent: starts its background tasks, alternates between standing by and working, and shuts down in order.
+
+use std::time::Duration;
+
+use quorate_host::ServiceManager;
+use tokio::signal::unix::Signal;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_util::sync::CancellationToken;
+
+use super::election::{Decision, Election};
+use super::identity::Identity;
+use super::notifications::Notifications;
+use super::probe::{Reach, keep_probing};
+use super::reload::Reloader;
+use super::scheduler::{Daemon, DaemonOptions};
+use super::status_file::{DaemonState, Role, Status, StatusFile};
+use super::watchdog;
+use crate::error::Result;
+
+/// How long queued notifications may delay the exit after a signal.
+const DELIVERY_GRACE: Duration = Duration::from_secs(10);
+
+impl Daemon {
+    /// Runs until `stop` is cancelled, or the given number of runs is done.
+    pub async fn run(
+        reloader: Reloader,
+        options: DaemonOptions,
+        status: StatusFile,
+        manager: ServiceManager,
+        hangups: Signal,
+        stop: &CancellationToken,
+    ) -> Result<()> {
+        let store = reloader.current().store.describe();
+        tracing::info!(schedule = %options.schedule.expression(), %store, "agent started");
+        if let Err(error) = manager.ready("waiting") {
+            tracing::warn!(%error, "service manager not told");
+        }
+        let (notifications, delivery) = Notifications::start(reloader.subscribe(), status.clone());
+        let (mut helpers, mut election) = (JoinSet::new(), JoinSet::new());
+        let resign = CancellationToken::new();
+        // An agent that exits after some runs would wait forever as a standby.
+        let role = if options.runs_max.is_some() { Role::Uncoordinated } else { Role::Starting };
+        let decisions = watch::Sender::new(Decision::new(role));
+        if role == Role::Starting {
+            let (contact, contacts) = watch::channel(None);
+            let DaemonOptions { host, identity_lock, lease_duration, .. } = &options;
+            helpers.spawn(keep_probing(reloader.subscribe(), contact, *lease_duration / 6));
+            let identity = Identity::claim(identity_lock, host);
+            let own = Election::new(
+                reloader.subscribe(),
+                status.clone(),
+                identity,
+                host,
+                *lease_duration,
+            );
+            election.spawn(own.run(contacts, decisions.clone(), resign.clone()));
+        }
+        let mut daemon = Self::new(
+            reloader.clone(),
+            options,
+            status.clone(),
+            manager,
+            notifications.clone(),
+            decisions.subscribe(),
+        );
+        helpers.spawn(watchdog::run(daemon.expectation.subscribe(), status.clone(), notifications));
+        let result = tokio::select! {
+            result = Box::pin(daemon.alternate(stop)) => result,
+            never = Box::pin(reloader.watch(hangups)) => match never {},
+        };
+        daemon.manager.stopping();
+        let n_runs = daemon.n_runs;
+        // The recorder has stored its last changes, so a successor can resume from them.
+        resign.cancel();
+        election.join_all().await;
+        helpers.shutdown().await;
+        drop(daemon);
+        tokio::select! {
+            _ = delivery => {}
+            () = async { stop.cancelled().await; tokio::time::sleep(DELIVERY_GRACE).await } => {}
+        }
+        status.update(|status| status.state = DaemonState::Stopped);
+        tracing::info!(n_runs, "agent stopped");
+        result
+    }
+
+    async fn alternate(&mut self, stop: &CancellationToken) -> Result<()> {
+        while stop.run_until_cancelled(self.stand_by()).await.is_some() {
+            let term = stop.child_token();
+            let mut follower = JoinSet::new();
+            follower.spawn(follow(self.decisions.clone(), self.status.clone(), term.clone()));
+            let result = self.work(&term).await;
+            follower.shutdown().await;
+            if result.is_err() || self.has_done_all_runs() {
+                return result;
+            }
+        }
+        Ok(())
+    }
+
+    /// Mirrors the active agent's report until this agent has to work.
+    async fn stand_by(&mut self) {
+        self.expectation.send_replace(None);
+        loop {
+            let decision = self.decisions.borrow_and_update().clone();
+            if decision.role.is_working() {
+                return self.status.update(|status| {
+                    (status.role, status.lease_error) = (decision.role, decision.error);
+                    (status.active_agent, status.standby_problem) = (None, None);
+                    // These would grow old, and raise alerts, if this agent neither records nor drills.
+                    (status.recorded_at, status.recorded_revision) = (None, None);
+                    status.last_proved_at = None;
+                });
+            }
+            if decision.role == Role::Standby {
+                self.has_started = true;
+                self.manager.status("standing by");
+                if let Some(lease) = decision.holder.as_ref().filter(|_| decision.is_renewed)
+                    && lease.report.problem.is_none()
+                {
+                    self.notifications.taken_over_by(&lease.holder);
+                }
+                self.status.update_if_changed(|status| mirror(status, &decision));
+            }
+            // `run` holds the sender, so the channel cannot close.
+            let _ = self.decisions.changed().await;
+        }
+    }
+}
+
+/// Keeps the role in the status current, and ends the term when another agent has the lease.
+async fn follow(
+    mut decisions: watch::Receiver<Decision>,
+    status: StatusFile,
+    term: CancellationToken,
+) {
+    while decisions.changed().await.is_ok() {
+        let Decision { role, error, .. } = decisions.borrow_and_update().clone();
+        if !role.is_working() {
+            return term.cancel();
+        }
+        status.update_if_changed(|status| (status.role, status.lease_error) = (role, error));
+    }
+}
+
+/// A standby shows the active agent's times, so that alerts on their age stay correct. Its own old failures are dropped.
+fn mirror(status: &mut Status, decision: &Decision) {
+    let holder = decision.holder.as_deref();
+    let report = holder.map_or_else(|| status.report(), |lease| lease.report.clone());
+    let problem = match (&decision.error, holder) {
+        (Some(error), _) => Some(format!("cannot read or write the lease: {error}")),
+        (None, Some(lease)) if decision.is_renewed => match &report.problem {
+            Some(problem) => Some(format!("the active agent {} reports: {problem}", lease.holder)),
+            None if decision.reach == Reach::Quorum => None,
+            None => Some("this standby cannot reach a quorum of the cluster".to_owned()),
+        },
+        (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),
+    };
+    *status = Status {
+        role: Role::Standby,
+        active_agent: holder.map(|lease| lease.holder.clone()),
+        standby_problem: problem,
+        lease_error: decision.error.clone(),
+        last_backup_id: report.last_backup_id,
+        last_success_at: report.last_success_at,
+        last_proved_at: report.last_proved_at,
+        recorded_at: report.recorded_at,
+        recorded_revision: report.recorded_revision,
+        timeline: report.timeline,
+        timeline_changed_at: report.timeline_changed_at,
+        key_loss: report.key_loss,
+        pid: status.pid,
+        n_stored: status.n_stored,
+        n_failed: status.n_failed,
+        last_notification_error: status.last_notification_error.take(),
+        updated_at: status.updated_at,
+        ..Status::default()
+    };
+}

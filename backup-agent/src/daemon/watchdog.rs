@@ -1,0 +1,64 @@
+//! Notices that backups have stopped, whatever the scheduler is stuck on, and sends the notifications about recording.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use tokio::sync::watch;
+
+use super::notifications::Notifications;
+use super::status_file::{Status, StatusFile};
+use crate::notify::{Event, Kind};
+
+const CHECK_EVERY: Duration = Duration::from_secs(1);
+/// The status is rewritten this often, so that an old `updated_at` proves that the agent is dead or frozen.
+const REFRESH_EVERY_CHECKS: u64 = 10;
+
+/// When the scheduler must have moved on, and what to report if it has not.
+#[derive(Clone, Debug)]
+pub(super) struct Expectation {
+    pub(super) by: Timestamp,
+    pub(super) otherwise: String,
+}
+
+pub(super) async fn run(
+    expectations: watch::Receiver<Option<Expectation>>,
+    status: StatusFile,
+    notifications: Notifications,
+) {
+    let mut recording = RecordingAlert::default();
+    for n_checks in 0_u64.. {
+        let missed = expectations.borrow().clone().filter(|it| Timestamp::now() > it.by);
+        let (overdue, current) = (missed.map(|missed| missed.otherwise), status.status());
+        if let (Some(message), None) = (&overdue, &current.overdue) {
+            tracing::error!("{message}");
+            notifications.send(Event::new(Kind::BackupFailed, message));
+        }
+        if let Some(event) = recording.follow(&current) {
+            notifications.send(Event { timeline: current.timeline, ..event });
+        }
+        if overdue != current.overdue || n_checks % REFRESH_EVERY_CHECKS == 0 {
+            status.update(|status| status.overdue = overdue);
+        }
+        tokio::time::sleep(CHECK_EVERY).await;
+    }
+}
+
+#[derive(Default)]
+struct RecordingAlert {
+    is_raised: bool,
+    recorded_at: Option<Timestamp>,
+}
+
+impl RecordingAlert {
+    fn follow(&mut self, status: &Status) -> Option<Event> {
+        if let Some(error) = &status.recording_error {
+            self.recorded_at = status.recorded_at;
+            let was_raised = std::mem::replace(&mut self.is_raised, true);
+            return (!was_raised).then(|| Event::new(Kind::RecordingFailed, error));
+        }
+        // Stepping down also clears the error. Only a new confirmation shows that some agent is recording.
+        let at = status.recorded_at.filter(|at| self.is_raised && Some(*at) != self.recorded_at)?;
+        self.is_raised = false;
+        Some(Event::new(Kind::RecordingRecovered, format!("all changes up to {at:.0} are stored")))
+    }
+}

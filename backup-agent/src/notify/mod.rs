@@ -1,0 +1,8 @@
+//! Notifications: the events, and their delivery to a webhook and to the operator's commands.
+
+mod event;
+mod hook;
+mod notifier;
+
+pub use event::{Event, Kind, no_quorum};
+pub use notifier::Notifier;

@@ -1,0 +1,127 @@
+//! Delivers one event. A failed delivery is logged and returned, and never fails a backup.
+
+use std::path::PathBuf;
+
+use serde_json::{Map, Value};
+
+use super::event::{Event, Kind};
+use super::hook::{self, HOOK_TIMEOUT};
+use crate::durable::create_private_file;
+use crate::webhook::Webhook;
+
+/// Chat services reject long messages, and the kernel rejects long variables.
+const TEXT_CHARS_MAX: usize = 2000;
+
+#[derive(Clone, Debug)]
+pub struct Notifier {
+    pub webhook: Option<Webhook>,
+    pub on_failure: Option<String>,
+    pub on_success: Option<String>,
+    pub host: String,
+    pub store: String,
+    /// Exists while the last backup has failed, so that the next process can report the recovery.
+    pub failure_marker: PathBuf,
+}
+
+impl Notifier {
+    /// Posts the event and runs its command.
+    pub async fn send(&self, event: Event) -> Result<(), String> {
+        let event = self.track_failure(event);
+        let (posted, ran) = tokio::join!(self.post(&event), self.run_hook(&event));
+        posted.and(ran)
+    }
+
+    /// Turns the first success after a failure into a recovery.
+    pub fn track_failure(&self, mut event: Event) -> Event {
+        if self.webhook.is_none() && self.on_failure.is_none() && self.on_success.is_none() {
+            return event;
+        }
+        let is_good_backup = matches!(event.kind, Kind::BackupSucceeded | Kind::BackupRecovered);
+        if is_good_backup && std::fs::remove_file(&self.failure_marker).is_ok() {
+            event.kind = Kind::BackupRecovered;
+        }
+        if event.kind == Kind::BackupFailed
+            && let Err(error) = create_private_file(&self.failure_marker)
+        {
+            tracing::warn!(%error, "cannot remember the failure for the next process");
+        }
+        event
+    }
+
+    /// Routine successes are not posted.
+    pub async fn post(&self, event: &Event) -> Result<(), String> {
+        let webhook = self.webhook.as_ref().filter(|_| event.kind != Kind::BackupSucceeded);
+        let Some(webhook) = webhook else { return Ok(()) };
+        let posted = webhook.call(Some(&self.json(event))).await;
+        posted.map_err(|error| logged(format!("cannot post the notification to {error}")))
+    }
+
+    pub async fn run_hook(&self, event: &Event) -> Result<(), String> {
+        let (flag, command) = match event.kind.is_success() {
+            true => ("--on-success", &self.on_success),
+            false => ("--on-failure", &self.on_failure),
+        };
+        let Some(command) = command else { return Ok(()) };
+        let ran = hook::run(command, &self.facts(event), HOOK_TIMEOUT).await;
+        ran.map_err(|error| logged(format!("the {flag} command failed: {error}")))
+    }
+
+    fn facts(&self, event: &Event) -> Map<String, Value> {
+        let Ok(Value::Object(mut facts)) = serde_json::to_value(event) else { return Map::new() };
+        let Self { host, store, .. } = self;
+        let mut text = format!("{} ({host}, {store}): {}", event.kind.title(), event.message);
+        text.extend(event.hint.as_ref().map(|hint| format!(". {hint}")));
+        for (name, value) in [("text", &text), ("host", host), ("store", store)] {
+            facts.insert(name.to_owned(), value.as_str().into());
+        }
+        for value in facts.values_mut() {
+            if let Value::String(text) = value {
+                let plain = text.chars().map(|c| if c.is_control() { ' ' } else { c });
+                *text = plain.take(TEXT_CHARS_MAX).collect();
+            }
+        }
+        facts
+    }
+
+    fn json(&self, event: &Event) -> String {
+        let mut facts = self.facts(event);
+        // Slack would render `<!channel>` as a mention and `<url|label>` as a link.
+        if let Some(Value::String(text)) = facts.get_mut("text") {
+            *text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+        }
+        facts.insert("mrkdwn".to_owned(), false.into());
+        Value::Object(facts).to_string()
+    }
+}
+
+fn logged(error: String) -> String {
+    tracing::warn!("{error}");
+    error
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn text_stays_text_for_slack_and_for_the_shell() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let output = directory.path().join("output");
+        let notifier = Notifier {
+            webhook: None,
+            on_failure: Some(format!("printf %s \"$QUORATE_NOTIFY_MESSAGE\" > {output:?}")),
+            on_success: None,
+            host: "cp1".into(),
+            store: "file:///b".into(),
+            failure_marker: directory.path().join("marker"),
+        };
+        let event = Event::new(Kind::BackupFailed, "<m1> & \"$(echo x)\"\0\n");
+        let posted: Value = serde_json::from_str(&notifier.json(&event)).expect("JSON");
+        assert_eq!(
+            posted["text"],
+            "Backup failed (cp1, file:///b): &lt;m1&gt; &amp; \"$(echo x)\"  "
+        );
+        notifier.send(event).await.expect("sent");
+        assert_eq!(std::fs::read_to_string(output).expect("a file"), "<m1> & \"$(echo x)\"  ");
+    }
+}

@@ -1,0 +1,101 @@
+//! How a directory store creates files: safe against a second writer, and readable by the store's owner even if root wrote them.
+
+use std::fs::{self, File};
+use std::io::ErrorKind;
+use std::os::unix::fs::{MetadataExt, fchown, lchown};
+use std::path::Path;
+
+use quorate_files::OwnerOnly;
+
+use crate::durable::{create_private_file, part_path, seal_file};
+use crate::error::{AgentError, Result};
+
+/// A user id and a group id.
+type Owner = (u32, u32);
+
+/// Creates `target` below `root` with what `fill` writes. The file appears complete or not at all.
+pub(super) fn write_object(
+    root: &Path,
+    target: &Path,
+    fill: impl FnOnce(&mut File, &Path) -> Result<()>,
+) -> Result<()> {
+    let owner = owner_to_keep(root, target);
+    if let Some(parent) = target.parent() {
+        create_directories(parent, owner)?;
+    }
+    // Two agents may write the same object, and neither may rename the other's partial file.
+    let mut unique = target.as_os_str().to_owned();
+    unique.push(format!(".{:016x}", rand::random::<u64>()));
+    let part = part_path(Path::new(&unique));
+    let mut file = create_private_file(&part)?;
+    if let Some((user, group)) = owner {
+        warn_unless_changed(fchown(&file, Some(user), Some(group)), target);
+    }
+    let filled = fill(&mut file, &part);
+    drop(file);
+    // A partial backup would fill the disk for the next one.
+    filled.and_then(|()| seal_file(&part, target)).inspect_err(|_| drop(fs::remove_file(&part)))
+}
+
+/// Files are private, so a file that `sudo` leaves to root would be unreadable for the scheduled agent.
+fn owner_to_keep(root: &Path, target: &Path) -> Option<Owner> {
+    if !rustix::process::geteuid().is_root() {
+        return None;
+    }
+    for directory in target.ancestors().skip(1) {
+        let Ok(metadata) = fs::metadata(directory) else { continue };
+        if metadata.uid() != 0 {
+            return Some((metadata.uid(), metadata.gid()));
+        }
+        if root.starts_with(directory) {
+            break;
+        }
+    }
+    None
+}
+
+fn create_directories(path: &Path, owner: Option<Owner>) -> Result<()> {
+    let missing: Vec<_> = path.ancestors().take_while(|directory| !directory.exists()).collect();
+    for directory in missing.into_iter().rev() {
+        match (fs::DirBuilder::new().owner_only().create(directory), owner) {
+            (Ok(()), Some((user, group))) => {
+                warn_unless_changed(lchown(directory, Some(user), Some(group)), directory);
+            }
+            (Err(error), _) if error.kind() != ErrorKind::AlreadyExists => {
+                return Err(AgentError::io("create", directory)(error));
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+/// Some network file systems forbid `chown`. That must not fail a backup.
+fn warn_unless_changed(changed: std::io::Result<()>, path: &Path) {
+    if let Err(error) = changed {
+        tracing::warn!(path = %path.display(), %error, "cannot give the file to the store's owner");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Write;
+
+    use super::*;
+
+    #[test]
+    fn overlapping_writers_each_publish_a_complete_file() {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let target = root.path().join("c1/object");
+        let write = |file: &mut File, text: &str| {
+            file.write_all(text.as_bytes()).map_err(AgentError::io("write", &target))
+        };
+        write_object(root.path(), &target, |first, _| {
+            write(first, "first")?;
+            write_object(root.path(), &target, |second, _| write(second, "second"))?;
+            write(first, " writer")
+        })
+        .expect("written");
+        assert_eq!(fs::read_to_string(&target).expect("a file"), "first writer");
+    }
+}

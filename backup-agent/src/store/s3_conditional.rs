@@ -1,0 +1,72 @@
+//! Conditional writes to S3 (`If-Match`, `If-None-Match`), with a fallback for stores that reject them.
+
+use std::sync::atomic::Ordering;
+
+use bytes::Bytes;
+
+use super::s3::S3Store;
+use super::s3_client::store_error;
+use super::snapshot_store::{Observed, SMALL_OBJECT_MAX, SnapshotStore};
+use crate::error::Result;
+
+/// What must be true of an object for a write to replace it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Precondition<'a> {
+    None,
+    Absent,
+    HasEtag(&'a str),
+}
+
+impl S3Store {
+    pub(super) async fn observe_object(&self, name: &str) -> Result<Option<Observed>> {
+        let request = self.client.get_object().bucket(&self.bucket).key(self.key(name)?);
+        let mut answer = match request.send().await {
+            Ok(answer) => answer,
+            Err(error) if error.as_service_error().is_some_and(|it| it.is_no_such_key()) => {
+                return Ok(None);
+            }
+            Err(error) => return Err(store_error(&self.describe(), "read", &error)),
+        };
+        let bytes = self.read_body(name, &mut answer.body, SMALL_OBJECT_MAX).await?;
+        Ok(Some(Observed { bytes, etag: answer.e_tag }))
+    }
+
+    pub(super) async fn replace_object(
+        &self,
+        name: &str,
+        bytes: Bytes,
+        previous: Option<&Observed>,
+    ) -> Result<bool> {
+        let key = self.key(name)?;
+        let precondition = match previous {
+            None => Some(Precondition::Absent),
+            Some(previous) => previous.etag.as_deref().map(Precondition::HasEtag),
+        };
+        let mut rejection = None;
+        if let Some(precondition) = precondition
+            && !self.rejects_preconditions.load(Ordering::Relaxed)
+        {
+            let put = || self.put_object(&key, bytes.clone(), None, false, precondition);
+            match self.with_accepted_checksum(put).await {
+                Ok(()) => return Ok(true),
+                Err(error) if error.is_retryable() => return Err(error),
+                Err(error) => rejection = Some(error.to_string()),
+            }
+        }
+        // Stores disagree on status codes, so the object itself has to show whether another writer was faster.
+        let current = self.observe_object(name).await?.map(|current| current.bytes);
+        if current.as_ref() != previous.map(|previous| &previous.bytes) {
+            // The SDK may have retried a write that had already succeeded.
+            return Ok(current == Some(bytes));
+        }
+        if rejection.as_ref().is_some_and(|error| error.contains("ConditionalRequestConflict")) {
+            return Ok(false);
+        }
+        self.put_bytes(name, bytes).await?;
+        if let Some(error) = rejection {
+            tracing::info!(%error, "the store rejects conditional writes; using plain writes");
+            self.rejects_preconditions.store(true, Ordering::Relaxed);
+        }
+        Ok(true)
+    }
+}

@@ -1,0 +1,123 @@
+//! Health, metrics and notifications when backups stop or the cluster loses its data.
+
+use std::os::unix::fs::PermissionsExt;
+
+use crate::support::{Agent, Cluster, Inbox, Observed, YEARLY, client, put_many, text};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hung_drill_makes_the_next_backup_overdue() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let (directory, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
+    let server = directory.path().join("server");
+    // Hangs until the test deletes it.
+    std::fs::write(
+        &server,
+        "#!/bin/sh\nfor i in $(seq 600); do [ -e \"$0\" ] || exit 1; sleep 0.2; done\n",
+    )
+    .expect("written");
+    std::fs::set_permissions(&server, PermissionsExt::from_mode(0o755)).expect("executable");
+    let agent = Agent::with_directory(&directory.path().join("store"))
+        .with("--endpoints", &cluster.endpoints())
+        .with("--drill-schedule", "@weekly")
+        .with("--server-binary", text(&server));
+    let running = Observed::start(
+        &inbox.attach(agent),
+        &["--schedule", "@every 2s", "--overdue-after", "2s"],
+    );
+    let status =
+        running.until(|it| it["problem"].to_string().contains("waiting for a drill")).await;
+    assert_eq!(status["healthy"], false);
+    assert!(running.get("/health").await.contains(" 503 "));
+    running.assert_metrics(&["overdue 1", "healthy 0"]).await;
+    std::fs::remove_file(&server).expect("removed");
+    for event in ["backup_failed", "drill_failed", "backup_recovered"] {
+        inbox.wait_for(event).await;
+    }
+    running.until_healthy("active").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_without_quorum_is_a_failure() {
+    let mut cluster = Cluster::start("3.7.4", 2).await;
+    let (store, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
+    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    let running =
+        Observed::start(&inbox.attach(agent), &["--schedule", "@every 2s", "--delta-every", "1s"]);
+    running.until_healthy("active").await;
+    cluster.kill(1);
+    let failing = running.until(|it| it["problem"].to_string().contains("has no quorum")).await;
+    let later = running.until(|it| it["n_failed"].as_u64() > failing["n_failed"].as_u64()).await;
+    assert_eq!(later["last_success_at"], failing["last_success_at"]);
+    running.assert_metrics(&["failing 1", "healthy 0"]).await;
+    inbox.wait_for("recording_failed").await;
+    cluster.restart(1).await;
+    inbox.wait_for("backup_recovered").await;
+    inbox.wait_for("recording_recovered").await;
+    assert_eq!(inbox.events().iter().filter(|event| *event == "backup_failed").count(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_loss_is_reported_until_it_is_unpinned() {
+    let mut cluster = Cluster::start("3.7.4", 1).await;
+    put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
+    let (store, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
+    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    let running = Observed::start(
+        &inbox.attach(agent.clone()),
+        &[YEARLY[0], YEARLY[1], "--delta-every", "1s"],
+    );
+    let good = running.until_healthy("active").await;
+    cluster.kill(0);
+    std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
+    cluster.restart(0).await;
+    let timeline = inbox.wait_for("new_timeline").await["timeline"].clone();
+    let loss = inbox.wait_for("key_loss").await;
+    assert_eq!((&loss["keys_before_loss"], &loss["keys"]), (&20.into(), &0.into()));
+    running.until(|it| it["key_loss"].is_string()).await;
+    drop(running);
+
+    let restarted = Observed::start(&agent, &YEARLY);
+    let status = restarted.until(|it| it["key_loss"].is_string()).await;
+    assert_eq!((&status["timeline"], &status["healthy"]), (&timeline, &false.into()));
+    restarted
+        .assert_metrics(&["key_loss 1", "timeline 2", "timeline_changed_timestamp_seconds 1"])
+        .await;
+    let cluster_id = timeline.as_str().and_then(|name| name.strip_suffix(".2")).expect("a name");
+    let id = good["last_backup_id"].as_str().expect("an id");
+    std::fs::remove_file(store.path().join(format!("{cluster_id}/{id}.key-loss.pin")))
+        .expect("a pin");
+    restarted.until_healthy("active").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_now_notifies_and_runs_commands() {
+    let mut cluster = Cluster::start("3.7.4", 1).await;
+    put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
+    let (directory, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
+    let log = directory.path().join("log");
+    let hook = |name: &str| {
+        format!("echo {name} $QUORATE_NOTIFY_EVENT $QUORATE_NOTIFY_KEYS | tee -a {log:?}; exit 1")
+    };
+    let agent = inbox
+        .attach(Agent::with_directory(&directory.path().join("store")))
+        .with("--endpoints", &cluster.endpoints())
+        .with("--spool-dir", text(directory.path()))
+        .with("--on-success", &hook("good"))
+        .with_variable("QUORATE_BACKUP_ON_FAILURE", &hook("bad"));
+    let ran = agent.run(&["backup", "now", "--output", "json"]).await.ok();
+    assert!(ran.json()["id"].is_string() && ran.stderr.contains("--on-success command failed"));
+    cluster.kill(0);
+    let ran = agent.run(&["backup", "now", "--log-level", "debug"]).await.fails(5);
+    assert!(!ran.stderr.contains(Inbox::SECRET));
+    std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
+    cluster.restart(0).await;
+    agent.run(&["backup", "now"]).await.ok();
+    assert_eq!(inbox.events(), ["backup_failed", "new_timeline", "key_loss", "backup_recovered"]);
+    assert!(
+        inbox.wait_for("backup_failed").await["text"].to_string().contains("no endpoint answered")
+    );
+    assert_eq!(
+        std::fs::read_to_string(log).expect("a log"),
+        "good backup_succeeded 20\nbad backup_failed\nbad new_timeline 0\nbad key_loss 0\ngood backup_recovered 0\n"
+    );
+}

@@ -1,0 +1,153 @@
+//! Several agents on one store: one works, and another takes over.
+
+use std::net::Ipv4Addr;
+
+use quorate_backup_agent::store::{S3Options, S3Store, SnapshotStore};
+use rustix::process::Signal;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::{JoinHandle, JoinSet};
+
+use crate::support::{
+    Agent, BUCKET, Cluster, Observed, StrictS3, Trouble, TroubledS3, YEARLY, client, key_files,
+    put_many, text,
+};
+
+fn recorder(agent: &Agent, lease: &str) -> Observed {
+    let flags = ["--delta-every", "200ms", "--lease-duration", lease];
+    Observed::start(agent, &[&YEARLY[..], &flags].concat())
+}
+
+async fn n_backups(store: &Agent) -> usize {
+    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    listed["backups"].as_array().expect("backups").len()
+}
+
+/// On S3, with a key that cannot delete.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_takes_over_from_a_frozen_agent() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let server = StrictS3::start().await;
+    let proxy = TroubledS3::start(&server.url).await;
+    proxy.set(Trouble::Refuse("DELETE", 403, "AccessDenied"));
+    let store = Agent::with_s3_at(&proxy.url, "b");
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let first = recorder(&agent, "8s");
+    first.until_healthy("active").await;
+    let second = recorder(&agent, "8s");
+    assert_eq!(second.until(|it| it["role"] == "standby").await["healthy"], false);
+    let standby = second.until_healthy("standby").await;
+    assert_eq!(standby["last_success_at"], first.status()["last_success_at"]);
+    second.assert_metrics(&["active 0", "healthy 1", "failures 0", "last_success_timestamp"]).await;
+    assert_eq!(n_backups(&store).await, 1);
+    agent.run(&["backup", "now"]).await.ok();
+    agent.run(&["run", "--runs", "1", "--schedule", "* * * * * *"]).await.ok();
+
+    first.signal(Signal::STOP);
+    let last = put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
+    second.until(|it| it["role"] == "active" && it["recorded_revision"] == last).await;
+    first.signal(Signal::CONT);
+    first.until_healthy("standby").await;
+    assert_eq!(n_backups(&store).await, 3);
+    let target = tempfile::tempdir().expect("a temporary directory");
+    let restore = store.with("--data-dir", text(&target.path().join("data")));
+    restore.run(&["restore", "--revision", &last.to_string()]).await.ok();
+}
+
+/// The first lease lasts longer than the test waits, so neither takeover can come from expiry.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_and_a_clean_stop_do_not_wait_for_expiry() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let store = tempfile::tempdir().expect("a temporary directory");
+    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    recorder(&agent, "1h").until_healthy("active").await;
+    let restarted = recorder(&agent, "1h");
+    restarted.until_healthy("active").await;
+    let standby = recorder(&agent, "3s");
+    standby.until(|it| it["role"] == "standby").await;
+    restarted.signal(Signal::TERM);
+    standby.until_healthy("active").await;
+    assert_eq!(restarted.until(|it| it["state"] == "stopped").await["healthy"], false);
+}
+
+/// Forwards a new port to `url`. Aborting the task cuts every connection.
+async fn forward(url: &str) -> (String, JoinHandle<()>) {
+    let upstream = url.trim_start_matches("http://").to_owned();
+    let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+    let url = format!("http://{}", listener.local_addr().expect("an address"));
+    let task = tokio::spawn(async move {
+        let mut connections = JoinSet::new();
+        while let Ok((mut near, _)) = listener.accept().await {
+            let mut far = TcpStream::connect(&upstream).await.expect("a member");
+            connections
+                .spawn(async move { tokio::io::copy_bidirectional(&mut near, &mut far).await });
+        }
+    });
+    (url, task)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_agent_that_cannot_reach_the_cluster_is_replaced() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(directory.path());
+    let (url, link) = forward(&cluster.endpoints()).await;
+    let first = recorder(&store.clone().with("--endpoints", &url), "6s");
+    first.until_healthy("active").await;
+    let second = recorder(&store.with("--endpoints", &cluster.endpoints()), "6s");
+    second.until_healthy("standby").await;
+    link.abort();
+    second.until_healthy("active").await;
+    let cut_off =
+        first.until(|it| it["problem"].to_string().contains("standby cannot reach")).await;
+    assert_eq!(cut_off["role"], "standby");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_agent_works_after_the_cluster_id_has_changed() {
+    let mut cluster = Cluster::start_with("3.7.4", 1, &["--initial-cluster-token=old"]).await;
+    let store = tempfile::tempdir().expect("a temporary directory");
+    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    let first = recorder(&agent, "6s");
+    let old = first.until(|it| it["timeline"].is_string()).await["timeline"].clone();
+    let second = recorder(&agent, "6s");
+    second.until_healthy("standby").await;
+    cluster.kill(0);
+    second.until(|it| it["problem"].to_string().contains("the active agent")).await;
+    std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
+    cluster.restart(0).await;
+    first
+        .until(|one| {
+            let other = second.status();
+            let mut roles = [one["role"].as_str(), other["role"].as_str()];
+            roles.sort();
+            roles == [Some("active"), Some("standby")]
+                && [one, &other].iter().all(|it| it["healthy"] == true && it["timeline"] != old)
+        })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_stale_write_is_rejected_with_and_without_conditional_writes() {
+    let server = StrictS3::start().await;
+    let proxy = TroubledS3::start(&server.url).await;
+    let keys = tempfile::tempdir().expect("a temporary directory");
+    let options = S3Options {
+        // Without a region the SDK would ask the instance metadata service.
+        region: Some("us-east-1".into()),
+        endpoint: Some(proxy.url.clone()),
+        key_files: Some(key_files(keys.path())),
+        ..S3Options::default()
+    };
+    for (prefix, trouble) in [("with", Trouble::None), ("without", Trouble::RefuseConditions)] {
+        proxy.set(trouble);
+        let store = S3Store::open(BUCKET, prefix, &options).await.expect("a store");
+        assert_eq!(store.observe("l").await.expect("read"), None);
+        assert!(store.replace("l", "1".into(), None).await.expect("written"));
+        assert!(!store.replace("l", "2".into(), None).await.expect("rejected"));
+        let seen = store.observe("l").await.expect("read");
+        assert!(store.replace("l", "3".into(), seen.as_ref()).await.expect("written"));
+        assert!(!store.replace("l", "4".into(), seen.as_ref()).await.expect("rejected"));
+        assert_eq!(store.get_bytes("l", 1).await.expect("read"), "3");
+    }
+    assert_eq!(proxy.n_refused(), 1, "the condition is sent once, and then left out");
+}

@@ -1,0 +1,65 @@
+//! Secrets that are replaced while `run` is running.
+
+use rustix::process::Signal;
+use testbed::{Leaf, Pki};
+
+use crate::support::{Agent, Cluster, Observed, StrictS3, YEARLY, key_files, put_many, text};
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rotated_secrets_reach_backups_and_the_recorder() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    cluster.enable_auth("old").await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let pki = Pki::new(&directory.path().join("pki")).expect("a CA");
+    let pair = pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate");
+    let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
+    let (password, ca) = (directory.path().join("password"), directory.path().join("ca"));
+    let (id, secret) = key_files(directory.path());
+    std::fs::write(&password, "old").expect("written");
+    std::fs::copy(pki.ca(), &ca).expect("copied");
+    let agent = Agent::with_s3_at(&server.url, "b")
+        .with("--endpoints", &cluster.endpoints())
+        .with("--user", "root")
+        .with("--password-file", text(&password))
+        .with("--s3-cacert", text(&ca))
+        .with("--s3-access-key-id-file", text(&id))
+        .with("--s3-secret-access-key-file", text(&secret));
+    let running = Observed::start(
+        &agent,
+        &[YEARLY[0], YEARLY[1], "--delta-every", "200ms", "--store-timeout", "10"],
+    );
+    running.until(|it| it["recorded_at"].is_string()).await;
+
+    // The server keeps its key and certificate, so a wrong one in the file shows that the file is read.
+    let other = Pki::new(&directory.path().join("other")).expect("a CA");
+    for (file, wrong, error) in [
+        (&secret, b"wrong".to_vec(), "SignatureDoesNotMatch"),
+        (&ca, std::fs::read(other.ca()).expect("a CA"), "certificate"),
+    ] {
+        let right = std::fs::read(file).expect("a file");
+        std::fs::write(file, wrong).expect("written");
+        running.signal(Signal::HUP);
+        running
+            .until(|it| {
+                it["lease_error"].to_string().contains(error)
+                    || it["recording_error"].to_string().contains(error)
+            })
+            .await;
+        std::fs::write(file, right).expect("written");
+        running.signal(Signal::HUP);
+        running.until_healthy("active").await;
+    }
+
+    let root = async |password: &str| {
+        let mut config = quorate_client::Config::new([cluster.endpoints()]);
+        let (user, password) = ("root".to_owned(), password.to_owned());
+        config.credentials = Some(quorate_client::Credentials::Password { user, password });
+        quorate_client::Client::connect(config).await.expect("a client")
+    };
+    let n_stored = running.status()["n_stored"].as_u64();
+    root("old").await.auth().user_change_password("root", "new").await.expect("changed");
+    std::fs::write(&password, "new").expect("written");
+    running.until(|it| it["n_stored"].as_u64() > n_stored).await;
+    let last = put_many(&root("new").await, "k", 3, 10).await;
+    running.until(|it| it["recorded_revision"] == last && it["healthy"] == true).await;
+}

@@ -1,0 +1,153 @@
+//! Backups that are hard to reach: owned by root, archived, hidden by delete markers, or pinned in another store.
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
+use std::os::unix::process::CommandExt;
+
+use serde_json::Value;
+
+use crate::support::{Agent, BUCKET, Cluster, StrictS3, Trouble, TroubledS3, text};
+
+const NOBODY: u32 = 65_534;
+
+async fn back_up(store: &Agent, cluster: &Cluster) -> Value {
+    let flags = ["backup", "now", "--output", "json", "--endpoints", &cluster.endpoints()];
+    store.run(&flags).await.ok().json()
+}
+
+fn object(backup: &Value, suffix: &str) -> String {
+    let field = |name: &str| backup[name].as_str().expect("text");
+    format!("{}/{}.{suffix}", field("cluster_id"), field("id"))
+}
+
+/// Root can read everything, so a test that runs as root also runs the agent as `nobody`.
+#[tokio::test(flavor = "multi_thread")]
+async fn files_keep_their_owner_and_unreadable_ones_stop_nothing() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (root, is_root) = (directory.path(), rustix::process::geteuid().is_root());
+    if is_root {
+        chown(root, Some(NOBODY), Some(NOBODY)).expect("an owner");
+    }
+    let store = Agent::with_directory(root);
+    let as_owner = |arguments: &[&str]| {
+        let mut command = store.command(arguments);
+        if is_root {
+            command.uid(NOBODY).gid(NOBODY);
+        }
+        let output = command.env_remove("TMPDIR").output().expect("the agent starts");
+        assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+        String::from_utf8(output.stdout).expect("text")
+    };
+    let manifest = root.join(object(&back_up(&store, &cluster).await, "manifest.json"));
+    let owner = |path: &std::path::Path| fs::metadata(path).map(|it| (it.uid(), it.gid())).ok();
+    assert_eq!([owner(&manifest), manifest.parent().and_then(owner)], [owner(root); 2]);
+    as_owner(&["verify", "latest"]);
+
+    let closed = [root.join("lost+found"), root.join("abc123"), manifest];
+    for path in &closed {
+        let _ = fs::create_dir(path);
+        fs::set_permissions(path, PermissionsExt::from_mode(0o000)).expect("closed");
+    }
+    as_owner(&["backup", "now", "--endpoints", &cluster.endpoints()]);
+    as_owner(&[
+        "run",
+        "--runs",
+        "1",
+        "--schedule",
+        "@every 1s",
+        "--endpoints",
+        &cluster.endpoints(),
+    ]);
+    let listed = as_owner(&["list"]);
+    assert_eq!(listed.matches("unreadable").count(), 2, "{listed}");
+    assert!(listed.contains("abc123") && !listed.contains("lost+found"), "{listed}");
+    as_owner(&["restore", "latest", "--data-dir", text(&root.join("restored"))]);
+    for path in &closed {
+        fs::set_permissions(path, PermissionsExt::from_mode(0o700)).expect("opened");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_archived_manifest_stops_nothing_and_snapshots_are_read_back() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let server = StrictS3::start().await;
+    let proxy = TroubledS3::start(&server.url).await;
+    let store = Agent::with_s3_at(&proxy.url, "b");
+    let old = object(&back_up(&store, &cluster).await, "manifest.json");
+    let request = format!("GET /{BUCKET}/b/{old}").leak();
+    proxy.set(Trouble::Refuse(request, 403, "InvalidObjectState"));
+    back_up(&store, &cluster).await;
+    let listed = store.run(&["list"]).await.ok().stdout;
+    assert!(listed.contains("unreadable") && listed.contains("InvalidObjectState"), "{listed}");
+    store.run(&["verify", "latest"]).await.ok();
+
+    proxy.set(Trouble::RefuseSnapshotReads);
+    let take = store.with("--endpoints", &cluster.endpoints());
+    take.run(&["backup", "now"]).await.fails(6);
+    take.run(&["backup", "now", "--verify", "head"]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn locked_backups_are_found_under_delete_markers() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let server = StrictS3::start_with_lock(true).await;
+    let store = Agent::with_s3_at(&server.url, "b");
+    let locked = back_up(&store.clone().with("--object-lock-days", "1"), &cluster).await;
+    back_up(&store, &cluster).await;
+    let s3 = server.client();
+    let objects = s3.list_objects_v2().bucket(BUCKET).send().await.expect("listed");
+    for object in objects.contents() {
+        s3.delete_object().bucket(BUCKET).set_key(object.key.clone()).send().await.expect("hidden");
+    }
+    let ids = async || {
+        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+        listed["backups"]
+            .as_array()
+            .expect("backups")
+            .iter()
+            .map(|it| it["id"].clone())
+            .collect::<Vec<_>>()
+    };
+    assert_eq!(ids().await, [locked["id"].clone()]);
+    let target = tempfile::tempdir().expect("a temporary directory");
+    store.run(&["restore", "latest", "--data-dir", text(&target.path().join("data"))]).await.ok();
+    let new = back_up(&store, &cluster).await;
+    let pruned = store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok().stdout;
+    assert!(pruned.contains("0 backups deleted"), "{pruned}");
+    assert_eq!(ids().await, [locked["id"].clone(), new["id"].clone()]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_pin_in_one_store_holds_in_all() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let (near, far) = (directory.path().join("near"), directory.path().join("far"));
+    let both = Agent::with_directory(&near).with("--store", &format!("file://{}", far.display()));
+    let (pinned, other) = (back_up(&both, &cluster).await, back_up(&both, &cluster).await);
+    fs::write(far.join(object(&pinned, "pin")), "{}").expect("pinned");
+    let run =
+        both.clone().with("--endpoints", &cluster.endpoints()).with("--schedule", "@every 1s");
+    run.run(&["run", "--runs", "1", "--keep-last", "1"]).await.ok();
+    both.run(&["prune", "--keep-last", "1", "--yes"]).await.ok();
+    assert!(!near.join(object(&other, "manifest.json")).exists());
+
+    fs::remove_dir_all(&far).expect("removed");
+    fs::write(&far, "").expect("a store that cannot be listed");
+    both.run(&["prune", "--keep-last", "1", "--yes"]).await.fails(6);
+    assert!(near.join(object(&pinned, "manifest.json")).exists());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_ca_file_is_a_configuration_error() {
+    let directory = tempfile::tempdir().expect("a temporary directory");
+    let pem =
+        fs::read_to_string(testbed::Pki::new(directory.path()).expect("a CA").ca()).expect("PEM");
+    let (file, server) = (directory.path().join("broken.pem"), StrictS3::start().await);
+    let no_certificate = "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n";
+    for content in [&pem[..pem.len() / 2], no_certificate, ""] {
+        fs::write(&file, content).expect("written");
+        let store = Agent::with_s3_at(&server.url, "b").with("--s3-cacert", text(&file));
+        assert!(store.run(&["list"]).await.fails(2).stderr.contains("broken.pem"));
+    }
+}

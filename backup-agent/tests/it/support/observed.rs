@@ -1,0 +1,134 @@
+//! A running agent that a test can observe and signal, and a webhook receiver.
+
+use std::net::Ipv4Addr;
+use std::process::Child;
+use std::sync::{Arc, Mutex};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+
+use super::{Agent, free_ports, text};
+
+const PATIENCE: Duration = Duration::from_secs(60);
+const POLL: Duration = Duration::from_millis(50);
+/// A schedule that takes only the first backup.
+pub const YEARLY: [&str; 2] = ["--schedule", "0 0 1 1 *"];
+
+/// Killed with SIGKILL when it is dropped.
+pub struct Observed {
+    process: Child,
+    port: u16,
+    directory: tempfile::TempDir,
+}
+
+impl Observed {
+    pub fn start(agent: &Agent, arguments: &[&str]) -> Self {
+        let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
+        let agent = agent.clone().with("--status-file", text(&directory.path().join("status")));
+        let agent = agent.with("--metrics-address", &format!("127.0.0.1:{port}"));
+        let process = agent.command(&[&["run"], arguments].concat()).spawn();
+        Self { process: process.expect("the agent starts"), port, directory }
+    }
+
+    pub fn status(&self) -> Value {
+        let bytes = std::fs::read(self.directory.path().join("status")).unwrap_or_default();
+        serde_json::from_slice(&bytes).unwrap_or_default()
+    }
+
+    pub async fn until(&self, is_reached: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let status = self.status();
+            if is_reached(&status) {
+                return status;
+            }
+            assert!(Instant::now() < deadline, "{status:#}");
+            tokio::time::sleep(POLL).await;
+        }
+    }
+
+    pub async fn until_healthy(&self, role: &str) -> Value {
+        self.until(|it| {
+            it["role"] == role && it["healthy"] == true && it["last_success_at"].is_string()
+        })
+        .await
+    }
+
+    /// The whole response, with its status line.
+    pub async fn get(&self, path: &str) -> String {
+        let mut socket =
+            TcpStream::connect((Ipv4Addr::LOCALHOST, self.port)).await.expect("a port");
+        socket.write_all(format!("GET {path} HTTP/1.0\r\n\r\n").as_bytes()).await.expect("sent");
+        let mut response = String::new();
+        socket.read_to_string(&mut response).await.expect("a response");
+        response
+    }
+
+    pub async fn assert_metrics(&self, lines: &[&str]) {
+        let metrics = self.get("/metrics").await;
+        for line in lines {
+            assert!(metrics.contains(&format!("\nquorate_backup_{line}")), "{line}: {metrics}");
+        }
+    }
+
+    pub fn signal(&self, signal: Signal) {
+        kill_process(Pid::from_child(&self.process), signal).expect("signalled");
+    }
+}
+
+impl Drop for Observed {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+    }
+}
+
+/// Collects the JSON documents that are posted to it.
+pub struct Inbox {
+    posts: Arc<Mutex<Vec<Value>>>,
+    url_file: tempfile::NamedTempFile,
+}
+
+impl Inbox {
+    pub const SECRET: &str = "T0-secret-path";
+
+    pub async fn start() -> Self {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
+        let url = format!("http://{}/{}\r\n", listener.local_addr().expect("bound"), Self::SECRET);
+        let url_file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(url_file.path(), url).expect("written");
+        let posts: Arc<Mutex<Vec<Value>>> = Arc::default();
+        let received = Arc::clone(&posts);
+        let receive = move |body: String| async move {
+            received.lock().expect("the lock").push(serde_json::from_str(&body).expect("JSON"));
+        };
+        let routes =
+            axum::Router::new().route(&format!("/{}", Self::SECRET), axum::routing::post(receive));
+        tokio::spawn(async move { axum::serve(listener, routes).await });
+        Self { posts, url_file }
+    }
+
+    pub fn attach(&self, agent: Agent) -> Agent {
+        agent.with("--notify-url-file", text(self.url_file.path()))
+    }
+
+    pub fn events(&self) -> Vec<String> {
+        let posts = self.posts.lock().expect("the lock");
+        posts.iter().map(|post| post["event"].as_str().expect("a name").to_owned()).collect()
+    }
+
+    pub async fn wait_for(&self, event: &str) -> Value {
+        let deadline = Instant::now() + PATIENCE;
+        loop {
+            let posts = self.posts.lock().expect("the lock").clone();
+            if let Some(post) = posts.into_iter().find(|post| post["event"] == event) {
+                return post;
+            }
+            assert!(Instant::now() < deadline, "no {event} in {:?}", self.events());
+            tokio::time::sleep(POLL).await;
+        }
+    }
+}
