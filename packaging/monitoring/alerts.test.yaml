@@ -75,3 +75,60 @@ tests:
           - {labels: '{alertname="ChangesNotRecorded"}', value: 1}
           - {labels: '{alertname="OldBackupsStay"}', value: 1}
           - {labels: '{alertname="MemberCorrupt"}', value: 1}
+
+  - name: a takeover by a standby is silent
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_failures{cluster="prod", instance="a"}', values: 0x30}
+      - {series: 'quorate_backup_active{cluster="prod", instance="a"}', values: 1x10 0x20}
+      - {series: 'quorate_backup_active{cluster="prod", instance="b"}', values: 0x9 1x21}
+      - {series: 'quorate_backup_healthy{cluster="prod", instance="a"}', values: 1x8 0x3 1x18}
+      - {series: 'quorate_backup_healthy{cluster="prod", instance="b"}', values: 1x9 0 1x20}
+      - {series: 'quorate_backup_key_loss{cluster="prod", instance="a"}', values: 0x30}
+      - {series: 'quorate_backup_timeline_changed_timestamp_seconds{cluster="prod", instance="a"}', values: -4000x30}
+      - {series: 'quorate_backup_notification_failing{cluster="prod", instance="a"}', values: 0x30}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 11m
+        exp_samples: []
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 29m
+        exp_samples: []
+
+  - name: several agents, and one fault in each cluster
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_failures{cluster="stopped", instance="a"}', values: 0x70}
+      - {series: 'quorate_backup_healthy{cluster="stopped", instance="a"}', values: 0x70}
+      - {series: 'quorate_backup_healthy{cluster="stopped", instance="b"}', values: 0x70}
+      - {series: 'quorate_backup_healthy{cluster="cut-off", instance="a"}', values: 1x70}
+      - {series: 'quorate_backup_healthy{cluster="cut-off", instance="b"}', values: 0x70}
+      - {series: 'quorate_backup_active{cluster="split", instance="a"}', values: 1x70}
+      - {series: 'quorate_backup_active{cluster="split", instance="b"}', values: 1x70}
+      - {series: 'quorate_backup_healthy{cluster="wiped", instance="a"}', values: 0x30 1x40}
+      - {series: 'quorate_backup_key_loss{cluster="wiped", instance="a"}', values: 1x30 0x40}
+      - {series: 'quorate_backup_key_loss{cluster="wiped", instance="b"}', values: 1x30 0x40}
+      - {series: 'quorate_backup_timeline_changed_timestamp_seconds{cluster="wiped", instance="a"}', values: 0x70}
+      - {series: 'quorate_backup_notification_failing{cluster="mute", instance="a"}', values: 1x70}
+    promql_expr_test:
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="ClusterLostKeys", cluster="wiped"}', value: 1}
+          - {labels: '{alertname="NewBackupTimeline", cluster="wiped"}', value: 1}
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="ClusterLostKeys", cluster="wiped"}', value: 1}
+          - {labels: '{alertname="NewBackupTimeline", cluster="wiped"}', value: 1}
+          - {labels: '{alertname="BackupsStopped", cluster="stopped"}', value: 1}
+          - {labels: '{alertname="BackupAgentUnhealthy", cluster="cut-off"}', value: 1}
+          - {labels: '{alertname="SeveralBackupAgentsActive", cluster="split"}', value: 1}
+          - {labels: '{alertname="BackupNotificationsFail", cluster="mute"}', value: 1}
+      - expr: count by (alertname, cluster) (ALERTS{alertstate="firing"})
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="BackupsStopped", cluster="stopped"}', value: 1}
+          - {labels: '{alertname="BackupAgentUnhealthy", cluster="cut-off"}', value: 1}
+          - {labels: '{alertname="SeveralBackupAgentsActive", cluster="split"}', value: 1}
+          - {labels: '{alertname="BackupNotificationsFail", cluster="mute"}', value: 1}

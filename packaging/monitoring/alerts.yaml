@@ -59,6 +59,53 @@ groups:
           summary: Read last_error in the status file on {{ $labels.instance }}. The last {{ $value }} runs have failed.
           runbook: docs/backup.md#when-it-fails
 
+      # A standby is healthy only while the active agent is. A key loss has its own alert.
+      - alert: BackupsStopped
+        expr: max by (cluster) (quorate_backup_healthy) == 0 unless max by (cluster) (quorate_backup_key_loss) == 1
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: Read the reason at /health on the backup agents of {{ $labels.cluster }}. Backups or the recording of changes have stopped.
+          runbook: docs/backup.md#is-it-still-running
+
+      - alert: BackupAgentUnhealthy
+        expr: quorate_backup_healthy == 0 and on (cluster) max by (cluster) (quorate_backup_healthy) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Read the reason at /health on {{ $labels.instance }}. Another agent is taking backups, but this one could not take over.
+          runbook: docs/backup.md#is-it-still-running
+
+      - alert: SeveralBackupAgentsActive
+        expr: sum by (cluster) (quorate_backup_active) > 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Check that the backup agents of {{ $labels.cluster }} share a store, and read lease_error in their status files. They are duplicating work.
+          runbook: docs/backup.md#is-it-still-running
+
+      - alert: ClusterLostKeys
+        expr: max by (cluster) (quorate_backup_key_loss) == 1
+        labels: {severity: critical}
+        annotations:
+          summary: Read key_loss in the backup agent's status file, then restore or unpin. {{ $labels.cluster }} has lost most of its keys.
+          runbook: docs/backup.md#restore
+
+      - alert: NewBackupTimeline
+        expr: time() - max by (cluster) (quorate_backup_timeline_changed_timestamp_seconds) < 3600
+        labels: {severity: warning}
+        annotations:
+          summary: Check whether {{ $labels.cluster }} was restored or wiped on purpose. Its history does not provably continue its earlier backups.
+          runbook: docs/backup.md#restore
+
+      - alert: BackupNotificationsFail
+        expr: quorate_backup_notification_failing == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Read last_notification_error in the status file on {{ $labels.instance }}. A notification was not delivered.
+          runbook: docs/backup.md#is-it-still-running
+
       - alert: BackupAgentGone
         expr: absent(quorate_backup_failures)
         for: 15m

@@ -8,10 +8,10 @@ scrape_configs:
       - targets: ["10.0.0.1:2381", "10.0.0.2:2381", "10.0.0.3:2381"]
         labels: {cluster: prod}
 
-  # The --metrics-address of quorate-backup-agent.
+  # The --metrics-address of every quorate-backup-agent, standbys included.
   - job_name: quorate-backup
     static_configs:
-      - targets: ["10.0.0.4:9379"]
+      - targets: ["10.0.0.1:9379", "10.0.0.2:9379", "10.0.0.3:9379"]
         labels: {cluster: prod}
 
   # prometheus-node-exporter on the members' machines: members do not know how full their disk is.
