@@ -1,8 +1,8 @@
 //! Finds locked backups under delete markers. Object Lock protects a version, but any key with `DeleteObject` can still hide it.
 //!
-//! `prune` never deletes a locked object. So a marker that is older than the end of the lock came from someone else, and is ignored.
+//! `prune` never deletes a locked object. So a marker on one came from someone else, and is ignored until the lock ends.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_sdk_s3::error::ProvideErrorMetadata;
@@ -53,7 +53,6 @@ struct Deleted {
     key: String,
     version: String,
     object: StoredObject,
-    deleted_at: Timestamp,
 }
 
 impl S3Store {
@@ -79,8 +78,8 @@ impl S3Store {
             ends.extend(try_join_all(lookups).await?);
         }
         let (mut found, mut objects) = (Known::default(), Vec::new());
-        for (Deleted { key, version, object, deleted_at }, end) in deleted.into_iter().zip(ends) {
-            if end.is_some_and(|end| end > deleted_at) {
+        for (Deleted { key, version, object }, end) in deleted.into_iter().zip(ends) {
+            if end.is_some_and(|end| end > Timestamp::now()) {
                 found.versions.insert(key.clone(), version.clone());
                 objects.push(object);
             }
@@ -91,7 +90,7 @@ impl S3Store {
             tracing::warn!(
                 store = %self.describe_store(),
                 objects = objects.len(),
-                "locked backups were deleted by someone else; reading their versions under the delete markers"
+                "locked backups were deleted by someone else; they can be read until their locks end, so remove the delete markers"
             );
         }
         *known = Known { may_have_locks: Some(true), ..found };
@@ -119,7 +118,7 @@ impl S3Store {
 
     async fn list_deleted(&self) -> Result<Vec<Deleted>> {
         let prefix = self.key_prefix();
-        let (mut markers, mut newest) = (BTreeMap::new(), BTreeMap::new());
+        let (mut markers, mut newest) = (BTreeSet::new(), BTreeMap::new());
         let mut position = (None, None);
         loop {
             let request = self.client.list_object_versions().bucket(&self.bucket).prefix(&prefix);
@@ -129,14 +128,14 @@ impl S3Store {
                 page.map_err(|error| store_error(&self.describe_store(), "list versions", &error))?;
             for marker in page.delete_markers() {
                 if let (Some(key), Some(true)) = (marker.key(), marker.is_latest()) {
-                    markers.insert(key.to_owned(), timestamp(marker.last_modified()));
+                    markers.insert(key.to_owned());
                 }
             }
             // The versions of a key are listed newest first.
             for version in page.versions() {
                 let (Some(key), Some(id)) = (version.key(), version.version_id()) else { continue };
                 let Some(name) = key.strip_prefix(&prefix) else { continue };
-                if is_part_of_backup(name) && markers.contains_key(key) {
+                if is_part_of_backup(name) && markers.contains(key) {
                     let object = StoredObject {
                         name: name.to_owned(),
                         size: version.size.and_then(|size| size.try_into().ok()).unwrap_or(0),
@@ -151,9 +150,8 @@ impl S3Store {
                 _ => break,
             }
         }
-        let deleted = newest.into_iter().filter_map(|(key, (version, object))| {
-            Some(Deleted { deleted_at: *markers.get(&key)?, key, version, object })
-        });
+        let deleted =
+            newest.into_iter().map(|(key, (version, object))| Deleted { key, version, object });
         Ok(deleted.collect())
     }
 
@@ -169,6 +167,10 @@ impl S3Store {
                 let end = answer.retention.and_then(|retention| retention.retain_until_date);
                 Ok(end.map(|end| timestamp(Some(&end))))
             }
+            // versitygw gives the XML root element another name, which the SDK rejects.
+            Err(error) if error.raw_response().is_some_and(|raw| raw.status().is_success()) => {
+                Ok(error.raw_response().and_then(|raw| retain_until_date(raw.body().bytes()?)))
+            }
             Err(error) if error.code() == Some("NoSuchObjectLockConfiguration") => Ok(None),
             Err(error) => match store_error(&self.describe_store(), "read a lock", &error) {
                 error if error.is_retryable() => Err(error),
@@ -179,6 +181,11 @@ impl S3Store {
             },
         }
     }
+}
+
+fn retain_until_date(xml: &[u8]) -> Option<Timestamp> {
+    let (_, rest) = std::str::from_utf8(xml).ok()?.split_once("<RetainUntilDate>")?;
+    rest.split_once('<')?.0.parse().ok()
 }
 
 /// Pins are left out, because deleting one is how an operator unpins.
