@@ -11,11 +11,12 @@ use serde::Serialize;
 
 use crate::durable::free_bytes;
 use crate::error::{AgentError, Result};
+use crate::mount_point::Staging;
 use crate::progress::Progress;
 use crate::take::{SnapshotContent, file_error, inspect_database};
 
 /// Quota of a server that is not told another, in bytes.
-const QUOTA_DEFAULT: u64 = 2 << 30;
+pub const QUOTA_DEFAULT: u64 = 2 << 30;
 /// What etcd advises not to go beyond, and what is enough for most.
 const QUOTA_USUAL: u64 = 8 << 30;
 
@@ -66,6 +67,13 @@ pub fn token_for(snapshot_name: &str) -> String {
     format!("restore-{snapshot_name}")
 }
 
+/// Mixes the restored state into a token. The cluster id is derived from the result, and members reject peers with another cluster id,
+/// so members that were restored from different states cannot form one cluster.
+pub fn bind_to_state(token: &str, content: &SnapshotContent, bump_revision: Option<u64>) -> String {
+    let SnapshotContent { revision, hash_kv, status_hash, .. } = content;
+    format!("{token}/{revision}-{hash_kv}-{status_hash}-{}", bump_revision.unwrap_or_default())
+}
+
 /// Makes the data directory from a verified snapshot file and compares the two.
 pub async fn restore(
     snapshot: &Path,
@@ -74,6 +82,8 @@ pub async fn restore(
 ) -> Result<RestoredMember> {
     check_room(snapshot, &target.data_dir)?;
     let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
+    let staging = Staging::begin(&data_dir)?;
+    let data_dir = staging.as_ref().map_or(data_dir, |staging| staging.data_dir.clone());
     let (advertised, listed) =
         (target.peer_urls.clone(), target.initial_cluster.get(&target.name).cloned());
     let compare_urls = move || quorate_host::urls_as_listed(&advertised, listed.as_ref());
@@ -100,6 +110,7 @@ pub async fn restore(
     let made = made.await.map_err(|_| AgentError::Cancelled)?.map_err(restore_error)?;
     let restored = inspect_database(&data_dir.database()).await?;
     compare(content, &restored, made.revision, target.bump_revision)?;
+    staging.map(Staging::publish).transpose()?;
     Ok(RestoredMember {
         cluster_id: format!("{:x}", made.cluster_id),
         member_id: format!("{:x}", made.member_id),

@@ -13,13 +13,17 @@ use super::copy::CopyCommand;
 use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
 use super::flags::{LogFormat, Output};
+use super::import::ImportCommand;
 use super::list::ListCommand;
+use super::pin::{PinCommand, UnpinCommand};
 use super::prune::PruneCommand;
 use super::recover::RecoverCommand;
 use super::restore::RestoreCommand;
 use super::run::{PRINT_CONFIG, RunCommand};
-use super::settings::{print_settings, with_settings};
+use super::settings::{print_settings, store_arguments, with_settings};
+use super::variables::with_clean_variables;
 use super::verify::VerifyCommand;
+use crate::advice;
 use crate::error::Result;
 use crate::progress::Lines;
 
@@ -84,6 +88,12 @@ enum Command {
     Fetch(FetchCommand),
     /// Give every store the backups that another one has
     Copy(CopyCommand),
+    /// Verify and store snapshot files of etcdctl, k3s or RKE2
+    Import(ImportCommand),
+    /// Exempt backups from retention
+    Pin(PinCommand),
+    /// Remove the pins of backups. This also acknowledges a key loss alert
+    Unpin(UnpinCommand),
     /// Delete the backups that no keep rule wants
     Prune(PruneCommand),
     /// Take backups on a schedule
@@ -111,8 +121,8 @@ enum Command {
 /// # Errors
 /// The settings file is not one.
 pub fn read_command_line() -> Result<CommandLine> {
-    let arguments: Vec<_> = std::env::args_os().collect();
-    let (mut command, doubts) = with_settings(CommandLine::command(), &arguments)?;
+    let arguments = with_clean_variables(&CommandLine::command(), std::env::args_os().collect())?;
+    let (mut command, doubts, file) = with_settings(CommandLine::command(), &arguments)?;
     if arguments.iter().any(|argument| argument == PRINT_CONFIG) {
         // A setting that has to be given need not be, to be shown.
         command = command.mut_subcommand("run", |run| run.mut_args(|arg| arg.required(false)));
@@ -121,11 +131,12 @@ pub fn read_command_line() -> Result<CommandLine> {
         if let (Some(run), Some(("run", given))) =
             (command.find_subcommand("run"), matches.subcommand())
         {
-            print!("{}", print_settings(run, given));
+            print!("{}", print_settings(run, given, &file));
             std::process::exit(0);
         }
     }
-    let matches = command.get_matches_from(arguments);
+    let matches = command.clone().get_matches_from(arguments);
+    advice::set_store_arguments(store_arguments(&command, &matches));
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     Ok(CommandLine { doubts, ..line })
 }
@@ -156,6 +167,9 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Verify(command) => command.run(output).await,
         Command::Fetch(command) => command.run(output).await,
         Command::Copy(command) => command.run(output).await,
+        Command::Import(command) => command.run(output).await,
+        Command::Pin(command) => command.run(output).await,
+        Command::Unpin(command) => command.run(output).await,
         Command::Prune(command) => command.run(output).await,
         Command::Run(command) => Box::pin(command.run()).await,
         Command::Restore(command) => command.run(output).await,

@@ -1,10 +1,15 @@
 //! Tests of the backup agent against real parts: real etcd processes, a real S3 server, the agent's own program.
 
+mod alerting;
 mod backup;
 mod disaster;
+mod election;
 mod heartbeat;
 mod histories;
+mod import;
+mod included;
 mod many_backups;
+mod model;
 mod moments;
 mod moments_after;
 mod moments_hard;
@@ -13,15 +18,20 @@ mod object_lock;
 mod progress;
 mod recover;
 mod recover_again;
+mod recover_changes;
 mod recover_hard;
 mod recover_sources;
 mod released;
 mod restore;
+mod rotation;
 mod s3_store;
 mod s3_trouble;
 mod schedule;
 mod settings;
 mod several_stores;
+mod store_access;
 mod support;
+mod timelines;
 mod traps;
 mod unit;
+mod variables;

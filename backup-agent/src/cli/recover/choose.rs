@@ -5,7 +5,6 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 
 use super::command::{RecoverCommand, step_out};
-use super::predecessor::refuse_replaced;
 use super::request::absolute;
 use crate::backup_id::BackupId;
 use crate::catalogue::{Catalogue, Wanted};
@@ -13,10 +12,13 @@ use crate::cli::flags::Output;
 use crate::cli::print;
 use crate::cli::question::{ask, is_interactive};
 use crate::error::{AgentError, Result};
+use crate::import::ExternalSnapshot;
 use crate::recover::{
     BackupFacts, Comparison, Inventory, Origin, RecordedFacts, RecoverRequest, Source,
-    SourceRequest, Trust, Unreadable, age, in_store, read_survivor,
+    SourceRequest, Trust, Unreadable, age, read_survivor, recorded_at,
 };
+use crate::resolve::find_backup;
+use crate::spool::Spool;
 use crate::store::SnapshotStore;
 
 /// Backups that are shown; there may be thousands, of which the newest matter.
@@ -46,13 +48,16 @@ impl RecoverCommand {
             eprintln!("There is a recovery in {}: this {aim}.", self.work_dir.display());
             return Ok((self.begun_with(begun)?, None));
         }
+        if let Some(path) = &self.from_file {
+            return Ok((file_source(path).await?, None));
+        }
         let is_asked = is_interactive() && !self.yes;
         let is_named = !self.from_data_dir.is_empty() || self.from_backup.is_some();
         if !is_named {
             if !is_asked {
                 return Err(AgentError::configuration(
                     "it is not said where the data comes from",
-                    "Give --from-data-dir DIR or --from-backup ID.",
+                    "Give --from-data-dir DIR, --from-backup ID or --from-file FILE.",
                 ));
             }
             self.ask_for_survivors()?;
@@ -92,7 +97,14 @@ impl RecoverCommand {
     fn begun_with(&mut self, begun: &RecoverRequest) -> Result<Chosen> {
         let given =
             self.from_data_dir.iter().map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
+        let file = self.from_file.as_deref().map(absolute).transpose()?;
         let origin = match (&begun.source, &self.from_backup) {
+            (SourceRequest::File { path, manifest }, None)
+                if given.is_empty() && file.as_ref().is_none_or(|file| file == path) =>
+            {
+                Origin::File { path: path.clone(), manifest: manifest.clone() }
+            }
+            _ if file.is_some() => return Err(self.another_source()),
             (SourceRequest::DataDir { path, wal_dir, tail, .. }, None) => {
                 if given.is_empty() {
                     self.tail = *tail;
@@ -110,14 +122,16 @@ impl RecoverCommand {
                     None => Origin::Backup { id: id.clone() },
                 }
             }
-            (SourceRequest::DataDir { .. } | SourceRequest::Backup { .. }, _) => {
-                return Err(AgentError::refused(
-                    format!("the recovery in {} has another source", self.work_dir.display()),
-                    "Leave the source out to go on, say --undo to take it back, or give another --work-dir.",
-                ));
-            }
+            _ => return Err(self.another_source()),
         };
         Ok(Chosen { origin, known_revision: begun.known_revision })
+    }
+
+    fn another_source(&self) -> AgentError {
+        AgentError::refused(
+            format!("the recovery in {} has another source", self.work_dir.display()),
+            "Leave the source out to go on, say --undo to take it back, or give another --work-dir.",
+        )
     }
 
     fn ask_for_survivors(&mut self) -> Result<()> {
@@ -153,8 +167,7 @@ impl RecoverCommand {
             ));
         }
         if let Some(store) = store {
-            let wanted = clusters.first().cloned().or_else(|| self.cluster_id.clone());
-            match stored(store, wanted.as_deref(), &sources).await {
+            match self.stored_sources(store, &sources).await {
                 Ok(stored) => sources.extend(stored),
                 Err(error @ AgentError::Refused { .. }) => return Err(error),
                 // A survivor can be recovered from whatever the store's state is.
@@ -232,6 +245,13 @@ impl RecoverCommand {
                 let survivor = read_survivor(path, wal_dir.as_deref()).await?;
                 return Ok(Inventory::Survivor(Box::new(survivor)));
             }
+            Origin::File { manifest, .. } => {
+                let age_seconds =
+                    Timestamp::now().duration_since(manifest.started_at).as_secs().max(0);
+                let facts =
+                    BackupFacts { manifest: (**manifest).clone(), recorded: None, age_seconds };
+                return Ok(Inventory::Backup(Box::new(facts)));
+            }
             Origin::Backup { id } => (id, None),
             Origin::Recorded { id, revision } => (id, Some(*revision)),
         };
@@ -239,9 +259,9 @@ impl RecoverCommand {
             return Err(AgentError::configuration("no store was named", "Give --store."));
         };
         let catalogue = Catalogue::read(store).await?;
-        let manifest = catalogue.find(&Wanted::Id(id.parse()?), None)?.clone();
+        let manifest = find_backup(&catalogue, None, &Wanted::Id(id.parse()?))?;
         let recorded = until_revision.map(|revision| {
-            let until = catalogue.recorded_at(&manifest.cluster_id, revision);
+            let until = recorded_at(&catalogue, &manifest.cluster_id, revision);
             RecordedFacts { revision, until: until.unwrap_or(manifest.started_at) }
         });
         let mut facts = BackupFacts { manifest, recorded, age_seconds: 0 };
@@ -250,22 +270,16 @@ impl RecoverCommand {
     }
 }
 
-fn is_begun_with(begun: &RecoverRequest, wanted: &BackupId) -> bool {
-    matches!(&begun.source, SourceRequest::Backup { id, .. } if id == wanted.as_str())
+/// A file is not compared with the store's backups, because nothing proves that they belong to the same cluster.
+async fn file_source(path: &Path) -> Result<Chosen> {
+    let spool = Spool::open(&std::env::temp_dir())?;
+    let snapshot = Box::pin(ExternalSnapshot::open(path, spool.path(), None)).await?;
+    let origin = Origin::File { path: absolute(path)?, manifest: Box::new(snapshot.manifest) };
+    Ok(Chosen { origin, known_revision: 0 })
 }
 
-async fn stored(
-    store: &dyn SnapshotStore,
-    cluster_id: Option<&str>,
-    survivors: &[Source],
-) -> Result<Vec<Source>> {
-    let catalogue = Catalogue::read(store).await?;
-    refuse_replaced(store, &catalogue, survivors).await?;
-    let cluster_id = match cluster_id {
-        Some(cluster_id) => cluster_id.to_owned(),
-        None => catalogue.find(&Wanted::Latest, None)?.cluster_id.clone(),
-    };
-    Ok(in_store(store, &catalogue, &cluster_id).await)
+fn is_begun_with(begun: &RecoverRequest, wanted: &BackupId) -> bool {
+    matches!(&begun.source, SourceRequest::Backup { id, .. } if id == wanted.as_str())
 }
 
 fn ask_which(compared: &Comparison) -> Result<&Source> {

@@ -3,7 +3,9 @@
 mod begun;
 mod choose;
 mod command;
+mod members;
 mod predecessor;
 mod request;
+mod stored;
 
 pub use command::RecoverCommand;

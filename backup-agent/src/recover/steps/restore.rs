@@ -1,5 +1,6 @@
 //! Step `restore`: makes the first member's data directory, with new ids, for a cluster of one.
 
+use std::ffi::OsString;
 use std::sync::Arc;
 
 use async_trait::async_trait;
@@ -10,12 +11,15 @@ use quorate_etcd_files::wal::{Reader, Replay};
 use super::Step;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
+use crate::import::is_imported;
+use crate::mount_point::{UNDONE_PREFIX, is_volume_root};
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
 use crate::restore::{RestoredMember, Target, restore};
 use crate::store::SnapshotStore;
 use crate::take::{file_error, inspect_database};
+use crate::timeline::cluster_of;
 
 /// See the file's header.
 pub struct RestoreFirst;
@@ -66,8 +70,10 @@ impl Step for RestoreFirst {
             bump_revision: request.bump_revision,
         };
         let restored = restore(&workspace.snapshot(), content, &target).await?;
-        if let Some(store) = &workspace.store {
-            note_successor(store.as_ref(), workspace.inventory.cluster_id(), &restored).await;
+        if let Some(store) = &workspace.store
+            && !is_imported(workspace.inventory.cluster_id())
+        {
+            note_successor(store.as_ref(), workspace, &restored).await;
         }
         // Set once: a step acts once in a run.
         let _ = workspace.seen.restored.set(restored);
@@ -100,21 +106,27 @@ impl Step for RestoreFirst {
         if !is_ours(&workspace.request).await? {
             return Ok(format!("{} is not of this recovery and left alone", path.display()));
         }
-        let mut aside = path.as_os_str().to_owned();
-        aside.push(format!(".undone-{}", jiff::Timestamp::now().as_second()));
-        std::fs::rename(path, &aside).map_err(AgentError::io("rename", path))?;
+        let now = jiff::Timestamp::now().as_second();
+        let (moved, aside): (_, OsString) = if is_volume_root(path) {
+            (DataDir::new(path, None).member(), path.join(format!("{UNDONE_PREFIX}{now}")).into())
+        } else {
+            let mut aside = path.as_os_str().to_owned();
+            aside.push(format!(".undone-{now}"));
+            (path.clone(), aside)
+        };
+        std::fs::rename(&moved, &aside).map_err(AgentError::io("rename", &moved))?;
         Ok(format!("renamed to {}; what was written since is in it", aside.to_string_lossy()))
     }
 }
 
 /// Has the store remember which cluster takes the place of the old one: its agent looks after the old backups too.
-async fn note_successor(store: &dyn SnapshotStore, old: &str, new: &RestoredMember) {
+async fn note_successor(store: &dyn SnapshotStore, workspace: &Workspace, new: &RestoredMember) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
-        let kept_as = catalogue.present(old);
-        let mut notes = catalogue.notes(store, &kept_as).await;
+        let old = &workspace.source_timeline(&catalogue).await?;
+        let mut notes = catalogue.fresh_notes(store, old).await;
         notes.add_successor(new.cluster_id.clone());
-        notes.write(store, &kept_as).await
+        notes.write(store, old).await
     };
     if let Err(error) = noted.await {
         tracing::warn!(%error, "the store does not remember which cluster takes the old one's place");
@@ -125,11 +137,14 @@ async fn note_successor(store: &dyn SnapshotStore, old: &str, new: &RestoredMemb
 async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
-        let kept_as = catalogue.present(old);
-        let mut notes = catalogue.notes(store, &kept_as).await;
-        notes.successors.retain(|heir| heir != new);
-        notes.write(store, &kept_as).await?;
-        let mut notes = catalogue.notes(store, new).await;
+        for timeline in catalogue.timelines_of(cluster_of(old)) {
+            let mut notes = catalogue.notes(timeline).clone();
+            if notes.successors.extract_if(.., |successor| successor == new).count() > 0 {
+                notes.write(store, timeline).await?;
+            }
+        }
+        let new = catalogue.current_timeline(new).unwrap_or(new);
+        let mut notes = catalogue.fresh_notes(store, new).await;
         notes.undone = Some(jiff::Timestamp::now());
         notes.write(store, new).await
     };
@@ -139,7 +154,7 @@ async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
 }
 
 /// The id of the cluster that this recovery makes.
-fn cluster_id(request: &RecoverRequest) -> Result<u64> {
+pub(super) fn cluster_id(request: &RecoverRequest) -> Result<u64> {
     let cluster = InitialCluster::new(&request.first_cluster(), &request.token);
     Ok(cluster.map_err(file_error)?.cluster_id)
 }
