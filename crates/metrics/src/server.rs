@@ -87,21 +87,9 @@ impl ServerMetrics {
                 &["Reason"],
             ),
             quota_bytes: b.gauge("etcd_server_quota_backend_bytes", "Storage quota in bytes."),
-            server_id: b.gauges(
-                "etcd_server_id",
-                "Always 1. The label is the member ID in hex.",
-                &["server_id"],
-            ),
-            server_version: b.gauges(
-                "etcd_server_version",
-                "Always 1. The label is the server version.",
-                &["server_version"],
-            ),
-            cluster_version: b.gauges(
-                "etcd_cluster_version",
-                "Always 1. The label is the cluster version.",
-                &["cluster_version"],
-            ),
+            server_id: info(b, "etcd_server_id", "server_id", "member ID in hex"),
+            server_version: info(b, "etcd_server_version", "server_version", "server version"),
+            cluster_version: info(b, "etcd_cluster_version", "cluster_version", "cluster version"),
             feature_enabled: b.gauges(
                 "etcd_server_feature_enabled",
                 "Whether a feature gate is enabled.",
@@ -119,6 +107,11 @@ impl ServerMetrics {
             range_failed: ranges,
         }
     }
+}
+
+/// A gauge that is always 1 and carries its information in a label.
+fn info(b: &Builder<'_>, name: &str, label: &str, what: &str) -> IntGaugeVec {
+    b.gauges(name, &format!("Always 1. The label is the {what}."), &[label])
 }
 
 fn range_times(b: &Builder<'_>) -> HistogramVec {

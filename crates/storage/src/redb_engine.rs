@@ -1,4 +1,5 @@
-//! The default engine: redb on the `Disk` interface. All uses of redb are in this file, which is why it is long.
+//! The default engine: redb on the `Disk` interface.
+//! Long because all uses of redb must be in one file.
 //!
 //! Each keyspace is a redb table and one more table holds the engine's metadata, so one redb transaction is an atomic
 //! commit across all of them. Views are redb read transactions. redb doubles its file by adding holes, so the file
