@@ -1,63 +1,45 @@
-//! Scheduled, verified snapshots in S3 or a directory, restore, drills, and the guided recovery.
+//! Scheduled, verified backups to S3 or a directory, restore, restore drills, and guided recovery.
+//!
+//! Each module depends only on those below it:
 //!
 //! ```text
-//! cli ── flags and printing, a file per command
-//!  ├─ daemon      the scheduled agent
-//!  ├─ take        survey → select → stream → verify → prove → seal → upload
-//!  ├─ import      snapshot files of other tools; included: files stored next to each backup
-//!  ├─ prune       plan and execute, by policy
-//!  ├─ restore     a data directory from a snapshot; drill: boots one on loopback and compares
-//!  ├─ recover     the guided recovery: inventory → plan → journaled steps
-//!  ├─ policy      schedule and retention: pure functions of (policy, history, now)
-//!  ├─ resolve     from a restore target to a plan, and from the plan to a snapshot file
-//!  ├─ timeline    which history a backup or delta belongs to, and the proof of it
-//!  ├─ catalogue   what a store holds; manifest, backup_id: what it is made of
-//!  └─ store       a directory, S3
+//! cli         flags and output, one file per command
+//! recover     guided recovery: inventory → plan → journaled steps
+//! daemon      the long-running agent: scheduler, delta recorder, lease, metrics
+//! notify      webhooks, hooks and the heartbeat
+//! restore     writes a data directory; a drill boots it on loopback and compares
+//! retention   prunes backups and merges deltas
+//! backup      takes a backup or imports a snapshot file
+//! timeline    decides which history a backup or delta belongs to
+//! resolve     turns a restore target into a plan, and the plan into a snapshot file
+//! catalogue   what a store contains, including pins and quarantined backups
+//! snapshot    downloads, verifies and reads snapshot files
+//! store       directory and S3 backends
+//! policy      schedule and retention rules, as pure functions
+//! format      object names, manifests, deltas, compression, encryption
+//! system      files, HTTP, the terminal
+//! error       errors, hints and exit codes
 //! ```
-//! A backup counts only once its manifest is in the store. Nothing here speaks a wire protocol or reads a file format
-//! by itself: `quorate-client` and `quorate-etcd-files` do.
-
-#![allow(missing_docs)]
+//! A backup is valid only once its manifest is stored. `quorate-client` speaks etcd's protocol, and `quorate-etcd-files` reads its
+//! file formats.
 
 #[macro_use]
-mod stdout;
+mod system;
 
-mod advice;
-pub mod backup_id;
+pub mod backup;
 pub mod catalogue;
 pub mod cli;
 pub mod daemon;
-pub mod delta;
-mod delta_merge;
-pub mod drill;
-mod durable;
 pub mod error;
-mod file_hash;
-pub mod heartbeat;
-mod http;
-pub mod import;
-pub mod included;
-pub mod keys;
-mod loopback_server;
-pub mod manifest;
+pub mod format;
 #[cfg(test)]
 mod model_test;
-mod mount_point;
-pub mod notes;
 pub mod notify;
-pub mod packing;
-pub mod pins;
 pub mod policy;
-mod progress;
-pub mod prune;
 pub mod recover;
 pub mod resolve;
 pub mod restore;
-mod secret;
-mod spool;
+pub mod retention;
+pub mod snapshot;
 pub mod store;
-mod suspects;
-pub mod take;
 pub mod timeline;
-mod waiting;
-pub mod webhook;

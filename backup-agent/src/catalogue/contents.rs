@@ -5,14 +5,17 @@ use std::sync::LazyLock;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::backup_id::{BackupId, ObjectKind, object_kind};
-use crate::delta::DeltaName;
-use crate::manifest::Manifest;
-use crate::notes::Notes;
-use crate::pins::{KeyLoss, Pin};
+use crate::catalogue::notes::Notes;
+use crate::catalogue::pins::KeyLoss;
+use crate::catalogue::quarantine::Quarantine;
+use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
+use crate::format::checkpoint::Checkpoint;
+use crate::format::delta::DeltaName;
+use crate::format::manifest::Manifest;
+use crate::format::origin::Origin;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::{cluster_of, number};
 use crate::store::StoredObject;
-use crate::suspects::Suspects;
-use crate::timeline::{Checkpoint, Origin, cluster_of, number};
 
 /// A snapshot without a manifest may still be uploading. After this long its run is certainly over.
 pub const UNFINISHED_AGE: SignedDuration = SignedDuration::from_hours(24);
@@ -30,7 +33,7 @@ pub struct Catalogue {
     /// Readable manifests whose snapshot is missing or truncated.
     pub(super) incomplete: Vec<Manifest>,
     /// Backups that turned out to be damaged when they were last downloaded.
-    pub(super) suspects: Suspects,
+    pub(super) suspects: Quarantine,
     pub(super) pins: BTreeSet<(BackupId, Pin)>,
     pub(super) timelines: BTreeMap<String, Timeline>,
     /// The manifests' objects, for the next index.
@@ -72,7 +75,7 @@ impl Catalogue {
     }
 
     /// The backups of one timeline, or of all.
-    pub fn of_cluster(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
+    pub fn of_timeline(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
         self.backups.iter().filter(move |it| timeline.is_none_or(|name| name == it.cluster_id))
     }
 
@@ -93,7 +96,7 @@ impl Catalogue {
     }
 
     pub fn counted(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
-        self.of_cluster(timeline).filter(|backup| self.counts(backup))
+        self.of_timeline(timeline).filter(|backup| self.counts(backup))
     }
 
     pub fn newest_of(&self, timeline: &str) -> Option<&Manifest> {
@@ -111,7 +114,7 @@ impl Catalogue {
     }
 
     pub fn from_future(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
-        self.of_cluster(timeline).filter(|backup| self.is_in_future(backup.started_at))
+        self.of_timeline(timeline).filter(|backup| self.is_in_future(backup.started_at))
     }
 
     /// The start of the newest backup that is known to have held the cluster's current state.

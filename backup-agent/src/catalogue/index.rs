@@ -10,7 +10,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AgentError, Result};
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 use crate::store::{SnapshotStore, StoredObject};
 
 const SUFFIX: &str = "/index.json.zst";
@@ -82,10 +82,10 @@ impl Index {
     }
 
     /// Stores the index of a cluster.
-    pub async fn write(mut self, store: &dyn SnapshotStore, cluster_id: &str) -> Result<()> {
+    pub async fn write(mut self, store: &dyn SnapshotStore, timeline: &str) -> Result<()> {
         self.format_version = FORMAT_VERSION;
         let text = serde_json::to_vec(&self).expect("an index is plain data");
-        let name = format!("{cluster_id}{SUFFIX}");
+        let name = format!("{timeline}{SUFFIX}");
         let failed = AgentError::io("compress", std::path::Path::new(&name));
         let bytes = zstd::encode_all(&text[..], ZSTD_LEVEL).map_err(failed)?;
         store.put_bytes(&name, bytes.into()).await

@@ -1,9 +1,15 @@
 //! The catalogue: what a store holds. It is read once and then queried without I/O.
 
 mod contents;
+mod delta_parts;
 mod index;
+pub mod notes;
+pub mod pins;
+pub(crate) mod quarantine;
 mod read;
+pub mod succession;
 mod wanted;
 
 pub use contents::{Catalogue, UNFINISHED_AGE};
+pub use delta_parts::read_parts;
 pub use wanted::Wanted;

@@ -7,15 +7,15 @@ use jiff::Timestamp;
 
 use super::contents::{Catalogue, Timeline};
 use super::index::{Index, LACKING_MAX, is_index};
-use crate::backup_id::{ObjectKind, object_kind};
-use crate::delta::DeltaName;
+use crate::catalogue::notes::{Notes, notes_object};
+use crate::catalogue::quarantine::{quarantine_object, read_quarantine};
 use crate::error::{AgentError, Result};
-use crate::manifest::{MANIFEST_SIZE_MAX, Manifest};
-use crate::notes::{Notes, notes_object};
-use crate::pins::Pin;
+use crate::format::backup_id::{ObjectKind, object_kind};
+use crate::format::checkpoint::checkpoint_object;
+use crate::format::delta::DeltaName;
+use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
+use crate::format::pin::Pin;
 use crate::store::{SnapshotStore, StoredObject, unreadable_directory};
-use crate::suspects::{read_suspects, suspects_object};
-use crate::timeline::checkpoint_object;
 
 const CONCURRENT_READS: usize = 8;
 const CHECKPOINT_SIZE_MAX: u64 = 64 << 10;
@@ -35,8 +35,7 @@ impl Catalogue {
         let finished = catalogue.read_manifests(store, &objects, &sizes).await?;
         for object in &objects {
             if let Some(delta) = DeltaName::parse(&object.name, object.size) {
-                let timeline =
-                    catalogue.timelines.entry(delta.cluster_id().to_owned()).or_default();
+                let timeline = catalogue.timelines.entry(delta.timeline().to_owned()).or_default();
                 timeline.tip = timeline.tip.max(delta.last);
                 timeline.deltas.push(delta);
             } else if let ObjectKind::Snapshot(id) = object_kind(&object.name) {
@@ -55,8 +54,8 @@ impl Catalogue {
         for (name, timeline) in &mut catalogue.timelines {
             timeline.deltas.sort();
             timeline.read_state(store, name, &sizes).await;
-            if sizes.contains_key(suspects_object(name).as_str()) {
-                catalogue.suspects.extend(read_suspects(store, name).await);
+            if sizes.contains_key(quarantine_object(name).as_str()) {
+                catalogue.suspects.extend(read_quarantine(store, name).await);
             }
         }
         for backup in &catalogue.backups {
@@ -152,7 +151,7 @@ impl Catalogue {
             return;
         }
         let mut index = Index::default();
-        for backup in self.of_cluster(Some(timeline)) {
+        for backup in self.of_timeline(Some(timeline)) {
             if let Some(object) = self.objects.get(&backup.id) {
                 index.add(object, backup);
             }

@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::backup_id::BackupId;
 use crate::error::{AgentError, Result};
+use crate::format::backup_id::BackupId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Wanted {

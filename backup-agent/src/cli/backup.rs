@@ -8,12 +8,12 @@ use quorate_cluster::text::printable;
 use super::flags::{ClusterFlags, Output, StoreFlags, TakeFlags};
 use super::notify::NotifyFlags;
 use super::print;
+use crate::backup::included::require_complete;
+use crate::backup::{disputed, take};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::included::require_complete;
-use crate::manifest::{Manifest, Verdict};
+use crate::format::manifest::{Manifest, Verdict};
 use crate::notify::{Event, Kind, no_quorum};
-use crate::take::{disputed, take};
 
 /// Flags of `backup`.
 #[derive(Args, Debug)]

@@ -6,16 +6,16 @@ use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
-use super::holding::{Holding, holdings};
 use super::print;
-use crate::backup_id::BackupId;
+use super::store_summary::{Holding, holdings};
+use crate::catalogue::notes::{Failure, Proved};
+use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::{AgentError, Result};
-use crate::notes::{Failure, Proved};
-use crate::pins::KeyLoss;
+use crate::format::backup_id::BackupId;
+use crate::format::timeline_name::{cluster_of, selector};
 use crate::policy::parse_duration;
 use crate::resolve::{find_backup, select_timeline};
-use crate::timeline::{cluster_of, selector};
 
 /// How far the store's record of the recording may lag, beyond `--delta-every`. It covers the 30 s between two checkpoints and a
 /// takeover by another agent.

@@ -8,17 +8,17 @@ use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::print;
-use crate::backup_id::BackupId;
+use crate::backup::copy_backup;
 use crate::catalogue::{Catalogue, Wanted};
-use crate::delta::DELTA_SIZE_MAX;
 use crate::error::{AgentError, Result};
-use crate::manifest::Manifest;
-use crate::pins::Pin;
+use crate::format::backup_id::BackupId;
+use crate::format::delta::DELTA_SIZE_MAX;
+use crate::format::manifest::Manifest;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::is_of;
 use crate::resolve::find_backup;
-use crate::spool::Spool;
 use crate::store::{SnapshotStore, places};
-use crate::take::copy_backup;
-use crate::timeline::is_of;
+use crate::system::spool::Spool;
 
 /// Flags of `copy`.
 #[derive(Args, Debug)]
@@ -112,8 +112,8 @@ impl CopyCommand {
         let wanted = self.cluster_id.as_deref();
         let mut n_copied = 0;
         for delta in catalogue.deltas() {
-            let is_wanted = wanted.is_none_or(|wanted| is_of(delta.cluster_id(), wanted));
-            let mut known = other.deltas_of(delta.cluster_id());
+            let is_wanted = wanted.is_none_or(|wanted| is_of(delta.timeline(), wanted));
+            let mut known = other.deltas_of(delta.timeline());
             if is_wanted && !known.any(|it| it.after <= delta.after && it.last >= delta.last) {
                 let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
                 to.put_bytes(&delta.object, bytes).await?;

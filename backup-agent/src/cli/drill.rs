@@ -8,13 +8,13 @@ use jiff::Timestamp;
 use super::flags::{AccessFlags, OptionalStoreFlags, Output};
 use super::print;
 use super::selection::required_store;
+use crate::catalogue::notes::Proved;
+use crate::catalogue::quarantine::judged;
 use crate::catalogue::{Catalogue, Wanted};
-use crate::drill::{DrillReport, drill, drill_file};
 use crate::error::Result;
-use crate::notes::Proved;
 use crate::resolve::find_backup;
-use crate::spool::Spool;
-use crate::suspects::judged;
+use crate::restore::drill::{DrillReport, drill, drill_file};
+use crate::system::spool::Spool;
 
 /// Flags of `drill`.
 #[derive(Args, Debug)]

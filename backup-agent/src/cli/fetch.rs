@@ -9,13 +9,13 @@ use serde::Serialize;
 use super::flags::{Output, StoreFlags};
 use super::print;
 use super::selection::StateFlags;
-use crate::backup_id::BackupId;
+use crate::backup::included;
 use crate::catalogue::Catalogue;
-use crate::durable::seal_file;
 use crate::error::{AgentError, Result};
-use crate::included;
-use crate::spool::Spool;
-use crate::timeline::selector;
+use crate::format::backup_id::BackupId;
+use crate::format::timeline_name::selector;
+use crate::system::durable::seal_file;
+use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
 #[command(allow_missing_positional = true)]

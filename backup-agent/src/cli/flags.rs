@@ -8,17 +8,17 @@ use clap::{Args, ValueEnum};
 use jiff::SignedDuration;
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
 
+use crate::backup::{ReadBack, TakeOptions};
 use crate::error::{AgentError, Result};
-use crate::heartbeat::Heartbeat;
-use crate::keys::{Keys, Recipient};
-use crate::packing::{Compression, Packing};
+use crate::format::encryption::{Keys, Recipient};
+use crate::format::packing::{Compression, Packing};
+use crate::notify::heartbeat::Heartbeat;
 use crate::policy::{RetentionPolicy, parse_duration};
-use crate::secret::{first_line, systemd_credential};
 use crate::store::{
-    LockMode, ObjectLock, Place, S3Checksum, S3Options, STORE_TIMEOUT, SeveralStores,
-    SnapshotStore, StoreList, open_store,
+    LockMode, MultiStore, ObjectLock, Place, S3Checksum, S3Options, STORE_TIMEOUT, SnapshotStore,
+    StoreList, open_store,
 };
-use crate::take::{ReadBack, TakeOptions};
+use crate::system::secret::{first_line, systemd_credential};
 
 /// Name of the systemd credential that holds the password of `--user`.
 const SYSTEMD_PASSWORD: &str = "password";
@@ -331,7 +331,7 @@ impl S3Flags {
             return Ok(Arc::clone(store));
         }
         let n_needed = self.stores_needed.unwrap_or(places.len()).clamp(1, places.len());
-        Ok(Arc::new(SeveralStores::new(places, n_needed)))
+        Ok(Arc::new(MultiStore::new(places, n_needed)))
     }
 
     fn options(&self) -> Result<S3Options> {

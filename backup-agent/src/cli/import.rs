@@ -9,15 +9,16 @@ use serde::Serialize;
 use super::flags::{Output, StoreFlags};
 use super::print;
 use super::selection::parse_time;
-use crate::backup_id::BackupId;
+use crate::backup::import::ExternalSnapshot;
+use crate::backup::{ReadBack, TakeOptions, store_import};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::import::{DateSource, ExternalSnapshot, IMPORTED};
-use crate::manifest::Manifest;
-use crate::packing::{Compression, Packing};
-use crate::spool::Spool;
+use crate::format::backup_id::BackupId;
+use crate::format::import_facts::{DateSource, IMPORTED};
+use crate::format::manifest::Manifest;
+use crate::format::packing::{Compression, Packing};
 use crate::store::SnapshotStore;
-use crate::take::{ReadBack, TakeOptions, store_import};
+use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
 pub struct ImportCommand {

@@ -5,16 +5,17 @@ use serde::Serialize;
 
 use super::backup::verdict;
 use super::flags::{Output, StoreFlags};
-use super::holding::{Holding, holdings};
 use super::print;
+use super::store_summary::{Holding, holdings};
 use super::timelines::{self, TimelineSummary};
-use crate::backup_id::BackupId;
 use crate::catalogue::Catalogue;
+use crate::catalogue::pins::KeyLoss;
+use crate::catalogue::succession::live_clusters;
 use crate::error::Result;
-use crate::manifest::Manifest;
-use crate::pins::KeyLoss;
+use crate::format::backup_id::BackupId;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::is_of;
 use crate::resolve::Window;
-use crate::timeline::{is_of, live_clusters};
 
 /// Public keys are shown to this width: those that a quantum computer does not break are two thousand letters long.
 const KEY_WIDTH: usize = 62;

@@ -7,10 +7,10 @@ use sha2::{Digest, Sha256};
 
 use super::flags::{ClusterFlags, StoreFlags, TakeFlags};
 use crate::error::Result;
-use crate::manifest::hex;
 use crate::notify::Notifier;
-use crate::secret::{first_line, systemd_credential};
-use crate::webhook::Webhook;
+use crate::notify::webhook::Webhook;
+use crate::system::file_hash::hex;
+use crate::system::secret::{first_line, systemd_credential};
 
 const SYSTEMD_NOTIFY_URL: &str = "notify-url";
 

@@ -5,10 +5,10 @@ use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::print;
-use crate::backup_id::BackupId;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::{AgentError, Result};
-use crate::pins::Pin;
+use crate::format::backup_id::BackupId;
+use crate::format::pin::Pin;
 use crate::resolve::find_backup;
 
 #[derive(Args, Debug)]

@@ -6,15 +6,15 @@ use serde::Serialize;
 
 use super::flags::{Output, RetentionFlags, StoreFlags};
 use super::print;
-use super::question::{confirm, is_interactive};
-use crate::backup_id::BackupId;
+use super::prompt::{confirm, is_interactive};
 use crate::catalogue::Catalogue;
 use crate::error::Result;
-use crate::pins::Pin;
+use crate::format::backup_id::BackupId;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::is_of;
 use crate::policy::Decision;
-use crate::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
+use crate::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
 use crate::store::{PinsAcrossStores, Place, places};
-use crate::timeline::is_of;
 
 /// Flags of `prune`.
 #[derive(Args, Debug)]

@@ -10,17 +10,19 @@ use serde::Serialize;
 use super::flags::{OptionalStoreFlags, Output};
 use super::print;
 use super::selection::{StateFlags, required_store};
-use crate::advice;
-use crate::catalogue::Catalogue;
+use crate::backup::import::ExternalSnapshot;
+use crate::catalogue::{Catalogue, notes};
 use crate::error::{AgentError, Result};
-use crate::import::{ExternalSnapshot, is_imported};
-use crate::manifest::Manifest;
-use crate::notes;
+use crate::format::import_facts::is_imported;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::selector;
 use crate::resolve::{self, Materialized, resolve};
-use crate::restore::{RestoredMember, Target, bind_to_state, quota_for, restore, token_for};
-use crate::spool::Spool;
+use crate::restore::data_dir::{
+    RestoredMember, Target, bind_to_state, quota_for, restore, token_for,
+};
 use crate::store::SnapshotStore;
-use crate::timeline::selector;
+use crate::system::advice;
+use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
 #[command(mut_arg("id", |id| id.required_unless_present("from_file")))]

@@ -19,7 +19,7 @@ use crate::daemon::{
 };
 use crate::error::{AgentError, Result};
 use crate::policy::{Jitter, Schedule, parse_duration};
-use crate::secret::systemd_credentials;
+use crate::system::secret::systemd_credentials;
 
 /// The flag that shows the settings instead of running.
 pub const PRINT_CONFIG: &str = "--print-config";
@@ -96,7 +96,7 @@ impl RunCommand {
                 "no drill will succeed: backups are encrypted, and --identity-file names no key that reads them"
             );
         }
-        crate::included::check_options(&connections.take)?;
+        crate::backup::included::check_options(&connections.take)?;
         let stop = stop_on_signal()?;
         if let Some(address) = address {
             serve(address, status.subscribe()).await?;

@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use super::flags::OptionalStoreFlags;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::{AgentError, Result};
-use crate::keys::Keys;
-use crate::manifest::Manifest;
+use crate::format::encryption::Keys;
+use crate::format::manifest::Manifest;
 use crate::resolve::{Materialized, Request, Target, materialize, resolve};
 use crate::store::SnapshotStore;
 

@@ -5,8 +5,9 @@ use serde::Serialize;
 
 use super::print;
 use crate::catalogue::Catalogue;
+use crate::format::origin::Origin;
+use crate::format::timeline_name::{cluster_of, number, selector};
 use crate::resolve::{Window, windows};
-use crate::timeline::{Origin, cluster_of, number, selector};
 
 /// The table names this many windows with deltas for each timeline, the newest ones.
 const WINDOWS_SHOWN: usize = 5;

@@ -8,15 +8,15 @@ use serde::Serialize;
 use super::flags::{OptionalStoreFlags, Output};
 use super::print;
 use super::selection::required_store;
+use crate::backup::import::ExternalSnapshot;
+use crate::backup::{check_stored, included};
+use crate::catalogue::quarantine::judged;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::Result;
-use crate::import::ExternalSnapshot;
-use crate::included;
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 use crate::resolve::find_backup;
-use crate::spool::Spool;
-use crate::suspects::judged;
-use crate::take::{check_stored, fetch, verify_against};
+use crate::snapshot::{fetch, verify_against};
+use crate::system::spool::Spool;
 
 /// Flags of `verify`.
 #[derive(Args, Debug)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use tokio::sync::watch;
 
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Open {

@@ -3,14 +3,14 @@
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
-use super::proof::prove_when_due;
+use super::scheduled_drill::prove_when_due;
 use super::scheduler::{Daemon, Retry, with_grace};
 use super::status_file::{DaemonState, LastBackup, Status};
+use crate::backup::included::require_complete;
+use crate::backup::{disputed, take};
 use crate::error::{AgentError, Result};
-use crate::included::require_complete;
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 use crate::notify::{Event, Kind, no_quorum};
-use crate::take::{disputed, take};
 
 impl Daemon {
     pub(super) async fn run_once(&mut self, stop: &CancellationToken) {

@@ -9,8 +9,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
-use crate::delta::DELTA_SIZE_MAX;
 use crate::error::{AgentError, Result};
+use crate::format::delta::DELTA_SIZE_MAX;
 use crate::store::{Place, SnapshotStore, places};
 
 /// Once one store has the changes, the others get this long.
@@ -118,7 +118,7 @@ impl DeltaWriter {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{DirectoryStore, SeveralStores};
+    use crate::store::{DirectoryStore, MultiStore};
 
     /// A store that takes nothing stops no other, and has everything once it takes something again.
     #[tokio::test]
@@ -129,7 +129,7 @@ mod tests {
             let store: Arc<dyn SnapshotStore> = Arc::new(DirectoryStore::new(at(name)));
             Place { store, keep: None }
         };
-        let both = SeveralStores::new(vec![place("bad"), place("good")], 2);
+        let both = MultiStore::new(vec![place("bad"), place("good")], 2);
         let mut writer = DeltaWriter::new(Arc::new(both));
         // A file where the folder should be.
         std::fs::write(at("bad"), "").expect("written");

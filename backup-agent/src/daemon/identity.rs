@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 use rustix::fs::{FlockOperation, Mode, OFlags, flock};
 
-use crate::durable::create_private_dir;
+use crate::system::durable::create_private_dir;
 
 pub(super) struct Identity {
     /// Survives a crash, if the lock file does.

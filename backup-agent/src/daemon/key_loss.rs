@@ -7,8 +7,9 @@ use tokio::time::Instant;
 
 use super::scheduler::Daemon;
 use crate::catalogue::Catalogue;
-use crate::pins::Pin;
-use crate::timeline::{cluster_of, live_clusters, selector};
+use crate::catalogue::succession::live_clusters;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::{cluster_of, selector};
 
 /// How often the pins of a key loss are checked, so that the alert clears soon after `unpin`.
 const CHECK_PINS_EVERY: Duration = Duration::from_secs(5);

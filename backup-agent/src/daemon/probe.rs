@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
 use super::reload::Connections;
-use crate::take::linearizable_read;
+use crate::backup::linearizable_read;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
 

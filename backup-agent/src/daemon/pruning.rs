@@ -4,11 +4,13 @@ use jiff::Timestamp;
 
 use super::scheduler::Daemon;
 use crate::catalogue::Catalogue;
-use crate::delta_merge::merge_deltas;
+use crate::catalogue::succession::replaced_by;
 use crate::error::{AgentError, Result};
-use crate::prune::{Pruned, plan_prune, prune};
+use crate::format::checkpoint::{Checkpoint, checkpoint_object};
+use crate::format::timeline_name::cluster_of;
+use crate::retention::delta_merge::merge_deltas;
+use crate::retention::prune::{Pruned, plan_prune, prune};
 use crate::store::{Place, SnapshotStore, places};
-use crate::timeline::{Checkpoint, checkpoint_object, cluster_of, replaced_by};
 
 impl Daemon {
     /// A failed prune is told and tried again after the next backup; this one is there all the same. A store in trouble keeps no other

@@ -11,7 +11,7 @@ use super::backup_requests::BackupRequests;
 use super::delta_writer::DeltaWriter;
 use super::session::{Interruption, Session, SessionState};
 use super::status_file::StatusFile;
-use crate::keys::Keys;
+use crate::format::encryption::Keys;
 use crate::timeline::NeedsBackup;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);

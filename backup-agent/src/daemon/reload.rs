@@ -11,11 +11,11 @@ use sha2::{Digest, Sha256};
 use tokio::signal::unix::Signal;
 use tokio::sync::{Mutex, watch};
 
+use crate::backup::TakeOptions;
 use crate::error::Result;
-use crate::heartbeat::Heartbeat;
 use crate::notify::Notifier;
+use crate::notify::heartbeat::Heartbeat;
 use crate::store::SnapshotStore;
-use crate::take::TakeOptions;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
 

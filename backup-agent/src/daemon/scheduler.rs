@@ -16,20 +16,20 @@ use super::backup_requests::BackupRequests;
 use super::clock::{Woken, wait_until};
 use super::delta_writer::DeltaWriter;
 use super::election::Decision;
-use super::filled::Filled;
+use super::empty_store_guard::Filled;
 use super::notifications::Notifications;
 use super::probe::Reach;
-use super::proof::DrillOptions;
 use super::recorder::Recorder;
 use super::reload::{Connections, Reloader};
+use super::scheduled_drill::DrillOptions;
 use super::status_file::StatusFile;
 use super::watchdog::Expectation;
+use crate::backup::Survey;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
 use crate::store::{PinsAcrossStores, SnapshotStore};
-use crate::take::Survey;
 
 /// First pause after a failure; it doubles with every further one.
 const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);

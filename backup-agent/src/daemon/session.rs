@@ -17,15 +17,13 @@ use tokio_util::sync::CancellationToken;
 
 use super::read_ahead::{ReadAhead, Seen};
 use super::recorder::Recorder;
+use crate::backup::linearizable_read;
 use crate::catalogue::Catalogue;
-use crate::delta::{Delta, LeaseFacts};
 use crate::error::AgentError;
-use crate::manifest::Manifest;
-use crate::take::linearizable_read;
-use crate::timeline::{
-    Checkpoint, ClusterPosition, Confirmed, Evidence, KvHash, NeedsBackup, Recording,
-    checkpoint_object, is_superseded,
-};
+use crate::format::checkpoint::{Checkpoint, Confirmed, checkpoint_object};
+use crate::format::delta::{Delta, LeaseFacts};
+use crate::format::manifest::Manifest;
+use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording, is_superseded};
 
 /// A delta is written early when it reaches this size.
 const DELTA_MAX_BYTES: usize = 16 << 20;

@@ -9,9 +9,10 @@ use quorate_proto::mvccpb::{Event, KeyValue};
 
 use super::oracle::State;
 use super::script::Txn;
-use crate::delta::revision;
 use crate::error::Result;
-use crate::timeline::{Fingerprint, History};
+use crate::format::delta::revision;
+use crate::format::fingerprint::Fingerprint;
+use crate::snapshot::History;
 
 /// A new Raft log starts with the membership and an election.
 pub const FIRST_RAFT_INDEX: u64 = 4;

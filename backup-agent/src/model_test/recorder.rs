@@ -5,12 +5,11 @@ use jiff::SignedDuration;
 use super::oracle::Verdict;
 use super::world::{PlannedPrune, World};
 use crate::error::Result;
-use crate::keys::Keys;
+use crate::format::checkpoint::{Checkpoint, Confirmed, checkpoint_object};
+use crate::format::encryption::Keys;
+use crate::snapshot::History;
 use crate::store::SnapshotStore;
-use crate::timeline::{
-    Checkpoint, ClusterPosition, Confirmed, Evidence, History, KvHash, NeedsBackup, Recording,
-    checkpoint_object, is_superseded,
-};
+use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording, is_superseded};
 
 #[derive(Default)]
 pub struct Agent {

@@ -3,13 +3,13 @@
 use super::cluster::Data;
 use super::oracle::{Goal, Question};
 use super::world::World;
-use crate::catalogue::Catalogue;
-use crate::delta::{Delta, read_parts};
+use crate::catalogue::quarantine::judged;
+use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{AgentError, Result};
-use crate::keys::Keys;
+use crate::format::delta::Delta;
+use crate::format::encryption::Keys;
 use crate::resolve::{Plan, Refusal, Replay, ReplayError, Target, resolve};
 use crate::store::SnapshotStore;
-use crate::suspects::judged;
 
 enum Failure {
     Unusable(String),

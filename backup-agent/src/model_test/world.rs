@@ -9,18 +9,19 @@ use super::oracle::{Goal, Oracle, Question, Verdict};
 use super::recorder::{Agent, Link};
 use super::script::{N_AGENTS, Op, Script, Txn, seeds};
 use super::store::MemoryStore;
-use crate::backup_id::{BackupId, ObjectKind, object_kind};
 use crate::catalogue::Catalogue;
-use crate::delta_merge::merge_deltas;
 use crate::error::Result;
-use crate::keys::Keys;
-use crate::manifest::Manifest;
-use crate::manifest::tests::sample;
-use crate::pins::Pin;
+use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
+use crate::format::encryption::Keys;
+use crate::format::manifest::Manifest;
+use crate::format::manifest::tests::sample;
+use crate::format::pin::Pin;
 use crate::policy::RetentionPolicy;
-use crate::prune::{PrunePlan, plan_prune, prune};
+use crate::retention::delta_merge::merge_deltas;
+use crate::retention::prune::{PrunePlan, plan_prune, prune};
+use crate::snapshot::History;
 use crate::store::SnapshotStore;
-use crate::timeline::{Capture, Evidence, History, mark_superseded, place};
+use crate::timeline::{Capture, Evidence, mark_superseded, place};
 
 /// The ID that follows from the members' flags.
 const ORIGINAL_CLUSTER: &str = "c0";

@@ -3,8 +3,8 @@
 use serde::Serialize;
 
 use crate::error::AgentError;
-use crate::manifest::Manifest;
-use crate::timeline::selector;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::selector;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]

@@ -1,8 +1,10 @@
 //! Notifications: the events, and their delivery to a webhook and to the operator's commands.
 
 mod event;
+pub mod heartbeat;
 mod hook;
 mod notifier;
+pub mod webhook;
 
 pub use event::{Event, Kind, no_quorum};
 pub use notifier::Notifier;

@@ -6,8 +6,8 @@ use serde_json::{Map, Value};
 
 use super::event::{Event, Kind};
 use super::hook::{self, HOOK_TIMEOUT};
-use crate::durable::create_private_file;
-use crate::webhook::Webhook;
+use crate::notify::webhook::Webhook;
+use crate::system::durable::create_private_file;
 
 /// Chat services reject long messages, and the kernel rejects long variables.
 const TEXT_CHARS_MAX: usize = 2000;

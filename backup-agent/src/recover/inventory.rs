@@ -18,8 +18,8 @@ use quorate_storage::{OpenMember, Owner, StoppedError, StoppedMember};
 use serde::Serialize;
 
 use crate::error::{AgentError, Result};
-use crate::manifest::{Manifest, MemberFacts};
-use crate::take::file_error;
+use crate::format::manifest::{Manifest, MemberFacts};
+use crate::snapshot::{file_error, member_facts, stored_alarms};
 
 /// Tail entries that are described one by one; further ones are only counted.
 const TAIL_SHOWN_MAX: usize = 20;
@@ -302,15 +302,6 @@ fn written_at(wal: &Path) -> Option<Timestamp> {
     Timestamp::try_from(times.max()?).ok()
 }
 
-pub fn stored_alarms(database: &Database) -> quorate_etcd_files::Result<Vec<AlarmMember>> {
-    let Some(bucket) = database.bucket(bucket::ALARM)? else { return Ok(Vec::new()) };
-    let mut alarms = Vec::new();
-    for row in bucket.rows()? {
-        alarms.extend(AlarmMember::decode(&row?.0[..]).ok());
-    }
-    Ok(alarms)
-}
-
 fn corrupt_members(database: &Database) -> quorate_etcd_files::Result<Vec<String>> {
     let alarms = stored_alarms(database)?.into_iter();
     let corrupt = alarms.filter(|alarm| alarm.alarm() == AlarmType::Corrupt);
@@ -333,16 +324,6 @@ fn has_nospace_alarm(survivor: &Survivor) -> quorate_etcd_files::Result<bool> {
         }
     }
     Ok(!members.is_empty())
-}
-
-pub fn member_facts(member: Member) -> MemberFacts {
-    MemberFacts {
-        id: format!("{:x}", member.id),
-        name: member.name,
-        peer_urls: member.peer_urls,
-        client_urls: member.client_urls,
-        is_learner: member.is_learner,
-    }
 }
 
 /// What an entry would do, in words.

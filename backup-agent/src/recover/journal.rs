@@ -11,8 +11,8 @@ use serde::{Deserialize, Serialize};
 
 use super::request::{MemberTarget, RecoverRequest};
 use super::steps::build;
-use crate::durable::sync_parent;
 use crate::error::{AgentError, Result};
+use crate::system::durable::sync_parent;
 
 const FORMAT_VERSION: u32 = 1;
 

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 use rustix::process::{Pid, WaitOptions, waitpid};
 
 use crate::error::{AgentError, Result};
-use crate::loopback_server::log_tail;
+use crate::restore::loopback_server::log_tail;
 
 /// The processes.
 #[derive(Debug, Default)]

@@ -30,7 +30,7 @@ pub use compare::{Comparison, Unreadable, age};
 pub use execute::{execute, undo};
 pub use inventory::{
     BackupFacts, Inventory, RecordedFacts, STOP_PATIENCE, ServerKind, SurvivorFacts, TailEntry,
-    member_facts, read_survivor, stored_alarms, survivor_error,
+    read_survivor, survivor_error,
 };
 pub use journal::{Journal, Progress, StepRecord};
 pub use plan::{Plan, PlannedStep, make_plan};

@@ -7,7 +7,7 @@ use serde::Serialize;
 use super::inventory::{BackupFacts, Inventory, SurvivorFacts};
 use super::request::{RecoverRequest, SourceRequest, Tail};
 use super::steps::build;
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 
 /// One step, as it is shown.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]

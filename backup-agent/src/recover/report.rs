@@ -13,9 +13,9 @@ use super::plan::time;
 use super::request::{RecoverRequest, SourceRequest, Tail};
 use super::steps::build;
 use super::workspace::Workspace;
-use crate::durable::write_whole;
 use crate::error::Result;
-use crate::take::file_error;
+use crate::snapshot::file_error;
+use crate::system::durable::write_whole;
 
 /// Its file, beside the journal.
 const FILE: &str = "report.txt";

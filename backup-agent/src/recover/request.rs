@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::inventory::ServerKind;
 use crate::error::AgentError;
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
 
 /// Where the data comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

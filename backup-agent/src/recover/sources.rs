@@ -9,9 +9,9 @@ use serde::Serialize;
 
 use super::inventory::SurvivorFacts;
 use crate::catalogue::Catalogue;
-use crate::manifest::{Manifest, Verdict};
+use crate::format::manifest::{Manifest, Verdict};
+use crate::format::timeline_name::selector;
 use crate::resolve::{Target, resolve, windows};
-use crate::timeline::selector;
 
 /// Where it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -156,7 +156,7 @@ impl Source {
 
 /// What a store has of a timeline: every backup, and the newest with the changes recorded after it.
 pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
-    let backups = catalogue.of_cluster(Some(timeline));
+    let backups = catalogue.of_timeline(Some(timeline));
     let mut sources: Vec<_> = backups.map(|backup| Source::backup(catalogue, backup)).collect();
     if let Ok(plan) = resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded)
         && !plan.deltas.is_empty()

@@ -10,15 +10,15 @@ use tokio::sync::OnceCell;
 use super::inventory::Inventory;
 use super::left_running::LeftRunning;
 use super::request::{MemberTarget, RecoverRequest};
-use crate::backup_id::BackupId;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::keys::Keys;
-use crate::restore::RestoredMember;
+use crate::format::backup_id::BackupId;
+use crate::format::encryption::Keys;
+use crate::restore::data_dir::RestoredMember;
+use crate::snapshot::{SnapshotContent, SnapshotHistory, inspect};
 use crate::store::SnapshotStore;
-use crate::take::{SnapshotContent, inspect};
-use crate::timeline::{SnapshotHistory, timeline_of_survivor};
-use crate::waiting::Waiting;
+use crate::system::waiting::Waiting;
+use crate::timeline::timeline_of_survivor;
 
 /// Name of the journal in the work directory.
 pub const JOURNAL: &str = "journal.jsonl";

@@ -2,8 +2,8 @@
 
 use super::refusal::Refusal;
 use crate::catalogue::Catalogue;
-use crate::import::{DateSource, IMPORTED};
-use crate::manifest::Manifest;
+use crate::format::import_facts::{DateSource, IMPORTED};
+use crate::format::manifest::Manifest;
 
 /// The newest import, if members, dates and revisions all agree on it.
 pub(super) fn newest(catalogue: &Catalogue) -> Result<&Manifest, Refusal> {

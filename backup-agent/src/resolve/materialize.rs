@@ -8,16 +8,15 @@ use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
 use super::rows::{Rows, apply};
-use crate::catalogue::Catalogue;
-use crate::delta::{Delta, DeltaName, read_parts};
-use crate::durable::create_private_dir;
+use crate::catalogue::quarantine::judged;
+use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{AgentError, Result};
-use crate::keys::Keys;
-use crate::manifest::Manifest;
+use crate::format::delta::{Delta, DeltaName};
+use crate::format::encryption::Keys;
+use crate::format::manifest::Manifest;
+use crate::snapshot::{SnapshotContent, SnapshotHistory, fetch, inspect, verify_against};
 use crate::store::SnapshotStore;
-use crate::suspects::judged;
-use crate::take::{SnapshotContent, fetch, inspect, verify_against};
-use crate::timeline::SnapshotHistory;
+use crate::system::durable::create_private_dir;
 
 /// Rows are written to the snapshot once they take this many bytes of memory.
 const ROWS_MAX_BYTES: usize = 32 << 20;

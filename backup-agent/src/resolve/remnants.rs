@@ -9,9 +9,10 @@ use std::ops::RangeInclusive;
 use quorate_proto::mvccpb::Event;
 use quorate_proto::mvccpb::event::EventType;
 
-use crate::delta::{Delta, revision};
 use crate::error::Result;
-use crate::timeline::{Fingerprint, History, TAIL_LENGTH};
+use crate::format::delta::{Delta, revision};
+use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH};
+use crate::snapshot::History;
 
 pub(super) struct Remnants {
     /// Empty unless the compaction was recent. It ends at the compact revision.

@@ -8,9 +8,10 @@ use quorate_proto::mvccpb::Event;
 
 use super::remnants::Remnants;
 use super::resolver::{Plan, Stop};
-use crate::delta::{Batch, Delta, DeltaName, by_revision};
 use crate::error::AgentError;
-use crate::timeline::{Fingerprint, History, Tail};
+use crate::format::delta::{Batch, Delta, DeltaName, by_revision};
+use crate::format::fingerprint::{Fingerprint, Tail};
+use crate::snapshot::History;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReplayError {

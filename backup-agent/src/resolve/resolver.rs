@@ -7,12 +7,13 @@ use jiff::Timestamp;
 use super::imported;
 use super::refusal::Refusal;
 use super::windows::windows;
-use crate::backup_id::BackupId;
+use crate::catalogue::succession::live_clusters;
 use crate::catalogue::{Catalogue, Wanted};
-use crate::delta::DeltaName;
-use crate::import::is_imported;
-use crate::manifest::Manifest;
-use crate::timeline::{cluster_of, is_of, live_clusters, number};
+use crate::format::backup_id::BackupId;
+use crate::format::delta::DeltaName;
+use crate::format::import_facts::is_imported;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::{cluster_of, is_of, number};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {

@@ -15,11 +15,11 @@ use quorate_proto::mvccpb::event::EventType;
 use quorate_proto::mvccpb::{Event, KeyValue};
 use sha2::{Digest, Sha256};
 
-use crate::delta::LeaseFacts;
-use crate::durable::create_private_file;
 use crate::error::{AgentError, Result};
-use crate::progress::Progress;
-use crate::take::file_error;
+use crate::format::delta::LeaseFacts;
+use crate::snapshot::file_error;
+use crate::system::durable::create_private_file;
+use crate::system::progress::Progress;
 
 /// The TTL, in seconds, for a lease that had already ended when its keys were recorded.
 const LOST_LEASE_TTL: i64 = 60;

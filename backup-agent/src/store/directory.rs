@@ -17,10 +17,10 @@ use sha2::{Digest, Sha256};
 use super::directory_write::write_object;
 use super::location::STORE_TIMEOUT;
 use super::snapshot_store::{ObjectFacts, SnapshotStore, StoredObject, check_name};
-use crate::durable::{PART_SUFFIX, create_private_file};
 use crate::error::{AgentError, Result};
-use crate::manifest::hex;
-use crate::progress::Progress;
+use crate::system::durable::{PART_SUFFIX, create_private_file};
+use crate::system::file_hash::hex;
+use crate::system::progress::Progress;
 
 /// Bytes copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;

@@ -7,8 +7,8 @@ use std::path::Path;
 
 use quorate_files::OwnerOnly;
 
-use crate::durable::{create_private_file, part_path, seal_file};
 use crate::error::{AgentError, Result};
+use crate::system::durable::{create_private_file, part_path, seal_file};
 
 /// A user id and a group id.
 type Owner = (u32, u32);

@@ -18,14 +18,14 @@ use tokio::time::Instant;
 use super::location::S3Options;
 use super::s3_client::{connect, store_error};
 use super::s3_conditional::Precondition;
-use super::s3_hidden::HiddenVersions;
+use super::s3_delete_markers::HiddenVersions;
 use super::s3_upload::{SHA256_METADATA, Upload};
 use super::snapshot_store::{ObjectFacts, Observed, SnapshotStore, StoredObject, check_name};
-use crate::backup_id::{ObjectKind, object_kind};
-use crate::durable::create_private_file;
 use crate::error::{AgentError, Result};
-use crate::manifest::hex;
-use crate::progress::Progress;
+use crate::format::backup_id::{ObjectKind, object_kind};
+use crate::system::durable::create_private_file;
+use crate::system::file_hash::hex;
+use crate::system::progress::Progress;
 
 /// Pause before a broken download is resumed; it grows as long as nothing comes.
 const RESUME_PAUSE: Duration = Duration::from_millis(500);

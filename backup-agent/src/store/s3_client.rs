@@ -14,8 +14,8 @@ use aws_smithy_runtime_api::client::http::http_client_fn;
 
 use super::location::S3Options;
 use crate::error::{AgentError, Result};
-use crate::http::{CONNECT_TIMEOUT, connector};
-use crate::secret::{first_line, systemd_credential};
+use crate::system::http::{CONNECT_TIMEOUT, connector};
+use crate::system::secret::{first_line, systemd_credential};
 
 /// A body may take as long as it needs at this rate, in bytes a second, before its request counts as stuck.
 const SLOWEST_RATE: u64 = 64 << 10;

@@ -28,7 +28,7 @@ use super::s3_conditional::Precondition;
 use super::s3_lock::ObjectLock;
 use super::snapshot_store::{ObjectFacts, SnapshotStore};
 use crate::error::{AgentError, Result};
-use crate::progress::Progress;
+use crate::system::progress::Progress;
 
 /// User metadata that names the object's content.
 pub const SHA256_METADATA: &str = "quorate-sha256";

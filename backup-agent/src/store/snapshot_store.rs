@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 
 use crate::error::{AgentError, Result};
-use crate::manifest::hex;
 use crate::policy::RetentionPolicy;
+use crate::system::file_hash::hex;
 
 /// The largest object that [`SnapshotStore::observe`] reads, in bytes.
 pub(super) const SMALL_OBJECT_MAX: u64 = 1 << 20;

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use super::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
-use super::history::History;
-use crate::catalogue::Catalogue;
-use crate::delta::{Delta, read_parts};
+use crate::catalogue::{Catalogue, read_parts};
 use crate::error::Result;
-use crate::keys::Keys;
+use crate::format::delta::Delta;
+use crate::format::encryption::Keys;
+use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
+use crate::snapshot::History;
 use crate::store::SnapshotStore;
 
 /// How many of the newest backups a snapshot is compared with. The older ones locate a fork more precisely.

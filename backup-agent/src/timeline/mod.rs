@@ -9,24 +9,12 @@
 //!
 //! The decisions are functions of their arguments, so the model test runs them without a cluster, a disk or a clock.
 
-mod checkpoint;
 mod evidence;
-mod fingerprint;
-mod history;
-mod name;
-mod origin;
 mod placement;
 mod recording;
-mod succession;
 mod superseded;
 
-pub use checkpoint::{Checkpoint, Confirmed, checkpoint_object};
 pub use evidence::{Continuity, Evidence, KvHash, Overlap};
-pub use fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
-pub use history::{History, SnapshotHistory};
-pub use name::{cluster_of, is_of, number, selector};
-pub use origin::{Cause, Lineage, Origin};
 pub use placement::{Capture, Placement, has_lost_most_keys, place, timeline_of_survivor};
 pub use recording::{ClusterPosition, NeedsBackup, Recording, WatchStart};
-pub use succession::{live_clusters, replaced_by};
 pub use superseded::{is_superseded, mark_superseded};

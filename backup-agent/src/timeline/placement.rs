@@ -3,13 +3,13 @@
 use jiff::Timestamp;
 
 use super::evidence::{Continuity, Evidence, Overlap};
-use super::history::History;
-use super::name::next;
-use super::origin::{Cause, Lineage, Origin};
-use super::succession::predecessor;
 use crate::catalogue::Catalogue;
+use crate::catalogue::succession::predecessor;
 use crate::error::{AgentError, Result};
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
+use crate::format::origin::{Cause, Lineage, Origin};
+use crate::format::timeline_name::next;
+use crate::snapshot::History;
 
 /// Below this many keys, halving within a timeline is ordinary use.
 const KEY_LOSS_MIN_KEYS: u64 = 10;
@@ -102,7 +102,7 @@ pub fn place(
     let Some((previous, evidence)) = previous else {
         return capture.starting(cluster_id, Cause::FirstBackup, None, None, None);
     };
-    let is_same_cluster = super::name::cluster_of(previous) == cluster_id;
+    let is_same_cluster = crate::format::timeline_name::cluster_of(previous) == cluster_id;
     // A disputed snapshot may be corrupt. It is kept as evidence and says nothing about the history.
     if !manifest.is_counted() {
         return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });

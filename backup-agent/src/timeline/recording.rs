@@ -8,12 +8,12 @@ use prost::Message;
 use quorate_proto::mvccpb::Event;
 use quorate_proto::mvccpb::event::EventType;
 
-use super::checkpoint::Confirmed;
 use super::evidence::{Evidence, KvHash};
-use super::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use super::placement::has_lost_most_keys;
 use crate::catalogue::Catalogue;
-use crate::delta::{Batch, Delta, by_revision, ceil_millis};
+use crate::format::checkpoint::Confirmed;
+use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
+use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use crate::resolve::{Target, resolve};
 
 /// Why recording cannot continue without a new full backup.
@@ -82,7 +82,7 @@ impl Recording {
         timeline: &str,
         evidence: Evidence,
     ) -> Result<Self, NeedsBackup> {
-        let scope = super::name::selector(timeline);
+        let scope = crate::format::timeline_name::selector(timeline);
         let plan = resolve(catalogue, Some(&scope), &Target::LatestRecorded);
         let plan = plan.map_err(|_| NeedsBackup::NoBase)?;
         Ok(Self {
@@ -208,7 +208,8 @@ impl Recording {
 
     /// Whether a linearizable read can come from the same history as the watch. Behind a load balancer it may not.
     pub fn is_plausible(&self, cluster_id: &str, revision: i64) -> bool {
-        super::name::cluster_of(&self.timeline) == cluster_id && revision >= self.cursor
+        crate::format::timeline_name::cluster_of(&self.timeline) == cluster_id
+            && revision >= self.cursor
     }
 
     /// Whether the watch has delivered everything up to a revision, proof included.

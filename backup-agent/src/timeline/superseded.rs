@@ -3,10 +3,10 @@
 //! Restores and retention move on to the new timeline at once, so changes that are still filed under the old one would not be found.
 //! Listing the store after every delta is too expensive. Instead, the backup that starts a timeline leaves a marker in the previous one.
 
-use super::name::{cluster_of, selector};
 use crate::catalogue::Catalogue;
 use crate::error::Result;
-use crate::manifest::Manifest;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::{cluster_of, selector};
 use crate::store::SnapshotStore;
 
 fn marker_object(timeline: &str) -> String {

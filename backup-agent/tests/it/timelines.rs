@@ -9,8 +9,8 @@ use jiff::Timestamp;
 use quorate_client::proto::etcdserverpb as pb;
 use serde_json::Value;
 
-use crate::histories::{put, restored, take_back};
-use crate::moments::keys_in;
+use crate::point_in_time::keys_in;
+use crate::rollbacks::{put, restored, take_back};
 use crate::support::{
     Agent, Cluster, Hook, QUORATE, Running, client, put_many, server_binary, text,
 };

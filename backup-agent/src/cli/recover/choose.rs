@@ -6,20 +6,20 @@ use jiff::Timestamp;
 
 use super::command::{RecoverCommand, step_out};
 use super::request::absolute;
-use crate::backup_id::BackupId;
+use crate::backup::import::ExternalSnapshot;
 use crate::catalogue::{Catalogue, Wanted};
 use crate::cli::flags::Output;
 use crate::cli::print;
-use crate::cli::question::{ask, is_interactive};
+use crate::cli::prompt::{ask, is_interactive};
 use crate::error::{AgentError, Result};
-use crate::import::ExternalSnapshot;
+use crate::format::backup_id::BackupId;
 use crate::recover::{
     BackupFacts, Comparison, Inventory, Origin, RecordedFacts, RecoverRequest, Source,
     SourceRequest, Trust, Unreadable, age, read_survivor, recorded_at,
 };
 use crate::resolve::find_backup;
-use crate::spool::Spool;
 use crate::store::SnapshotStore;
+use crate::system::spool::Spool;
 
 /// Backups that are shown; there may be thousands, of which the newest matter.
 const SHOWN_MAX: usize = 12;

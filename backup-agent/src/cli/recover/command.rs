@@ -10,15 +10,15 @@ use super::request::absolute;
 use crate::catalogue::Wanted;
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags, Output};
 use crate::cli::print;
-use crate::cli::question::{confirm, is_interactive};
-use crate::durable::create_private_dir;
+use crate::cli::prompt::{confirm, is_interactive};
 use crate::error::{AgentError, Result};
-use crate::progress::say;
 use crate::recover::{
     Access, Comparison, Inventory, Journal, Plan, RecoverRequest, RecoveryReport, Seen, Tail,
     Workspace, check_dropped, execute, make_plan, undo,
 };
 use crate::store::SnapshotStore;
+use crate::system::durable::create_private_dir;
+use crate::system::progress::say;
 
 /// Flags of `recover`.
 #[derive(Args, Debug)]

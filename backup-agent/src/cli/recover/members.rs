@@ -5,7 +5,7 @@ use quorate_etcd_files::datadir::InitialUrls;
 use super::command::RecoverCommand;
 use crate::cli::restore::parse_initial_cluster;
 use crate::error::{AgentError, Result};
-use crate::manifest::MemberFacts;
+use crate::format::manifest::MemberFacts;
 use crate::recover::{Inventory, MemberTarget, RecoverRequest, moved_client_url};
 
 impl RecoverCommand {

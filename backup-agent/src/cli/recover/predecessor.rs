@@ -41,7 +41,7 @@ pub(super) fn refuse_replaced(
 ) -> Result<()> {
     let Some(newest) = survivors.iter().max_by_key(|source| source.as_of) else { return Ok(()) };
     for heir in &catalogue.notes(timeline).successors {
-        let first = catalogue.of_cluster(Some(heir)).map(|backup| backup.started_at).min();
+        let first = catalogue.of_timeline(Some(heir)).map(|backup| backup.started_at).min();
         let (Some(first), Some(last)) = (first, catalogue.newest_of(heir)) else { continue };
         if newest.as_of.is_none_or(|ended: Timestamp| ended < first) {
             let at = last.started_at.strftime("%F %H:%M:%SZ");

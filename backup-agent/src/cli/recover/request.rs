@@ -6,11 +6,11 @@ use quorate_etcd_files::datadir::has_only_unfinished;
 
 use super::choose::Chosen;
 use super::command::RecoverCommand;
-use crate::cli::question::{ask, is_interactive};
+use crate::cli::prompt::{ask, is_interactive};
 use crate::error::{AgentError, Result};
-use crate::mount_point::is_vacant_volume;
 use crate::recover::{Inventory, MemberTarget, Origin, RecoverRequest, ServerKind, SourceRequest};
-use crate::restore::{quota_for, token_for};
+use crate::restore::data_dir::{quota_for, token_for};
+use crate::system::mount_point::is_vacant_volume;
 
 /// How far the revision is raised where clients may have seen revisions that are lost: given out anew, they would mean other changes, and
 /// caches would miss them without an error. OpenShift uses the same amount.

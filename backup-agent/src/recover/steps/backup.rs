@@ -7,19 +7,18 @@ use async_trait::async_trait;
 use quorate_etcd_files::snapfile::SnapshotFile;
 
 use super::Step;
+use crate::backup::{Provenance, ReadBack, TakeOptions, disputed, store_snapshot, take};
 use crate::catalogue::{Catalogue, Wanted};
 use crate::error::{AgentError, Result};
-use crate::manifest::{Manifest, Source};
-use crate::packing::Packing;
+use crate::format::manifest::{Manifest, Source};
+use crate::format::packing::Packing;
+use crate::format::timeline_name::selector;
 use crate::recover::inventory::Inventory;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
 use crate::resolve::{find_backup, select_timeline};
-use crate::take::{
-    Provenance, ReadBack, SnapshotContent, TakeOptions, disputed, file_error, store_snapshot, take,
-};
-use crate::timeline::selector;
+use crate::snapshot::{SnapshotContent, file_error};
 
 /// Stores what was rescued.
 pub struct KeepRescued;

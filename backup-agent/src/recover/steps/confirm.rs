@@ -7,10 +7,10 @@ use super::Step;
 use super::dropped::remove_dropped;
 use super::start::wait_for;
 use crate::error::{AgentError, Result};
-use crate::loopback_server::is_auth_error;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
+use crate::restore::loopback_server::is_auth_error;
 
 /// See the file's header.
 pub struct Confirm;

@@ -4,16 +4,16 @@ use async_trait::async_trait;
 
 use super::Step;
 use crate::catalogue::Catalogue;
-use crate::durable::seal_file;
 use crate::error::{AgentError, Result};
+use crate::format::timeline_name::selector;
 use crate::recover::inventory::Inventory;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{RecoverRequest, SourceRequest};
 use crate::recover::workspace::Workspace;
 use crate::resolve::{Request, Target, materialize};
-use crate::spool::Spool;
-use crate::take::compare;
-use crate::timeline::selector;
+use crate::snapshot::compare;
+use crate::system::durable::seal_file;
+use crate::system::spool::Spool;
 
 /// See the file's header.
 pub struct FetchBackup;

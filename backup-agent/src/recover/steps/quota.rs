@@ -4,9 +4,9 @@ use quorate_client::ClientError;
 use quorate_client::proto::etcdserverpb::{AlarmType, StatusResponse};
 
 use crate::error::{AgentError, Result};
-use crate::loopback_server::{auth_refused, is_auth_error};
 use crate::recover::workspace::Workspace;
-use crate::restore::QUOTA_DEFAULT;
+use crate::restore::data_dir::QUOTA_DEFAULT;
+use crate::restore::loopback_server::{auth_refused, is_auth_error};
 
 /// Clears a NOSPACE alarm if the database has room to grow by a tenth.
 ///

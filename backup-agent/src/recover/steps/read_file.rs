@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use async_trait::async_trait;
 
 use super::Step;
-use crate::durable::seal_file;
+use crate::backup::import::ExternalSnapshot;
 use crate::error::{AgentError, Result};
-use crate::import::ExternalSnapshot;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
-use crate::spool::Spool;
+use crate::system::durable::seal_file;
+use crate::system::spool::Spool;
 
 pub struct ReadFile {
     pub path: PathBuf,

@@ -6,13 +6,13 @@ use quorate_etcd_files::datadir::TailPolicy;
 use quorate_storage::StoppedMember;
 
 use super::Step;
-use crate::durable::free_bytes;
 use crate::error::{AgentError, Result};
-use crate::progress::Progress;
 use crate::recover::inventory::{Inventory, STOP_PATIENCE, survivor_error};
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{RecoverRequest, SourceRequest, Tail};
 use crate::recover::workspace::Workspace;
+use crate::system::durable::free_bytes;
+use crate::system::progress::Progress;
 
 /// See the file's header.
 pub struct Rescue;

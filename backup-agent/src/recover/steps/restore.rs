@@ -11,15 +11,15 @@ use quorate_etcd_files::wal::{Reader, Replay};
 use super::Step;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::import::is_imported;
-use crate::mount_point::{UNDONE_PREFIX, is_volume_root};
+use crate::format::import_facts::is_imported;
+use crate::format::timeline_name::cluster_of;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
-use crate::restore::{RestoredMember, Target, restore};
+use crate::restore::data_dir::{RestoredMember, Target, restore};
+use crate::snapshot::{file_error, inspect_database};
 use crate::store::SnapshotStore;
-use crate::take::{file_error, inspect_database};
-use crate::timeline::cluster_of;
+use crate::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 
 /// See the file's header.
 pub struct RestoreFirst;

@@ -13,13 +13,13 @@ use super::Step;
 use super::quota::ensure_room;
 use super::restore::cluster_id;
 use crate::error::{AgentError, Result};
-use crate::import::is_imported;
-use crate::loopback_server::{auth_refused, is_auth_error};
+use crate::format::import_facts::is_imported;
 use crate::recover::left_running::LeftRunning;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{MemberTarget, RecoverRequest};
 use crate::recover::urls::listen_urls;
 use crate::recover::workspace::Workspace;
+use crate::restore::loopback_server::{auth_refused, is_auth_error};
 
 /// Longest run of a start hook.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(300);

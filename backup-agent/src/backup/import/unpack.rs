@@ -1,0 +1,92 @@
+//! Turns a file, recognised by its content, into a private snapshot file that ends with a digest. Memory use is one buffer.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::FileExt;
+use std::path::Path;
+
+use flate2::read::MultiGzDecoder;
+use quorate_etcd_files::snapfile::DIGEST_BYTES;
+use sha2::{Digest, Sha256};
+
+use super::zip;
+use crate::error::{AgentError, Result};
+use crate::system::durable::create_private_file;
+use crate::system::file_hash::hex;
+use crate::system::progress::Progress;
+
+const BUFFER_BYTES: u64 = 1 << 20;
+/// A database is a whole number of these.
+const SECTOR_BYTES: u64 = 512;
+/// Follows the header of the first page.
+const BBOLT_MAGIC: [u8; 4] = 0xed0c_daed_u32.to_le_bytes();
+
+pub(super) struct Unpacked {
+    pub size_bytes: u64,
+    pub sha256: String,
+    pub is_bare_database: bool,
+}
+
+pub(super) fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
+    let _progress = Progress::work("reading the file");
+    let unreadable = |error: io::Error| damaged(source, &error);
+    let mut input = decompressed(open(source)?).map_err(unreadable)?;
+    let mut output = create_private_file(target)?;
+    let (mut hasher, mut size_bytes, mut chunk) = (Sha256::new(), 0, Vec::new());
+    loop {
+        chunk.clear();
+        input.by_ref().take(BUFFER_BYTES).read_to_end(&mut chunk).map_err(unreadable)?;
+        if size_bytes == 0 && chunk.get(16..20) != Some(&BBOLT_MAGIC[..]) {
+            return Err(damaged(source, &"it is not an etcd snapshot or database"));
+        }
+        if chunk.is_empty() {
+            break;
+        }
+        hasher.update(&chunk);
+        size_bytes += chunk.len() as u64;
+        output.write_all(&chunk).map_err(AgentError::io("write", target))?;
+    }
+    let is_bare_database = match size_bytes % SECTOR_BYTES {
+        0 => true,
+        DIGEST_BYTES => false,
+        _ => return Err(damaged(source, &format!("it is truncated after {size_bytes} bytes"))),
+    };
+    if is_bare_database {
+        let digest = hasher.clone().finalize();
+        output.write_all(&digest).map_err(AgentError::io("write", target))?;
+        hasher.update(digest);
+        size_bytes += DIGEST_BYTES;
+    }
+    Ok(Unpacked { size_bytes, sha256: hex(&hasher.finalize()), is_bare_database })
+}
+
+pub(super) fn damaged(source: &Path, reason: &dyn std::fmt::Display) -> AgentError {
+    AgentError::Integrity {
+        what: format!("cannot use {}: {reason}", source.display()),
+        hint: "Use an intact snapshot of etcdctl, k3s or RKE2, or etcd's member/snap/db. It may be compressed with zip, gzip or zstd."
+            .into(),
+    }
+}
+
+fn open(source: &Path) -> Result<File> {
+    let file = File::open(source).map_err(AgentError::io("open", source))?;
+    // A server locks its database. A copy made while it writes could mix two states.
+    if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
+        return Err(AgentError::refused(
+            format!("a running server has {} open", source.display()),
+            "Take a backup from the running server instead, or stop it first.",
+        ));
+    }
+    Ok(file)
+}
+
+fn decompressed(file: File) -> io::Result<Box<dyn Read>> {
+    let mut magic = [0; 4];
+    file.read_at(&mut magic, 0)?;
+    Ok(match magic {
+        [b'P', b'K', ..] => zip::open(file)?,
+        [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
+        [0x28, 0xb5, 0x2f, 0xfd] => Box::new(zstd::Decoder::new(file)?),
+        _ => Box::new(file),
+    })
+}

@@ -1,0 +1,138 @@
+//! Encrypts, stores, copies and fetches the archive of a backup's included files.
+
+use std::path::Path;
+
+use super::archive::Archive;
+use crate::backup::TakeOptions;
+use crate::error::{AgentError, Result};
+use crate::format::encryption::Keys;
+use crate::format::included_facts::{IncludedFacts, OBJECT_SUFFIX};
+use crate::format::manifest::Manifest;
+use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing};
+use crate::snapshot::{blocking, check_file};
+use crate::store::{ObjectFacts, SnapshotStore};
+use crate::system::durable::write_whole;
+
+/// The encrypted archive in a spool directory.
+const PACKED: &str = "included.packed";
+
+pub fn object(backup: &Manifest) -> String {
+    let Manifest { cluster_id, id, .. } = backup;
+    format!("{cluster_id}/{id}{OBJECT_SUFFIX}{}{ENCRYPTED_SUFFIX}", Compression::Zstd.suffix())
+}
+
+pub fn check_options(options: &TakeOptions) -> Result<()> {
+    if options.include.is_empty() || options.packing.keys.encrypts() {
+        return Ok(());
+    }
+    Err(AgentError::configuration(
+        "--include needs encrypted backups, because such files usually hold private keys",
+        "Add --encrypt-to with a public key from `age-keygen`, or remove --include.",
+    ))
+}
+
+/// Writes the encrypted archive into `spool`. `None` if nothing is included.
+pub async fn pack(options: &TakeOptions, spool: &Path) -> Result<Option<IncludedFacts>> {
+    check_options(options)?;
+    if options.include.is_empty() {
+        return Ok(None);
+    }
+    let packing = Packing { compression: Compression::Zstd, keys: options.packing.keys.clone() };
+    let (paths, plain, packed) =
+        (options.include.clone(), spool.join("included.tar"), spool.join(PACKED));
+    blocking(move || {
+        let archive = Archive::of(&paths);
+        write_whole(&plain, &archive.bytes)?;
+        let stored = packing::pack(&plain, &packed, &packing)?;
+        std::fs::remove_file(&plain).map_err(AgentError::io("remove", &plain))?;
+        Ok(Some(IncludedFacts { n_files: archive.n_files, missing: archive.problems, stored }))
+    })
+    .await
+}
+
+/// An unreadable file must not cost the snapshot, and must not go unnoticed. So the run fails after the backup is stored.
+pub fn require_complete(backup: &Manifest) -> Result<()> {
+    let Some(included) = backup.included.as_ref().filter(|it| !it.missing.is_empty()) else {
+        return Ok(());
+    };
+    Err(AgentError::configuration(
+        format!("backup {} is stored without {}", backup.id, included.missing.join("; ")),
+        "Make these paths readable for the agent, or remove them from --include.",
+    ))
+}
+
+/// Uploads the archive in `spool` and reads it back, if the backup has one.
+pub async fn upload(store: &dyn SnapshotStore, backup: &Manifest, spool: &Path) -> Result<()> {
+    let Some(IncludedFacts { stored, .. }) = &backup.included else { return Ok(()) };
+    let facts = ObjectFacts { size: stored.size_bytes, sha256: stored.sha256.clone() };
+    store.put_file(&object(backup), &spool.join(PACKED), &facts).await?;
+    download(store, backup, stored, &spool.join("included.read-back")).await
+}
+
+/// A lost archive does not keep the snapshot from being copied.
+pub async fn copy(
+    backup: &Manifest,
+    from: &dyn SnapshotStore,
+    to: &dyn SnapshotStore,
+    spool: &Path,
+) -> Result<()> {
+    let Some(included) = &backup.included else { return Ok(()) };
+    match download(from, backup, &included.stored, &spool.join(PACKED)).await {
+        Ok(()) => upload(to, backup, spool).await,
+        Err(error @ AgentError::Integrity { .. }) => {
+            tracing::error!(id = %backup.id, %error, "copying the backup without its included files");
+            Ok(())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Writes the decrypted tar archive to `target`, which must be in a spool directory.
+pub async fn fetch<'a>(
+    store: &dyn SnapshotStore,
+    backup: &'a Manifest,
+    keys: &Keys,
+    target: &Path,
+) -> Result<&'a IncludedFacts> {
+    let Some(included) = &backup.included else {
+        let what = format!("backup {} has no included files", backup.id);
+        return Err(AgentError::NotFound { what });
+    };
+    let packed = target.with_file_name(PACKED);
+    let mut outcome = download(store, backup, &included.stored, &packed).await;
+    for place in store.healthy_first() {
+        if outcome.is_err() {
+            outcome = download(place.store.as_ref(), backup, &included.stored, &packed).await;
+        }
+    }
+    outcome?;
+    let (target, stored, keys) = (target.to_owned(), included.stored.clone(), keys.clone());
+    blocking(move || packing::unpack(&packed, &target, &stored, &keys)).await?;
+    for problem in &included.missing {
+        tracing::warn!(id = %backup.id, "not included when the backup was taken: {problem}");
+    }
+    Ok(included)
+}
+
+async fn download(
+    store: &dyn SnapshotStore,
+    backup: &Manifest,
+    stored: &StoredFacts,
+    target: &Path,
+) -> Result<()> {
+    let name = object(backup);
+    let damaged = |what| AgentError::Integrity {
+        what,
+        hint: "The snapshot is not affected. Take the included files from another backup.".into(),
+    };
+    if store.stat(&name).await?.is_none() {
+        return Err(damaged(format!("{name} is missing")));
+    }
+    store.get_file(&name, target).await?;
+    check_file(&name, target, stored.size_bytes, &stored.sha256).await.map_err(
+        |error| match error {
+            AgentError::Integrity { what, .. } => damaged(what),
+            other => other,
+        },
+    )
+}

@@ -1,0 +1,8 @@
+//! `--include`: files that a restore needs besides the snapshot, such as certificates. They are stored as one encrypted tar archive
+//! next to each backup.
+
+mod archive;
+mod bundle;
+mod tar;
+
+pub use bundle::{check_options, copy, fetch, object, pack, require_complete, upload};

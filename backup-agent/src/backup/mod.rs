@@ -1,0 +1,20 @@
+//! Taking a backup, a file per step: `survey → select → stream → verify → prove → seal → upload`; `pipeline` runs them.
+
+mod cross_check;
+pub mod import;
+pub mod included;
+mod pipeline;
+mod position;
+mod seal;
+mod select;
+mod stream;
+mod survey;
+mod upload;
+
+pub use pipeline::{TakeOptions, disputed, store_import, store_snapshot, take};
+pub use position::linearizable_read;
+pub use seal::{Provenance, seal};
+pub use select::{Selection, rank};
+pub use stream::{Streamed, stream};
+pub use survey::{MemberState, Survey};
+pub use upload::{ReadBack, check_stored, copy_backup};

@@ -1,0 +1,301 @@
+//! One backup, from the cluster to the manifest. The steps are in their own files; here is only their order, and what
+//! happens when one fails: another member is tried, and nothing half done is left where it counts.
+
+use std::path::{Path, PathBuf};
+
+use jiff::Timestamp;
+use quorate_client::Client;
+
+use super::cross_check::prove;
+use super::position::linearizable_read;
+use super::seal::{Provenance, seal};
+use super::select::rank;
+use super::stream::{Streamed, stream};
+use super::survey::{MemberState, Survey};
+use super::upload::{ReadBack, pack_snapshot, upload, write_manifest};
+use crate::backup::import::ExternalSnapshot;
+use crate::backup::included;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::format::import_facts::IMPORTED;
+use crate::format::manifest::{Manifest, Verdict};
+use crate::format::packing::Packing;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::selector;
+use crate::snapshot::{SnapshotContent, SnapshotHistory, hash_after_compaction, inspect};
+use crate::store::{Place, SnapshotStore};
+use crate::system::file_hash::hash_file;
+use crate::system::spool::Spool;
+use crate::timeline::{Capture, Evidence, Placement, mark_superseded, place};
+
+/// Options of one backup.
+#[derive(Clone, Debug)]
+pub struct TakeOptions {
+    /// Directory for the local copy while it is verified and uploaded.
+    pub spool_dir: PathBuf,
+    /// How much to read back after the upload.
+    pub read_back: ReadBack,
+    /// How the snapshot is packed.
+    pub packing: Packing,
+    /// Files and directories to store with the snapshot.
+    pub include: Vec<PathBuf>,
+}
+
+/// Takes one backup and returns its manifest, which is in the store by then.
+///
+/// Where most members contradict the one that gave the snapshot, the next one is asked. A backup that stays disputed is
+/// stored as evidence and returned; it does not count, see [`Manifest::is_counted`].
+pub async fn take(
+    client: &Client,
+    store: &dyn SnapshotStore,
+    options: &TakeOptions,
+) -> Result<Manifest> {
+    let started_at = Timestamp::now();
+    let spool = Spool::open(&options.spool_dir)?;
+    let included = included::pack(options, spool.path()).await?;
+    let survey = Survey::make(client).await?;
+    // Read before the snapshot, so that the store cannot be ahead of a cluster that continues its timeline.
+    let catalogue = Catalogue::read(store).await?;
+    let context = Context { client, survey: &survey, store, catalogue: &catalogue, options };
+    let selection = rank(&survey.states);
+    for (endpoint, reason) in &selection.excluded {
+        tracing::info!(%endpoint, reason, "member not used");
+    }
+    let mut last_error =
+        AgentError::Cluster { what: format!("no member may be used: {:?}", selection.excluded) };
+    let mut disputed = None;
+    for (number, state) in selection.ranked.iter().enumerate() {
+        let file = spool.path().join(format!("snapshot-{number}.db"));
+        match context.take_from(state, &file, started_at).await {
+            Ok((manifest, placement)) if manifest.is_counted() => {
+                let manifest = Manifest { included, ..manifest };
+                return finish(manifest, placement, store, &file, options, spool.path()).await;
+            }
+            Ok(taken) => disputed = Some((taken, file)),
+            // The local disk will not be better with the next member.
+            Err(error @ (AgentError::Io { .. } | AgentError::Refused { .. })) => return Err(error),
+            Err(error) => {
+                tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, next member");
+                last_error = error;
+            }
+        }
+    }
+    let Some(((manifest, placement), file)) = disputed else { return Err(last_error) };
+    finish(manifest, placement, store, &file, options, spool.path()).await
+}
+
+/// The error of a backup that does not count.
+pub fn disputed(manifest: &Manifest) -> AgentError {
+    AgentError::Integrity {
+        what: format!("backup {} is disputed: it is not known which member is right", manifest.id),
+        hint: "One member's data is corrupt: compare `endpoint hashkv --cluster`.".into(),
+    }
+}
+
+struct Context<'a> {
+    client: &'a Client,
+    survey: &'a Survey,
+    store: &'a dyn SnapshotStore,
+    catalogue: &'a Catalogue,
+    options: &'a TakeOptions,
+}
+
+impl Context<'_> {
+    /// Streams from one member, verifies the file, has the other members confirm it, and finds its timeline.
+    async fn take_from(
+        &self,
+        state: &MemberState,
+        file: &Path,
+        started_at: Timestamp,
+    ) -> Result<(Manifest, Placement)> {
+        let Self { client, survey, store, catalogue, options } = *self;
+        let confirmed = confirmed_revision(client, state).await;
+        let at_least = confirmed.unwrap_or_default().max(state.revision);
+        let (streamed, content) = stream_and_verify(client, state, at_least, file).await?;
+        let provenance = Provenance::of_member(survey, state, &content);
+        let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
+        let after = |compact_revision| hash_after_compaction(file, &content, compact_revision);
+        manifest.proof = prove(client, survey, state.member_id, &manifest.snapshot, &after).await;
+        report_proof(&manifest);
+
+        let previous = Capture::previous_timeline(catalogue, &manifest);
+        let evidence = match previous {
+            Some(timeline) => {
+                Evidence::read(store, catalogue, timeline, &options.packing.keys).await
+            }
+            None => Evidence::default(),
+        };
+        let capture = Capture {
+            manifest: &manifest,
+            history: &SnapshotHistory::open(file, &content)?,
+            captured_at: streamed.captured_at,
+            has_quorum: confirmed.is_some(),
+        };
+        let placement = place(catalogue, previous.zip(Some(&evidence)), &capture)?;
+        Ok((manifest, placement))
+    }
+}
+
+/// `None` if no quorum confirms it. Such a member can still be backed up, since it may be the only survivor.
+async fn confirmed_revision(client: &Client, state: &MemberState) -> Option<i64> {
+    let read = async { linearizable_read(&client.at(&state.endpoint)?).await };
+    let warn = |error| {
+        tracing::warn!(endpoint = %state.endpoint, %error, "no quorum: the backup may lack recent changes");
+    };
+    read.await.map_err(warn).ok().map(|header| header.revision)
+}
+
+/// Stores an inspected snapshot file that was rescued from a data directory, in the timeline that `provenance` names.
+pub async fn store_snapshot(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    (file, content): (&Path, &SnapshotContent),
+    provenance: Provenance,
+    options: &TakeOptions,
+) -> Result<Manifest> {
+    let (facts, now) = (hash_file(file).await?, Timestamp::now());
+    let manifest = seal(provenance, content, facts, now);
+    let placement = {
+        let history = &SnapshotHistory::open(file, content)?;
+        let capture = Capture { manifest: &manifest, history, captured_at: now, has_quorum: false };
+        capture.within(catalogue, &manifest.cluster_id)?
+    };
+    let spool = Spool::open(&options.spool_dir)?;
+    finish(manifest, placement, store, file, options, spool.path()).await
+}
+
+/// Stores a file of another tool, pinned, so that only an operator's decision deletes it.
+pub async fn store_import(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    snapshot: ExternalSnapshot,
+    options: &TakeOptions,
+    spool: &Path,
+) -> Result<Manifest> {
+    let ExternalSnapshot { file, content, manifest } = snapshot;
+    let placement = {
+        let (history, captured_at) =
+            (&SnapshotHistory::open(&file, &content)?, manifest.started_at);
+        let capture = Capture { manifest: &manifest, history, captured_at, has_quorum: false };
+        capture.within(catalogue, IMPORTED)?
+    };
+    Pin::Manual.set(store, &manifest).await?;
+    finish(manifest, placement, store, &file, options, spool).await
+}
+
+async fn finish(
+    mut manifest: Manifest,
+    placement: Placement,
+    store: &dyn SnapshotStore,
+    file: &Path,
+    options: &TakeOptions,
+    spool: &Path,
+) -> Result<Manifest> {
+    let protect = placement.apply_to(&mut manifest);
+    let object = pack_snapshot(&mut manifest.snapshot, file, &options.packing, spool).await?;
+    let places = store.places().iter().map(|Place { store, .. }| store.as_ref());
+    let places: Vec<_> = places.chain(store.places().is_empty().then_some(store)).collect();
+    let (mut n_good, mut last_error) = (0, None);
+    for place in &places {
+        match store_at(*place, &mut manifest, &protect, &object, options, spool).await {
+            Ok(()) => n_good += 1,
+            Err(error) => {
+                if places.len() > 1 {
+                    tracing::error!(store = %place.describe(), %error, "backup not stored here");
+                }
+                last_error = Some(error);
+            }
+        }
+    }
+    if let Some(error) = last_error.filter(|_| n_good < store.n_needed()) {
+        return Err(error);
+    }
+    if let Some(origin) = manifest.new_timeline() {
+        tracing::warn!(timeline = selector(&manifest.cluster_id), %origin, "started a new timeline");
+    }
+    if let Some(last_good) = protect.first() {
+        tracing::error!(
+            keys = manifest.snapshot.total_keys,
+            keys_before = last_good.snapshot.total_keys,
+            pinned = %last_good.id,
+            "the cluster lost most of its keys; the last backups before the loss are pinned"
+        );
+    }
+    tracing::info!(
+        id = %manifest.id,
+        cluster = %manifest.cluster_id,
+        revision = manifest.snapshot.revision,
+        bytes = manifest.snapshot.size_bytes,
+        stored_bytes = manifest.snapshot.object_bytes(),
+        proof = ?manifest.proof.verdict,
+        "backup stored"
+    );
+    Ok(manifest)
+}
+
+/// The manifest comes last: once it exists, retention may delete older backups.
+async fn store_at(
+    store: &dyn SnapshotStore,
+    manifest: &mut Manifest,
+    protect: &[Manifest],
+    object: &Path,
+    options: &TakeOptions,
+    spool: &Path,
+) -> Result<()> {
+    for backup in protect {
+        Pin::KeyLoss.set(store, backup).await?;
+    }
+    upload(store, &manifest.snapshot, object, options.read_back).await?;
+    included::upload(store, manifest, spool).await?;
+    manifest.finished_at = Timestamp::now();
+    write_manifest(store, manifest).await?;
+    mark_superseded(store, manifest).await;
+    Ok(())
+}
+
+async fn stream_and_verify(
+    client: &Client,
+    state: &MemberState,
+    at_least: i64,
+    file: &Path,
+) -> Result<(Streamed, SnapshotContent)> {
+    tracing::info!(endpoint = %state.endpoint, is_leader = state.is_leader, "streaming snapshot");
+    let streamed = stream(client, &state.endpoint, file, state.size_bytes).await?;
+    let content = inspect(file).await?;
+    if content.revision < at_least {
+        return Err(AgentError::damaged(format!(
+            "snapshot of {} ends at revision {}, the member had {} before",
+            state.endpoint, content.revision, at_least
+        )));
+    }
+    if content.database_sha256 != streamed.database_sha256 {
+        return Err(AgentError::damaged("the file on disk is not what was streamed".to_string()));
+    }
+    Ok((streamed, content))
+}
+
+fn report_proof(manifest: &Manifest) {
+    let proof = &manifest.proof;
+    match proof.verdict {
+        Verdict::Confirmed => {}
+        // A cluster of one has nobody to ask.
+        Verdict::Unconfirmed if manifest.members.len() == 1 => {}
+        Verdict::Unconfirmed => tracing::warn!(
+            answers = proof.answers.len(),
+            "no other member could confirm the snapshot's content"
+        ),
+        Verdict::Disputed => tracing::error!(
+            revision = manifest.snapshot.revision,
+            source = %manifest.source.endpoint,
+            answers = ?proof.answers,
+            "other members have other content at this revision: this snapshot does not count"
+        ),
+    }
+    for member in manifest.contradicting() {
+        tracing::error!(
+            endpoint = %member.endpoint,
+            member = %member.member_id,
+            "this member's data is corrupt: most others have other content. Remove it, and add it again empty"
+        );
+    }
+}

@@ -1,0 +1,161 @@
+//! Looks at the cluster before a backup: every member's own status, the member list, the alarms. It judges nothing.
+//!
+//! The picture is the one that the dashboard shows (`quorate_cluster::model`). A member that does not answer is listed as such.
+//! Works without a quorum.
+
+use std::time::Duration;
+
+use quorate_client::Client;
+use quorate_cluster::model::{
+    Address, AlarmKind, ClusterSnapshot, Collector, Contact, MemberSnapshot, Role, StrangerState,
+};
+
+use crate::error::{AgentError, Result};
+use crate::format::manifest::MemberFacts;
+
+/// Longest wait for one member's status.
+pub const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
+
+/// What one endpoint said about itself.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemberState {
+    /// Endpoint asked.
+    pub endpoint: String,
+    /// Cluster it belongs to.
+    pub cluster_id: u64,
+    /// Its id.
+    pub member_id: u64,
+    /// True when it names itself leader.
+    pub is_leader: bool,
+    /// True when it knows a leader.
+    pub has_leader: bool,
+    /// True when it does not vote.
+    pub is_learner: bool,
+    /// True when a CORRUPT alarm names it.
+    pub is_corrupt: bool,
+    /// Newest revision it has applied.
+    pub revision: i64,
+    /// Applied index.
+    pub applied_index: u64,
+    /// Database size in bytes.
+    pub size_bytes: u64,
+    /// Server version.
+    pub version: String,
+    /// Storage version, empty before 3.6.
+    pub storage_version: String,
+}
+
+/// The cluster as it was found.
+#[derive(Clone, Debug, Default)]
+pub struct Survey {
+    /// Members that answered, each once, in the order of the endpoints.
+    pub states: Vec<MemberState>,
+    /// Endpoints that did not answer, with the reason.
+    pub silent: Vec<(String, String)>,
+    /// All members, as one of them knows the list.
+    pub members: Vec<MemberFacts>,
+    /// Alarms, as `NOSPACE member 8e9e05c52164694d`.
+    pub alarms: Vec<String>,
+}
+
+impl Survey {
+    /// Looks at all members, by the endpoints given and by every address that the cluster knows of itself.
+    ///
+    /// # Errors
+    /// No endpoint answered, or they belong to different clusters.
+    pub async fn make(client: &Client) -> Result<Self> {
+        let cluster = Collector::look(client.config().clone(), STATUS_TIMEOUT).await;
+        let survey = Self::of(&cluster, &client.endpoints());
+        if let Some(foreign) = cluster.strangers.iter().find_map(|stranger| match stranger.state {
+            StrangerState::OtherCluster { cluster_id } => Some((&stranger.endpoint, cluster_id)),
+            _ => None,
+        }) {
+            let (endpoint, other) = foreign;
+            let own = cluster.cluster_id.last().copied().unwrap_or(other);
+            let first = survey.states.first().map_or("the others", |state| &state.endpoint);
+            return Err(AgentError::refused(
+                format!(
+                    "endpoints belong to different clusters: {first} to {own}, {endpoint} to {other}"
+                ),
+                "Give the endpoints of one cluster only.",
+            ));
+        }
+        if survey.states.is_empty() {
+            let reasons = survey.silent.iter().map(|(endpoint, why)| format!("{endpoint}: {why}"));
+            let reasons: Vec<String> = reasons.collect();
+            let what = match reasons.is_empty() {
+                false => format!("no endpoint answered ({})", reasons.join("; ")),
+                // Before its first election a member tells neither its revision nor its role.
+                true => {
+                    "the members answer, but have not seen a quorum since they were started".into()
+                }
+            };
+            return Err(AgentError::Cluster { what });
+        }
+        Ok(survey)
+    }
+
+    /// What the picture tells of each member; `endpoints` are in the operator's order, which decides among equals.
+    fn of(cluster: &ClusterSnapshot, endpoints: &[String]) -> Self {
+        let mut survey = Self::default();
+        for member in &cluster.members {
+            match state(cluster, member) {
+                Some(state) => survey.states.push(state),
+                None => survey.silent.extend(member.addresses.iter().map(failure)),
+            }
+            survey.members.push(MemberFacts {
+                id: member.id.to_string(),
+                name: member.name.clone(),
+                peer_urls: member.peer_urls.clone(),
+                client_urls: member.client_urls.clone(),
+                is_learner: member.is_learner,
+            });
+        }
+        for stranger in &cluster.strangers {
+            if let StrangerState::Silent { reason } | StrangerState::Refused { reason, .. } =
+                &stranger.state
+            {
+                survey.silent.push((stranger.endpoint.clone(), reason.clone()));
+            }
+        }
+        survey.states.sort_by_key(|state| {
+            endpoints.iter().position(|own| *own == state.endpoint).unwrap_or(usize::MAX)
+        });
+        let alarms = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
+        survey.alarms =
+            alarms.iter().map(|a| format!("{} member {}", a.kind.word(), a.member)).collect();
+        survey
+    }
+
+    /// The member with this id, as the member list names it.
+    pub fn member(&self, id: u64) -> Option<&MemberFacts> {
+        let id = format!("{id:x}");
+        self.members.iter().find(|member| member.id == id)
+    }
+}
+
+fn state(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<MemberState> {
+    let alarms = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
+    Some(MemberState {
+        endpoint: member.endpoint.clone()?,
+        cluster_id: cluster.cluster_id.last()?.0,
+        member_id: member.id.0,
+        is_leader: member.role.known()? == &Role::Leader,
+        has_leader: member.leader.known()?.is_some(),
+        is_learner: member.is_learner,
+        is_corrupt: alarms.iter().any(|a| a.member == member.id && a.kind == AlarmKind::Corrupt),
+        revision: *member.revision.known()?,
+        applied_index: member.applied_index.known().copied().unwrap_or_default(),
+        size_bytes: *member.db_size.known()?,
+        version: member.version.known()?.clone(),
+        storage_version: member.storage_version.known().cloned().unwrap_or_default(),
+    })
+}
+
+fn failure(address: &Address) -> (String, String) {
+    let reason = match &address.contact {
+        Contact::Fails { reason, .. } => reason.clone(),
+        Contact::Answers | Contact::NotAsked => "no answer".to_owned(),
+    };
+    (address.url.clone(), reason)
+}

@@ -1,0 +1,64 @@
+//! Writes pins, and describes the key loss that they can stand for.
+//!
+//! The agent pins the last backups from before a key loss. Those pins are also the alert: it lasts until an operator removes them.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use crate::error::Result;
+use crate::format::backup_id::BackupId;
+use crate::format::manifest::Manifest;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::selector;
+use crate::store::SnapshotStore;
+use crate::system::advice;
+
+impl Pin {
+    pub async fn set(self, store: &dyn SnapshotStore, backup: &Manifest) -> Result<()> {
+        let content = format!("{{\"pinned_at\":\"{}\"}}\n", Timestamp::now());
+        store.put_bytes(&self.object(backup), content.into()).await
+    }
+}
+
+/// A key loss that no operator has acknowledged yet.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
+pub struct KeyLoss {
+    /// The timeline of the last backup before the loss.
+    pub timeline: String,
+    pub keys_before: u64,
+    /// The pinned backups, the one to restore last.
+    pub pinned: Vec<BackupId>,
+    pub current_timeline: String,
+    pub keys_now: u64,
+}
+
+impl KeyLoss {
+    pub fn hint(&self) -> String {
+        let ids = self.pinned.iter().map(BackupId::as_str);
+        let unpin = advice::command(["unpin"].into_iter().chain(ids));
+        let choice = match self.timeline == self.current_timeline {
+            true => {
+                "Restore that backup, or a time before the loss, to get the keys back.".to_owned()
+            }
+            false => format!(
+                "Add --cluster-id {} for the data from before the loss, or --cluster-id {} for the current data.",
+                selector(&self.timeline),
+                selector(&self.current_timeline)
+            ),
+        };
+        format!("{choice} If the loss was intended or has been repaired, run `{unpin}`.")
+    }
+}
+
+impl fmt::Display for KeyLoss {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let id = self.pinned.last().map_or("", BackupId::as_str);
+        write!(
+            f,
+            "the cluster lost most of its keys: backup {id} has {}, the newest backup has {}",
+            self.keys_before, self.keys_now
+        )
+    }
+}

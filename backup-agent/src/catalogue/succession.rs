@@ -1,0 +1,61 @@
+//! Which of several clusters in one store is the live one. A recovery creates a new cluster id, so timeline numbers cannot tell.
+//!
+//! If the answer is not clear, both clusters count as live, and the operator has to choose with `--cluster-id`.
+
+use crate::catalogue::Catalogue;
+use crate::format::import_facts::is_imported;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::cluster_of;
+
+/// The current timelines of the clusters that no other cluster has replaced. Undone recoveries and imported files count only if
+/// nothing else is left.
+pub fn live_clusters(catalogue: &Catalogue) -> Vec<&str> {
+    let mut all = catalogue.current_timelines();
+    if all.iter().any(|timeline| !catalogue.is_undone(timeline)) {
+        all.retain(|timeline| !catalogue.is_undone(timeline));
+    }
+    if all.iter().any(|timeline| !is_imported(timeline)) {
+        all.retain(|timeline| !is_imported(timeline));
+    }
+    let is_live = |old: &&str| !all.iter().any(|new| replaces(catalogue, new, old));
+    all.iter().copied().filter(is_live).collect()
+}
+
+/// The current timelines of the clusters that this one has replaced.
+pub fn replaced_by<'a>(catalogue: &'a Catalogue, new: &str) -> Vec<&'a str> {
+    let mut all = catalogue.current_timelines();
+    all.retain(|old| replaces(catalogue, new, old));
+    all
+}
+
+/// The timeline that a cluster follows when it takes its first backup: the one that it was restored from, else the one that was live at
+/// its addresses.
+pub(crate) fn predecessor<'a>(catalogue: &'a Catalogue, first: &Manifest) -> Option<&'a str> {
+    let is_source =
+        |timeline: &&str| catalogue.notes(timeline).successors.contains(&first.cluster_id);
+    let has_address = |timeline: &&str| {
+        catalogue.manifests(timeline).last().is_some_and(|last| share_an_address(last, first))
+    };
+    let is_real = |timeline: &&str| !is_imported(timeline);
+    let source = catalogue.timelines().filter(is_real).find(is_source);
+    source.or_else(|| live_clusters(catalogue).into_iter().filter(is_real).find(has_address))
+}
+
+/// `new` replaces `old` if it began after `old` had ended, at one of its addresses. A restored copy elsewhere replaces nothing.
+fn replaces(catalogue: &Catalogue, new: &str, old: &str) -> bool {
+    // A wrong clock must not turn a cluster into the successor of its own child.
+    let is_parent = catalogue.origin(old).is_some_and(|it| it.parent.as_deref() == Some(new));
+    if cluster_of(new) == cluster_of(old) || is_parent || is_imported(new) || is_imported(old) {
+        return false;
+    }
+    let has_address = catalogue
+        .manifests(old)
+        .last()
+        .is_none_or(|last| catalogue.manifests(new).any(|backup| share_an_address(last, backup)));
+    has_address && catalogue.began_at(new) > catalogue.last_backup_at(old)
+}
+
+fn share_an_address(one: &Manifest, other: &Manifest) -> bool {
+    let mut urls = one.members.iter().flat_map(|member| &member.peer_urls);
+    urls.any(|url| other.members.iter().any(|member| member.peer_urls.contains(url)))
+}

@@ -1,0 +1,83 @@
+//! What an earlier run has left in the work directory: a recovery to go on with, or one that is over and makes room for the next.
+
+use std::path::{Path, PathBuf};
+
+use super::command::RecoverCommand;
+use super::predecessor::refuse_known;
+use super::request::absolute;
+use crate::catalogue::Wanted;
+use crate::error::{AgentError, Result};
+use crate::format::timeline_name::is_of;
+use crate::recover::{JOURNAL, Journal, RecoverRequest, SourceRequest};
+
+impl RecoverCommand {
+    /// The recovery to go on with, if there is one.
+    pub(super) async fn begun(&self, has_store: bool) -> Result<Option<RecoverRequest>> {
+        let Ok(journal) = Journal::load(&self.work_dir.join(JOURNAL)) else { return Ok(None) };
+        let request = journal.request().clone();
+        let how = if self.undo {
+            return Ok(Some(request));
+        } else if journal.is_undone() {
+            "was taken back"
+        } else if journal.has_changed_nothing() && self.chooses_again(&journal)? {
+            journal.lock()?;
+            "has not changed anything"
+        } else if journal.is_finished(has_store) && !self.serves(&request).await? {
+            refuse_known(&request, &self.from_data_dir)?;
+            "is finished, and its cluster does not answer any more"
+        } else {
+            return Ok(Some(request));
+        };
+        let (name, began) = (self.work_dir.display(), journal.begun_at());
+        eprintln!("The recovery of {began:.0} in {name} {how}: this is a new one.");
+        if !self.dry_run {
+            let aside = self.aside(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
+            std::fs::rename(&self.work_dir, &aside)
+                .map_err(AgentError::io("rename", &self.work_dir))?;
+            eprintln!("What it has left is in {}.", aside.display());
+        }
+        Ok(None)
+    }
+
+    /// Whether the flags name another source, or name any while the earlier one has not been read successfully.
+    fn chooses_again(&self, journal: &Journal) -> Result<bool> {
+        if self.from_data_dir.is_empty() && self.from_backup.is_none() && self.from_file.is_none() {
+            return Ok(false);
+        }
+        let paths = self.from_data_dir.iter().chain(&self.from_file);
+        let paths = paths.map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
+        let is_same = match (&journal.request().source, &self.from_backup) {
+            (SourceRequest::DataDir { path, tail, .. }, _) => {
+                paths.contains(path) && *tail == self.tail
+            }
+            (SourceRequest::File { path, .. }, _) => paths.contains(path),
+            (SourceRequest::Backup { id, .. }, Some(Wanted::Id(named))) => id == named.as_str(),
+            (SourceRequest::Backup { cluster_id, .. }, Some(Wanted::Latest)) => {
+                self.cluster_id.as_deref().is_none_or(|scope| is_of(cluster_id, scope))
+            }
+            (SourceRequest::Backup { .. }, None) => false,
+        };
+        // `latest` and a file name can stand for other data than before.
+        let may_differ = self.from_data_dir.is_empty() && !journal.has_snapshot();
+        Ok(!is_same || may_differ)
+    }
+
+    fn aside(&self, began: &str) -> PathBuf {
+        // Collecting the components drops a trailing slash.
+        let mut name = self.work_dir.components().collect::<PathBuf>().into_os_string();
+        name.push(format!(".{began}"));
+        while Path::new(&name).exists() {
+            name.push("+");
+        }
+        name.into()
+    }
+
+    /// Whether the first member answers. One whose address is not known cannot be asked, and nothing speaks against it.
+    async fn serves(&self, request: &RecoverRequest) -> Result<bool> {
+        let Some(url) = request.first().client_url.clone() else { return Ok(true) };
+        let client = self.access.connect(vec![url]).await?;
+        let status = client.maintenance().status().await;
+        // One that refuses the password serves all the same.
+        Ok(status.map_or_else(|error| error.etcd().is_some(), |_| true))
+    }
+}

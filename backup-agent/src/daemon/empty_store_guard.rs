@@ -1,0 +1,76 @@
+//! A store that had backups and suddenly is empty: most often a disk that is not mounted, whose folder then lies on the system's own
+//! disk. New backups there would look well and be worth nothing.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use crate::error::{AgentError, Result};
+use crate::format::backup_id::{ObjectKind, object_kind};
+use crate::format::manifest::Manifest;
+use crate::store::{SnapshotStore, places};
+
+/// The stores that have had a backup since the agent was started, by their number.
+#[derive(Debug, Default)]
+pub(super) struct Filled(BTreeMap<usize, Held>);
+
+/// What one of them is known to have held, as names of manifests.
+#[derive(Debug)]
+struct Held {
+    /// Asked for first, since a whole list may be long.
+    newest: String,
+    /// Written while the disk was being taken off, into the folder under it: these are no sign of it.
+    strays: BTreeSet<String>,
+}
+
+impl Held {
+    async fn is_gone(&self, store: &Arc<dyn SnapshotStore>) -> bool {
+        let counts = |name: &str| {
+            matches!(object_kind(name), ObjectKind::Manifest(_)) && !self.strays.contains(name)
+        };
+        matches!(store.stat(&self.newest).await, Ok(None))
+            && store.list().await.is_ok_and(|all| !all.iter().any(|object| counts(&object.name)))
+    }
+}
+
+impl Filled {
+    /// Notes who has this backup.
+    pub(super) async fn note(&mut self, store: &Arc<dyn SnapshotStore>, backup: &Manifest) {
+        let object = backup.id.manifest_object(&backup.cluster_id);
+        for (number, place) in places(store).iter().enumerate() {
+            if !matches!(place.store.stat(&object).await, Ok(Some(_))) {
+                continue;
+            }
+            if let Some(held) = self.0.get_mut(&number) {
+                held.strays.insert(object.clone());
+                if held.is_gone(&place.store).await {
+                    continue;
+                }
+            }
+            self.0.insert(number, Held { newest: object.clone(), strays: BTreeSet::new() });
+        }
+    }
+
+    /// Names the stores that are empty now.
+    ///
+    /// # Errors
+    /// So many are that too few are left for a good run.
+    pub(super) async fn check(&self, store: &Arc<dyn SnapshotStore>) -> Result<Option<String>> {
+        let (places, mut emptied) = (places(store), Vec::new());
+        for (number, held) in &self.0 {
+            let Some(place) = places.get(*number) else { continue };
+            if held.is_gone(&place.store).await {
+                emptied.push(place.store.describe());
+            }
+        }
+        if emptied.is_empty() {
+            return Ok(None);
+        }
+        let (store_names, n_left) = (emptied.join(", "), places.len() - emptied.len());
+        let what = "it had backups and is empty: is its disk mounted? To begin anew there, start the agent again";
+        if n_left < store.n_needed().max(1) {
+            let what = what.to_owned();
+            return Err(AgentError::Store { store: store_names, what, retryable: true });
+        }
+        Ok(Some(format!("{store_names}: {what}")))
+    }
+}

@@ -1,0 +1,210 @@
+//! `/metrics` for Prometheus and `/health` for probes, both made of the status.
+
+use std::net::SocketAddr;
+
+use axum::Router;
+use axum::extract::State;
+use axum::http::{StatusCode, header};
+use axum::response::IntoResponse;
+use axum::routing::get;
+use jiff::{SignedDuration, Timestamp};
+use prometheus::{Encoder, Gauge, Registry, TextEncoder};
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+
+use super::status_file::{DaemonState, Status};
+use crate::error::{AgentError, Result};
+use crate::format::timeline_name::number;
+
+const STALE_AFTER: SignedDuration = SignedDuration::from_mins(1);
+
+/// Serves the pages until the agent ends.
+pub async fn serve(address: SocketAddr, status: watch::Receiver<Status>) -> Result<()> {
+    let listener = TcpListener::bind(address).await.map_err(|error| {
+        AgentError::configuration(
+            format!("cannot listen on {address}: {error}"),
+            "Give --metrics-address with a free port of this machine.",
+        )
+    })?;
+    let pages = Router::new()
+        .route("/metrics", get(metrics))
+        .route("/health", get(health))
+        .with_state(status);
+    tracing::info!(%address, "serving /metrics and /health");
+    tokio::spawn(async move {
+        if let Err(error) = axum::serve(listener, pages).await {
+            tracing::error!(%error, "metrics are not served any more");
+        }
+    });
+    Ok(())
+}
+
+async fn metrics(State(status): State<watch::Receiver<Status>>) -> impl IntoResponse {
+    let text = metrics_text(&status.borrow());
+    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text)
+}
+
+async fn health(State(status): State<watch::Receiver<Status>>) -> impl IntoResponse {
+    let status = status.borrow();
+    let reason = problem(&status);
+    let (is_well, reason) = (reason.is_none(), reason.unwrap_or_default());
+    // The words of etcd's own page, so that one probe reads both.
+    let body = serde_json::json!({ "health": is_well.to_string(), "reason": reason });
+    let code = if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
+}
+
+/// The watchdog refreshes the status every few seconds. If it has stopped, the status is no evidence.
+fn problem(status: &Status) -> Option<&str> {
+    let is_stale =
+        status.updated_at.is_some_and(|at| Timestamp::now().duration_since(at) > STALE_AFTER);
+    let stale =
+        is_stale.then_some("the agent is stuck: its status has not been updated for a minute");
+    status.problem.as_deref().or(stale)
+}
+
+/// A figure: its name, what it is, and its value, absent where there is none yet.
+type Figure = (&'static str, &'static str, Option<f64>);
+
+fn figures(status: &Status) -> [Figure; 20] {
+    let time = |at: Option<Timestamp>| at.map(|at| at.as_duration().as_secs_f64());
+    let last = status.last_backup.as_ref();
+    [
+        (
+            "last_success_timestamp_seconds",
+            "Start of the newest backup that counts.",
+            time(status.last_success_at),
+        ),
+        ("next_run_timestamp_seconds", "When the next run is due.", time(status.next_run_at)),
+        ("running", "1 while a backup is taken.", flag(status.state == DaemonState::Running)),
+        ("failing", "1 while the last run has failed.", flag(status.is_failing())),
+        ("failures", "Failed runs since the last success.", Some(f64::from(status.n_failures))),
+        (
+            "prune_failing",
+            "1 while old backups cannot be deleted.",
+            flag(status.last_prune_error.is_some()),
+        ),
+        (
+            "corrupt_members",
+            "Members whose data most others contradict.",
+            Some(status.corrupt_members.len() as f64),
+        ),
+        (
+            "last_proved_timestamp_seconds",
+            "When a backup was last restored, booted and compared.",
+            time(status.last_proved_at),
+        ),
+        (
+            "drill_failing",
+            "1 while the last drill has failed.",
+            flag(status.last_drill_error.is_some()),
+        ),
+        (
+            "heartbeat_failing",
+            "1 while the heartbeat URL is not reached.",
+            flag(status.last_heartbeat_error.is_some()),
+        ),
+        (
+            "recorded_timestamp_seconds",
+            "Up to when all changes are stored (--delta-every).",
+            time(status.recorded_at),
+        ),
+        (
+            "recorded_revision",
+            "The last revision whose changes are stored.",
+            status.recorded_revision.map(|revision| revision as f64),
+        ),
+        (
+            "recording_failing",
+            "1 while no store takes changes.",
+            flag(status.recording_error.is_some()),
+        ),
+        (
+            "recording_incomplete",
+            "1 while a store lacks the newest changes that another one has.",
+            flag(status.recording_lacks.is_some()),
+        ),
+        ("stored_total", "Backups stored since the start.", Some(status.n_stored as f64)),
+        ("failed_total", "Runs that failed since the start.", Some(status.n_failed as f64)),
+        ("last_revision", "Revision of the newest backup.", last.map(|last| last.revision as f64)),
+        ("last_bytes", "Size of its snapshot.", last.map(|last| last.size_bytes as f64)),
+        ("last_stored_bytes", "Size in the store.", last.map(|last| last.stored_bytes as f64)),
+        ("last_duration_seconds", "How long it took.", last.map(|last| last.seconds)),
+    ]
+}
+
+fn health_figures(status: &Status) -> [Figure; 7] {
+    let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
+    let timeline = status.timeline.as_deref();
+    [
+        ("healthy", "1 while /health reports true.", flag(problem(status).is_none())),
+        (
+            "active",
+            "1 while this agent does the work, 0 on a standby.",
+            flag(status.role.is_working()),
+        ),
+        ("overdue", "1 while a backup is late.", flag(status.overdue.is_some())),
+        (
+            "key_loss",
+            "1 from the loss of most keys until it is acknowledged with unpin.",
+            flag(status.key_loss.is_some()),
+        ),
+        (
+            "timeline",
+            "Number of the cluster's current timeline.",
+            timeline.map(|name| f64::from(number(name))),
+        ),
+        (
+            "timeline_changed_timestamp_seconds",
+            "When the current timeline replaced an earlier one, else 0.",
+            timeline.map(|_| changed_at),
+        ),
+        (
+            "notification_failing",
+            "1 while the last webhook call or notification command has failed.",
+            flag(status.last_notification_error.is_some()),
+        ),
+    ]
+}
+
+fn flag(is_so: bool) -> Option<f64> {
+    Some(f64::from(u8::from(is_so)))
+}
+
+fn metrics_text(status: &Status) -> Vec<u8> {
+    let registry = Registry::new();
+    for (name, help, value) in figures(status).into_iter().chain(health_figures(status)) {
+        let Some(value) = value else { continue };
+        let gauge = Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name");
+        gauge.set(value);
+        registry.register(Box::new(gauge)).expect("names differ");
+    }
+    let mut text = Vec::new();
+    TextEncoder::new().encode(&registry.gather(), &mut text).expect("gauges can be written");
+    text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_status_that_is_no_longer_updated_is_unhealthy() {
+        let updated = |seconds| Status {
+            updated_at: Some(Timestamp::now() - SignedDuration::from_secs(seconds)),
+            ..Status::default()
+        };
+        assert!(problem(&updated(1)).is_none() && problem(&updated(61)).is_some());
+    }
+
+    /// What has not happened yet has no figure; what has, has its own.
+    #[test]
+    fn figures_follow_the_status() {
+        let mut status = Status { n_failures: 2, ..Status::default() };
+        let text = |status: &Status| String::from_utf8(metrics_text(status)).expect("text");
+        assert!(text(&status).contains("quorate_backup_failures 2\n"));
+        assert!(!text(&status).contains("last_success"));
+        status.last_success_at = Some("2026-06-01T00:00:00Z".parse().expect("a time"));
+        assert!(text(&status).contains("last_success_timestamp_seconds 1780272000\n"));
+    }
+}

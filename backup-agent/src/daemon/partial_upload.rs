@@ -1,0 +1,63 @@
+//! A backup that fewer stores have taken than a good run needs. The next try gives it to the others from one that has it: a new one at
+//! every try would fill the good store while the other is away.
+
+use jiff::Timestamp;
+
+use super::scheduler::Daemon;
+use crate::backup::copy_backup;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::format::manifest::Manifest;
+use crate::system::spool::Spool;
+
+impl Daemon {
+    /// Remembers what the failed run that began then has stored all the same.
+    pub(super) async fn note_half_stored(&mut self, started_at: Timestamp) {
+        let Some(cluster_id) = self.cluster_id.as_deref().filter(|_| self.store.places().len() > 1)
+        else {
+            return;
+        };
+        let Ok(catalogue) = Catalogue::read(&*self.store).await else { return };
+        let newest = catalogue.newest_of(cluster_id).filter(|it| it.started_at >= started_at);
+        self.half_stored = newest.cloned().or(self.half_stored.take());
+    }
+
+    /// The backup to complete: until the schedule wants a newer one.
+    pub(super) fn to_complete(&self) -> Option<&Manifest> {
+        let backup = self.half_stored.as_ref()?;
+        let next =
+            self.options.schedule.next_delayed(backup.started_at, self.options.jitter).ok()?;
+        (next > Timestamp::now()).then_some(backup)
+    }
+
+    /// Copies it to every store that lacks it.
+    pub(super) async fn complete(&self, backup: &Manifest) -> Result<Manifest> {
+        let object = backup.id.manifest_object(&backup.cluster_id);
+        let (mut having, mut lacking) = (Vec::new(), Vec::new());
+        let mut failed = None;
+        for place in self.store.places() {
+            match place.store.stat(&object).await {
+                Ok(Some(_)) => having.push(&place.store),
+                Ok(None) => lacking.push(&place.store),
+                Err(error) => failed = Some(error),
+            }
+        }
+        let Some(from) = having.first() else {
+            return Err(failed.unwrap_or_else(|| AgentError::NotFound {
+                what: format!("backup {} is gone", backup.id),
+            }));
+        };
+        let spool = Spool::open(&self.connections.take.spool_dir)?;
+        let mut n_good = having.len();
+        for to in lacking {
+            match copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await {
+                Ok(()) => n_good += 1,
+                Err(error) => failed = Some(error),
+            }
+        }
+        match failed {
+            Some(error) if n_good < self.store.n_needed() => Err(error),
+            _ => Ok(backup.clone()),
+        }
+    }
+}

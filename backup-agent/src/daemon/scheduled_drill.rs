@@ -1,0 +1,50 @@
+//! Drills on a schedule: behind a backup, when one is due, it is restored, booted and compared. A backup that was never restored
+//! is only a hope.
+
+use std::path::PathBuf;
+
+use jiff::Timestamp;
+
+use super::reload::Connections;
+use crate::catalogue::Catalogue;
+use crate::catalogue::notes::Proved;
+use crate::error::Result;
+use crate::format::manifest::Manifest;
+use crate::policy::{Due, Jitter, Schedule, next_due};
+use crate::restore::drill::drill;
+use crate::system::spool::Spool;
+
+/// When and how to drill.
+#[derive(Clone, Debug)]
+pub struct DrillOptions {
+    /// When one is due.
+    pub schedule: Schedule,
+    /// The server that boots.
+    pub binary: PathBuf,
+}
+
+/// Proves a backup where that is due; `None` where it is not.
+pub async fn prove_when_due(
+    options: &DrillOptions,
+    connections: &Connections,
+    manifest: &Manifest,
+) -> Result<Option<Proved>> {
+    let (store, take) = (connections.store.as_ref(), &connections.take);
+    let catalogue = Catalogue::read(store).await?;
+    let notes = catalogue.notes(&manifest.cluster_id);
+    let last = notes.proved.as_ref().map(|proved| proved.at);
+    let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;
+    if matches!(due, Due::At(_)) {
+        return Ok(None);
+    }
+    let spool = Spool::open(&take.spool_dir)?;
+    let (binary, credentials) = (&options.binary, connections.client.config().credentials.clone());
+    let keys = &take.packing.keys;
+    let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
+    tracing::info!(id = %report.id, seconds = report.seconds, "restore proved by a drill");
+    let proved = Proved { id: report.id, at: Timestamp::now() };
+    let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
+    notes.proved = Some(proved.clone());
+    notes.write(store, &manifest.cluster_id).await?;
+    Ok(Some(proved))
+}

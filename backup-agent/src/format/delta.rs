@@ -1,0 +1,290 @@
+//! A delta: the changes between two revisions, as a watch has told them, in one object. Its name says what it covers, so that a
+//! list of the store is enough to plan with.
+//!
+//! Revisions are numbered without gaps, and each has at least one change: a delta that misses any cannot be made, and a hole
+//! between two is seen.
+
+use std::io::{Read, Write};
+
+use bytes::Bytes;
+use jiff::Timestamp;
+use prost::Message;
+use quorate_proto::mvccpb::Event;
+use sha2::{Digest, Sha256};
+
+use crate::error::{AgentError, Result};
+use crate::format::encryption::Keys;
+use crate::format::fingerprint::Fingerprint;
+use crate::format::packing::ENCRYPTED_SUFFIX;
+use crate::system::file_hash::hex;
+
+const SUFFIX: &str = ".delta.zst";
+/// What the name of several in one object ends with.
+const JOINED_SUFFIX: &str = ".joined";
+const ZSTD_LEVEL: i32 = 3;
+/// Largest object read, in bytes.
+pub const DELTA_SIZE_MAX: u64 = 256 << 20;
+/// Digits of the content's hash in the name.
+const HASH_DIGITS: usize = 16;
+
+/// What a delta's name says.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct DeltaName {
+    /// Its changes begin behind this revision.
+    pub after: i64,
+    /// The last revision in it.
+    pub last: i64,
+    /// When that was seen, or nothing newer was there yet.
+    pub until: Timestamp,
+    /// The object's name.
+    pub object: String,
+    /// Its size in bytes.
+    pub size: u64,
+}
+
+/// Several deltas in one object, each as it was stored.
+#[derive(Clone, PartialEq, Message)]
+struct Joined {
+    #[prost(bytes = "bytes", repeated, tag = "1")]
+    parts: Vec<Bytes>,
+}
+
+/// The content.
+#[derive(Clone, PartialEq, Message)]
+pub struct Delta {
+    /// Revision behind which the changes begin.
+    #[prost(int64, tag = "1")]
+    pub after: i64,
+    /// The changes, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub batches: Vec<Batch>,
+    /// Leases that keys in it belong to.
+    #[prost(message, repeated, tag = "3")]
+    pub leases: Vec<LeaseFacts>,
+    /// The fingerprints of the revisions up to `after`, which tie the delta to its history.
+    #[prost(message, repeated, tag = "4")]
+    pub previous: Vec<Fingerprint>,
+}
+
+/// Changes that came together.
+#[derive(Clone, PartialEq, Message)]
+pub struct Batch {
+    /// When they came, in milliseconds since 1970.
+    #[prost(int64, tag = "1")]
+    pub at_ms: i64,
+    /// The changes, in order.
+    #[prost(message, repeated, tag = "2")]
+    pub events: Vec<Event>,
+    /// They happened while no agent was connected, possibly long before `at_ms`.
+    #[prost(bool, tag = "3")]
+    pub is_late: bool,
+}
+
+/// A lease as it was granted.
+#[derive(Clone, Copy, PartialEq, Message)]
+pub struct LeaseFacts {
+    /// Its id.
+    #[prost(int64, tag = "1")]
+    pub id: i64,
+    /// Its time to live, in seconds.
+    #[prost(int64, tag = "2")]
+    pub ttl: i64,
+}
+
+impl Batch {
+    /// Revision of the last change.
+    pub fn last(&self) -> i64 {
+        self.events.last().map_or(0, revision)
+    }
+}
+
+/// Revision of a change.
+pub fn revision(event: &Event) -> i64 {
+    event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
+}
+
+pub fn by_revision(events: &[Event]) -> impl Iterator<Item = &[Event]> {
+    events.chunk_by(|a, b| revision(a) == revision(b))
+}
+
+/// Recorded times are rounded up, so that a change is never dated before it happened.
+pub fn ceil_millis(at: Timestamp) -> i64 {
+    at.as_millisecond() + i64::from(at.subsec_nanosecond() % 1_000_000 > 0)
+}
+
+impl Delta {
+    /// The last revision in it.
+    pub fn last(&self) -> i64 {
+        self.batches.last().map_or(self.after, Batch::last)
+    }
+
+    pub fn fingerprints(&self) -> impl Iterator<Item = Fingerprint> {
+        let own = self.batches.iter().flat_map(|batch| by_revision(&batch.events));
+        self.previous.iter().copied().chain(own.map(Fingerprint::of))
+    }
+
+    /// Name and bytes of the object.
+    pub fn encode(
+        &self,
+        timeline: &str,
+        until: Timestamp,
+        keys: &Keys,
+    ) -> Result<(DeltaName, Vec<u8>)> {
+        let packed = || -> std::io::Result<Vec<u8>> {
+            let compressed = zstd::encode_all(&self.encode_to_vec()[..], ZSTD_LEVEL)?;
+            if !keys.encrypts() {
+                return Ok(compressed);
+            }
+            let mut encrypted = keys.encrypt(Vec::new())?;
+            encrypted.write_all(&compressed)?;
+            encrypted.finish()
+        };
+        let bytes = packed().map_err(AgentError::io("pack", std::path::Path::new("a delta")))?;
+        let encrypted = if keys.encrypts() { ENCRYPTED_SUFFIX } else { "" };
+        let range = (self.after, self.last());
+        Ok((DeltaName::of(timeline, range, until, &bytes, encrypted), bytes))
+    }
+
+    /// Reads one part of an object, see [`parts_of`].
+    ///
+    /// # Errors
+    /// It is damaged, or no key fits.
+    pub fn decode(name: &DeltaName, part: &[u8], keys: &Keys) -> Result<Self> {
+        let damaged = || AgentError::damaged(format!("delta {} is damaged", name.object));
+        let input: Box<dyn Read> = match name.is_encrypted() {
+            true => keys.decrypt(part, &name.object)?,
+            false => Box::new(part),
+        };
+        let text = zstd::decode_all(input).map_err(|_| damaged())?;
+        Message::decode(&text[..]).map_err(|_| damaged())
+    }
+}
+
+/// The deltas in an object's bytes, still packed: one, or several that were joined.
+///
+/// # Errors
+/// The bytes are not those that were stored under this name.
+pub fn parts_of(name: &DeltaName, bytes: &Bytes) -> Result<Vec<Bytes>> {
+    let damaged = || AgentError::damaged(format!("delta {} is damaged", name.object));
+    let hash = hex(&Sha256::digest(bytes));
+    if !name.object.contains(&format!("-{}{SUFFIX}", &hash[..HASH_DIGITS])) {
+        return Err(damaged());
+    }
+    match name.object.ends_with(JOINED_SUFFIX) {
+        true => Joined::decode(bytes.clone()).map(|joined| joined.parts).map_err(|_| damaged()),
+        false => Ok(vec![bytes.clone()]),
+    }
+}
+
+/// Name and bytes of one object for the parts of several, which are of one cluster, in order and without a gap.
+pub fn join(names: &[DeltaName], parts: Vec<Bytes>) -> (DeltaName, Vec<u8>) {
+    let bytes = Joined { parts }.encode_to_vec();
+    let after = names.iter().map(|name| name.after).min().unwrap_or_default();
+    let last = names.iter().map(|name| name.last).max().unwrap_or_default();
+    let until = names.iter().map(|name| name.until).max().unwrap_or_default();
+    let is_encrypted = names.iter().any(DeltaName::is_encrypted);
+    let encrypted = if is_encrypted { ENCRYPTED_SUFFIX } else { "" };
+    let timeline = names.first().map_or("", DeltaName::timeline);
+    let suffix = format!("{encrypted}{JOINED_SUFFIX}");
+    (DeltaName::of(timeline, (after, last), until, &bytes, &suffix), bytes)
+}
+
+impl DeltaName {
+    fn of(
+        timeline: &str,
+        (after, last): (i64, i64),
+        until: Timestamp,
+        bytes: &[u8],
+        suffix: &str,
+    ) -> Self {
+        let hash = hex(&Sha256::digest(bytes));
+        let until = Timestamp::from_millisecond(ceil_millis(until)).unwrap_or(until);
+        let object = format!(
+            "{timeline}/deltas/{after:019}-{last:019}-{:015}-{}{SUFFIX}{suffix}",
+            until.as_millisecond(),
+            &hash[..HASH_DIGITS]
+        );
+        Self { after, last, until, object, size: bytes.len() as u64 }
+    }
+
+    /// Reads an object's name; `None` where it is no delta.
+    pub fn parse(object: &str, size: u64) -> Option<Self> {
+        let (cluster, file) = object.split_once("/deltas/")?;
+        let file = file.strip_suffix(JOINED_SUFFIX).unwrap_or(file);
+        let file = file.strip_suffix(ENCRYPTED_SUFFIX).unwrap_or(file);
+        let parts: Vec<_> = file.strip_suffix(SUFFIX)?.split('-').collect();
+        let [after, last, until, hash] = parts.as_slice() else { return None };
+        if cluster.contains('/') || hash.len() != HASH_DIGITS {
+            return None;
+        }
+        Some(Self {
+            after: after.parse().ok()?,
+            last: last.parse().ok()?,
+            until: Timestamp::from_millisecond(until.parse().ok()?).ok()?,
+            object: object.to_owned(),
+            size,
+        })
+    }
+
+    /// True where a key is needed to read it.
+    pub fn is_encrypted(&self) -> bool {
+        let name = self.object.strip_suffix(JOINED_SUFFIX).unwrap_or(&self.object);
+        name.ends_with(ENCRYPTED_SUFFIX)
+    }
+
+    /// Whose it is.
+    pub fn timeline(&self) -> &str {
+        self.object.split('/').next().unwrap_or_default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_proto::mvccpb::KeyValue;
+
+    use super::*;
+
+    fn batch(revisions: &[i64]) -> Batch {
+        let event = |mod_revision: &i64| Event {
+            kv: Some(KeyValue { mod_revision: *mod_revision, ..KeyValue::default() }),
+            ..Event::default()
+        };
+        Batch { at_ms: 5, events: revisions.iter().map(event).collect(), is_late: false }
+    }
+
+    /// What was written reads back, the name says what is in it, and a changed byte is detected.
+    #[test]
+    fn holds_what_it_says() {
+        let batches = vec![batch(&[8, 8, 9]), batch(&[10])];
+        let delta = Delta { after: 7, batches, ..Delta::default() };
+        let until = "2026-06-01T00:00:00Z".parse().expect("a time");
+        let (name, bytes) = delta.encode("c1", until, &Keys::default()).expect("encoded");
+        assert_eq!((name.after, name.last), (7, 10));
+        assert_eq!(DeltaName::parse(&name.object, name.size), Some(name.clone()));
+        assert_eq!(Delta::decode(&name, &bytes, &Keys::default()).expect("reads"), delta);
+        let mut bad = bytes;
+        bad[9] ^= 1;
+        assert!(parts_of(&name, &bad.into()).is_err());
+        assert_eq!(DeltaName::parse("c1/x.snapshot.db", 0), None);
+    }
+
+    /// Joined ones, and joined ones joined again, give their parts back; the name covers all of them.
+    #[test]
+    fn joined_parts_come_back() {
+        let (mut names, mut parts, keys) = (Vec::new(), Vec::new(), Keys::default());
+        let until = "2026-06-01T00:00:00Z".parse().expect("a time");
+        for after in [7, 8, 9] {
+            let delta = Delta { after, batches: vec![batch(&[after + 1])], ..Delta::default() };
+            let (name, bytes) = delta.encode("c1", until, &keys).expect("encoded");
+            parts.extend(parts_of(&name, &bytes.into()).expect("one part"));
+            names.push(name);
+        }
+        let (first, bytes) = join(&names[..2], parts[..2].to_vec());
+        assert_eq!(DeltaName::parse(&first.object, first.size), Some(first.clone()));
+        let mut again = parts_of(&first, &bytes.into()).expect("two parts");
+        again.push(parts[2].clone());
+        let (all, bytes) = join(&[first, names[2].clone()], again);
+        assert_eq!((all.after, all.last, all.is_encrypted()), (7, 10, false));
+        assert_eq!(parts_of(&all, &bytes.into()).expect("three parts"), parts);
+    }
+}

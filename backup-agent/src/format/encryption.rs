@@ -1,0 +1,160 @@
+//! Client-side encryption in the format of `age`: to whom backups are encrypted, and by which keys they are read. The agent that
+//! takes backups needs no key that reads them.
+
+use std::io::{self, Read, Write};
+use std::path::Path;
+use std::str::FromStr;
+use std::sync::Arc;
+
+use age::stream::StreamWriter;
+
+use crate::error::{AgentError, Result};
+use crate::system::secret::read_text;
+
+/// A public key: `age1…`, or `age1pq1…`.
+#[derive(Clone)]
+pub enum Recipient {
+    /// As `age-keygen` makes them.
+    #[expect(deprecated, reason = "people have such keys, and their backups stay readable")]
+    Classic(age::x25519::Recipient),
+    /// As `age-keygen -pq` makes them.
+    PostQuantum(Box<age::pq::Recipient>),
+    /// A secret key that was given by mistake. [`Keys::new`] refuses it: a refusal of the command line would show it, also in logs.
+    Secret,
+}
+
+/// A secret key: `AGE-SECRET-KEY-…`.
+enum Identity {
+    Classic(age::x25519::Identity),
+    PostQuantum(Box<age::pq::Identity>),
+}
+
+/// The keys of a run.
+#[derive(Clone, Default)]
+pub struct Keys {
+    recipients: Vec<Recipient>,
+    identities: Arc<Vec<Identity>>,
+}
+
+impl std::fmt::Debug for Recipient {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("Recipient")
+    }
+}
+
+impl std::fmt::Debug for Keys {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(
+            f,
+            "Keys({} recipients, {} identities)",
+            self.recipients.len(),
+            self.identities.len()
+        )
+    }
+}
+
+impl FromStr for Recipient {
+    type Err = AgentError;
+
+    fn from_str(text: &str) -> Result<Self> {
+        let text = text.trim();
+        if text.to_ascii_uppercase().starts_with("AGE-SECRET-KEY-") {
+            return Ok(Self::Secret);
+        }
+        if let Ok(recipient) = text.parse() {
+            return Ok(Self::Classic(recipient));
+        }
+        if let Ok(recipient) = text.parse() {
+            return Ok(Self::PostQuantum(Box::new(recipient)));
+        }
+        Err(AgentError::configuration(
+            format!("\"{text}\" is no recipient of age"),
+            "Give the public key that `age-keygen -o key.txt` shows: age1…",
+        ))
+    }
+}
+
+impl Keys {
+    /// Takes the recipients, and the identities in a file as `age-keygen` writes it.
+    pub fn new(recipients: Vec<Recipient>, identity_file: Option<&Path>) -> Result<Self> {
+        if recipients.iter().any(|recipient| matches!(recipient, Recipient::Secret)) {
+            return Err(AgentError::configuration(
+                "--encrypt-to: this is a secret key, which reads backups",
+                "Give the public key that belongs to it: `age-keygen -y FILE` shows it.",
+            ));
+        }
+        let identities = identity_file.map_or_else(|| Ok(Vec::new()), read_identities)?;
+        Ok(Self { recipients, identities: Arc::new(identities) })
+    }
+
+    /// True where backups are to be encrypted.
+    pub fn encrypts(&self) -> bool {
+        !self.recipients.is_empty()
+    }
+
+    /// The public keys that backups are encrypted to.
+    pub fn recipients(&self) -> Vec<String> {
+        let name = |recipient: &Recipient| match recipient {
+            Recipient::Classic(recipient) => Some(recipient.to_string()),
+            Recipient::PostQuantum(recipient) => Some(recipient.to_string()),
+            Recipient::Secret => None,
+        };
+        self.recipients.iter().filter_map(name).collect()
+    }
+
+    /// True where encrypted backups can be tried.
+    pub fn decrypts(&self) -> bool {
+        !self.identities.is_empty()
+    }
+
+    /// Encrypts what is written into it; has to be finished.
+    pub fn encrypt<W: Write>(&self, output: W) -> io::Result<StreamWriter<W>> {
+        let recipients = self.recipients.iter().filter_map(|recipient| match recipient {
+            Recipient::Classic(recipient) => Some(recipient as &dyn age::Recipient),
+            Recipient::PostQuantum(recipient) => Some(recipient.as_ref()),
+            Recipient::Secret => None,
+        });
+        age::Encryptor::with_recipients(recipients).map_err(io::Error::other)?.wrap_output(output)
+    }
+
+    /// Reads what was encrypted; `name` is for the error.
+    ///
+    /// # Errors
+    /// No key was given, or none fits.
+    pub fn decrypt<'a, R: Read + 'a>(&self, input: R, name: &str) -> Result<Box<dyn Read + 'a>> {
+        let hint =
+            "Give --identity-file with the file that `age-keygen` has made for the recipient.";
+        if !self.decrypts() {
+            return Err(AgentError::refused(format!("{name} is encrypted"), hint));
+        }
+        let identities = self.identities.iter().map(|identity| match identity {
+            Identity::Classic(identity) => identity as &dyn age::Identity,
+            Identity::PostQuantum(identity) => identity.as_ref(),
+        });
+        let opened = age::Decryptor::new(input).and_then(|decryptor| decryptor.decrypt(identities));
+        match opened {
+            Ok(reader) => Ok(Box::new(reader)),
+            Err(error) => {
+                Err(AgentError::refused(format!("{name} cannot be decrypted: {error}"), hint))
+            }
+        }
+    }
+}
+
+fn read_identities(path: &Path) -> Result<Vec<Identity>> {
+    let text = read_text(path)?;
+    let lines =
+        text.lines().map(str::trim).filter(|line| !line.is_empty() && !line.starts_with('#'));
+    let identities: Option<Vec<_>> = lines
+        .map(|line| {
+            let classic = line.parse().map(Identity::Classic).ok();
+            classic.or_else(|| line.parse().map(|it| Identity::PostQuantum(Box::new(it))).ok())
+        })
+        .collect();
+    identities.filter(|identities| !identities.is_empty()).ok_or_else(|| {
+        AgentError::configuration(
+            format!("{} holds no identity of age", path.display()),
+            "Give the file that `age-keygen -o key.txt` has made.",
+        )
+    })
+}

@@ -1,0 +1,114 @@
+//! Fingerprints of single revisions. A watch and a snapshot file give the same fingerprint for the same revision, and an agent that
+//! cannot decrypt its own backups can still compare them.
+
+use prost::Message;
+use quorate_proto::mvccpb::Event;
+use quorate_proto::mvccpb::event::EventType;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::format::delta::revision;
+
+/// How many of the newest revisions are compared. One is not enough: a write that is repeated after a rollback can be identical.
+pub const TAIL_LENGTH: usize = 16;
+
+/// A hash of the events of one revision.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Message, Serialize, Deserialize)]
+#[serde(from = "(i64, u32, u32)", into = "(i64, u32, u32)")]
+pub struct Fingerprint {
+    #[prost(int64, tag = "1")]
+    pub revision: i64,
+    /// Tells a revision that has lost events to compaction from one that differs.
+    #[prost(uint32, tag = "2")]
+    pub n_events: u32,
+    #[prost(fixed32, tag = "3")]
+    pub hash: u32,
+}
+
+impl From<(i64, u32, u32)> for Fingerprint {
+    fn from((revision, n_events, hash): (i64, u32, u32)) -> Self {
+        Self { revision, n_events, hash }
+    }
+}
+
+impl From<Fingerprint> for (i64, u32, u32) {
+    fn from(fingerprint: Fingerprint) -> Self {
+        (fingerprint.revision, fingerprint.n_events, fingerprint.hash)
+    }
+}
+
+impl Fingerprint {
+    /// The fingerprint of events that all have the same revision.
+    pub fn of(events: &[Event]) -> Self {
+        let mut hasher = Hasher::default();
+        events.iter().for_each(|event| hasher.push(event));
+        hasher.finish(events.first().map_or(0, revision))
+    }
+}
+
+/// Computes a fingerprint event by event, because one revision can delete millions of keys.
+#[derive(Default)]
+pub(crate) struct Hasher {
+    sha256: Sha256,
+    n_events: u32,
+}
+
+impl Hasher {
+    pub(crate) fn push(&mut self, event: &Event) {
+        let Some(kv) = &event.kv else { return };
+        self.n_events += 1;
+        self.push_bytes(&kv.key);
+        // A tombstone in a snapshot has only a key.
+        if event.r#type() == EventType::Put {
+            self.push_bytes(&kv.value);
+            for number in [kv.create_revision, kv.version, kv.lease] {
+                self.sha256.update(number.to_be_bytes());
+            }
+        }
+    }
+
+    fn push_bytes(&mut self, bytes: &[u8]) {
+        self.sha256.update((bytes.len() as u64).to_be_bytes());
+        self.sha256.update(bytes);
+    }
+
+    pub(crate) fn finish(self, revision: i64) -> Fingerprint {
+        let digest = self.sha256.finalize();
+        let hash = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
+        Fingerprint { revision, n_events: self.n_events, hash }
+    }
+}
+
+/// The fingerprints of the newest revisions of a history, oldest first. None of them has lost events to compaction.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Tail(Vec<Fingerprint>);
+
+impl Tail {
+    pub fn as_slice(&self) -> &[Fingerprint] {
+        &self.0
+    }
+
+    /// Appends a fingerprint, unless the tail already reaches its revision.
+    pub fn push(&mut self, fingerprint: Fingerprint) {
+        if self.0.last().is_some_and(|last| last.revision >= fingerprint.revision) {
+            return;
+        }
+        if self.0.len() >= TAIL_LENGTH {
+            self.0.remove(0);
+        }
+        self.0.push(fingerprint);
+    }
+
+    /// Whether the tail has different content at the same revision.
+    pub fn contradicts(&self, other: &Fingerprint) -> bool {
+        self.0.iter().any(|own| own.revision == other.revision && own != other)
+    }
+}
+
+impl FromIterator<Fingerprint> for Tail {
+    fn from_iter<I: IntoIterator<Item = Fingerprint>>(fingerprints: I) -> Self {
+        let mut tail = Self::default();
+        fingerprints.into_iter().for_each(|fingerprint| tail.push(fingerprint));
+        tail
+    }
+}

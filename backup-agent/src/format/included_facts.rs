@@ -1,0 +1,16 @@
+//! What a manifest records about the files of `--include`.
+
+use serde::{Deserialize, Serialize};
+
+use crate::format::manifest::StoredFacts;
+
+/// Follows the backup ID, before the suffixes of compression and encryption.
+pub const OBJECT_SUFFIX: &str = ".included.tar";
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IncludedFacts {
+    pub n_files: u64,
+    /// Paths that could not be read, each with the reason.
+    pub missing: Vec<String>,
+    pub stored: StoredFacts,
+}

@@ -1,0 +1,65 @@
+//! What a manifest records about its timeline. Manifests of older releases have none of this.
+
+use std::fmt;
+
+use jiff::Timestamp;
+use serde::{Deserialize, Serialize};
+
+use super::name::selector;
+use crate::format::fingerprint::{Fingerprint, Tail};
+
+/// A backup's position in its timeline, and the evidence that lets the next backup prove that it follows this one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Lineage {
+    /// Repeated in every manifest, so that it survives pruning. Absent if an older release started the timeline.
+    pub origin: Option<Origin>,
+    /// The backup holds no change from after this time.
+    pub captured_at: Timestamp,
+    /// A quorum confirmed that the backup holds every change from before its start.
+    pub has_quorum: bool,
+    pub raft_index: Option<u64>,
+    pub tail: Tail,
+    pub samples: Vec<Fingerprint>,
+    /// The previous backup's key count, if this one has less than half of it.
+    pub keys_before_loss: Option<u64>,
+}
+
+/// How a timeline started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Origin {
+    pub cause: Cause,
+    /// The timeline that was current before this one.
+    pub parent: Option<String>,
+    /// The newest revision that both are known to share. The real fork can be later.
+    pub fork_revision: Option<i64>,
+    pub began_at: Timestamp,
+    /// The timeline whose retention slots this one shares. Timelines that are merely unproved must not each keep a full set.
+    pub series: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Cause {
+    FirstBackup,
+    /// A new cluster id has taken over the parent's data or addresses.
+    NewCluster,
+    /// The cluster contradicts the parent: it was restored, or came back empty.
+    Diverged,
+    /// Nothing contradicts the parent, but nothing proves that the cluster continues it.
+    Unproved,
+}
+
+impl fmt::Display for Origin {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let parent = self.parent.as_deref().map(selector).unwrap_or_default();
+        match (self.cause, self.fork_revision) {
+            (Cause::FirstBackup, _) => write!(f, "first backup"),
+            (Cause::Unproved, _) => write!(f, "follows {parent}, continuity not proved"),
+            (Cause::NewCluster, _) => write!(f, "new cluster after {parent}"),
+            (Cause::Diverged, Some(fork)) => {
+                write!(f, "forked from {parent} at or after revision {fork}")
+            }
+            (Cause::Diverged, None) => write!(f, "replaced {parent}, no common history found"),
+        }
+    }
+}

@@ -1,0 +1,211 @@
+//! How a snapshot file lies in the store: as it is, or compressed, or encrypted. Pure work on files; memory is bounded by a few buffers.
+
+use std::fs::File;
+use std::io::{self, Read, Write};
+use std::path::Path;
+
+use serde::{Deserialize, Serialize};
+use sha2::{Digest, Sha256};
+
+use crate::error::{AgentError, Result};
+use crate::format::encryption::Keys;
+use crate::format::manifest::StoredFacts;
+use crate::system::durable::create_private_file;
+use crate::system::file_hash::hex;
+use crate::system::progress::Progress;
+
+/// zstd's own default: half the size of typical keys at the speed of a disk.
+const ZSTD_LEVEL: i32 = 3;
+const BUFFER_BYTES: usize = 1 << 20;
+/// What the name of an encrypted object ends with.
+pub const ENCRYPTED_SUFFIX: &str = ".age";
+/// How manifests name the encryption.
+const ENCRYPTION: &str = "age";
+
+/// What is done to a snapshot before it is stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[serde(rename_all = "snake_case")]
+pub enum Compression {
+    /// Nothing: the object is the snapshot file.
+    None,
+    /// zstd.
+    #[default]
+    Zstd,
+}
+
+impl Compression {
+    /// What the object's name ends with.
+    pub fn suffix(self) -> &'static str {
+        match self {
+            Self::None => "",
+            Self::Zstd => ".zst",
+        }
+    }
+}
+
+/// How a file is packed: compressed, then encrypted.
+#[derive(Clone, Debug, Default)]
+pub struct Packing {
+    /// See [`Compression`].
+    pub compression: Compression,
+    /// To whom it is encrypted.
+    pub keys: Keys,
+}
+
+impl Packing {
+    /// True where the object is the file itself.
+    pub fn is_plain(&self) -> bool {
+        self.compression == Compression::None && !self.keys.encrypts()
+    }
+
+    /// What the object's name ends with.
+    pub fn suffix(&self) -> String {
+        let encrypted = if self.keys.encrypts() { ENCRYPTED_SUFFIX } else { "" };
+        format!("{}{encrypted}", self.compression.suffix())
+    }
+}
+
+/// Packs `source` into a new file and says what became of it.
+pub fn pack(source: &Path, target: &Path, packing: &Packing) -> Result<StoredFacts> {
+    let (input, n_bytes) = open(source)?;
+    let progress = Progress::bytes("packing", n_bytes);
+    let input = progress.reading(input);
+    let output = Hashing::new(create_private_file(target)?);
+    let is_encrypted = packing.keys.encrypts();
+    let written = || -> io::Result<Hashing<File>> {
+        if is_encrypted {
+            let encrypted = packing.keys.encrypt(output)?;
+            return compress(input, encrypted, packing.compression)?.finish();
+        }
+        compress(input, output, packing.compression)
+    };
+    let (size_bytes, sha256) = written().map_err(AgentError::io("write", target))?.finish();
+    let encryption = is_encrypted.then(|| ENCRYPTION.to_owned());
+    let recipients = if is_encrypted { packing.keys.recipients() } else { Vec::new() };
+    Ok(StoredFacts { size_bytes, sha256, compression: packing.compression, encryption, recipients })
+}
+
+fn open(path: &Path) -> Result<(File, u64)> {
+    let file = File::open(path).map_err(AgentError::io("open", path))?;
+    let n_bytes = file.metadata().map_err(AgentError::io("stat", path))?.len();
+    Ok((file, n_bytes))
+}
+
+fn compress<W: Write>(mut input: impl Read, mut output: W, how: Compression) -> io::Result<W> {
+    match how {
+        Compression::None => copy(&mut input, &mut output).map(|()| output),
+        Compression::Zstd => {
+            let mut encoder = zstd::Encoder::new(output, ZSTD_LEVEL)?;
+            encoder.include_checksum(true)?;
+            copy(&mut input, &mut encoder)?;
+            encoder.finish()
+        }
+    }
+}
+
+/// Restores what [`pack`] has made into a new file.
+///
+/// # Errors
+/// [`AgentError::Integrity`] where `source` is damaged, [`AgentError::Refused`] where no key fits.
+pub fn unpack(source: &Path, target: &Path, facts: &StoredFacts, keys: &Keys) -> Result<()> {
+    let (input, n_bytes) = open(source)?;
+    let progress = Progress::bytes("unpacking", n_bytes);
+    let input = io::BufReader::with_capacity(BUFFER_BYTES, progress.reading(input));
+    let mut input: Box<dyn Read> = Box::new(input);
+    if facts.encryption.is_some() {
+        input = keys.decrypt(input, "the backup")?;
+    }
+    if facts.compression == Compression::Zstd {
+        let decoder = zstd::Decoder::new(input).map_err(AgentError::io("read", source))?;
+        input = Box::new(decoder);
+    }
+    let mut output = create_private_file(target)?;
+    let mut buffer = vec![0; BUFFER_BYTES];
+    loop {
+        let n_read = input.read(&mut buffer).map_err(|error| {
+            AgentError::damaged(format!("{} cannot be unpacked: {error}", source.display()))
+        })?;
+        if n_read == 0 {
+            return output.sync_all().map_err(AgentError::io("sync", target));
+        }
+        output.write_all(&buffer[..n_read]).map_err(AgentError::io("write", target))?;
+    }
+}
+
+fn copy(from: &mut impl Read, to: &mut impl Write) -> io::Result<()> {
+    let mut buffer = vec![0; BUFFER_BYTES];
+    loop {
+        match from.read(&mut buffer)? {
+            0 => return Ok(()),
+            n_read => to.write_all(&buffer[..n_read])?,
+        }
+    }
+}
+
+/// A writer that counts and hashes what goes through it.
+struct Hashing<W> {
+    inner: W,
+    hasher: Sha256,
+    n_bytes: u64,
+}
+
+impl<W> Hashing<W> {
+    fn new(inner: W) -> Self {
+        Self { inner, hasher: Sha256::new(), n_bytes: 0 }
+    }
+
+    fn finish(self) -> (u64, String) {
+        (self.n_bytes, hex(&self.hasher.finalize()))
+    }
+}
+
+impl<W: Write> Write for Hashing<W> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        let n_written = self.inner.write(bytes)?;
+        self.hasher.update(&bytes[..n_written]);
+        self.n_bytes += n_written as u64;
+        Ok(n_written)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.inner.flush()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What was packed comes back to the byte, in every way of packing; a cut file is told, and a missing key asked for.
+    #[test]
+    fn comes_back_whole_or_not_at_all() {
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let path = |name: &str| directory.path().join(name);
+        let bytes: Vec<u8> = (0..3_000_000_u32).map(|n| (n / 7 % 251) as u8).collect();
+        std::fs::write(path("a"), &bytes).expect("written");
+        let identity = age::pq::Identity::generate();
+        let secret = age::secrecy::ExposeSecret::expose_secret(&identity.to_string()).to_owned();
+        std::fs::write(path("key"), format!("# a comment\r\n{secret}\r\n")).expect("written");
+        let recipient = identity.to_public().to_string().parse().expect("a recipient");
+        let keys = Keys::new(vec![recipient], Some(&path("key"))).expect("keys");
+        for compression in [Compression::None, Compression::Zstd] {
+            for keys in [Keys::default(), keys.clone()] {
+                let packing = Packing { compression, keys: keys.clone() };
+                let stored = pack(&path("a"), &path("b"), &packing).expect("packed");
+                let packed = std::fs::read(path("b")).expect("read");
+                assert_eq!(stored.size_bytes, packed.len() as u64);
+                assert_eq!(stored.sha256, hex(&Sha256::digest(&packed)));
+                unpack(&path("b"), &path("c"), &stored, &keys).expect("unpacked");
+                assert!(std::fs::read(path("c")).expect("read") == bytes);
+                if !packing.is_plain() {
+                    std::fs::write(path("b"), &packed[..packed.len() / 2]).expect("written");
+                    assert!(unpack(&path("b"), &path("c"), &stored, &keys).is_err());
+                }
+                if stored.encryption.is_some() {
+                    let unread = unpack(&path("b"), &path("c"), &stored, &Keys::default());
+                    assert_eq!(unread.expect_err("no key").exit_code(), 7);
+                }
+            }
+        }
+    }
+}

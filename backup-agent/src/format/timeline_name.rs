@@ -1,0 +1,40 @@
+//! Timeline names. A cluster's first timeline is named after the cluster id, later ones `ID.2`, `ID.3` and so on.
+//!
+//! The name is also the timeline's directory in the store and the `cluster_id` of its manifests. The numbers order timelines without
+//! trusting a clock.
+
+pub fn cluster_of(timeline: &str) -> &str {
+    timeline.split('.').next().unwrap_or_default()
+}
+
+pub fn number(timeline: &str) -> u32 {
+    timeline.split_once('.').and_then(|(_, number)| number.parse().ok()).unwrap_or(1)
+}
+
+pub(crate) fn next(timeline: &str) -> String {
+    format!("{}.{}", cluster_of(timeline), number(timeline).saturating_add(1))
+}
+
+/// The `--cluster-id` value that selects exactly this timeline. A bare cluster id would select the current one.
+pub fn selector(timeline: &str) -> String {
+    format!("{}.{}", cluster_of(timeline), number(timeline))
+}
+
+/// Whether a `--cluster-id` value includes this timeline.
+pub fn is_of(timeline: &str, scope: &str) -> bool {
+    let scope = scope.trim();
+    scope.eq_ignore_ascii_case(cluster_of(timeline))
+        || scope.eq_ignore_ascii_case(&selector(timeline))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_scope_names_a_cluster_or_one_timeline() {
+        assert!(is_of("ab", "ab") && is_of("ab.3", " AB ") && is_of("ab", "ab.1"));
+        assert!(!is_of("ab.3", "ab.1") && !is_of("ab", "ab.3") && !is_of("abc", "ab"));
+        assert_eq!([next("ab"), next("ab.9")], ["ab.2", "ab.10"]);
+    }
+}

@@ -1,0 +1,36 @@
+//! A dead man's switch: a URL that is called after each good run. Whoever watches it raises the alarm when the calls stop, whatever
+//! has stopped them. The URL is a secret: its path tells whose backups are well, so no message names more than the host.
+
+use crate::error::Result;
+use crate::notify::webhook::Webhook;
+
+#[derive(Clone, Debug)]
+pub struct Heartbeat(Webhook);
+
+impl Heartbeat {
+    /// Checks the URL without calling it. An error does not show it.
+    pub fn new(url: &str) -> Result<Self> {
+        Webhook::new("heartbeat", url).map(Self)
+    }
+
+    /// Gives up after 20 seconds, and returns the last error without the URL.
+    pub async fn beat(&self) -> Result<(), String> {
+        self.0.call(None).await
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// What cannot be called is refused, and no text shows the secret in it.
+    #[test]
+    fn the_url_is_never_shown() {
+        for url in ["ftp://host/s3cret", "s3cret", "https://", "https://me:s3cret@host/"] {
+            let error = Heartbeat::new(url).expect_err(url);
+            assert!(!format!("{error} {error:?}").contains("s3cret"), "{error}");
+        }
+        let heartbeat = Heartbeat::new(" https://hc.example.com/s3cret\r\n").expect("a URL");
+        assert_eq!(format!("{heartbeat:?}"), "Heartbeat(hc.example.com)");
+    }
+}

@@ -1,0 +1,5 @@
+//! Restores a snapshot into a data directory, and tests restores with a temporary server.
+
+pub mod data_dir;
+pub mod drill;
+pub(crate) mod loopback_server;

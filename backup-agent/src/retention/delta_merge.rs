@@ -1,0 +1,107 @@
+//! Joins the many small deltas of the past into few objects: one every few seconds would make a store of a hundred thousand objects
+//! in a week. The parts stay as they were stored, so that encrypted ones are joined too, by an agent that cannot read them.
+
+use crate::catalogue::{Catalogue, read_parts};
+use crate::error::Result;
+use crate::format::delta::{DeltaName, join};
+use crate::store::SnapshotStore;
+
+/// As many small ones are left alone.
+const SMALL_MAX: usize = 60;
+/// Largest joined object, in bytes.
+const JOINED_MAX: u64 = 16 << 20;
+
+/// Joins what can be joined and deletes what is in the result. Whatever breaks this off leaves more objects, never fewer changes.
+pub async fn merge_deltas(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    cluster_id: &str,
+) -> Result<usize> {
+    let mut n_joined = 0;
+    for group in groups(catalogue.deltas_of(cluster_id).cloned().collect()) {
+        match replace(store, &group).await {
+            Ok(n) => n_joined += n,
+            // One damaged delta must not keep all later ones from being joined.
+            Err(error) if error.is_unreadable_object() => {
+                tracing::warn!(%error, "cannot join deltas")
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(n_joined)
+}
+
+/// Runs of small deltas without a gap that fit into one object.
+fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
+    names.retain(|name| name.size < JOINED_MAX / 2);
+    if names.len() < SMALL_MAX {
+        return Vec::new();
+    }
+    names.sort();
+    let mut groups: Vec<Vec<DeltaName>> = Vec::new();
+    let (mut last, mut size) = (0, 0);
+    for name in names {
+        let goes_on = groups.last().and_then(|group| group.first()).is_some_and(|first| {
+            first.is_encrypted() == name.is_encrypted()
+                && name.after <= last
+                && size + name.size <= JOINED_MAX
+        });
+        if !goes_on {
+            groups.push(Vec::new());
+            (last, size) = (name.last, 0);
+        }
+        last = last.max(name.last);
+        size += name.size;
+        groups.last_mut().expect("just pushed").push(name);
+    }
+    groups.retain(|group| group.len() > 1);
+    groups
+}
+
+async fn replace(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<usize> {
+    let mut parts = Vec::new();
+    for name in group {
+        parts.extend(read_parts(store, name).await?);
+    }
+    let (name, bytes) = join(group, parts);
+    store.put_bytes(&name.object, bytes.into()).await?;
+    for part in group.iter().filter(|part| part.object != name.object) {
+        store.delete(&part.object).await?;
+    }
+    Ok(group.len())
+}
+
+#[cfg(test)]
+mod tests {
+    use jiff::Timestamp;
+
+    use super::*;
+
+    fn name(after: i64, last: i64, size: u64, suffix: &str) -> DeltaName {
+        let object = format!("c/deltas/{after:019}-{last:019}-x.delta.zst{suffix}");
+        DeltaName { after, last, until: Timestamp::UNIX_EPOCH, object, size }
+    }
+
+    /// Neither over a gap nor over a change of encryption, nor beyond the size; few are left alone, and so are large ones.
+    #[test]
+    fn runs_are_joined() {
+        let mut names: Vec<_> = (0..100).map(|n| name(n * 10, n * 10 + 10, 1_000, "")).collect();
+        let shape = |names: &[DeltaName]| -> Vec<usize> {
+            groups(names.to_vec()).iter().map(Vec::len).collect()
+        };
+        assert_eq!(shape(&names[..59]), [0_usize; 0]);
+        assert_eq!(shape(&names), [100]);
+        names.remove(40);
+        assert_eq!(shape(&names), [40, 59]);
+        names[60].object.push_str(".age");
+        assert_eq!(shape(&names), [40, 20, 38]);
+        names[60].size = JOINED_MAX;
+        assert_eq!(shape(&names), [40, 20, 38]);
+        // Another agent has recorded the same, cut elsewhere.
+        names.truncate(60);
+        names.extend((0..39).map(|n| name(n * 10 + 5, n * 10 + 15, 1_000, "")));
+        assert_eq!(shape(&names), [79, 20]);
+        let large: Vec<_> = (0..100).map(|n| name(n, n + 1, JOINED_MAX / 4, "")).collect();
+        assert_eq!(shape(&large), [4; 25]);
+    }
+}

@@ -1,0 +1,238 @@
+//! Deletes what retention does not keep, and what interrupted runs left. A plan first; the plan is data.
+
+use std::collections::BTreeSet;
+
+use jiff::{SignedDuration, Timestamp};
+
+use crate::catalogue::notes::Failure;
+use crate::catalogue::{Catalogue, UNFINISHED_AGE};
+use crate::error::{AgentError, Result};
+use crate::format::manifest::Manifest;
+use crate::format::pin::Pin;
+use crate::format::timeline_name::{number, selector};
+use crate::policy::{Decision, KeptBackup, Reason, RetentionPolicy, counted_from, plan_retention};
+use crate::resolve::{Target, resolve, windows};
+use crate::store::SnapshotStore;
+
+/// What a prune will do.
+#[derive(Clone, Debug, Default, serde::Serialize)]
+pub struct PrunePlan {
+    /// A verdict on every backup, newest first within each cluster.
+    pub decisions: Vec<Decision>,
+    /// Objects of interrupted runs to delete.
+    pub abandoned: Vec<String>,
+    /// Recorded changes that are too old.
+    pub deltas: Vec<String>,
+    #[serde(skip)]
+    unfinished_before: Option<Timestamp>,
+}
+
+/// A backup that is to go, and that its store keeps.
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
+pub struct Locked {
+    /// Its id.
+    pub id: String,
+    /// Until when.
+    pub until: Timestamp,
+}
+
+/// What a prune did.
+#[derive(Clone, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Pruned {
+    /// Backups deleted.
+    pub n_backups: usize,
+    /// Objects and uploads of interrupted runs removed.
+    pub n_abandoned: usize,
+    /// Backups that are locked in the store: a later prune deletes them.
+    pub locked: Vec<Locked>,
+}
+
+/// Plans a prune of those clusters whose ids are wanted. Nothing is deleted.
+pub fn plan_prune(
+    catalogue: &Catalogue,
+    policy: &RetentionPolicy,
+    now: Timestamp,
+    is_wanted: impl Fn(&str) -> bool,
+) -> Result<PrunePlan> {
+    let timelines: Vec<_> = catalogue.timelines().filter(|timeline| is_wanted(timeline)).collect();
+    let history: Vec<_> = timelines.iter().flat_map(|it| history(catalogue, it)).collect();
+    let (mut decisions, mut deltas) = (plan_retention(policy, &history, now)?, Vec::new());
+    let mut needed = Vec::new();
+    for backup in &catalogue.backups {
+        let reason = |pin| if pin == Pin::KeyLoss { Reason::KeyLoss } else { Reason::Pinned };
+        needed.extend(catalogue.pins(&backup.id).map(|pin| (backup.id.to_string(), reason(pin))));
+    }
+    for (timeline, age) in timelines.into_iter().filter_map(|it| Some((it, policy.keep_deltas?))) {
+        let kept = kept_ranges(catalogue, timeline, cutoff(catalogue, timeline, age, now));
+        needed.extend(kept.bases.into_iter().map(|id| (id, Reason::Recorded)));
+        deltas.extend(kept.expired);
+    }
+    for (id, reason) in needed {
+        let Some(decision) = decisions.iter_mut().find(|decision| decision.id == id) else {
+            continue;
+        };
+        if !decision.keep {
+            (decision.keep, decision.reasons) = (true, vec![reason]);
+        } else if reason != Reason::Recorded {
+            decision.reasons.push(reason);
+        }
+    }
+    let abandoned = catalogue.abandoned(now).map(|object| object.name.clone());
+    let is_ours = |name: &String| is_wanted(name.split('/').next().unwrap_or_default());
+    Ok(PrunePlan {
+        decisions,
+        abandoned: abandoned.filter(is_ours).collect(),
+        deltas,
+        unfinished_before: Some(now - UNFINISHED_AGE),
+    })
+}
+
+/// A timeline's backups as retention sees them.
+fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
+    let series = catalogue.series(timeline);
+    let is_later =
+        |other: &str| catalogue.series(other) == series && number(other) > number(timeline);
+    let latest = match catalogue.timelines().any(is_later) {
+        true => None,
+        false => resolve(catalogue, Some(&selector(timeline)), &Target::Latest).ok(),
+    };
+    let kept = |backup: &Manifest| KeptBackup {
+        id: backup.id.to_string(),
+        cluster_id: timeline.to_owned(),
+        series: series.to_owned(),
+        taken_at: backup.started_at,
+        is_counted: catalogue.counts(backup),
+        is_newest: latest.as_ref().is_some_and(|plan| plan.base.id == backup.id),
+    };
+    catalogue.of_timeline(Some(timeline)).map(kept).collect()
+}
+
+/// The oldest time that `--keep-deltas` still covers.
+fn cutoff(catalogue: &Catalogue, timeline: &str, age: SignedDuration, now: Timestamp) -> Timestamp {
+    let series = catalogue.series(timeline);
+    let backups = catalogue.backups.iter().rev().filter(|backup| catalogue.counts(backup));
+    let backups = backups.filter(|backup| catalogue.series(&backup.cluster_id) == series);
+    let from = counted_from(backups.map(|backup| backup.started_at), now, age);
+    from.checked_sub(age).unwrap_or(Timestamp::MIN)
+}
+
+struct KeptRanges {
+    /// The backups that the remaining deltas are applied to.
+    bases: Vec<String>,
+    expired: Vec<String>,
+}
+
+/// Keeps what the resolver needs for any time from `cutoff` on, for the newest state, and for the time before a key loss.
+fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> KeptRanges {
+    let scope = selector(timeline);
+    let plan = |target| resolve(catalogue, Some(&scope), &target).ok();
+    let at_cutoff = plan(Target::Time(cutoff)).map(|plan| plan.base.snapshot.revision);
+    let mut ranges = Vec::new();
+    for window in windows(catalogue, timeline) {
+        if window.has_deltas && window.until >= cutoff {
+            let from = at_cutoff.filter(|at| (window.from..=window.to).contains(at));
+            ranges.push((from.unwrap_or(window.from), window.to));
+        }
+    }
+    let bases = ranges.iter().filter_map(|(from, _)| plan(Target::Revision(*from)));
+    let bases = bases.map(|plan| plan.base.id.to_string()).collect();
+    ranges.extend(plan(Target::LatestRecorded).map(|it| (it.base.snapshot.revision, i64::MAX)));
+    let backups: Vec<_> = catalogue.counted(Some(timeline)).collect();
+    for pinned in backups.iter().filter(|it| catalogue.pins(&it.id).any(|pin| pin == Pin::KeyLoss))
+    {
+        let from = pinned.snapshot.revision;
+        let later = backups.iter().map(|backup| backup.snapshot.revision).filter(|at| *at > from);
+        ranges.push((from, later.min().unwrap_or(i64::MAX)));
+    }
+    let expired = catalogue.deltas_of(timeline).filter(|delta| {
+        delta.until < cutoff
+            && !ranges.iter().any(|(from, to)| delta.last > *from && delta.after < *to)
+    });
+    KeptRanges { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
+}
+
+/// Carries a plan out, and leaves a note in the store of each cluster where that fails, or works again, so that `check`
+/// tells it anywhere.
+pub async fn prune(
+    plan: &PrunePlan,
+    catalogue: &Catalogue,
+    store: &dyn SnapshotStore,
+) -> Result<Pruned> {
+    let done = execute(plan, catalogue, store).await;
+    let error = done.as_ref().err().map(AgentError::to_string);
+    let clusters: BTreeSet<_> = plan.decisions.iter().map(|it| it.cluster_id.as_str()).collect();
+    for cluster_id in clusters {
+        catalogue.keep_index(store, cluster_id).await;
+        let mut notes = catalogue.fresh_notes(store, cluster_id).await;
+        let known = notes.pruning_fails.take();
+        let since = known.as_ref().map_or_else(Timestamp::now, |failure| failure.since);
+        notes.pruning_fails = error.clone().map(|error| Failure { since, error });
+        if notes.pruning_fails != known
+            && let Err(error) = notes.write(store, cluster_id).await
+        {
+            tracing::warn!(%error, "the state of pruning is not noted in the store");
+        }
+    }
+    done
+}
+
+async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool> {
+    for pin in Pin::ALL {
+        if store.stat(&pin.object(backup)).await?.is_some() {
+            return Ok(true);
+        }
+    }
+    Ok(false)
+}
+
+/// Carries a plan out. The manifest goes first, so that a prune cut short leaves an unfinished snapshot, never a
+/// manifest that promises one.
+async fn execute(
+    plan: &PrunePlan,
+    catalogue: &Catalogue,
+    store: &dyn SnapshotStore,
+) -> Result<Pruned> {
+    let mut pruned = Pruned::default();
+    for decision in plan.decisions.iter().filter(|decision| !decision.keep) {
+        let matches = |id: &str| id == decision.id;
+        let Some(backup) = catalogue.backups.iter().find(|b| matches(b.id.as_str())) else {
+            continue;
+        };
+        let manifest = backup.id.manifest_object(&backup.cluster_id);
+        // The plan may be old: this agent may have been paused, or waiting for an answer.
+        if is_pinned(store, backup).await? {
+            continue;
+        }
+        // Made last, it is locked longest. In a bucket with versions a deletion would only hide what goes on taking space.
+        if let Some(until) = store.locked_until(&manifest).await? {
+            pruned.locked.push(Locked { id: backup.id.to_string(), until });
+            continue;
+        }
+        store.delete(&manifest).await?;
+        store.delete(&backup.snapshot.object).await?;
+        if backup.included.is_some() {
+            store.delete(&crate::backup::included::object(backup)).await?;
+        }
+        tracing::info!(id = %backup.id, taken_at = %backup.started_at, "backup pruned");
+        pruned.n_backups += 1;
+    }
+    for name in &plan.abandoned {
+        if store.locked_until(name).await?.is_some() {
+            continue;
+        }
+        store.delete(name).await?;
+        tracing::info!(%name, "snapshot of an interrupted run removed");
+        pruned.n_abandoned += 1;
+    }
+    for name in &plan.deltas {
+        store.delete(name).await?;
+    }
+    if let Some(before) = plan.unfinished_before {
+        // Not every store can list unfinished uploads; a lifecycle rule of the bucket does it there.
+        match store.sweep_unfinished(before).await {
+            Ok(n_swept) => pruned.n_abandoned += n_swept,
+            Err(error) => tracing::debug!(%error, "unfinished uploads not swept"),
+        }
+    }
+    Ok(pruned)
+}

@@ -1,0 +1,73 @@
+//! Downloads a stored snapshot, unpacks it, and checks its size and hash.
+
+use std::path::{Path, PathBuf};
+
+use crate::error::{AgentError, Result};
+use crate::format::encryption::Keys;
+use crate::format::manifest::SnapshotFacts;
+use crate::format::packing::unpack;
+use crate::store::SnapshotStore;
+use crate::system::file_hash::hash_file;
+
+/// Downloads the snapshot, unpacks it into `target` and checks size and hash of both. Of several stores the first that has
+/// it whole gives it.
+pub async fn fetch(
+    store: &dyn SnapshotStore,
+    snapshot: &SnapshotFacts,
+    target: &Path,
+    keys: &Keys,
+) -> Result<()> {
+    let places = store.healthy_first();
+    let Some((last, others)) = places.split_last() else {
+        return fetch_from(store, snapshot, target, keys).await;
+    };
+    for place in others {
+        match fetch_from(place.store.as_ref(), snapshot, target, keys).await {
+            Ok(()) => return Ok(()),
+            Err(error) => {
+                let store = place.store.describe();
+                tracing::warn!(%store, %error, "backup not read, asking the next store");
+            }
+        }
+    }
+    fetch_from(last.store.as_ref(), snapshot, target, keys).await
+}
+
+async fn fetch_from(
+    store: &dyn SnapshotStore,
+    snapshot: &SnapshotFacts,
+    target: &Path,
+    keys: &Keys,
+) -> Result<()> {
+    let name = &snapshot.object;
+    let Some(stored) = &snapshot.stored else {
+        store.get_file(name, target).await?;
+        return check_file(name, target, snapshot.size_bytes, &snapshot.sha256).await;
+    };
+    let mut packed = target.as_os_str().to_owned();
+    packed.push(".packed");
+    let packed = PathBuf::from(packed);
+    store.get_file(name, &packed).await?;
+    check_file(name, &packed, stored.size_bytes, &stored.sha256).await?;
+    let (source, unpacked) = (packed.clone(), target.to_owned());
+    let (facts, keys) = (stored.clone(), keys.clone());
+    blocking(move || unpack(&source, &unpacked, &facts, &keys)).await?;
+    std::fs::remove_file(&packed).map_err(AgentError::io("remove", &packed))?;
+    check_file(name, target, snapshot.size_bytes, &snapshot.sha256).await
+}
+
+pub async fn check_file(name: &str, file: &Path, size_bytes: u64, sha256: &str) -> Result<()> {
+    let (size, hash) = hash_file(file).await?;
+    if size == size_bytes && hash == sha256 {
+        return Ok(());
+    }
+    Err(AgentError::damaged(format!(
+        "{name} is damaged: {size} bytes with hash {hash}, expected {size_bytes} bytes with {sha256}"
+    )))
+}
+
+pub async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T> + Send + 'static,
+) -> Result<T> {
+    tokio::task::spawn_blocking(work).await.map_err(|_| AgentError::Cancelled)?
+}

@@ -1,0 +1,180 @@
+//! Several stores as one: what is read comes from the first that has it, what is written goes to all of them. A backup is
+//! written to each place by itself (`take::upload`), so that one in trouble never holds half a backup that counts.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use jiff::Timestamp;
+
+use super::snapshot_store::{ObjectFacts, Place, SnapshotStore, StoredObject};
+use crate::error::{AgentError, Result};
+
+/// A store that has failed is asked last for so long: each call to a silent one takes its whole patience.
+const REST_TIME: Duration = Duration::from_secs(60);
+
+/// See the file's header.
+#[derive(Debug)]
+pub struct MultiStore {
+    places: Vec<Place>,
+    n_needed: usize,
+    /// When each place has failed last.
+    failed_at: Mutex<Vec<Option<Instant>>>,
+}
+
+impl MultiStore {
+    /// Joins stores; `n_needed` of them must have a backup for its run to be good.
+    pub fn new(places: Vec<Place>, n_needed: usize) -> Self {
+        let failed_at = Mutex::new(vec![None; places.len()]);
+        Self { places, n_needed, failed_at }
+    }
+
+    /// The places with their numbers, those that work first.
+    fn by_health(&self) -> Vec<(usize, &Place)> {
+        let mut places: Vec<_> = self.places.iter().enumerate().collect();
+        places.sort_by_key(|(number, _)| self.is_resting(*number));
+        places
+    }
+
+    fn note_failure(&self, number: usize, error: &AgentError) {
+        // What is missing or damaged says nothing of the store.
+        if matches!(error, AgentError::Store { retryable: true, .. }) {
+            let mut failed_at = self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
+            failed_at[number] = Some(Instant::now());
+        }
+    }
+
+    fn stores(&self) -> impl Iterator<Item = &Arc<dyn SnapshotStore>> {
+        self.places.iter().map(|place| &place.store)
+    }
+}
+
+/// Asks one place after the other until one answers.
+macro_rules! first {
+    ($self:ident, $store:ident => $call:expr) => {{
+        let mut last = None;
+        for (number, place) in $self.by_health() {
+            let $store = &place.store;
+            match $call.await {
+                Ok(answer) => return Ok(answer),
+                Err(error) => {
+                    $self.note_failure(number, &error);
+                    tracing::warn!(store = %$store.describe(), %error, "asking the next store");
+                    last = Some(error);
+                }
+            }
+        }
+        Err(last.unwrap_or(AgentError::Cancelled))
+    }};
+}
+
+/// Does something at every place, and fails if it failed anywhere.
+macro_rules! every {
+    ($self:ident, $store:ident => $call:expr) => {{
+        let mut failed = None;
+        for $store in $self.stores() {
+            if let Err(error) = $call.await {
+                failed = Some(error);
+            }
+        }
+        failed.map_or(Ok(()), Err)
+    }};
+}
+
+#[async_trait]
+impl SnapshotStore for MultiStore {
+    fn describe(&self) -> String {
+        self.stores().map(|store| store.describe()).collect::<Vec<_>>().join(", ")
+    }
+
+    fn places(&self) -> &[Place] {
+        &self.places
+    }
+
+    fn healthy_first(&self) -> Vec<Place> {
+        self.by_health().into_iter().map(|(_, place)| place.clone()).collect()
+    }
+
+    fn is_resting(&self, number: usize) -> bool {
+        let failed_at = self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
+        failed_at.get(number).is_some_and(|at| at.is_some_and(|at| at.elapsed() < REST_TIME))
+    }
+
+    fn n_needed(&self) -> usize {
+        self.n_needed
+    }
+
+    async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
+        every!(self, store => store.put_file(name, source, facts))
+    }
+
+    async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
+        every!(self, store => store.put_bytes(name, bytes.clone()))
+    }
+
+    async fn get_bytes(&self, name: &str, size_max: u64) -> Result<Bytes> {
+        first!(self, store => store.get_bytes(name, size_max))
+    }
+
+    async fn get_file(&self, name: &str, target: &Path) -> Result<()> {
+        first!(self, store => store.get_file(name, target))
+    }
+
+    async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {
+        let mut last = None;
+        for store in self.stores() {
+            match store.stat(name).await {
+                Ok(Some(object)) => return Ok(Some(object)),
+                Ok(None) => {}
+                Err(error) => last = Some(error),
+            }
+        }
+        last.map_or(Ok(None), Err)
+    }
+
+    /// What any place has. Of two that differ the larger one is listed: the other was cut.
+    async fn list(&self) -> Result<Vec<StoredObject>> {
+        let (mut all, mut last) = (BTreeMap::new(), None);
+        let mut n_answers = 0;
+        for (number, Place { store, .. }) in self.by_health() {
+            if n_answers > 0 && self.is_resting(number) {
+                continue;
+            }
+            match store.list().await {
+                Ok(objects) => {
+                    n_answers += 1;
+                    for object in objects {
+                        let known = all.entry(object.name.clone()).or_insert(object.clone());
+                        if known.size < object.size {
+                            *known = object;
+                        }
+                    }
+                }
+                Err(error) => {
+                    tracing::warn!(store = %store.describe(), %error, "store not listed");
+                    self.note_failure(number, &error);
+                    last = Some(error);
+                }
+            }
+        }
+        match last {
+            Some(error) if n_answers == 0 => Err(error),
+            _ => Ok(all.into_values().collect()),
+        }
+    }
+
+    async fn delete(&self, name: &str) -> Result<()> {
+        every!(self, store => store.delete(name))
+    }
+
+    async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {
+        let mut n_swept = 0;
+        for store in self.stores() {
+            n_swept += store.sweep_unfinished(before).await?;
+        }
+        Ok(n_swept)
+    }
+}

@@ -1,0 +1,213 @@
+//! Finds locked backups under delete markers. Object Lock protects a version, but any key with `DeleteObject` can still hide it.
+//!
+//! `prune` never deletes a locked object. So a marker on one came from someone else, and is ignored until the lock ends.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use aws_sdk_s3::error::ProvideErrorMetadata;
+use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
+use futures::future::try_join_all;
+use jiff::Timestamp;
+
+use super::s3::{S3Store, timestamp};
+use super::s3_client::store_error;
+use super::snapshot_store::StoredObject;
+use crate::error::Result;
+use crate::format::backup_id::BackupId;
+use crate::format::pin::Pin;
+
+const CONCURRENT_LOOKUPS: usize = 16;
+
+/// What the last listing found.
+#[derive(Debug, Default)]
+pub(super) struct HiddenVersions(Mutex<Known>);
+
+#[derive(Debug, Default)]
+struct Known {
+    may_have_locks: Option<bool>,
+    /// The version to read, by key.
+    versions: BTreeMap<String, String>,
+    /// Saves a request per deleted object in later listings. By key and version.
+    lock_ends: BTreeMap<(String, String), Option<Timestamp>>,
+}
+
+impl HiddenVersions {
+    fn known(&self) -> MutexGuard<'_, Known> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(super) fn version_of(&self, key: &str) -> Option<String> {
+        self.known().versions.get(key).cloned()
+    }
+
+    /// `None` unless the object is hidden.
+    pub(super) fn lock_end_of(&self, key: &str) -> Option<Timestamp> {
+        let version = self.version_of(key)?;
+        *self.known().lock_ends.get(&(key.to_owned(), version))?
+    }
+}
+
+/// The newest version of an object whose current version is a delete marker.
+struct Deleted {
+    key: String,
+    version: String,
+    object: StoredObject,
+}
+
+impl S3Store {
+    /// Lists the hidden objects, and makes later reads use their versions.
+    pub(super) async fn list_hidden(&self) -> Result<Vec<StoredObject>> {
+        if !self.may_have_locks().await? {
+            return Ok(Vec::new());
+        }
+        let deleted = match self.list_deleted().await {
+            Ok(deleted) => deleted,
+            Err(error) if error.is_retryable() => return Err(error),
+            Err(error) => {
+                if self.options.lock.is_some() {
+                    tracing::warn!(%error, "cannot look for locked backups under delete markers; that needs s3:ListBucketVersions");
+                }
+                self.hidden.known().may_have_locks = Some(false);
+                return Ok(Vec::new());
+            }
+        };
+        let mut ends = Vec::new();
+        for chunk in deleted.chunks(CONCURRENT_LOOKUPS) {
+            let lookups: Vec<_> = chunk.iter().map(|deleted| self.lock_end(deleted)).collect();
+            ends.extend(try_join_all(lookups).await?);
+        }
+        let (mut found, mut objects) = (Known::default(), Vec::new());
+        for (Deleted { key, version, object }, end) in deleted.into_iter().zip(ends) {
+            if end.is_some_and(|end| end > Timestamp::now()) {
+                found.versions.insert(key.clone(), version.clone());
+                objects.push(object);
+            }
+            found.lock_ends.insert((key, version), end);
+        }
+        let mut known = self.hidden.known();
+        if found.versions.len() > known.versions.len() {
+            tracing::warn!(
+                store = %self.describe_store(),
+                objects = objects.len(),
+                "locked backups were deleted by someone else; they can be read until their locks end, so remove the delete markers"
+            );
+        }
+        *known = Known { may_have_locks: Some(true), ..found };
+        Ok(objects)
+    }
+
+    /// Whoever restores may not know that the backups were locked, so the bucket is asked.
+    async fn may_have_locks(&self) -> Result<bool> {
+        let known = self.hidden.known().may_have_locks;
+        if let Some(known) = known.or(self.options.lock.map(|_| true)) {
+            return Ok(known);
+        }
+        let request = self.client.get_object_lock_configuration().bucket(&self.bucket);
+        let may_have_locks = match request.send().await {
+            Ok(answer) => {
+                answer.object_lock_configuration.is_some_and(|it| it.object_lock_enabled.is_some())
+            }
+            Err(error) if error.code() == Some("AccessDenied") => true,
+            Err(error) if error.as_service_error().is_some() => false,
+            Err(error) => return Err(store_error(&self.describe_store(), "list", &error)),
+        };
+        self.hidden.known().may_have_locks = Some(may_have_locks);
+        Ok(may_have_locks)
+    }
+
+    async fn list_deleted(&self) -> Result<Vec<Deleted>> {
+        let prefix = self.key_prefix();
+        let (mut markers, mut newest) = (BTreeSet::new(), BTreeMap::new());
+        let mut position = (None, None);
+        loop {
+            let request = self.client.list_object_versions().bucket(&self.bucket).prefix(&prefix);
+            let request = request.set_key_marker(position.0.clone());
+            let page = request.set_version_id_marker(position.1.clone()).send().await;
+            let page =
+                page.map_err(|error| store_error(&self.describe_store(), "list versions", &error))?;
+            for marker in page.delete_markers() {
+                if let (Some(key), Some(true)) = (marker.key(), marker.is_latest()) {
+                    markers.insert(key.to_owned());
+                }
+            }
+            // The versions of a key are listed newest first.
+            for version in page.versions() {
+                let (Some(key), Some(id)) = (version.key(), version.version_id()) else { continue };
+                let Some(name) = key.strip_prefix(&prefix) else { continue };
+                if is_part_of_backup(name) && markers.contains(key) {
+                    let object = StoredObject {
+                        name: name.to_owned(),
+                        size: version.size.and_then(|size| size.try_into().ok()).unwrap_or(0),
+                        modified: timestamp(version.last_modified()),
+                        sha256: None,
+                    };
+                    newest.entry(key.to_owned()).or_insert((id.to_owned(), object));
+                }
+            }
+            match next_position(&page, &prefix) {
+                Some(next) if next != position => position = next,
+                _ => break,
+            }
+        }
+        let deleted =
+            newest.into_iter().map(|(key, (version, object))| Deleted { key, version, object });
+        Ok(deleted.collect())
+    }
+
+    async fn lock_end(&self, Deleted { key, version, .. }: &Deleted) -> Result<Option<Timestamp>> {
+        let known = self.hidden.known().lock_ends.get(&(key.clone(), version.clone())).copied();
+        if let Some(end) = known {
+            return Ok(end);
+        }
+        // Not HeadObject: some stores leave the lock out of its response for an old version.
+        let request = self.client.get_object_retention().bucket(&self.bucket).key(key);
+        match request.version_id(version).send().await {
+            Ok(answer) => {
+                let end = answer.retention.and_then(|retention| retention.retain_until_date);
+                Ok(end.map(|end| timestamp(Some(&end))))
+            }
+            // versitygw gives the XML root element another name, which the SDK rejects.
+            Err(error) if error.raw_response().is_some_and(|raw| raw.status().is_success()) => {
+                Ok(error.raw_response().and_then(|raw| retain_until_date(raw.body().bytes()?)))
+            }
+            Err(error) if error.code() == Some("NoSuchObjectLockConfiguration") => Ok(None),
+            Err(error) => match store_error(&self.describe_store(), "read a lock", &error) {
+                error if error.is_retryable() => Err(error),
+                error => {
+                    tracing::warn!(key, %error, "cannot tell whether a deleted object is locked; that needs s3:GetObjectRetention");
+                    Ok(None)
+                }
+            },
+        }
+    }
+}
+
+fn retain_until_date(xml: &[u8]) -> Option<Timestamp> {
+    let (_, rest) = std::str::from_utf8(xml).ok()?.split_once("<RetainUntilDate>")?;
+    rest.split_once('<')?.0.parse().ok()
+}
+
+/// Pins are left out, because deleting one is how an operator unpins.
+fn is_part_of_backup(name: &str) -> bool {
+    let file = name.rsplit('/').next().unwrap_or(name);
+    let id = file.split('.').next().unwrap_or(file);
+    id.parse::<BackupId>().is_ok() && Pin::parse(name).is_none()
+}
+
+/// The key marker and version marker of the next page. Skips deltas, leases and checkpoints, which have thousands of versions.
+fn next_position(
+    page: &ListObjectVersionsOutput,
+    prefix: &str,
+) -> Option<(Option<String>, Option<String>)> {
+    let key = page.next_key_marker().filter(|_| page.is_truncated == Some(true))?;
+    let name = key.strip_prefix(prefix).unwrap_or(key);
+    Some(match name.split_once("/deltas/") {
+        // `0` is the character after `/`.
+        Some((timeline, _)) => (Some(format!("{prefix}{timeline}/deltas0")), None),
+        None if is_part_of_backup(name) => {
+            (Some(key.to_owned()), page.next_version_id_marker.clone())
+        }
+        None => (Some(key.to_owned()), None),
+    })
+}

@@ -1,0 +1,51 @@
+//! The pins of all stores together. A store that was down when a backup was pinned lacks the pin, and must keep the backup anyway.
+
+use std::collections::BTreeMap;
+
+use super::snapshot_store::Place;
+use crate::error::{AgentError, Result};
+use crate::format::backup_id::BackupId;
+use crate::format::pin::Pin;
+
+/// Remembers each store's pins, so that an outage of one store does not stop the others from being pruned.
+#[derive(Debug, Default)]
+pub struct PinsAcrossStores(BTreeMap<usize, Vec<(BackupId, Pin)>>);
+
+impl PinsAcrossStores {
+    /// Lists the pins in every store but the one at index `own`.
+    ///
+    /// # Errors
+    /// A store cannot be listed, and has not been listed before.
+    pub async fn of_others(
+        &mut self,
+        places: &[Place],
+        own: usize,
+    ) -> Result<Vec<(BackupId, Pin)>> {
+        let mut all = Vec::new();
+        for (index, place) in places.iter().enumerate() {
+            if index == own {
+                continue;
+            }
+            match place.store.list().await {
+                Ok(objects) => {
+                    let pins = objects.iter().filter_map(|object| Pin::parse(&object.name));
+                    self.0.insert(index, pins.collect());
+                }
+                Err(error) if self.0.contains_key(&index) => {
+                    tracing::warn!(%error, "cannot list a store; using the pins that it had before");
+                }
+                Err(error) => {
+                    return Err(AgentError::Store {
+                        store: places[own].store.describe(),
+                        what: format!(
+                            "not pruned, because the pins in another store cannot be read: {error}"
+                        ),
+                        retryable: true,
+                    });
+                }
+            }
+            all.extend(self.0.get(&index).into_iter().flatten().cloned());
+        }
+        Ok(all)
+    }
+}

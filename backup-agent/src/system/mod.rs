@@ -1,0 +1,14 @@
+//! Helpers for files, HTTP and the terminal. They know nothing about backups.
+
+#[macro_use]
+pub mod stdout;
+
+pub mod advice;
+pub mod durable;
+pub mod file_hash;
+pub mod http;
+pub mod mount_point;
+pub mod progress;
+pub mod secret;
+pub mod spool;
+pub mod waiting;

@@ -1,0 +1,24 @@
+//! Standard output of this program. A reader that has gone (`… | head`) ends it quietly, as it ends every other tool.
+
+use std::fmt::Arguments;
+use std::io::{self, Write};
+
+/// Exit code of a process ended by SIGPIPE, as a shell shows it.
+const EXIT_PIPE: i32 = 141;
+const EXIT_IO: i32 = 1;
+
+/// Writes a line, or ends the program where nobody can have it.
+pub fn line(text: Arguments<'_>) {
+    let mut stdout = io::stdout().lock();
+    let Err(error) = writeln!(stdout, "{text}") else { return };
+    if error.kind() == io::ErrorKind::BrokenPipe {
+        std::process::exit(EXIT_PIPE);
+    }
+    eprintln!("error: write to standard output: {error}");
+    std::process::exit(EXIT_IO);
+}
+
+/// What `println!` means in this crate: the library's own panics where the reader has gone.
+macro_rules! println {
+    ($($text:tt)*) => { $crate::system::stdout::line(format_args!($($text)*)) };
+}
