@@ -170,9 +170,8 @@ mod tests {
         let source: IpAddr = "127.0.0.2".parse().unwrap();
         let dialer = TlsDialer::default().calling_from(Some(source));
         let limit = Duration::from_secs(30);
-        let (server_trust, dialled) =
-            tokio::join!(listener.accept(), dialer.dial(&url, b"h2", limit));
-        assert_eq!(server_trust.unwrap().1.ip(), source);
+        let (accepted, dialled) = tokio::join!(listener.accept(), dialer.dial(&url, b"h2", limit));
+        assert_eq!(accepted.unwrap().1.ip(), source);
         dialled.unwrap();
         let other = TlsDialer::default().calling_from(Some("::1".parse().unwrap()));
         assert!(other.dial(&url, b"h2", limit).await.is_err(), "no address in that family");

@@ -35,6 +35,7 @@ pub(super) struct Material {
     client_verifier: Option<Arc<dyn ClientCertVerifier>>,
     authorities: TrustedCas,
     server_trust: Arc<ServerTrust>,
+    has_no_ca: bool,
     rules: Arc<Rules>,
     /// When this member's certificate expires, as Unix time in seconds.
     pub not_after: i64,
@@ -116,7 +117,9 @@ impl Material {
         } else {
             None
         };
-        let server_trust = if options.is_self_signed || authorities.roots.is_empty() {
+        // Not an error here: a member that dials no peer needs no CA.
+        let has_no_ca = !options.is_self_signed && authorities.roots.is_empty();
+        let server_trust = if options.is_self_signed || has_no_ca {
             ServerTrust::insecure(provider.clone())
         } else {
             let trust = ServerTrust::verifying(authorities.clone(), provider.clone());
@@ -131,6 +134,7 @@ impl Material {
             client_verifier,
             authorities,
             server_trust: Arc::new(server_trust),
+            has_no_ca,
             rules,
             not_after,
         })
@@ -164,6 +168,7 @@ impl Material {
     ) -> Result<Arc<ClientConfig>, rustls::Error> {
         let verifier = ServerVerifier {
             trust: self.server_trust.clone(),
+            has_no_ca: self.has_no_ca,
             rules: self.rules.clone(),
             why: why.clone(),
         };

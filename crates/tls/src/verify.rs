@@ -137,6 +137,8 @@ impl ClientCertVerifier for ClientVerifier {
 pub(super) struct ServerVerifier {
     /// Verifies nothing with `--peer-auto-tls`, which has no CA.
     pub trust: Arc<ServerTrust>,
+    /// No CA is configured and the system has none, so no certificate can be valid.
+    pub has_no_ca: bool,
     pub rules: Arc<Rules>,
     pub why: RejectionReason,
 }
@@ -150,6 +152,9 @@ impl ServerCertVerifier for ServerVerifier {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        if self.has_no_ca {
+            return Err(Error::InvalidCertificate(CertificateError::UnknownIssuer));
+        }
         let (name, ocsp) = (server_name, ocsp_response);
         let verified = self.trust.verify_server_cert(end_entity, intermediates, name, ocsp, now)?;
         if self.trust.is_insecure() {

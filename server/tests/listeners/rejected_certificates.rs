@@ -153,3 +153,37 @@ fn one_self_signed_certificate_is_enough() {
         assert_eq!(etcdctl(version, &flags, "put a b").good(), "OK\n");
     }
 }
+
+/// A minimal container has no system CAs. That must not turn verification off.
+#[test]
+fn without_any_ca_no_peer_is_trusted() {
+    let folder = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let pair = pki.issue(&Leaf { file: "peer", ..Leaf::default() }).unwrap();
+    let ports = testbed::free_ports(4).unwrap();
+    let peer_url = |n: usize| format!("https://127.0.0.1:{}", ports[n]);
+    let start = |n: usize| {
+        let client_url = format!("http://127.0.0.1:{}", ports[n + 2]);
+        let flags = [
+            format!("--name=m{n}"),
+            format!("--data-dir={}/m{n}", folder.path().display()),
+            format!("--listen-client-urls={client_url}"),
+            format!("--advertise-client-urls={client_url}"),
+            format!("--listen-peer-urls={}", peer_url(n)),
+            format!("--initial-advertise-peer-urls={}", peer_url(n)),
+            format!("--initial-cluster=m0={},m1={}", peer_url(0), peer_url(1)),
+            format!("--peer-cert-file={}", pair.cert.display()),
+            format!("--peer-key-file={}", pair.key.display()),
+        ];
+        let mut member = testbed::Process::new(&format!("m{n}"), folder.path(), &ours(), &flags)
+            .with_variable("SSL_CERT_FILE", "/dev/null")
+            .with_variable("SSL_CERT_DIR", "/nonexistent");
+        member.start().unwrap();
+        member
+    };
+    let members = [start(0), start(1)];
+    until("a failed handshake", || {
+        members.iter().any(|it| it.log_text().contains("rejected connection on peer endpoint"))
+    });
+    assert!(members.iter().all(|it| !it.log_text().contains("peer became active")));
+}
