@@ -61,6 +61,8 @@ struct Promise {
 
 pub struct Oracle {
     eras: Vec<Era>,
+    saved_eras: Vec<usize>,
+    source_era: Option<usize>,
     promises: Vec<Promise>,
     /// Timelines, each with a range of revisions (after, last) whose object is damaged.
     damage: Vec<(String, i64, i64)>,
@@ -87,6 +89,8 @@ impl Oracle {
     pub fn new(now: Timestamp) -> Self {
         let mut oracle = Self {
             eras: Vec::new(),
+            saved_eras: Vec::new(),
+            source_era: None,
             promises: Vec::new(),
             damage: Vec::new(),
             contested: BTreeSet::new(),
@@ -120,8 +124,18 @@ impl Oracle {
         self.eras.push(Era { states, compact_revision: 0, is_wiped: true });
     }
 
+    pub fn saved(&mut self) {
+        self.saved_eras.push(self.eras.len() - 1);
+    }
+
+    /// Names the saved snapshot that is restored next. Its content cannot tell: two histories may pass through the same state.
+    pub fn rolling_back_to(&mut self, snapshot: usize) {
+        self.source_era = Some(self.saved_eras[snapshot]);
+    }
+
     pub fn restored(&mut self, state: &State, now: Timestamp) -> Verdict {
         let (era, revision) = self.find(state, Timestamp::MAX)?;
+        let era = self.source_era.take().unwrap_or(era);
         let Era { states, compact_revision, .. } = &self.eras[era];
         let states = states[..revision as usize].iter().map(|(state, _)| (state.clone(), now));
         let compact_revision = revision.min(*compact_revision);

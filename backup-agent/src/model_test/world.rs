@@ -110,10 +110,12 @@ impl World {
                 let lowest = self.lowest_clock();
                 self.oracle.clock_jumped(lowest);
             }
-            Op::Save => self.saved.push(self.data.clone()),
+            Op::Save => {
+                self.saved.push(self.data.clone());
+                self.oracle.saved();
+            }
             Op::Rollback { pick } => {
-                let data = self.saved[self.saved.len() - 1 - pick % self.saved.len()].clone();
-                self.restart(Some(data), ORIGINAL_CLUSTER).await?;
+                self.roll_back(pick).await?;
             }
             Op::Wipe => self.restart(None, ORIGINAL_CLUSTER).await?,
             Op::Recover => self.recover().await?,
@@ -189,6 +191,12 @@ impl World {
         self.data.raft_index = FIRST_RAFT_INDEX;
         (self.cluster_id, self.cut_off) = (cluster_id.to_owned(), None);
         Ok(())
+    }
+
+    async fn roll_back(&mut self, pick: usize) -> Verdict {
+        let index = self.saved.len() - 1 - pick % self.saved.len();
+        self.oracle.rolling_back_to(index);
+        self.restart(Some(self.saved[index].clone()), ORIGINAL_CLUSTER).await
     }
 
     async fn recover(&mut self) -> Verdict {

@@ -157,15 +157,16 @@ impl Evidence {
                 return Ok(Overlap { is_contradicted: true, ..overlap });
             }
         }
-        // HashKV reads the whole snapshot, so it is used only if no fingerprint has decided.
+        // HashKV reads the whole snapshot, so it is used only if the fingerprints are not enough.
         let mut hashes = self.kv_hashes.iter();
         if let Some(known) = hashes.rfind(|it| it.compact_revision == history.compact_revision())
-            && overlap.shared < Some(known.revision)
+            && (overlap.shared < Some(known.revision) || lacks_tail(history, self.tip))
             && known.revision <= history.revision()
         {
             match history.hash_kv(known.revision)? == known.hash {
-                true => overlap.shared = Some(known.revision),
-                false => overlap.is_contradicted = true,
+                true => overlap.shared = overlap.shared.max(Some(known.revision)),
+                // The revisions that look equal may lie after the fork.
+                false => overlap = Overlap { shared: None, is_contradicted: true },
             }
         }
         Ok(overlap)
@@ -185,12 +186,19 @@ impl Evidence {
         // After a compaction only surviving rows can be compared. No stored delta spans the compacted range, so none is misapplied.
         let compacted = history.compact_revision();
         let has_ancestor = compacted >= self.tip && overlap.shared.is_some();
-        // A paused agent can still fill that range. Its delta can be checked only against a backup that has whole revisions left.
-        let is_open_to_late_deltas =
-            self.is_recorded && compacted > self.tip.max(revision - TAIL_LENGTH as i64);
-        match (has_tip || has_ancestor) && !is_open_to_late_deltas {
+        // Deltas would join two histories that differ only in what a recent compaction has erased. That includes deltas that a paused
+        // agent has yet to upload. So on a recorded timeline, the proof needs a whole tail or an equal HashKV.
+        let joint = if compacted > self.tip { revision } else { self.tip };
+        let is_hashed = self.kv_hashes.iter().any(|known| known.compact_revision == compacted);
+        let is_weak = self.is_recorded && lacks_tail(history, joint) && !is_hashed;
+        match (has_tip || has_ancestor) && !is_weak {
             true => Continuity::Proved,
             false => Continuity::Unproved,
         }
     }
+}
+
+/// Whether compaction has reached the last revisions up to `revision`.
+fn lacks_tail(history: &dyn History, revision: i64) -> bool {
+    history.compact_revision() > (revision - TAIL_LENGTH as i64).max(1)
 }

@@ -24,7 +24,7 @@ const CPU_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The slowest takes three or four minutes.
 const TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// Suites and modules that detect lost or wrong data. They are never retried, because even a rare failure is a real bug.
-const NEVER_RETRIED: [&str; 15] = [
+const NEVER_RETRIED: [&str; 19] = [
     "faults",
     "released",
     "takeover",
@@ -32,11 +32,15 @@ const NEVER_RETRIED: [&str; 15] = [
     "rescue",
     "bump",
     "disaster",
-    "moments",
-    "moments_after",
-    "moments_hard",
+    "compatibility",
+    "point_in_time",
+    "point_in_time_after_failure",
+    "point_in_time_edge_cases",
+    "rollbacks",
+    "timelines",
+    "import",
     "recover",
-    "recover_hard",
+    "recover_edge_cases",
     "recover_sources",
     "restore",
     "saved",

@@ -130,9 +130,12 @@ impl<'a> Operator<'a> {
             Op::Save => {
                 self.saved.push(self.path(&format!("saved-{}.db", self.saved.len())));
                 self.server.save(self.saved.last().expect("a file"));
+                self.oracle.saved();
             }
             Op::Rollback { pick } => {
-                let snapshot = &self.saved[self.saved.len() - 1 - pick % self.saved.len()];
+                let index = self.saved.len() - 1 - pick % self.saved.len();
+                self.oracle.rolling_back_to(index);
+                let snapshot = &self.saved[index];
                 self.server.restore_with_etcdutl(snapshot, &self.path("restored"));
                 self.restart(Some(self.path("restored"))).await?;
             }
