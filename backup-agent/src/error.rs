@@ -1,32 +1,24 @@
-//! Every way the backup agent can fail, and the exit code each way ends in. No printing happens here.
+//! The agent's errors, with their exit codes and hints.
 //!
-//! A message is a fragment that reads after "failed to …: "; what the operator should do is a separate sentence,
-//! the [hint](AgentError::hint).
+//! A message says what failed and why. What the operator should do is a separate sentence, the [hint](AgentError::hint).
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-/// Result of everything in this crate.
 pub type Result<T, E = AgentError> = std::result::Result<T, E>;
 
-/// A failure of the backup agent, named for its cause.
 #[derive(Debug, thiserror::Error)]
 pub enum AgentError {
-    /// A flag, an environment variable or a file they point to makes no sense.
+    /// A flag, an environment variable or a file that they name is invalid.
     #[error("{what}")]
-    Configuration {
-        /// What is wrong.
-        what: String,
-        /// What to do.
-        hint: String,
-    },
-    /// No member could answer, or the answer was an error.
+    Configuration { what: String, hint: String },
+    /// No member responded, or the response was an error.
     #[error("{what}")]
     Cluster {
         /// What failed, with the server's own words.
         what: String,
     },
-    /// The snapshot store refused, failed or could not be reached.
+    /// The store is unreachable or returned an error.
     #[error("{store}: {what}")]
     Store {
         /// The store, as `s3://bucket/prefix` or `file:///path`.
@@ -36,12 +28,11 @@ pub enum AgentError {
         /// Whether the same request may succeed when sent again.
         retryable: bool,
     },
-    /// Bytes are not what they must be: a hash, a size, a structure, a revision.
+    /// A hash, size, structure or revision does not match.
     #[error("{what}")]
     Integrity {
         /// What differs, with both values.
         what: String,
-        /// What to do.
         hint: String,
     },
     /// No backup matches.
@@ -50,7 +41,7 @@ pub enum AgentError {
         /// What was looked for, and where.
         what: String,
     },
-    /// There are backups, and the newest is older than was asked for.
+    /// The newest backup is older than the limit.
     #[error("{what}")]
     TooOld {
         /// The newest backup and its age.
@@ -58,12 +49,7 @@ pub enum AgentError {
     },
     /// A precondition does not hold, so nothing was done.
     #[error("{what}")]
-    Refused {
-        /// The precondition.
-        what: String,
-        /// What to do.
-        hint: String,
-    },
+    Refused { what: String, hint: String },
     /// A server started by the agent (replay, drill, recovery) did not come up or died.
     #[error("{what}")]
     Server {
@@ -75,9 +61,7 @@ pub enum AgentError {
     Io {
         /// Verb, for example `write`.
         action: &'static str,
-        /// The file or directory.
         path: PathBuf,
-        /// The operating system's answer.
         source: std::io::Error,
     },
     /// The operator, or a signal, stopped the run.
@@ -133,46 +117,42 @@ impl AgentError {
             Self::Configuration { hint, .. }
             | Self::Integrity { hint, .. }
             | Self::Refused { hint, .. } => Some(hint),
-            Self::NotFound { .. } => {
-                Some("Run `quorate-backup-agent list` with the same --store to see what is there.")
-            }
+            Self::NotFound { .. } => Some(
+                "Run `quorate-backup-agent list` with the same --store to see the available backups.",
+            ),
             Self::Cluster { what } if what.contains("permission denied") => Some(
-                "A snapshot is everything the cluster holds, so it needs the role root: the user root, or a client \
-                 certificate whose CommonName is root.",
+                "Taking a snapshot requires the role root. Use the user root, or a client certificate whose CommonName is root.",
             ),
             Self::Cluster { .. } => Some(
                 "Check --endpoints, the TLS files and the credentials with `quoratectl endpoint status`.",
             ),
             Self::Store { .. } if self.is_checksum_refusal() => Some(
-                "This store takes no checksum headers: give --s3-checksum none. What is stored is read back all the same.",
+                "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified.",
             ),
             Self::Store { what, .. } if is_lock_refusal(what) => Some(
-                "This bucket takes no locked objects: Object Lock is switched on when a bucket is made (`aws s3api create-bucket \
-                 --object-lock-enabled-for-bucket`). Name such a bucket, or leave --object-lock-days out.",
+                "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or remove --object-lock-days.",
             ),
             Self::Store { retryable: true, .. } => Some(
-                "Check that the store runs and is reached from here, then run the command again.",
+                "Check that the store is running and reachable from this host, then run the command again.",
             ),
             Self::Store { retryable: false, .. } => {
-                Some("Check the store's address, its credentials and its rights.")
+                Some("Check the store's address, credentials and permissions.")
             }
             Self::TooOld { .. } => Some(
-                "Look whether the agent runs (`systemctl status quorate-backup-agent`) and what its log says.",
+                "Check that the agent is running (`systemctl status quorate-backup-agent`) and read its log.",
             ),
-            Self::Server { .. } => {
-                Some("The last lines of the server's own log are above; they say why.")
-            }
+            Self::Server { .. } => Some("See the end of the server's log above for the cause."),
             Self::Io { .. } if self.is_full() => Some(
-                "The disk is full. Where it is the store's, `prune` deletes what no keep rule wants.",
+                "The disk is full. If it holds the store, `prune` deletes the backups that no retention rule keeps.",
             ),
             Self::Io { source, .. } if source.kind() == ErrorKind::ReadOnlyFilesystem => Some(
-                "The packaged unit may write to its own folders only: give it ReadWritePaths, as docs/backup.md shows.",
+                "The packaged systemd unit can write only to its own directories. Add the path to ReadWritePaths; see docs/backup.md.",
             ),
             Self::Io { .. } | Self::Cancelled => None,
         }
     }
 
-    /// True when a store refuses checksum headers as such (and not a body that does not match its checksum).
+    /// True if the store does not support checksum headers. A checksum mismatch is a different error.
     pub fn is_checksum_refusal(&self) -> bool {
         let Self::Store { what, .. } = self else { return false };
         let what = what.to_ascii_lowercase();
@@ -191,7 +171,7 @@ impl AgentError {
         )
     }
 
-    /// True where a disk or a store has no room left.
+    /// True if a disk or a store is out of space.
     pub fn is_full(&self) -> bool {
         match self {
             Self::Io { source, .. } => {
@@ -206,7 +186,7 @@ impl AgentError {
         }
     }
 
-    /// True when the same work may succeed later without anybody changing anything.
+    /// True if a retry may succeed without operator action.
     pub fn is_retryable(&self) -> bool {
         match self {
             Self::Cluster { .. } | Self::Server { .. } => true,
@@ -222,7 +202,7 @@ impl AgentError {
     }
 }
 
-/// True for the words in which stores refuse a lock on an object that is being made.
+/// Recognizes the errors with which stores reject Object Lock headers on an upload.
 fn is_lock_refusal(what: &str) -> bool {
     let what = what.to_ascii_lowercase().replace(' ', "");
     what.contains("objectlock") && !what.contains("delete:")

@@ -1,7 +1,7 @@
-//! Proves a snapshot: the other members are asked for HashKV at its revision. No other etcd tool makes this check.
+//! Cross-checks a snapshot against the other members' HashKV at its revision.
 //!
-//! Hashes are compared only for the same revision and the same compact revision. A member that has compacted
-//! further since is compared with the hash the file would have after that compaction.
+//! Hashes are comparable only for the same revision and compact revision. A member that has compacted since is compared with the hash
+//! that the file would have after that compaction.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! Taking a backup, a file per step: `survey → select → stream → verify → prove → seal → upload`; `pipeline` runs them.
+//! Takes a backup. `pipeline` runs the steps: survey → select → stream → verify → cross-check → seal → upload.
 
 mod cross_check;
 pub mod import;

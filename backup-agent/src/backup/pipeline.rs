@@ -1,5 +1,4 @@
-//! One backup, from the cluster to the manifest. The steps are in their own files; here is only their order, and what
-//! happens when one fails: another member is tried, and nothing half done is left where it counts.
+//! Runs the steps of one backup. If a snapshot fails, the next member is tried. A partial backup never gets a manifest.
 
 use std::path::{Path, PathBuf};
 
@@ -43,8 +42,8 @@ pub struct TakeOptions {
 
 /// Takes one backup and returns its manifest, which is in the store by then.
 ///
-/// Where most members contradict the one that gave the snapshot, the next one is asked. A backup that stays disputed is
-/// stored as evidence and returned; it does not count, see [`Manifest::is_counted`].
+/// If the majority disagrees with the snapshot, the next member is tried. A backup that stays disputed is stored for investigation
+/// and returned, but is not valid; see [`Manifest::is_counted`].
 pub async fn take(
     client: &Client,
     store: &dyn SnapshotStore,
@@ -72,10 +71,10 @@ pub async fn take(
                 return finish(manifest, placement, store, &file, options, spool.path()).await;
             }
             Ok(taken) => disputed = Some((taken, file)),
-            // The local disk will not be better with the next member.
+            // Trying another member cannot fix a local disk error.
             Err(error @ (AgentError::Io { .. } | AgentError::Refused { .. })) => return Err(error),
             Err(error) => {
-                tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, next member");
+                tracing::warn!(endpoint = %state.endpoint, %error, "snapshot failed, trying the next member");
                 last_error = error;
             }
         }
@@ -288,14 +287,14 @@ fn report_proof(manifest: &Manifest) {
             revision = manifest.snapshot.revision,
             source = %manifest.source.endpoint,
             answers = ?proof.answers,
-            "other members have other content at this revision: this snapshot does not count"
+            "other members have different data at this revision: this snapshot is not a valid backup"
         ),
     }
     for member in manifest.contradicting() {
         tracing::error!(
             endpoint = %member.endpoint,
             member = %member.member_id,
-            "this member's data is corrupt: most others have other content. Remove it, and add it again empty"
+            "this member's data is corrupt: it differs from the majority. Remove the member and add it again with an empty data directory"
         );
     }
 }

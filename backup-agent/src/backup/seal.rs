@@ -1,4 +1,4 @@
-//! Seals a verified snapshot: gives it its id and states the facts about it. Nothing is sent or written here.
+//! Builds the ID and manifest of a verified snapshot, without I/O.
 
 use jiff::Timestamp;
 

@@ -1,7 +1,7 @@
-//! Which member to take the snapshot from: a pure ranking of what the survey found.
+//! Ranks the members as snapshot sources, as a pure function of the survey.
 //!
-//! A snapshot is the local state of one member, so: never a learner, never one with a CORRUPT alarm, rather one
-//! that keeps up than one that lags, rather a follower than the leader, then the one with the newest revision.
+//! Learners and members with a CORRUPT alarm are excluded. The ranking prefers members that have caught up, then followers over the
+//! leader, then the highest revision.
 
 use super::survey::MemberState;
 

@@ -62,7 +62,7 @@ pub async fn stream(
             Ok(Ok(Some(chunk))) => chunk,
             Ok(Ok(None)) => break,
             Ok(Err(error)) => return Err(cluster(error.to_string())),
-            Err(_) => return Err(cluster(format!("nothing came for {SILENCE_MAX:?}"))),
+            Err(_) => return Err(cluster(format!("no data received for {SILENCE_MAX:?}"))),
         };
         captured_at.get_or_insert_with(Timestamp::now);
         hasher.update(&chunk);

@@ -1,7 +1,6 @@
-//! Looks at the cluster before a backup: every member's own status, the member list, the alarms. It judges nothing.
+//! Collects member statuses, the member list and alarms before a backup. It works without quorum.
 //!
-//! The picture is the one that the dashboard shows (`quorate_cluster::model`). A member that does not answer is listed as such.
-//! Works without a quorum.
+//! It uses the same model as the dashboard (`quorate_cluster::model`), which also lists members that do not respond.
 
 use std::time::Duration;
 
@@ -85,7 +84,7 @@ impl Survey {
             let reasons: Vec<String> = reasons.collect();
             let what = match reasons.is_empty() {
                 false => format!("no endpoint answered ({})", reasons.join("; ")),
-                // Before its first election a member tells neither its revision nor its role.
+                // Before its first election, a member reports neither revision nor role.
                 true => {
                     "the members answer, but have not seen a quorum since they were started".into()
                 }
@@ -95,7 +94,7 @@ impl Survey {
         Ok(survey)
     }
 
-    /// What the picture tells of each member; `endpoints` are in the operator's order, which decides among equals.
+    /// Extracts each member's state. The order of `endpoints` breaks ties.
     fn of(cluster: &ClusterSnapshot, endpoints: &[String]) -> Self {
         let mut survey = Self::default();
         for member in &cluster.members {

@@ -1,4 +1,4 @@
-//! Puts the snapshot into the store and reads it back; then the manifest, last. Only then the backup counts.
+//! Uploads the snapshot and reads it back. The manifest is written last, which makes the backup valid.
 
 use std::path::{Path, PathBuf};
 
@@ -12,14 +12,14 @@ use crate::store::{ObjectFacts, SnapshotStore};
 /// How much of the stored snapshot is read back after the upload.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum ReadBack {
-    /// Its size and the hash kept beside it.
+    /// Compare only the size and the stored hash
     Head,
-    /// Every byte.
+    /// Download and hash the whole object
     #[default]
     Full,
 }
 
-/// Packs the snapshot file into the spool and notes how; gives the file to store.
+/// Compresses and encrypts the snapshot into the spool, records how, and returns the file to upload.
 pub async fn pack_snapshot(
     snapshot: &mut SnapshotFacts,
     file: &Path,
@@ -60,7 +60,7 @@ pub async fn upload(
     Ok(())
 }
 
-/// Copies a backup from one store to another, as it lies there.
+/// Copies a backup between stores without unpacking it.
 pub async fn copy_backup(
     manifest: &Manifest,
     from: &dyn SnapshotStore,

@@ -1,5 +1,5 @@
-//! What agents leave in the store beside the backups, for `check` and for each other: whether pruning works, when a restore was
-//! last proved. One small object per cluster, replaced whole. Nothing depends on it: one that is missing or damaged is none.
+//! Status notes in the store, for `check` and other agents: whether pruning works, and when the last drill passed. Each cluster has
+//! one small object. A missing or damaged one is treated as empty.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};

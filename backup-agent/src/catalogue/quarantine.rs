@@ -1,5 +1,5 @@
-//! Backups that somebody has read whole and found damaged, although the store's list shows nothing of it. The store remembers them, in
-//! one small object per cluster, so that neither `latest` nor retention counts on them.
+//! Backups that were found damaged when downloaded. They are listed in one small object per timeline, so that `latest` and retention
+//! do not rely on them.
 
 use std::collections::BTreeMap;
 

@@ -26,9 +26,9 @@ pub struct BackupCommand {
 enum When {
     /// Take one backup now
     ///
-    /// Streams a snapshot from the best member, verifies it, has the other members confirm its content, stores it and
-    /// reads it back. It counts once its manifest is stored. Ends with 3 when as many members contradict the content as hold
-    /// it: then the backup is stored as evidence and does not count.
+    /// Streams a snapshot from the best member, verifies it, cross-checks its hash with the other members, uploads it and reads it
+    /// back. The backup is valid once its manifest is stored. If at least as many members disagree with the snapshot as agree, it is
+    /// stored for investigation only and the exit code is 3.
     Now(NowCommand),
 }
 
@@ -42,13 +42,12 @@ struct NowCommand {
     take: TakeFlags,
     #[command(flatten)]
     notify: NotifyFlags,
-    /// Give up after this many seconds
+    /// Timeout in seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600, help_heading = "Backup")]
     deadline: u64,
 }
 
 impl BackupCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let When::Now(command) = self.when;
         let notifier = command.notify.notifier(&command.cluster, &command.store, &command.take)?;
@@ -88,7 +87,7 @@ impl NowCommand {
             Output::Json => print::json(&manifest),
             Output::Table => print_manifest(&manifest),
         }
-        // The next command reads a store of many backups quickly.
+        // The index speeds up later commands on a large store.
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {
             catalogue.keep_index(store.as_ref(), &manifest.cluster_id).await;
         }
@@ -98,7 +97,7 @@ impl NowCommand {
             && require_complete(&manifest).is_ok()
             && let Err(error) = heartbeat.beat().await
         {
-            tracing::warn!(%error, "the backup is stored, the heartbeat URL was not reached");
+            tracing::warn!(%error, "backup stored, but the heartbeat URL is unreachable");
         }
         Ok(manifest)
     }
@@ -123,7 +122,7 @@ fn print_manifest(manifest: &Manifest) {
         println!("            {}: {detail}", answer.endpoint);
     }
     for answer in manifest.contradicting() {
-        println!("corrupt: {}: most members have other content than it", answer.endpoint);
+        println!("corrupt: {}: its data differs from the majority of members", answer.endpoint);
     }
 }
 

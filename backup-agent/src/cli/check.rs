@@ -1,5 +1,5 @@
-//! `check`: is the newest backup that counts young enough, and are old ones deleted? For a monitor: backups that silently stopped are found by their
-//! age, wherever the agent that should take them is.
+//! `check`: fails if the newest valid backup is too old or pruning is broken. It reads only the store, so a monitor can run it on any
+//! host.
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
@@ -26,13 +26,13 @@ const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
 pub struct CheckCommand {
     #[command(flatten)]
     store: StoreFlags,
-    /// Which cluster's backups, where several share the store (hexadecimal id)
+    /// Cluster ID (hex), if several clusters share the store
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Oldest age of the newest backup, for example "90m" or "26h"
+    /// Maximum age of the newest backup, for example "90m" or "26h"
     #[arg(long, env = "QUORATE_BACKUP_MAX_AGE", default_value = "26h", value_parser = parse_duration)]
     max_age: SignedDuration,
-    /// Oldest age of the last restore that a drill has proved (`run --drill-schedule`, `drill`); not looked at by default
+    /// Maximum age of the last successful restore drill [default: not checked]
     #[arg(long, env = "QUORATE_BACKUP_MAX_DRILL_AGE", value_parser = parse_duration)]
     max_drill_age: Option<SignedDuration>,
     /// Maximum age of the recorded changes [default: the agent's --delta-every plus 2m, if an agent has been recording]
@@ -64,7 +64,6 @@ struct Checked<'a> {
 }
 
 impl CheckCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
@@ -98,7 +97,7 @@ impl CheckCommand {
             key_loss: key_loss.as_ref(),
         };
         let text = format!(
-            "newest backup {}, revision {}, {age:#} old, at most {:#} wanted",
+            "newest backup {}, revision {}, {age:#} old (limit {:#})",
             checked.id,
             checked.revision,
             self.max_age,
@@ -120,7 +119,7 @@ impl CheckCommand {
         let Some(Failure { since, error }) = &notes.pruning_fails else { return Ok(()) };
         Err(AgentError::Store {
             store: store.describe(),
-            what: format!("old backups are not deleted since {}: {error}", print::time(*since)),
+            what: format!("pruning has been failing since {}: {error}", print::time(*since)),
             retryable: false,
         })
     }
@@ -149,7 +148,7 @@ impl CheckCommand {
             return Ok(());
         }
         let last = proved.map_or_else(|| "never".to_owned(), print::time);
-        let what = format!("a restore was last proved: {last}; at most {max_age:#} ago wanted");
+        let what = format!("last successful restore drill: {last} (limit {max_age:#})");
         Err(AgentError::TooOld { what })
     }
 }
@@ -175,7 +174,7 @@ fn print_checked(text: &str, checked: &Checked<'_>) {
     }
 }
 
-/// As many stores as a good run needs must have a backup that is young enough.
+/// Requires a recent backup in `--stores-needed` stores.
 fn judge_stores(stores: &[Holding], n_needed: usize, max_age: SignedDuration) -> Result<()> {
     let (young, old): (Vec<_>, Vec<_>) =
         stores.iter().partition(|holding| holding.is_young(max_age));
@@ -186,7 +185,7 @@ fn judge_stores(stores: &[Holding], n_needed: usize, max_age: SignedDuration) ->
     let old: Vec<_> = old.into_iter().map(ToString::to_string).collect();
     Err(AgentError::TooOld {
         what: format!(
-            "{n_young} of {n_stores} stores have a backup that is young enough, {n_needed} are wanted (--stores-needed): {}",
+            "{n_young} of {n_stores} stores have a recent backup, but --stores-needed is {n_needed}: {}",
             old.join("; ")
         ),
     })

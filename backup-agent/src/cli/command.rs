@@ -1,4 +1,4 @@
-//! The whole command line, its help, and the way from an error to an exit code.
+//! The top-level command line: global flags, subcommands and logging.
 
 use std::io::IsTerminal;
 use std::path::PathBuf;
@@ -29,40 +29,40 @@ use crate::system::progress::Lines;
 
 const AFTER_HELP: &str = "\
 Exit codes:
-  0    done
-  1    a file operation on this machine failed
-  2    the command line, or a file it names, makes no sense
-  3    damaged or contradicted data: a hash, a size, a structure
+  0    success
+  1    a local file operation failed
+  2    invalid flag, variable or config file
+  3    damaged or inconsistent data
   4    no such backup
-  5    the cluster could not be reached, or answered with an error
-  6    the store could not be reached, or answered with an error
-  7    refused: a precondition does not hold, nothing was done
+  5    the cluster is unreachable or returned an error
+  6    the store is unreachable or returned an error
+  7    a precondition failed; nothing was changed
   8    a server started for a drill or a recovery failed
   9    the newest backup is too old
   130  stopped by a signal or by the operator
 Any other code is a failure.
 
-What stays the same from run to run can be given as QUORATE_BACKUP_<FLAG> in the environment (see [env: …]). Secrets never are flags: S3 keys come from
+Flags marked [env: …] can also be set as QUORATE_BACKUP_<FLAG> or in the --config file.\n\nSecrets are never passed as flags. S3 credentials come from
 --s3-access-key-id-file and --s3-secret-access-key-file, from the systemd credentials s3-access-key-id and
 s3-secret-access-key, or from the AWS chain (AWS_ACCESS_KEY_ID …, profile files, instance roles).";
 
-/// Scheduled, verified backups of etcd and Quorate clusters, restore, and the guided recovery
+/// Back up, restore and recover etcd and Quorate clusters
 #[derive(Debug, Parser)]
 #[command(name = "quorate-backup-agent", version, after_help = AFTER_HELP)]
 pub struct CommandLine {
-    /// What may not be meant as it stands, for the log.
+    /// Configuration warnings, logged once logging has started.
     #[arg(skip)]
     doubts: Vec<String>,
-    /// File of settings (TOML); `run --print-config` writes one with all of them
+    /// Config file (TOML); `run --print-config` prints a template
     #[arg(long, global = true, env = "QUORATE_BACKUP_CONFIG", value_name = "FILE")]
     config: Option<PathBuf>,
-    /// How results are printed
+    /// Output format
     #[arg(long, global = true, env = "QUORATE_BACKUP_OUTPUT", value_enum, default_value_t)]
     output: Output,
-    /// How log lines are printed, to standard error
+    /// Log format; logs go to standard error
     #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_FORMAT", value_enum, default_value_t)]
     log_format: LogFormat,
-    /// Which log lines are printed: error, warn, info, debug, or a filter such as quorate_backup_agent=debug
+    /// Log level (error, warn, info, debug), or a filter such as quorate_backup_agent=debug
     #[arg(
         long,
         global = true,
@@ -77,54 +77,89 @@ pub struct CommandLine {
 #[derive(Debug, Subcommand)]
 enum Command {
     /// Take a backup
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent backup now --endpoints http://10.0.0.1:2379 --store s3://backups/etcd"
+    )]
     Backup(BackupCommand),
-    /// Show the backups in a store
+    /// List the backups in a store
+    #[command(after_help = "Example:\n  quorate-backup-agent list --store s3://backups/etcd")]
     List(ListCommand),
-    /// Fail when the newest backup is too old: for a monitor
+    /// Fail if the newest backup is too old (for monitoring)
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent check --max-age 2h --store s3://backups/etcd"
+    )]
     Check(CheckCommand),
-    /// Download a backup and check every byte of it
+    /// Download a backup and verify its integrity
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent verify latest --store s3://backups/etcd"
+    )]
     Verify(VerifyCommand),
     /// Download a backup as a plain snapshot file, for etcdutl, quoratectl and quorate-server
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent fetch latest snapshot.db --store s3://backups/etcd"
+    )]
     Fetch(FetchCommand),
-    /// Give every store the backups that another one has
+    /// Copy missing backups between stores
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent copy --store s3://backups/etcd --store file:///mnt/backups"
+    )]
     Copy(CopyCommand),
     /// Verify and store snapshot files of etcdctl, k3s or RKE2
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent import snapshot.db --store s3://backups/etcd"
+    )]
     Import(ImportCommand),
     /// Exempt backups from retention
+    #[command(after_help = "Example:\n  quorate-backup-agent pin latest --store s3://backups/etcd")]
     Pin(PinCommand),
     /// Remove the pins of backups. This also acknowledges a key loss alert
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent unpin 20261121T085857Z-1234-0123abcd --store s3://backups/etcd"
+    )]
     Unpin(UnpinCommand),
-    /// Delete the backups that no keep rule wants
+    /// Delete the backups that no retention rule keeps
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent prune --keep-daily 7 --dry-run --store s3://backups/etcd"
+    )]
     Prune(PruneCommand),
     /// Take backups on a schedule
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent run --schedule @hourly --delta-every 10s --keep-daily 7 --store s3://backups/etcd"
+    )]
     Run(RunCommand),
-    /// Make a data directory from a backup
+    /// Restore a backup or a point in time into a new data directory
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent restore latest --data-dir /var/lib/etcd-restored --store s3://backups/etcd"
+    )]
     Restore(RestoreCommand),
-    /// Restore a backup into a temporary directory, boot it on loopback and compare
+    /// Test a restore: boot a temporary server from a backup and compare its data
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent drill latest --server-binary etcd --store s3://backups/etcd"
+    )]
     Drill(DrillCommand),
-    /// Bring a cluster back that has lost its quorum for good
+    /// Recover a cluster that has permanently lost quorum
     ///
-    /// Shows what it found, what would be lost and every step with the etcdctl lines it equals, asks, then does one
-    /// step after the other with a check behind each. It keeps a journal in --work-dir: the same command goes on where
-    /// an earlier run stopped, --undo takes back what was done. The survivor's data directory is only ever read.
+    /// Shows the available data, the expected data loss and a plan with the equivalent etcdctl commands. After you confirm, it runs
+    /// and verifies each step. Progress is journaled in --work-dir: run the same command again to resume, or add --undo to roll back.
+    /// A surviving member's data directory is never modified.
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent recover --from-data-dir /var/lib/etcd --data-dir /var/lib/etcd-new --dry-run"
+    )]
     Recover(RecoverCommand),
-    /// Print a completion script
+    /// Print a shell completion script
+    #[command(after_help = "Example:\n  quorate-backup-agent completion bash")]
     Completion(CompletionCommand),
-    /// Write man pages and completion scripts into a folder
+    /// Write man pages and completion scripts into a directory
     #[command(hide = true)]
     Generate(GenerateCommand),
 }
 
-/// Reads the arguments of this process, above the settings file that they may name. Help, wrong usage and `--print-config` end
-/// the process here.
-///
-/// # Errors
-/// The settings file is not one.
+/// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
 pub fn read_command_line() -> Result<CommandLine> {
     let arguments = with_clean_variables(&CommandLine::command(), std::env::args_os().collect())?;
     let (mut command, doubts, file) = with_settings(CommandLine::command(), &arguments)?;
     if arguments.iter().any(|argument| argument == PRINT_CONFIG) {
-        // A setting that has to be given need not be, to be shown.
+        // Required settings may be missing when the config is only printed.
         command = command.mut_subcommand("run", |run| run.mut_args(|arg| arg.required(false)));
         let matches = command.clone().get_matches_from(&arguments);
         command.build();
@@ -157,7 +192,6 @@ pub fn init_logs(line: &CommandLine) {
     }
 }
 
-/// Runs the command.
 pub async fn execute(line: CommandLine) -> Result<()> {
     let output = line.output;
     match line.command {

@@ -30,7 +30,7 @@ impl CompletionCommand {
 /// Flags of `generate`.
 #[derive(Args, Debug)]
 pub struct GenerateCommand {
-    /// Folder to write `man/` and `completions/` into
+    /// Directory to write `man/` and `completions/` into
     dir: PathBuf,
 }
 

@@ -1,4 +1,4 @@
-//! `copy`: gives every store the backups that it lacks and another one has.
+//! `copy`: copies missing backups and deltas between stores.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -23,15 +23,15 @@ use crate::system::spool::Spool;
 /// Flags of `copy`.
 #[derive(Args, Debug)]
 pub struct CopyCommand {
-    /// Backup id, or `latest`; every one without it
+    /// Backup ID, or `latest` [default: all backups]
     #[arg(value_name = "ID")]
     id: Option<Wanted>,
     #[command(flatten)]
     store: StoreFlags,
-    /// Only backups of this cluster (hexadecimal id)
+    /// Copy only this cluster's backups (hex ID)
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Directory for the copy on its way
+    /// Directory for temporary files
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
     spool_dir: PathBuf,
 }
@@ -44,12 +44,11 @@ struct Copied {
 }
 
 impl CopyCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let places = places(&self.store.open().await?);
         if places.len() < 2 {
             return Err(AgentError::configuration(
-                "there is one store, and nowhere to copy to",
+                "copy needs at least two stores",
                 "Give --store for each: --store s3://here/x --store file:///mnt/there.",
             ));
         }
@@ -95,7 +94,9 @@ impl CopyCommand {
             Output::Table if n_changes > 0 => {
                 println!("{n_changes} objects with recorded changes copied");
             }
-            Output::Table if copied.is_empty() => println!("every store has them"),
+            Output::Table if copied.is_empty() => {
+                println!("nothing to copy: all stores are in sync")
+            }
             Output::Table => {}
         }
         Ok(())

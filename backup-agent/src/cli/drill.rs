@@ -22,15 +22,15 @@ pub struct DrillCommand {
     /// Backup id, or `latest`
     #[arg(value_name = "ID", default_value = "latest")]
     id: Wanted,
-    /// Use this snapshot file instead of a store: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd
+    /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "cluster_id"])]
     from_file: Option<PathBuf>,
     #[command(flatten)]
     store: OptionalStoreFlags,
-    /// Which cluster's `latest`, where several share the store (hexadecimal id)
+    /// Cluster ID (hex) for `latest`, if several clusters share the store
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Server to boot: etcd or quorate-server
+    /// Server binary: etcd or quorate-server
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", default_value = "quorate-server")]
     server_binary: PathBuf,
     #[command(flatten)]
@@ -41,7 +41,6 @@ pub struct DrillCommand {
 }
 
 impl DrillCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let (spool, binary) = (Spool::open(&self.spool_dir)?, &self.server_binary);
         let (report, kind, reference) = match &self.from_file {
@@ -80,7 +79,7 @@ impl DrillCommand {
         let mut notes = catalogue.fresh_notes(store.as_ref(), &manifest.cluster_id).await;
         notes.proved = Some(Proved { id: report.id.clone(), at: Timestamp::now() });
         if let Err(error) = notes.write(store.as_ref(), &manifest.cluster_id).await {
-            tracing::info!(%error, "the store does not take the note that a restore was proved");
+            tracing::info!(%error, "cannot record the drill in the store");
         }
         Ok(report)
     }

@@ -30,10 +30,9 @@ const SYSTEMD_CLIENT_KEY: &str = "client.key";
 /// Name of the systemd credential that holds the URL of the dead man's switch.
 const SYSTEMD_HEARTBEAT: &str = "heartbeat-url";
 
-/// How results are printed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum Output {
-    /// Text for people.
+    /// Human-readable text
     #[default]
     Table,
     /// One JSON document on standard output.
@@ -46,7 +45,7 @@ pub enum LogFormat {
     /// Text.
     #[default]
     Text,
-    /// One JSON object a line.
+    /// One JSON object per line
     Json,
 }
 
@@ -54,7 +53,7 @@ pub enum LogFormat {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Cluster")]
 pub struct ClusterFlags {
-    /// Client URLs of the members, separated by commas. Give all of them: the best one is chosen, the others confirm
+    /// Client URLs, comma-separated. List all members: one provides the snapshot and the others cross-check it
     #[arg(
         long,
         env = "QUORATE_BACKUP_ENDPOINTS",
@@ -66,17 +65,17 @@ pub struct ClusterFlags {
     pub access: AccessFlags,
 }
 
-/// How members are talked to.
+/// TLS files and credentials for the cluster.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Access")]
 pub struct AccessFlags {
-    /// PEM file of the authorities that sign the servers' certificates
+    /// CA bundle (PEM) to verify the servers' certificates
     #[arg(long, env = "QUORATE_BACKUP_CACERT")]
     pub cacert: Option<PathBuf>,
-    /// PEM file of the client certificate. With CommonName root it works even without a quorum
+    /// Client certificate (PEM). With CommonName root, backups work even without quorum
     #[arg(long, env = "QUORATE_BACKUP_CERT")]
     pub cert: Option<PathBuf>,
-    /// PEM file of the client certificate's key; else the systemd credential "client.key"
+    /// Client key (PEM) [default: the systemd credential "client.key"]
     #[arg(long, env = "QUORATE_BACKUP_KEY")]
     pub key: Option<PathBuf>,
     /// User name; needs the root role. The password comes from --password-file, QUORATE_BACKUP_PASSWORD or the
@@ -86,20 +85,20 @@ pub struct AccessFlags {
     /// File whose first line is the password
     #[arg(long, env = "QUORATE_BACKUP_PASSWORD_FILE")]
     pub password_file: Option<PathBuf>,
-    /// Limit of one connection attempt, in seconds
+    /// Timeout of each connection attempt, in seconds
     #[arg(long, env = "QUORATE_BACKUP_DIAL_TIMEOUT", default_value_t = 3)]
     pub dial_timeout: u64,
 }
 
 impl ClusterFlags {
-    /// Connects; nothing is dialled yet.
+    /// Creates a client, which connects on first use.
     pub async fn connect(&self) -> Result<Client> {
         self.access.connect(self.endpoints.clone()).await
     }
 }
 
 impl AccessFlags {
-    /// Connects to other endpoints; nothing is dialled yet.
+    /// Creates a client for other endpoints.
     pub async fn connect(&self, endpoints: Vec<String>) -> Result<Client> {
         let connected = Client::connect(self.config(endpoints)?).await;
         connected.map_err(|error| {
@@ -160,19 +159,19 @@ impl AccessFlags {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
 pub struct StoreFlags {
-    /// Where backups are kept: s3://bucket/prefix or file:///path. Several, separated by commas or each with its flag, all
-    /// get them; options of one store stand behind it: s3://bucket?endpoint=https://host&keep-daily=30
+    /// Where backups are stored: s3://bucket/prefix or file:///path. To write to several stores, repeat the flag or separate the URLs
+    /// with commas. Per-store options go in the query: s3://bucket?endpoint=https://host&keep-daily=30
     #[arg(long, env = "QUORATE_BACKUP_STORE", required = true, value_name = "URL")]
     store: Vec<StoreList>,
     #[command(flatten)]
     s3: S3Flags,
 }
 
-/// The snapshot store, where a command can do without.
+/// The store flags of commands that also work without a store.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
 pub struct OptionalStoreFlags {
-    /// Where backups are kept: s3://bucket/prefix or file:///path; several separated by commas
+    /// Where backups are stored: s3://bucket/prefix or file:///path, comma-separated
     #[arg(long, env = "QUORATE_BACKUP_STORE", value_name = "URL")]
     store: Vec<StoreList>,
     #[command(flatten)]
@@ -224,11 +223,11 @@ impl OptionalStoreFlags {
     }
 }
 
-/// What only S3 has. Keys come from key files, systemd credentials or the AWS chain, never from flags.
+/// S3 options. Credentials come from files, systemd or the AWS provider chain, never from flags.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "S3")]
 struct S3Flags {
-    /// Seconds that the store may stay silent before a call to it is given up
+    /// Fail a store request after this many seconds without a response
     #[arg(
         long,
         env = "QUORATE_BACKUP_STORE_TIMEOUT",
@@ -237,7 +236,7 @@ struct S3Flags {
         help_heading = "Store"
     )]
     store_timeout: u64,
-    /// Encrypt backups to these public keys of age, separated by commas; whoever has the secret key of one can read them
+    /// Encrypt backups to these age public keys, comma-separated. Any one of the private keys can decrypt them
     #[arg(
         long,
         env = "QUORATE_BACKUP_ENCRYPT_TO",
@@ -246,7 +245,7 @@ struct S3Flags {
         help_heading = "Encryption"
     )]
     encrypt_to: Vec<Recipient>,
-    /// File with the secret keys that read encrypted backups, as age-keygen writes it
+    /// File with age private keys to decrypt backups, as written by age-keygen
     #[arg(
         long,
         env = "QUORATE_BACKUP_IDENTITY_FILE",
@@ -254,16 +253,16 @@ struct S3Flags {
         help_heading = "Encryption"
     )]
     identity_file: Option<PathBuf>,
-    /// How many of several stores must have a backup for its run to be good; all of them unless given
+    /// Number of stores that must receive a backup for it to succeed [default: all]
     #[arg(long, env = "QUORATE_BACKUP_STORES_NEEDED", value_name = "N", help_heading = "Store")]
     stores_needed: Option<usize>,
-    /// Endpoint URL of a compatible store; AWS itself where absent
+    /// Endpoint URL of an S3-compatible store [default: AWS]
     #[arg(long, env = "QUORATE_BACKUP_S3_ENDPOINT")]
     s3_endpoint: Option<String>,
-    /// Region; the AWS environment's, else us-east-1
+    /// Region [default: from the AWS environment, or us-east-1]
     #[arg(long, env = "QUORATE_BACKUP_S3_REGION")]
     s3_region: Option<String>,
-    /// Put the bucket in the path instead of the host name; the default with --s3-endpoint
+    /// Put the bucket name in the path instead of the host name [default: true with --s3-endpoint]
     #[arg(long, env = "QUORATE_BACKUP_S3_PATH_STYLE")]
     s3_path_style: Option<bool>,
     /// Server-side encryption: AES256 or aws:kms
@@ -272,10 +271,10 @@ struct S3Flags {
     /// KMS key, with --s3-sse aws:kms
     #[arg(long, env = "QUORATE_BACKUP_S3_SSE_KMS_KEY_ID", requires = "s3_sse")]
     s3_sse_kms_key_id: Option<String>,
-    /// Checksum the store verifies on upload; auto is crc32c, and none where the store refuses it
+    /// Upload checksum; auto uses crc32c and falls back to none if the store rejects it
     #[arg(long, env = "QUORATE_BACKUP_S3_CHECKSUM", value_enum, default_value_t)]
     s3_checksum: S3Checksum,
-    /// Lock every backup for so many days: nobody can delete it (S3 Object Lock; the bucket must have been made with it)
+    /// Protect each backup from deletion for this many days. The bucket must have S3 Object Lock enabled
     #[arg(
         long,
         env = "QUORATE_BACKUP_OBJECT_LOCK_DAYS",
@@ -283,10 +282,10 @@ struct S3Flags {
         value_parser = clap::value_parser!(u32).range(1..=36_500)
     )]
     object_lock_days: Option<u32>,
-    /// Who may lift the lock: governance, keys with the right to; compliance, nobody
+    /// Object Lock mode: governance locks can be bypassed with a special permission, compliance locks cannot
     #[arg(long, env = "QUORATE_BACKUP_OBJECT_LOCK_MODE", value_enum, default_value_t)]
     object_lock_mode: LockMode,
-    /// PEM file of authorities to trust instead of the system's
+    /// CA bundle (PEM) to trust instead of the system's
     #[arg(long, env = "QUORATE_BACKUP_S3_CACERT")]
     s3_cacert: Option<PathBuf>,
     /// File whose first line is the access key id
@@ -321,7 +320,7 @@ impl S3Flags {
             if named.contains(&identity) {
                 return Err(AgentError::configuration(
                     format!("{} is named twice", store.describe()),
-                    "Name each store once: two copies in one place are lost together.",
+                    "List each store only once.",
                 ));
             }
             named.push(identity);
@@ -365,17 +364,17 @@ impl S3Flags {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Backup")]
 pub struct TakeFlags {
-    /// Directory for the local copy while it is verified and uploaded
+    /// Directory for the temporary copy of the snapshot
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
     pub spool_dir: PathBuf,
     /// How the snapshot is checked after the upload: full downloads and hashes it, head only compares its size and metadata
     #[arg(long, env = "QUORATE_BACKUP_VERIFY", value_enum, default_value_t)]
     pub verify: ReadBack,
-    /// File whose first line is a URL that is called after each good run: a monitor raises the alarm when the calls stop. Else
-    /// QUORATE_BACKUP_HEARTBEAT_URL, or the systemd credential "heartbeat-url"
+    /// File with a heartbeat URL to call after each successful backup [default: QUORATE_BACKUP_HEARTBEAT_URL, or the systemd
+    /// credential "heartbeat-url"]
     #[arg(long, env = "QUORATE_BACKUP_HEARTBEAT_URL_FILE", value_name = "FILE")]
     pub heartbeat_url_file: Option<PathBuf>,
-    /// How the snapshot is packed in the store
+    /// Compression of stored snapshots
     #[arg(long, env = "QUORATE_BACKUP_COMPRESSION", value_enum, default_value_t)]
     pub compression: Compression,
     /// Files or directories to store with each backup, such as certificates, separated by commas. Needs --encrypt-to
@@ -397,7 +396,6 @@ impl TakeFlags {
         url.map(|url| Heartbeat::new(&url)).transpose()
     }
 
-    /// As the pipeline wants it.
     pub fn options(&self, keys: Keys) -> TakeOptions {
         TakeOptions {
             spool_dir: self.spool_dir.clone(),
@@ -408,38 +406,36 @@ impl TakeFlags {
     }
 }
 
-/// The keep rules.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Retention")]
 pub struct RetentionFlags {
-    /// Keep the newest N
+    /// Keep the newest N backups
     #[arg(long, env = "QUORATE_BACKUP_KEEP_LAST", default_value_t = 0, value_name = "N")]
     pub keep_last: u32,
-    /// Keep the newest of each of the last N hours that have one
+    /// Keep one backup per hour, for the last N hours that have backups
     #[arg(long, env = "QUORATE_BACKUP_KEEP_HOURLY", default_value_t = 0, value_name = "N")]
     pub keep_hourly: u32,
-    /// Keep the newest of each of the last N days (UTC) that have one
+    /// Keep one backup per day (UTC), for the last N days that have backups
     #[arg(long, env = "QUORATE_BACKUP_KEEP_DAILY", default_value_t = 0, value_name = "N")]
     pub keep_daily: u32,
-    /// Keep the newest of each of the last N ISO weeks that have one
+    /// Keep one backup per ISO week, for the last N weeks that have backups
     #[arg(long, env = "QUORATE_BACKUP_KEEP_WEEKLY", default_value_t = 0, value_name = "N")]
     pub keep_weekly: u32,
-    /// Keep the newest of each of the last N months that have one
+    /// Keep one backup per month, for the last N months that have backups
     #[arg(long, env = "QUORATE_BACKUP_KEEP_MONTHLY", default_value_t = 0, value_name = "N")]
     pub keep_monthly: u32,
-    /// Keep everything younger than this, for example "36h" or "7d 12h"
+    /// Keep all backups newer than this, for example "36h" or "7d 12h"
     #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", value_parser = parse_duration)]
     pub keep_within: Option<SignedDuration>,
-    /// Days a backup that another member contradicted is kept as evidence
+    /// Days to keep a backup that failed the cross-check with other members, for investigation
     #[arg(long, env = "QUORATE_BACKUP_KEEP_DISPUTED_DAYS", default_value_t = 30, value_name = "N")]
     pub keep_disputed_days: u32,
-    /// How long recorded changes (--delta-every) are kept: how far back any moment can be restored
+    /// How long to keep deltas (--delta-every). This is the window for point-in-time restore
     #[arg(long, env = "QUORATE_BACKUP_KEEP_DELTAS", value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
     pub keep_deltas: SignedDuration,
 }
 
 impl RetentionFlags {
-    /// As the planner wants it.
     pub fn policy(&self) -> RetentionPolicy {
         RetentionPolicy {
             keep_last: self.keep_last,

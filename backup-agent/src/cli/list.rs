@@ -17,7 +17,7 @@ use crate::format::manifest::Manifest;
 use crate::format::timeline_name::is_of;
 use crate::resolve::Window;
 
-/// Public keys are shown to this width: those that a quantum computer does not break are two thousand letters long.
+/// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.
 const KEY_WIDTH: usize = 62;
 
 /// Flags of `list`.
@@ -25,7 +25,7 @@ const KEY_WIDTH: usize = 62;
 pub struct ListCommand {
     #[command(flatten)]
     store: StoreFlags,
-    /// Only backups of this cluster (hexadecimal id)
+    /// List only this cluster's backups (hex ID)
     #[arg(long)]
     cluster_id: Option<String>,
 }
@@ -53,7 +53,6 @@ struct Damaged<'a> {
 }
 
 impl ListCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
@@ -115,8 +114,7 @@ fn encrypted<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>)> {
             None => key.clone(),
         };
         let names: Vec<String> = stored.recipients.iter().map(short).collect();
-        let names =
-            if names.is_empty() { "keys not written down".into() } else { names.join(", ") };
+        let names = if names.is_empty() { "unknown recipients".into() } else { names.join(", ") };
         match groups.iter_mut().find(|(known, _)| *known == names) {
             Some((_, ids)) => ids.push(&backup.id),
             None => groups.push((names, vec![&backup.id])),
@@ -143,7 +141,7 @@ fn print_listing(backups: &[&Manifest], timelines: &[TimelineSummary], catalogue
     print::table(header, &rows);
     print!("\n{}", timelines::table(timelines));
     for cluster_id in undone(backups, catalogue) {
-        println!("undone: cluster {cluster_id} was given up by `recover --undo`");
+        println!("undone: cluster {cluster_id} was rolled back by `recover --undo`");
     }
     for (recipients, ids) in encrypted(backups) {
         match ids[..] {
@@ -154,7 +152,7 @@ fn print_listing(backups: &[&Manifest], timelines: &[TimelineSummary], catalogue
         }
     }
     for backup in catalogue.from_future(None) {
-        println!("dated in the future: {}; look at the clock of the agent's machine", backup.id);
+        println!("dated in the future: {}; check the clock of the agent's host", backup.id);
     }
     for (object, reason) in &catalogue.damaged {
         println!("damaged: {object}: {reason}");

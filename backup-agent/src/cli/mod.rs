@@ -1,4 +1,4 @@
-//! The command line: a file per command, flags in `flags`, printing in `print`. No work is done here.
+//! The command line: one file per command, shared flags in `flags`, and output helpers in `print`.
 
 mod backup;
 mod check;

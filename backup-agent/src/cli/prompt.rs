@@ -1,4 +1,4 @@
-//! Questions on the terminal. Where there is none, nothing is asked: the flags must say it all.
+//! Interactive prompts. Without a terminal, all input must come from flags.
 
 use std::io::{BufRead, IsTerminal, Write};
 
@@ -34,6 +34,7 @@ pub fn ask(question: &str, default: Option<&str>) -> Result<String> {
 
 /// Asks for a word to be typed; anything else cancels.
 pub fn confirm(question: &str, word: &str) -> Result<()> {
-    let answer = ask(&format!("{question}\nType {word} to go on, anything else to stop"), None)?;
+    let answer =
+        ask(&format!("{question}\nType {word} to continue, or anything else to cancel"), None)?;
     if answer == word { Ok(()) } else { Err(AgentError::Cancelled) }
 }

@@ -23,13 +23,13 @@ pub struct PruneCommand {
     store: StoreFlags,
     #[command(flatten)]
     retention: RetentionFlags,
-    /// Only backups of this cluster (hexadecimal id); every cluster in the store is judged without it
+    /// Prune only this cluster's backups (hex ID) [default: all clusters]
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Only show the plan, with the reason of every decision
+    /// Show what would be kept or deleted and why, without deleting
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask. Where there is no terminal nobody is asked
+    /// Skip the confirmation prompt, which appears only on a terminal
     #[arg(long)]
     yes: bool,
 }
@@ -45,7 +45,6 @@ struct Outcome {
 }
 
 impl PruneCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let places = places(&store);
@@ -96,7 +95,7 @@ impl PruneCommand {
                     println!("locked  {id} stays until {}: Object Lock", print::time(*until));
                 }
                 println!(
-                    "{} backups deleted, {} left-overs removed",
+                    "{} backups deleted, {} leftover objects removed",
                     done.n_backups, done.n_abandoned
                 );
             }
@@ -105,13 +104,13 @@ impl PruneCommand {
         Ok(Outcome { store: name, dry_run: self.dry_run, plan, done })
     }
 
-    /// Whoever sits at a terminal sees the plan before it is done.
+    /// On a terminal, shows the plan and asks for confirmation.
     fn confirm(&self, plan: &PrunePlan) -> Result<()> {
         let n_backups = plan.decisions.iter().filter(|decision| !decision.keep).count();
         if self.yes || !is_interactive() || n_backups == 0 {
             return Ok(());
         }
-        confirm(&format!("This deletes {n_backups} backups for good."), "delete")
+        confirm(&format!("This permanently deletes {n_backups} backups."), "delete")
     }
 }
 
@@ -131,6 +130,6 @@ fn print_plan(plan: &PrunePlan) {
         println!("delete  {} objects with changes older than --keep-deltas", plan.deltas.len());
     }
     for name in &plan.abandoned {
-        println!("delete  {name}: an interrupted run left it");
+        println!("delete  {name}: left by an interrupted backup");
     }
 }

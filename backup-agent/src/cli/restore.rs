@@ -29,7 +29,7 @@ use crate::system::spool::Spool;
 pub struct RestoreCommand {
     #[command(flatten)]
     state: StateFlags,
-    /// Use this snapshot file instead of a store: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd
+    /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "revision", "time", "cluster_id"])]
     from_file: Option<PathBuf>,
     #[command(flatten)]
@@ -45,29 +45,29 @@ pub struct RestoreCommand {
 #[derive(Args, Debug)]
 #[command(next_help_heading = "Target")]
 struct TargetFlags {
-    /// Data directory to make; absent or empty
+    /// Data directory to create; must be empty or not exist
     #[arg(long)]
     data_dir: PathBuf,
-    /// Directory of the write-ahead log, where it is to be elsewhere; absent
+    /// Separate directory for the write-ahead log (WAL); must not exist
     #[arg(long)]
     wal_dir: Option<PathBuf>,
     /// Name of this member
     #[arg(long, default_value = "default")]
     name: String,
-    /// Members the new cluster begins with: name=peer-url,name=peer-url. Every one of them restores the same backup
+    /// Members of the new cluster: name=peer-url,name=peer-url. Each must restore the same backup
     #[arg(long, default_value = "default=http://localhost:2380")]
     initial_cluster: String,
     /// Seed of the new IDs, the same on all members. The restored state is always mixed in, so members with different data
     /// cannot join each other [default: derived from the backup ID]
     #[arg(long)]
     initial_cluster_token: Option<String>,
-    /// Peer URLs of this member, separated by commas; by default those in --initial-cluster
+    /// Peer URLs of this member, comma-separated [default: from --initial-cluster]
     #[arg(long, value_delimiter = ',')]
     initial_advertise_peer_urls: Vec<String>,
-    /// Raise the revision by this much, so that it is above every revision a client may have seen
+    /// Increase the revision by this amount, so that it exceeds any revision that clients have seen
     #[arg(long)]
     bump_revision: Option<u64>,
-    /// With --bump-revision: mark everything before as compacted, so that every watch and cache starts anew
+    /// With --bump-revision: mark all earlier revisions as compacted, so that watchers and caches resync
     #[arg(long, requires = "bump_revision")]
     mark_compacted: bool,
 }
@@ -277,8 +277,8 @@ impl RestoreCommand {
     }
 }
 
-/// Has the store remember which cluster was made of the backup, and warns where the same member was made before: the ids depend on the
-/// backup alone, so that all members can restore it without knowing of each other.
+/// Records the new cluster in the store, and warns if this member was restored before. IDs depend only on the restored state, so that
+/// members can restore independently.
 async fn remember(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
@@ -300,12 +300,11 @@ async fn remember(
         tracing::warn!(
             member = target.name,
             restored_before = %print::time(before),
-            "this member was restored from the same state before and has the same ids again: one of that time that is still there \
-             would join and bring its data along. Empty every member, or give all of them the same new --initial-cluster-token"
+            "this member was restored from the same state before and has the same ids again: a member left from that restore could join with its old data. Empty every member, or give all of them the same new --initial-cluster-token"
         );
     }
     if let Err(error) = notes.write(store, &manifest.cluster_id).await {
-        tracing::info!(%error, "the store does not take the note that a backup was restored");
+        tracing::info!(%error, "cannot record the restore in the store");
     }
 }
 

@@ -43,13 +43,13 @@ pub struct RunCommand {
     /// Time zone of the schedule: an IANA name, UTC or local
     #[arg(long, env = "QUORATE_BACKUP_TIME_ZONE", default_value = "UTC")]
     time_zone: String,
-    /// Also write every change between backups, this often: any moment can be restored, and at most this much is lost
+    /// Store a delta of all changes at this interval. Enables point-in-time restore and limits data loss to the interval
     #[arg(long, env = "QUORATE_BACKUP_DELTA_EVERY", value_name = "DURATION", value_parser = parse_duration)]
     delta_every: Option<SignedDuration>,
-    /// Delay every run by a fixed part of this, the same for this host and store at every run. The delay is always shorter than the time between two runs
+    /// Delay each backup by up to this long. The delay is constant for a host and store, and shorter than the time between backups
     #[arg(long, env = "QUORATE_BACKUP_JITTER", default_value = "0s", value_parser = parse_duration)]
     jitter: SignedDuration,
-    /// Give a run up after this many seconds
+    /// Timeout of each backup, in seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600)]
     deadline: u64,
     /// Report as unhealthy when a backup has not started this long after it was due
@@ -58,31 +58,30 @@ pub struct RunCommand {
     /// With several agents on one store, a standby takes over when the active agent has not renewed its lease for this long
     #[arg(long, env = "QUORATE_BACKUP_LEASE_DURATION", value_name = "DURATION", default_value = "30s", value_parser = parse_interval)]
     lease_duration: Duration,
-    /// Seconds a run may go on after SIGTERM
+    /// Seconds that a running backup may continue after SIGTERM
     #[arg(long, env = "QUORATE_BACKUP_GRACE", default_value_t = 30)]
     grace: u64,
-    /// File to keep the agent's status in, as JSON
+    /// Write the agent's status to this file, as JSON
     #[arg(long, env = "QUORATE_BACKUP_STATUS_FILE")]
     status_file: Option<PathBuf>,
-    /// Restore a backup into a throw-away server and compare, at the first backup behind these times (cron)
+    /// Cron schedule for restore drills. A drill runs after the first backup that follows each scheduled time
     #[arg(long, env = "QUORATE_BACKUP_DRILL_SCHEDULE", value_name = "CRON")]
     drill_schedule: Option<String>,
-    /// Server that drills boot: etcd or quorate-server
+    /// Server binary for drills: etcd or quorate-server
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", default_value = "quorate-server")]
     server_binary: PathBuf,
     /// Serve /metrics and /health on this address, for example 127.0.0.1:9379
     #[arg(long, env = "QUORATE_BACKUP_METRICS_ADDRESS", value_name = "IP:PORT")]
     metrics_address: Option<SocketAddr>,
-    /// Print a settings file with every setting and what it is for, and end
+    /// Print a commented config file with all settings, and exit
     #[arg(long)]
     pub print_config: bool,
-    /// Stop after this many runs. They take place even if another agent is active
+    /// Exit after this many backups. They run even if another agent is active
     #[arg(long, value_name = "N")]
     runs: Option<u32>,
 }
 
 impl RunCommand {
-    /// Runs the command.
     pub async fn run(self) -> Result<()> {
         // First, because the default action of SIGHUP ends the process.
         let hangups = signal(SignalKind::hangup()).map_err(signal_error)?;

@@ -1,6 +1,6 @@
-//! The settings file: TOML, a key for every flag that has a variable. Flags stand above variables, and those above the file.
+//! The TOML config file, with a key for every flag that has a variable. Flags override variables, which override the file.
 //!
-//! The keys are made of the flags' own definitions, so none can be forgotten: what the file says becomes the flag's default.
+//! Keys are derived from the flag definitions, and a value in the file becomes the flag's default.
 
 use std::ffi::OsString;
 use std::fmt::Write;
@@ -24,11 +24,10 @@ const PREFIX: &str = "QUORATE_BACKUP_";
 /// One setting: the flag's name, and its values as a command line would have them.
 pub type Setting = (String, Vec<String>);
 
-/// Puts what the settings file says into the command's defaults, if the arguments or the environment name one; returns with it what
-/// may not be meant as it stands, and the file's settings.
+/// Applies the config file, if any, as the command's defaults. Also returns warnings and the file's settings.
 ///
 /// # Errors
-/// The file cannot be read, is no TOML, or holds a key that is no setting.
+/// The file is unreadable, is not TOML, or has an unknown key.
 pub fn with_settings(
     command: Command,
     arguments: &[OsString],
@@ -69,14 +68,18 @@ fn known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
     let known = names(command);
     if let Some((unknown, _)) = settings.iter().find(|(name, _)| !known.contains(name)) {
         return Err(AgentError::configuration(
-            format!("{}: \"{unknown}\" is no setting{}", path.display(), similar(unknown, &known)),
-            "`quorate-backup-agent run --print-config` shows every one.",
+            format!(
+                "{}: \"{unknown}\" is not a known setting{}",
+                path.display(),
+                similar(unknown, &known)
+            ),
+            "`quorate-backup-agent run --print-config` lists all settings.",
         ));
     }
     Ok(settings)
 }
 
-/// `NAME=` in a file of variables means that nothing is said, not a value of no letters.
+/// `NAME=` in an environment file means unset, not an empty value.
 fn without_empty_variables(command: Command) -> Command {
     let below: Vec<_> = command.get_subcommands().map(|it| it.get_name().to_owned()).collect();
     let is_empty = |arg: &Arg| {
@@ -129,7 +132,7 @@ fn flatten(prefix: &str, table: Table, settings: &mut Vec<Setting>) -> Result<()
             Value::String(text) => Ok(text),
             Value::Integer(number) => Ok(number.to_string()),
             Value::Boolean(is_so) => Ok(is_so.to_string()),
-            other => Err(format!("{name}: a {} is no setting's value", other.type_str())),
+            other => Err(format!("{name}: a {} is not a valid value", other.type_str())),
         };
         let values = match value {
             Value::Table(inner) => {
@@ -183,15 +186,15 @@ fn apply(command: Command, settings: &[Setting]) -> Command {
         .fold(command, |command, name| command.mut_subcommand(name, |below| apply(below, settings)))
 }
 
-/// Variables that are no flags, because other users of a machine can see those.
+/// Secrets that have no flag, because other users of the host can see command lines.
 const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", "QUORATE_BACKUP_HEARTBEAT_URL"];
 
 /// What names the public keys of encryption: a variable, a flag or a line of the settings file.
 const ENCRYPTION: &str = "QUORATE_BACKUP_ENCRYPT_TO";
 const ENCRYPTION_FLAG: &str = "encrypt-to";
 
-/// What may not be meant as it stands, and does no harm to the run. Variables that look like settings and are none, each with the one
-/// that may be meant: they may be meant for another release. Encryption to nobody, where what should have filled it in may have failed.
+/// Warnings about likely mistakes. An unknown variable is not an error, because it may be meant for another release. An empty
+/// recipient list may come from a failed template.
 fn doubts(command: &Command, arguments: &[OsString], settings: &[Setting]) -> Vec<String> {
     let mut known = variables(command);
     known.extend(SECRETS.map(str::to_owned));
@@ -200,9 +203,10 @@ fn doubts(command: &Command, arguments: &[OsString], settings: &[Setting]) -> Ve
     let unknown = set.filter(|name| name.starts_with(PREFIX) && !known.contains(name));
     let own_part = |name: &str| name.strip_prefix(PREFIX).unwrap_or_default().to_owned();
     let parts: Vec<_> = known.iter().map(|name| own_part(name)).collect();
-    let meant =
-        |name: &str| similar(&own_part(name), &parts).replace("is it ", &format!("is it {PREFIX}"));
-    let unknown = unknown.map(|name| format!("{name} is no setting{}", meant(&name)));
+    let meant = |name: &str| {
+        similar(&own_part(name), &parts).replace("did you mean ", &format!("did you mean {PREFIX}"))
+    };
+    let unknown = unknown.map(|name| format!("{name} is not a known setting{}", meant(&name)));
     unknown.chain(encryption_to_nobody(arguments, settings)).collect()
 }
 
@@ -219,7 +223,7 @@ fn encryption_to_nobody(arguments: &[OsString], settings: &[Setting]) -> Option<
         Ok(keys) if !is_blank(&keys) => None,
         _ if names_keys => None,
         Ok(_) => told(ENCRYPTION),
-        Err(_) => in_file.and_then(|_| told(&format!("{ENCRYPTION_FLAG} in the settings file"))),
+        Err(_) => in_file.and_then(|_| told(&format!("{ENCRYPTION_FLAG} in the config file"))),
     }
 }
 
@@ -229,20 +233,20 @@ fn variables(command: &Command) -> Vec<String> {
     own.map(str::to_owned).chain(below).collect()
 }
 
-/// A key that was meant, by its longest common part.
+/// Suggests the known key that has the most in common with an unknown one.
 fn similar(unknown: &str, known: &[String]) -> String {
     let shared = |name: &str| name.bytes().zip(unknown.bytes()).take_while(|(a, b)| a == b).count();
     let best = known.iter().max_by_key(|name| (shared(name), usize::MAX - name.len()));
     match best.filter(|name| shared(name) >= 3) {
-        Some(name) => format!("; is it {name}?"),
+        Some(name) => format!("; did you mean {name}?"),
         None => String::new(),
     }
 }
 
-/// Every setting of a command as TOML, with what it is for. What is a default stands there as a comment.
+/// Prints a command's settings as documented TOML. Defaults are commented out.
 pub fn print_settings(command: &Command, matches: &ArgMatches, file: &[Setting]) -> String {
     let mut text = String::from(
-        "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags stand above them.\n\
+        "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags override them.\n\
          # Secrets have no place here: name files that hold them.\n",
     );
     for arg in command.get_arguments() {

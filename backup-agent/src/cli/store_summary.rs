@@ -1,4 +1,4 @@
-//! What each of several stores has by itself: together they may look whole while one of them is empty.
+//! Summarizes each store separately, because the combined view hides a store that is empty.
 
 use std::fmt;
 use std::sync::Arc;
@@ -51,7 +51,7 @@ pub async fn holdings(store: &Arc<dyn SnapshotStore>, cluster_id: Option<&str>) 
         let name = place.store.describe();
         let read = match store.is_resting(number) {
             false => Catalogue::read(place.store.as_ref()).await,
-            true => Err(AgentError::Cluster { what: "it has just failed to answer".into() }),
+            true => Err(AgentError::Cluster { what: "the last request to it failed".into() }),
         };
         all.push(match read {
             Ok(catalogue) => Holding {

@@ -24,12 +24,12 @@ pub struct VerifyCommand {
     /// Backup id, or `latest`
     #[arg(value_name = "ID", required_unless_present = "from_file")]
     id: Option<Wanted>,
-    /// Use this snapshot file instead of a store: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd
+    /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "cluster_id"])]
     from_file: Option<PathBuf>,
     #[command(flatten)]
     store: OptionalStoreFlags,
-    /// Which cluster's `latest`, where several share the store (hexadecimal id)
+    /// Cluster ID (hex) for `latest`, if several clusters share the store
     #[arg(long)]
     cluster_id: Option<String>,
     /// Directory for the local copy
@@ -49,7 +49,6 @@ struct Verified<'a> {
 }
 
 impl VerifyCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         let spool = Spool::open(&self.spool_dir)?;
         let (kind, id, manifest) = match &self.from_file {
@@ -75,7 +74,7 @@ impl VerifyCommand {
         match output {
             Output::Json => print::json(&verified),
             Output::Table => println!(
-                "{kind} {} is whole: {}, revision {}, HashKV {}",
+                "{kind} {} is intact: {}, revision {}, HashKV {}",
                 verified.id,
                 print::bytes(verified.size_bytes),
                 verified.revision,

@@ -1,5 +1,5 @@
-//! A store that had backups and suddenly is empty: most often a disk that is not mounted, whose folder then lies on the system's own
-//! disk. New backups there would look well and be worth nothing.
+//! Detects a store that had backups and is suddenly empty. The usual cause is an unmounted disk, where new backups would silently go
+//! to the root file system.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;

@@ -1,4 +1,4 @@
-//! `/metrics` for Prometheus and `/health` for probes, both made of the status.
+//! Serves `/metrics` and `/health`, both derived from the agent's status.
 
 use std::net::SocketAddr;
 

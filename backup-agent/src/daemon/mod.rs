@@ -1,4 +1,4 @@
-//! The scheduled agent: waits, takes a backup, prunes, tells how it goes; until it is told to stop.
+//! The long-running agent: takes backups on a schedule, records deltas, prunes and reports its status.
 
 mod backup_requests;
 mod backup_run;

@@ -1,5 +1,5 @@
-//! A backup that fewer stores have taken than a good run needs. The next try gives it to the others from one that has it: a new one at
-//! every try would fill the good store while the other is away.
+//! Retries a backup that reached too few stores by copying it from one that has it. Taking a new backup on every retry would fill the
+//! healthy store.
 
 use jiff::Timestamp;
 

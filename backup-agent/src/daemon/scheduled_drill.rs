@@ -1,5 +1,4 @@
-//! Drills on a schedule: behind a backup, when one is due, it is restored, booted and compared. A backup that was never restored
-//! is only a hope.
+//! Scheduled restore drills. When one is due, the next backup is restored, booted and compared.
 
 use std::path::PathBuf;
 

@@ -1,8 +1,7 @@
-//! A delta: the changes between two revisions, as a watch has told them, in one object. Its name says what it covers, so that a
-//! list of the store is enough to plan with.
+//! A delta is one object with the watch events between two revisions. Its name states the range, so a store listing is enough to plan
+//! a restore.
 //!
-//! Revisions are numbered without gaps, and each has at least one change: a delta that misses any cannot be made, and a hole
-//! between two is seen.
+//! Revisions are consecutive and each has at least one event, so a gap within or between deltas is always detected.
 
 use std::io::{Read, Write};
 

@@ -1,5 +1,4 @@
-//! Client-side encryption in the format of `age`: to whom backups are encrypted, and by which keys they are read. The agent that
-//! takes backups needs no key that reads them.
+//! Client-side encryption with `age`. Taking backups needs only public keys.
 
 use std::io::{self, Read, Write};
 use std::path::Path;
@@ -68,7 +67,7 @@ impl FromStr for Recipient {
             return Ok(Self::PostQuantum(Box::new(recipient)));
         }
         Err(AgentError::configuration(
-            format!("\"{text}\" is no recipient of age"),
+            format!("\"{text}\" is not an age recipient"),
             "Give the public key that `age-keygen -o key.txt` shows: age1…",
         ))
     }
@@ -153,7 +152,7 @@ fn read_identities(path: &Path) -> Result<Vec<Identity>> {
         .collect();
     identities.filter(|identities| !identities.is_empty()).ok_or_else(|| {
         AgentError::configuration(
-            format!("{} holds no identity of age", path.display()),
+            format!("{} contains no age identity", path.display()),
             "Give the file that `age-keygen -o key.txt` has made.",
         )
     })

@@ -1,8 +1,7 @@
-//! The manifest: facts about one backup, written last. A backup counts only once its manifest is in the store.
+//! The manifest describes one backup. It is written last, and a backup is valid only once it exists.
 //!
-//! On disk it is an envelope `{"format": …, "format_version": …, "sha256": …, "manifest": {…}}`; the hash is over
-//! the exact text of the inner object, so that a changed or cut manifest is refused. A newer format is refused
-//! too: unknown facts must not be guessed.
+//! It is stored as `{"format": …, "format_version": …, "sha256": …, "manifest": {…}}`. The hash covers the exact text of the inner
+//! object, so a modified or truncated manifest is rejected. A newer format version is rejected too.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -286,7 +285,7 @@ impl Manifest {
     pub fn decode(name: &str, bytes: &[u8]) -> Result<Self> {
         let damaged = |what: String| AgentError::damaged(format!("manifest {name} {what}"));
         let envelope: EnvelopeIn<'_> = serde_json::from_slice(bytes)
-            .map_err(|error| damaged(format!("is no manifest: {error}")))?;
+            .map_err(|error| damaged(format!("is not a manifest: {error}")))?;
         if envelope.format != FORMAT {
             return Err(damaged(format!("has the foreign format \"{}\"", envelope.format)));
         }

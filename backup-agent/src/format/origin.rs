@@ -5,7 +5,7 @@ use std::fmt;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::name::selector;
+use super::timeline_name::selector;
 use crate::format::fingerprint::{Fingerprint, Tail};
 
 /// A backup's position in its timeline, and the evidence that lets the next backup prove that it follows this one.

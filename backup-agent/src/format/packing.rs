@@ -1,4 +1,4 @@
-//! How a snapshot file lies in the store: as it is, or compressed, or encrypted. Pure work on files; memory is bounded by a few buffers.
+//! Compresses and encrypts snapshot files, streaming with bounded memory.
 
 use std::fs::File;
 use std::io::{self, Read, Write};

@@ -1,5 +1,5 @@
-//! A dead man's switch: a URL that is called after each good run. Whoever watches it raises the alarm when the calls stop, whatever
-//! has stopped them. The URL is a secret: its path tells whose backups are well, so no message names more than the host.
+//! A dead man's switch: a URL that is called after each successful backup, so that a monitor can alert when the calls stop. The URL
+//! is a secret, so messages show only its host.
 
 use crate::error::Result;
 use crate::notify::webhook::Webhook;

@@ -1,4 +1,4 @@
-//! Durations as people write them.
+//! Parses durations such as `90m` or `7d 12h`.
 
 use jiff::SignedDuration;
 

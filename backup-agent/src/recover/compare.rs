@@ -1,8 +1,7 @@
-//! Which source loses least: a pure function of what is known of each.
+//! Ranks recovery sources by data loss, as a pure function.
 //!
-//! Survivors are compared by the end of their logs, term before index, as members do in an election: of two logs the one that
-//! ends later holds every committed entry that the other one has. Backups and recorded changes hold committed changes only, so
-//! their revision decides.
+//! Survivors are compared by their last log entry, term before index, as in a Raft election: the more up-to-date log holds every
+//! committed entry of the other. Backups and deltas hold only committed changes, so they are compared by revision.
 
 use std::cmp::Reverse;
 use std::path::PathBuf;
@@ -16,7 +15,7 @@ use super::sources::{Origin, Source, Trust};
 /// All sources, the recommended one first.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Comparison {
-    /// The sources; behind the first by what they hold.
+    /// The recommended source, then the others by how much data they hold.
     pub sources: Vec<Source>,
     /// Why the first is recommended.
     pub reason: String,
@@ -37,11 +36,11 @@ impl Comparison {
     /// Compares.
     pub fn of(mut sources: Vec<Source>, unreadable: Vec<Unreadable>) -> Self {
         let is_sound = |source: &&Source| source.trust.is_sound();
-        // Equal ends: the one that has lost nothing, then the first that was named.
+        // For equal logs, prefer an undamaged one, then the first on the command line.
         let survivors = sources.iter().filter(is_sound).filter(|source| source.log_end.is_some());
         let survivor = survivors.rev().max_by_key(|it| (it.log_end, it.trust != Trust::Cut));
         let stored = sources.iter().filter(is_sound).filter(|source| source.log_end.is_none());
-        // Of two that reach as far, a backup as it is, and the later one.
+        // For equal revisions, prefer a backup without deltas, then the newer one.
         let stored = stored
             .max_by_key(|it| (it.revision, matches!(it.origin, Origin::Backup { .. }), it.as_of));
         let n_survivors = sources.iter().filter(|source| source.log_end.is_some()).count();
@@ -49,22 +48,22 @@ impl Comparison {
             (Some(survivor), Some(stored)) if stored.revision > survivor.revision_max => (
                 Some(stored),
                 format!(
-                    "the store reaches revision {}, no survivor more than {}",
+                    "the store reaches revision {}, the survivors only {}",
                     stored.revision, survivor.revision_max
                 ),
             ),
             (Some(survivor), _) if n_survivors > 1 => (
                 Some(survivor),
-                "of the survivors its log ends last: it holds every acknowledged write that any of them has".to_owned(),
+                "it has the most up-to-date log, with every acknowledged write that any survivor has".to_owned(),
             ),
             (Some(survivor), _) => {
-                (Some(survivor), "with its log nothing that this survivor has is lost".to_owned())
+                (Some(survivor), "replaying its log recovers everything that this survivor has".to_owned())
             }
             (None, Some(stored)) => {
                 (Some(stored), "no survivor can be used, and it is the newest in the store".to_owned())
             }
             (None, None) => {
-                (sources.first(), "there is nothing else, and its content is doubtful".to_owned())
+                (sources.first(), "it is the only source, but its data may be damaged".to_owned())
             }
         };
         let best = best.cloned();
@@ -85,7 +84,7 @@ impl Comparison {
     /// The highest revision that other sources may have beyond what `chosen` holds; 0 where none has any.
     pub fn beyond(&self, chosen: &Source) -> i64 {
         let others = self.sources.iter().filter(|other| {
-            // A log that ends earlier, or at the same entry, has nothing of its own.
+            // A log that is not more up to date has no additional committed entries.
             let is_within = other.log_end.is_some() && other.log_end <= chosen.log_end;
             other.trust.is_sound() && !is_within
         });
@@ -192,7 +191,7 @@ mod tests {
         assert_eq!(order(&[doubtful, old])[0], "old (old)");
     }
 
-    /// Of two logs with the same end the one that its disk has kept whole is taken.
+    /// Of two logs with the same last entry, the undamaged one is chosen.
     #[test]
     fn a_whole_log_is_better_than_a_cut_one() {
         let cut = survivor("cut", (2, 100), (95, 95), Trust::Cut);

@@ -1,14 +1,14 @@
-//! Runs a recovery step by step: begun → act → check → checked, each noted in the journal before the next act.
+//! Runs and verifies each step, and journals its progress before the next action.
 //!
-//! A step that was checked in an earlier run is not done again. One that was only begun is: every act first takes
-//! back what an interrupted one may have left.
+//! A step that an earlier run verified is skipped. A step that was only started is repeated, so each step first cleans up after an
+//! interrupted attempt.
 
 use super::journal::{Journal, Progress};
 use super::steps::{Step, build, is_running};
 use super::workspace::Workspace;
 use crate::error::{AgentError, Result};
 
-/// Does everything that is not done yet. Says what each step's check found.
+/// Runs the remaining steps and prints the result of each check.
 pub async fn execute(workspace: &Workspace, journal: &mut Journal) -> Result<Vec<String>> {
     let steps = build(&workspace.request, workspace.store.is_some());
     let n_steps = steps.len();
@@ -17,7 +17,7 @@ pub async fn execute(workspace: &Workspace, journal: &mut Journal) -> Result<Vec
         let planned = step.describe(&workspace.request);
         if journal.progress(&planned.id) == Some(Progress::Checked) {
             step.still_holds(workspace).await?;
-            (workspace.say)(&format!("[{number}/{n_steps}] {}: done before", planned.title));
+            (workspace.say)(&format!("[{number}/{n_steps}] {}: already done", planned.title));
             continue;
         }
         (workspace.say)(&format!("[{number}/{n_steps}] {}", planned.title));
@@ -42,10 +42,10 @@ async fn run(step: &dyn Step, workspace: &Workspace) -> Result<String> {
     step.check(workspace).await
 }
 
-/// Takes back what was done, last step first.
+/// Undoes the steps in reverse order.
 ///
 /// # Errors
-/// A member of the new cluster still runs: nothing was taken back.
+/// A member of the new cluster is still running. Nothing was undone.
 pub async fn undo(workspace: &Workspace, journal: &mut Journal) -> Result<()> {
     let mut running = Vec::new();
     for member in workspace.request.members.iter().filter(|member| member.client_url.is_some()) {
@@ -59,16 +59,16 @@ pub async fn undo(workspace: &Workspace, journal: &mut Journal) -> Result<()> {
                 "{} still runs: what was written since the recovery would be lost",
                 running.join(", ")
             ),
-            "To keep it, take a backup first (`quorate-backup-agent backup now`). Stop all members, then undo again.",
+            "To keep those writes, take a backup with `backup now` first. Then stop all members and run --undo again.",
         ));
     }
-    // Those of the store too: it may have been named when the cluster was recovered, and not now.
+    // Include the store's steps: the recovery may have had a store even if this run has none.
     let steps = build(&workspace.request, true);
     let was_told = ["keep", "backup"].iter().any(|id| journal.progress(id).is_some());
     for step in steps.iter().rev() {
         let planned = step.describe(&workspace.request);
         let progress = journal.progress(&planned.id);
-        // A store that is named only now is told now.
+        // Record the rollback in a store that an earlier --undo did not have.
         let is_to_be_told = planned.id == "restore" && workspace.store.is_some();
         if progress.is_none() || (progress == Some(Progress::Undone) && !is_to_be_told) {
             continue;
@@ -79,8 +79,7 @@ pub async fn undo(workspace: &Workspace, journal: &mut Journal) -> Result<()> {
     }
     if was_told && workspace.store.is_none() {
         (workspace.say)(
-            "The store still takes the undone cluster for the one that counts: `latest` and `check` go by it. Say the same once more \
-             with --store.",
+            "The store still lists the rolled-back cluster as current, which affects `latest` and `check`. Run this command again with --store.",
         );
     }
     Ok(())

@@ -7,12 +7,9 @@ use jiff::Timestamp;
 use prost::Message;
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::datadir::{Survivor, TailPolicy};
-use quorate_etcd_files::rows::{Member, bucket};
 use quorate_etcd_files::snapfile;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
-use quorate_proto::etcdserverpb::{
-    AlarmMember, AlarmType, InternalRaftRequest, TxnRequest, request_op,
-};
+use quorate_proto::etcdserverpb::{AlarmType, InternalRaftRequest, TxnRequest, request_op};
 use quorate_proto::raftpb;
 use quorate_storage::{OpenMember, Owner, StoppedError, StoppedMember};
 use serde::Serialize;
@@ -23,7 +20,7 @@ use crate::snapshot::{file_error, member_facts, stored_alarms};
 
 /// Tail entries that are described one by one; further ones are only counted.
 const TAIL_SHOWN_MAX: usize = 20;
-/// How long a server may take to let go of its directory: one that was just told to stop.
+/// How long to wait for a stopping server to release its directory.
 pub const STOP_PATIENCE: Duration = Duration::from_secs(2);
 /// Longest key shown.
 const KEY_SHOWN_MAX: usize = 60;
@@ -67,13 +64,13 @@ pub struct SurvivorFacts {
     pub commit_index: u64,
     /// Index of the last entry.
     pub last_index: u64,
-    /// Entries behind the commit index, as far as they are shown.
+    /// Entries after the commit index, up to the display limit.
     pub tail: Vec<TailEntry>,
     /// Bytes that the database takes.
     pub size_bytes: u64,
     /// Term of the last entry.
     pub last_term: u64,
-    /// Entries behind the database that may make a revision, at most.
+    /// Upper bound of the unapplied entries that create a revision.
     pub n_writes: u64,
     /// When the log was written to last.
     pub written_at: Option<Timestamp>,
@@ -81,7 +78,7 @@ pub struct SurvivorFacts {
     pub corrupt_members: Vec<String>,
     /// The database or the log holds a NOSPACE alarm.
     pub has_nospace_alarm: bool,
-    /// What the disk has lost of the log although it had been synced, in words; what is left is recovered.
+    /// Describes synced log entries that the disk has lost. The rest is recovered.
     pub lost: Option<String>,
 }
 
@@ -99,7 +96,7 @@ pub struct TailEntry {
 pub struct BackupFacts {
     /// Its manifest.
     pub manifest: Manifest,
-    /// The recorded changes behind it that come back too.
+    /// The deltas that are restored on top of it.
     pub recorded: Option<RecordedFacts>,
     /// Seconds since the last change in it: every write since then is lost.
     pub age_seconds: i64,
@@ -194,10 +191,10 @@ impl SurvivorFacts {
     }
 }
 
-/// Reads what a survivor's directory tells of itself, on a blocking thread. Nothing in it changes.
+/// Reads a survivor's directory on a blocking thread, without modifying it.
 ///
 /// # Errors
-/// A server has it open, or database or log are damaged or do not meet.
+/// A server has it open, the database or WAL is damaged, or there is a gap between them.
 pub async fn read_survivor(path: &Path, wal_dir: Option<&Path>) -> Result<SurvivorFacts> {
     let member = StoppedMember::new(path, wal_dir, Some(STOP_PATIENCE));
     let root = path.to_owned();
@@ -217,8 +214,8 @@ pub fn survivor_error(root: &Path, error: StoppedError) -> AgentError {
     }
     match error {
         StoppedError::Files(error) if error.is_not_found() => AgentError::refused(
-            format!("{} is no data directory of etcd or Quorate: {error}", root.display()),
-            "Give the directory that holds member/, as --data-dir of the member was.",
+            format!("{} is not a data directory of etcd or Quorate: {error}", root.display()),
+            "Specify the member's --data-dir, which is the directory that contains member/.",
         ),
         StoppedError::Files(error) => match file_error(error) {
             AgentError::Integrity { what, .. } => damaged_member(what),
@@ -348,7 +345,7 @@ fn describe_request(request: &InternalRaftRequest) -> String {
         return format!("put {}", key(&put.key));
     }
     if let Some(delete) = &request.delete_range {
-        let end = if delete.range_end.is_empty() { "" } else { " and a range behind it" };
+        let end = if delete.range_end.is_empty() { "" } else { " and a range after it" };
         return format!("delete {}{end}", key(&delete.key));
     }
     if let Some(txn) = &request.txn {
@@ -388,7 +385,7 @@ fn txn_keys(txn: &TxnRequest) -> Vec<String> {
     keys
 }
 
-/// A key for people: quoted, cut where it is long.
+/// Quotes and truncates a key for display.
 fn key(bytes: &[u8]) -> String {
     let text: String = String::from_utf8_lossy(bytes).chars().take(KEY_SHOWN_MAX).collect();
     format!("{text:?}")

@@ -1,5 +1,5 @@
-//! The journal of a recovery: one JSON line per event, synced before the next act. It says what was asked for, and
-//! how far the work has come; a recovery that was cut short goes on behind the last checked step.
+//! The recovery journal: one JSON line per event, synced before the next action. An interrupted recovery resumes after the last
+//! verified step.
 
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
@@ -20,11 +20,11 @@ const FORMAT_VERSION: u32 = 1;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Progress {
-    /// Its act was begun; whether it took effect is not known.
+    /// The action was started, and its outcome is unknown.
     Begun,
     /// Its act is done and its check passed.
     Checked,
-    /// It failed, and changed nothing that counts.
+    /// The step failed without a lasting effect.
     Failed,
     /// It was undone.
     Undone,
@@ -85,11 +85,10 @@ impl Journal {
                 Some(_) => {
                     return Err(AgentError::refused(
                         format!("{} belongs to a recovery with other flags", path.display()),
-                        "Give the same source, members and --data-dir again to go on, `--undo` to take it back, or \
-                         another --work-dir with another --data-dir to begin anew.",
+                        "Repeat the same source, members and --data-dir to resume it, add --undo to roll it back, or use another --work-dir.",
                     ));
                 }
-                // Cut short before it said anything, and so before anything was done.
+                // Interrupted before the header was written, so nothing was done.
                 None => std::fs::remove_file(path).map_err(AgentError::io("remove", path))?,
             }
         }
@@ -145,15 +144,15 @@ impl Journal {
         steps.any(|id| self.progress(id) == Some(Progress::Checked))
     }
 
-    /// One recovery at a time works here; the lock goes with the process. Some shared file systems have none.
+    /// The lock excludes other runs until this process exits. Some shared file systems do not support locks.
     pub fn lock(&self) -> Result<()> {
         match self.file.try_lock() {
             Err(std::fs::TryLockError::WouldBlock) => Err(AgentError::refused(
                 format!(
-                    "another run of this recovery is at work: it holds {}",
+                    "this recovery is already running: another process holds {}",
                     self.path.display()
                 ),
-                "Let it end, or stop it; then run this again.",
+                "Wait for it to finish or stop it, then run this command again.",
             )),
             Ok(()) | Err(std::fs::TryLockError::Error(_)) => Ok(()),
         }
@@ -165,11 +164,11 @@ impl Journal {
         self.append(&Line::Header { format_version: FORMAT_VERSION, at, request })
     }
 
-    /// Opens a journal that is there. A last line that was cut short by a crash is ignored.
+    /// Opens an existing journal. A last line truncated by a crash is ignored.
     pub fn load(path: &Path) -> Result<Self> {
         Self::read(path)?.ok_or_else(|| AgentError::Integrity {
-            what: format!("journal {} says nothing", path.display()),
-            hint: "Begin anew with another --work-dir.".into(),
+            what: format!("journal {} is empty", path.display()),
+            hint: "Start over with another --work-dir.".into(),
         })
     }
 
@@ -179,7 +178,7 @@ impl Journal {
         let file = file.map_err(AgentError::io("open", path))?;
         let damaged = |what: String| AgentError::Integrity {
             what: format!("journal {} {what}", path.display()),
-            hint: "Begin anew with another --work-dir.".into(),
+            hint: "Start over with another --work-dir.".into(),
         };
         let mut request = None;
         let mut steps = Vec::new();
@@ -198,7 +197,7 @@ impl Journal {
                 Ok(Line::Event { step, progress, at, detail }) => {
                     note(&mut steps, &step, progress, at, &detail);
                 }
-                // Cut short by a crash, or damaged: what it said is done again, or found done.
+                // Truncated or damaged. The step is repeated, or found to be complete.
                 Err(error) => tracing::warn!(%error, "a line of the journal cannot be read"),
             }
         }
@@ -219,7 +218,7 @@ impl Journal {
         self.record(step).map(|record| record.progress)
     }
 
-    /// Whether all that was done was taken back.
+    /// Whether every step was undone.
     pub fn is_undone(&self) -> bool {
         !self.steps.is_empty() && self.steps.iter().all(|step| step.progress == Progress::Undone)
     }
@@ -256,7 +255,7 @@ impl Journal {
 
     fn append(&mut self, line: &Line) -> Result<()> {
         let mut bytes = serde_json::to_vec(line).expect("a journal line is plain data");
-        // A line that was cut short before must not swallow this one.
+        // Start a new line, in case the previous one was truncated.
         bytes.insert(0, b'\n');
         bytes.push(b'\n');
         self.file.write_all(&bytes).map_err(AgentError::io("write", &self.path))?;
@@ -342,9 +341,9 @@ mod tests {
         assert_eq!(journal.record("copy").expect("a record").detail, "3 files");
         assert_eq!(Journal::open(&path, &request("other")).expect_err("refused").exit_code(), 7);
         let again = Journal::open(&path, &request("t")).expect_err("one run at a time");
-        assert!(again.to_string().contains("at work"), "{again}");
+        assert!(again.to_string().contains("already running"), "{again}");
         drop(journal);
-        // Another hook is another way to the same end.
+        // Changing the hook does not make it a different recovery.
         let hook = Some("start".to_owned());
         let again = RecoverRequest { start_hook: hook.clone(), ..request("t") };
         Journal::open(&path, &again).expect("the journal");

@@ -1,9 +1,8 @@
-//! What a start hook has left running on this machine: members that it started in the background. One that dies at its start
-//! is told at once, with the end of its log, instead of being waited for.
+//! Tracks members that a start hook launched in the background, so that a crash at startup is reported at once, with the end of the
+//! log.
 //!
-//! The recovery adopts the hook's orphans (`PR_SET_CHILD_SUBREAPER`), so it learns how they end. A hook that starts members
-//! elsewhere, or by a service manager, leaves nothing here, and its own exit status says how it went. So it is on macOS, which has no
-//! such adoption.
+//! The recovery adopts the hook's orphans (`PR_SET_CHILD_SUBREAPER`) to learn their exit status. For members on other hosts or under
+//! a service manager, and on macOS, only the hook's own exit status is known.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -28,11 +27,11 @@ struct Left {
 }
 
 impl LeftRunning {
-    /// From now on, what a child leaves running becomes a child of this process.
+    /// Makes this process adopt the orphans of its children.
     pub fn adopt() {
         #[cfg(target_os = "linux")]
         if let Err(error) = rustix::process::set_child_subreaper(Some(rustix::process::getpid())) {
-            tracing::debug!(%error, "deaths of members cannot be noticed");
+            tracing::debug!(%error, "cannot monitor members for crashes");
         }
     }
 
@@ -47,7 +46,7 @@ impl LeftRunning {
         }
     }
 
-    /// Fails where all that was left running for this member has ended, and not well.
+    /// Fails if all processes started for this member have exited with an error.
     pub fn check(&mut self, member: &str) -> Result<()> {
         self.look(member);
         let failed = &mut self.failed;
@@ -72,10 +71,10 @@ impl LeftRunning {
         };
         let log = match &left.log {
             Some(path) => format!("log {}:\n{}", path.display(), log_tail(path)),
-            None => "what it printed stands above, or where the start hook sent it".to_owned(),
+            None => "see its output above, or wherever the start hook redirected it".to_owned(),
         };
         Err(AgentError::Server {
-            what: format!("{member} ended with {how} after its start; {log}"),
+            what: format!("{member} exited with {how} after starting; {log}"),
         })
     }
 }

@@ -1,17 +1,12 @@
-//! The guided recovery: a cluster that has lost its quorum for good is brought back from one survivor's data
-//! directory, or from a backup.
+//! Guided recovery: rebuilds a cluster that has permanently lost quorum, from a survivor's data directory or from a backup.
 //!
-//! ```text
-//! sources     every place that data can come from; compare: which of them loses least
-//! inventory   what is there: the survivor's database and log, or a backup; what would be lost
-//! request     what is asked for; the plan is a pure function of (request, inventory)
-//! plan        steps in order, each with the etcdctl lines it equals and how to undo it
-//! journal     what was done, on disk; a recovery that was cut short goes on where it stopped
-//! execute     do, then check, step by step
-//! steps       a file per kind of step
-//! report      what was lost, how long it took, what clients have to do
-//! ```
-//! The survivor's directory is only ever read. Nothing runs before the plan was shown and confirmed.
+//! - `sources` and `compare` find the available data and rank it by data loss.
+//! - `inventory` reads the chosen source.
+//! - `request` is what the operator asked for, and `plan` is a pure function of request and inventory.
+//! - `execute` runs and verifies the `steps`, and records them in the `journal` so that an interrupted recovery can resume.
+//! - `report` states what was lost, how long it took, and what clients must do.
+//!
+//! The survivor's directory is never modified. Nothing runs before the plan is confirmed.
 
 mod compare;
 mod execute;

@@ -1,5 +1,4 @@
-//! The plan of a recovery as data: what was found, what would be lost, the steps. A pure function of what was asked and
-//! what was found; nothing is done here.
+//! The recovery plan: findings, expected data loss and steps. It is a pure function of the request and the inventory.
 
 use jiff::Timestamp;
 use serde::Serialize;
@@ -64,7 +63,7 @@ fn found(inventory: &Inventory) -> Vec<String> {
             lines.push(format!("survivor {name} (member {member_id}), its process is down"));
             if let (Some(revision), Some(n_pending)) = (database_revision, n_pending) {
                 lines.push(format!(
-                    "database up to revision {revision}, {n_pending} log entries behind it"
+                    "database up to revision {revision}, {n_pending} log entries not yet applied"
                 ));
             }
             lines.push(format!("log committed up to entry {commit_index}, last {last_index}"));
@@ -83,12 +82,12 @@ fn found(inventory: &Inventory) -> Vec<String> {
             ));
             if let Some(recorded) = recorded {
                 lines.push(format!(
-                    "changes recorded behind it up to revision {}, {} ago",
+                    "deltas up to revision {}, {} ago",
                     recorded.revision,
                     duration(*age_seconds)
                 ));
             }
-            lines.push(format!("content {:?} by the other members then", manifest.proof.verdict));
+            lines.push(format!("cross-check at backup time: {:?}", manifest.proof.verdict));
         }
     }
     if inventory.has_nospace_alarm() {
@@ -138,14 +137,13 @@ fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
             match tail {
                 Tail::Keep | Tail::CommittedOnly if n_tail == 0 && survivor.lost.is_some() => {}
                 Tail::Keep if n_tail > 0 => lines.push(format!(
-                    "nothing this survivor has; at the end of its log {n_tail} entries are kept that may never have been \
-                     acknowledged:"
+                    "nothing that this survivor has; the last {n_tail} log entries are kept, although they may never have been acknowledged:"
                 )),
                 Tail::CommittedOnly if n_tail > 0 => lines.push(format!(
                     "{n_tail} entries at the end of its log, of which the dead leader may have acknowledged some:"
                 )),
                 Tail::Keep | Tail::CommittedOnly => {
-                    lines.push("nothing this survivor has: all of its log is committed".to_owned());
+                    lines.push("nothing that this survivor has: its whole log is committed".to_owned());
                 }
             }
             let shown = survivor.tail.iter();
@@ -167,19 +165,19 @@ fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
     }
     if request.known_revision > inventory.revision_max() {
         lines.push(format!(
-            "what another source may have up to revision {}: see the sources",
+            "writes up to revision {} that another source may have; see the source list",
             request.known_revision
         ));
     }
     match request.bump_revision {
         Some(amount) => lines.push(format!(
-            "the revision rises by {amount}: watches and caches of clients start anew by themselves"
+            "the revision is bumped by {amount}, so client watches and caches resync automatically"
         )),
         None if matches!(inventory, Inventory::Backup(_)) => lines
             .push("the revision goes back: restart every client that watches or caches".to_owned()),
         None => {}
     }
-    lines.push("cluster and member ids change: old members cannot join any more".to_owned());
+    lines.push("cluster and member IDs change, so old members cannot rejoin".to_owned());
     lines
 }
 
@@ -188,7 +186,7 @@ fn afterwards(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
     for learner in inventory.members().iter().filter(|member| member.is_learner) {
         let is_back = request.members.iter().any(|member| member.name == learner.name);
         lines.push(match is_back {
-            true => format!("{} was a learner and votes now.", learner.name),
+            true => format!("{} was a learner and is now a voter.", learner.name),
             false => {
                 format!("Add the learner {} again, with an empty data directory.", learner.name)
             }

@@ -1,5 +1,4 @@
-//! What a finished recovery tells: what was lost, how long each step took, what clients have to do. Made of the journal, so that
-//! a recovery that was cut short and taken up again is told whole.
+//! The final report: data loss, step durations and client actions. It is built from the journal, so it also covers resumed runs.
 
 use std::fmt;
 use std::path::PathBuf;
@@ -103,7 +102,7 @@ fn source(request: &RecoverRequest) -> String {
         }
         SourceRequest::Backup { id, until_revision: None, .. } => format!("backup {id}"),
         SourceRequest::Backup { id, until_revision: Some(_), .. } => {
-            format!("backup {id} and the changes recorded behind it")
+            format!("backup {id} and its deltas")
         }
     }
 }
@@ -114,10 +113,8 @@ fn lost(request: &RecoverRequest, inventory: &Inventory, revision: i64) -> Vec<S
     let survivor = match inventory {
         Inventory::Survivor(survivor) => survivor,
         Inventory::Backup(backup) => {
-            let lost = format!(
-                "from revision {next} on: all that was written after {}",
-                time(backup.as_of())
-            );
+            let lost =
+                format!("from revision {next} on: all writes after {}", time(backup.as_of()));
             return [lost].into_iter().chain(backup.manifest.import_warning()).collect();
         }
     };
@@ -125,7 +122,7 @@ fn lost(request: &RecoverRequest, inventory: &Inventory, revision: i64) -> Vec<S
     if survivor.members.iter().filter(|member| !member.is_learner).count() > 1 {
         let until = survivor.written_at.map_or_else(|| "an unknown time".to_owned(), time);
         lines.push(format!(
-            "from revision {next} on: writes that reached only the other members, if there were any. This one's log ends at {until}; \
+            "from revision {next} on: writes that reached only the other members, if there were any. The survivor's log ends at {until}; \
              what was acknowledged later is lost"
         ));
     }
@@ -154,26 +151,26 @@ fn clients(request: &RecoverRequest, revision: i64) -> Vec<String> {
     let mut lines = Vec::new();
     match request.bump_revision {
         Some(amount) => lines.push(format!(
-            "Watches and caches start anew by themselves: the revision has risen by {amount}. Restart what remembers \
+            "The revision was bumped by {amount}, so watches and caches resync automatically. Restart what remembers \
              revisions in files of its own."
         )),
         None if is_from_backup => lines.push(format!(
             "Restart every client that watches or caches: the revision has gone back to {revision}."
         )),
         None => lines.push(
-            "Nothing has to be restarted: the revision goes on, and watches with it.".to_owned(),
+            "No restart is needed: revisions continue, and so do watches.".to_owned(),
         ),
     }
     if is_from_backup {
-        lines.push(format!("Write again what was written after revision {revision}."));
+        lines.push(format!("Repeat any writes made after revision {revision}."));
     }
     lines.push(
-        "Leases run anew from their full time: locks whose holders are gone last that long."
+        "Leases restart with their full TTL, so locks of dead clients are held until then."
             .to_owned(),
     );
     let urls: Vec<_> = request.members.iter().filter_map(|it| it.client_url.as_deref()).collect();
     if !urls.is_empty() {
-        lines.push(format!("Their endpoints are {}.", urls.join(",")));
+        lines.push(format!("Client endpoints: {}.", urls.join(",")));
     }
     lines
 }
@@ -183,7 +180,7 @@ impl fmt::Display for RecoveryReport {
         writeln!(f, "Recovered from {}", self.source)?;
         writeln!(f, "Lost")?;
         if self.lost.is_empty() {
-            writeln!(f, "  nothing: revision {} is the highest that there was", self.revision)?;
+            writeln!(f, "  nothing: revision {} was the cluster's latest", self.revision)?;
         }
         self.lost.iter().try_for_each(|line| writeln!(f, "  {line}"))?;
         writeln!(f, "Time")?;

@@ -1,4 +1,4 @@
-//! What is asked of a recovery. It is written into the journal, so that a resumed run cannot mean something else.
+//! The recovery request. It is stored in the journal, so that a resumed run does the same thing.
 
 use std::path::PathBuf;
 
@@ -30,7 +30,7 @@ pub enum SourceRequest {
         id: String,
         /// Its cluster.
         cluster_id: String,
-        /// Bring the changes recorded behind it back too, up to this revision.
+        /// Also restore its deltas, up to this revision.
         #[serde(default)]
         until_revision: Option<i64>,
     },
@@ -46,14 +46,14 @@ pub enum SourceRequest {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Tail {
-    /// Keep them: the dead leader may have acknowledged the last ones. Some may never have been acknowledged.
+    /// Keep them: the old leader may have acknowledged some. Others may never have been acknowledged
     #[default]
     Keep,
-    /// Drop them: only what is known to be committed comes back. An acknowledged write may be lost.
+    /// Drop them and recover only committed entries. An acknowledged write may be lost
     CommittedOnly,
 }
 
-/// One member of the cluster as it shall be.
+/// A member of the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberTarget {
     /// Its name.
@@ -92,7 +92,7 @@ impl MemberTarget {
 pub struct RecoverRequest {
     /// Where the data comes from.
     pub source: SourceRequest,
-    /// The members, the first one first: it is restored, the others join it.
+    /// The first member is restored, and the others join it.
     pub members: Vec<MemberTarget>,
     /// Members that an earlier run planned and may have added as learners.
     #[serde(default)]
@@ -120,7 +120,7 @@ pub struct RecoverRequest {
     /// Term and index with which the survivor's log ended when it was first read.
     #[serde(default)]
     pub log_end: Option<(u64, u64)>,
-    /// Go on without what the survivor has taken since then.
+    /// Discard what the survivor has written since then.
     #[serde(default)]
     pub is_later_lost: bool,
 }

@@ -1,5 +1,4 @@
-//! Every place that the data of a lost cluster can come from, as far as it is known before anything is done: data directories of
-//! survivors, backups, recorded changes. Which is best is decided in `compare`.
+//! The possible sources of a recovery: survivors' data directories, backups and deltas. `compare` ranks them.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -50,7 +49,7 @@ pub enum Trust {
     Confirmed,
     /// Nobody could compare.
     Unconfirmed,
-    /// Database and log can be read, and meet.
+    /// The database and the WAL are readable and contiguous.
     Read,
     /// Its disk has lost the end of its log. What is left is sound.
     Cut,
@@ -78,7 +77,7 @@ pub struct Source {
     pub member: String,
     /// The revision that it has for certain.
     pub revision: i64,
-    /// The revision that it has at most: not every entry of a log makes one.
+    /// Upper bound of its revision, because not every log entry creates one.
     pub revision_max: i64,
     /// When its last change was made, or it was taken.
     pub as_of: Option<Timestamp>,

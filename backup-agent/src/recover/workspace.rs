@@ -1,4 +1,4 @@
-//! What the steps of a recovery work with: the request, the files in the work directory, the way to the members.
+//! The context that recovery steps share: the request, the work directory and clients for the members.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -54,7 +54,7 @@ pub struct Workspace {
     pub seen: Seen,
 }
 
-/// Files of gigabytes, read once: every second until the first write counts.
+/// Cached results, so that large files are read only once during an outage.
 #[derive(Debug, Default)]
 pub struct Seen {
     /// The snapshot's content.

@@ -1,7 +1,7 @@
-//! Restore: from a backup in the store, or a snapshot file, to a data directory that a member boots from.
+//! Restores a backup or snapshot file into a data directory.
 //!
-//! The directory is made by `etcd-files`; here is what surrounds it: download, verification before, comparison after,
-//! and a fresh cluster token, so that no member of the old cluster can join the new one by accident.
+//! `etcd-files` writes the directory. This module verifies the data before and after, and uses a new cluster token so that old
+//! members cannot join by accident.
 
 use std::path::{Path, PathBuf};
 

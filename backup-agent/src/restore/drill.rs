@@ -1,5 +1,5 @@
-//! The drill: restores a backup into a temporary directory, boots a real server from it on loopback, and compares what
-//! the server says with the manifest. A backup that was never restored is only a hope.
+//! Restore drill: restores a backup into a temporary directory, boots a real server on loopback, and compares its state with the
+//! manifest.
 
 use std::path::{Path, PathBuf};
 use std::time::Instant;

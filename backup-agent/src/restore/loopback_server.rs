@@ -1,7 +1,6 @@
-//! A server of one member on 127.0.0.1 and free ports, for replaying a log and for drills. Nothing outside this
-//! machine can talk to it: k3s learnt that a resetting member on its real addresses is reached by its old peers.
+//! A temporary single-node server on 127.0.0.1. It must not use the member's real addresses, where its old peers could reach it.
 //!
-//! It is stopped with the value: SIGTERM by [`LoopbackServer::stop`], SIGKILL where it is merely dropped.
+//! [`LoopbackServer::stop`] sends SIGTERM, and dropping the value sends SIGKILL.
 
 use std::fs::File;
 use std::net::{Ipv4Addr, TcpListener};

@@ -1,5 +1,5 @@
-//! Joins the many small deltas of the past into few objects: one every few seconds would make a store of a hundred thousand objects
-//! in a week. The parts stay as they were stored, so that encrypted ones are joined too, by an agent that cannot read them.
+//! Merges old deltas into larger objects, because a delta every few seconds adds about 100,000 objects per week. The parts are copied
+//! unchanged, so merging needs no decryption key.
 
 use crate::catalogue::{Catalogue, read_parts};
 use crate::error::Result;

@@ -1,4 +1,4 @@
-//! Deletes what retention does not keep, and what interrupted runs left. A plan first; the plan is data.
+//! Plans and executes the deletion of expired backups and of leftovers from interrupted runs.
 
 use std::collections::BTreeSet;
 
@@ -170,7 +170,7 @@ pub async fn prune(
         if notes.pruning_fails != known
             && let Err(error) = notes.write(store, cluster_id).await
         {
-            tracing::warn!(%error, "the state of pruning is not noted in the store");
+            tracing::warn!(%error, "cannot record the pruning status in the store");
         }
     }
     done
@@ -231,7 +231,7 @@ async fn execute(
         // Not every store can list unfinished uploads; a lifecycle rule of the bucket does it there.
         match store.sweep_unfinished(before).await {
             Ok(n_swept) => pruned.n_abandoned += n_swept,
-            Err(error) => tracing::debug!(%error, "unfinished uploads not swept"),
+            Err(error) => tracing::debug!(%error, "cannot clean up unfinished uploads"),
         }
     }
     Ok(pruned)

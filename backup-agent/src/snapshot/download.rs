@@ -9,8 +9,7 @@ use crate::format::packing::unpack;
 use crate::store::SnapshotStore;
 use crate::system::file_hash::hash_file;
 
-/// Downloads the snapshot, unpacks it into `target` and checks size and hash of both. Of several stores the first that has
-/// it whole gives it.
+/// Downloads the snapshot, unpacks it into `target`, and verifies both forms. With several stores, the first intact copy is used.
 pub async fn fetch(
     store: &dyn SnapshotStore,
     snapshot: &SnapshotFacts,

@@ -1,6 +1,6 @@
-//! A directory as a store: a local disk or a mounted share. Objects are plain files.
+//! A store in a local or mounted directory. Objects are plain files.
 //!
-//! A share whose server is gone answers nothing, for ever. So every call here has a limit, and a copy one on standing still.
+//! An unreachable network share blocks forever, so every operation has a timeout. A copy times out when it stops making progress.
 
 use std::fs::{self, File};
 use std::io::{self, Read, Write};
@@ -40,7 +40,7 @@ impl DirectoryStore {
         Self { root: root.into(), timeout: STORE_TIMEOUT }
     }
 
-    /// Gives a call up when the disk stands still for this long.
+    /// Fails an operation that makes no progress for this long.
     pub fn with_timeout(self, timeout: Duration) -> Self {
         Self { timeout, ..self }
     }
@@ -58,7 +58,7 @@ impl DirectoryStore {
         self.copying(|_| work()).await
     }
 
-    /// The same for work that counts the bytes it has moved: it may go on for as long as it moves some.
+    /// Runs blocking work that may continue as long as its byte counter advances.
     async fn copying<T: Send + 'static>(
         &self,
         work: impl FnOnce(&AtomicU64) -> Result<T> + Send + 'static,

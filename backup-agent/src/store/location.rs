@@ -63,7 +63,7 @@ impl std::fmt::Display for StoreLocation {
     }
 }
 
-/// How long a store may stay silent before a call is given up.
+/// Default timeout for a store that does not respond.
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Options of an S3 store. What is not given comes from the AWS environment, profile files and instance roles.
@@ -87,7 +87,7 @@ pub struct S3Options {
     pub key_files: Option<(PathBuf, PathBuf)>,
     /// Lock on every backup.
     pub lock: Option<ObjectLock>,
-    /// How long the store may stay silent before a call is given up. What sends a body gets the time for it on top.
+    /// Timeout for a store that does not respond. Uploads get extra time for their body.
     pub timeout: Duration,
 }
 
@@ -111,14 +111,14 @@ impl Default for S3Options {
 /// Checksum sent with uploads, for the store to verify.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum S3Checksum {
-    /// CRC-32C, and none from then on where the store refuses the header.
+    /// CRC-32C, falling back to none if the store rejects the header
     #[default]
     Auto,
-    /// CRC-32C: fast, and known by nearly every store.
+    /// CRC-32C, which nearly every store supports
     Crc32c,
     /// SHA-256.
     Sha256,
-    /// None, for stores that refuse checksum headers. The read-back still proves size and content.
+    /// No checksum header. Reading the object back still verifies it
     None,
 }
 

@@ -1,4 +1,4 @@
-//! Where backups are kept: the interface every store fulfils, and the stores (a directory, S3).
+//! The store interface and its backends: a directory and S3.
 
 mod directory;
 mod directory_write;

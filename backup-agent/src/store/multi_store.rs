@@ -1,5 +1,5 @@
-//! Several stores as one: what is read comes from the first that has it, what is written goes to all of them. A backup is
-//! written to each place by itself (`take::upload`), so that one in trouble never holds half a backup that counts.
+//! Combines several stores. Reads use the first store that has the object, and writes go to all of them. Backups are uploaded to each
+//! store separately (`backup::upload`), so a failing store never has a manifest without its snapshot.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -13,7 +13,7 @@ use jiff::Timestamp;
 use super::snapshot_store::{ObjectFacts, Place, SnapshotStore, StoredObject};
 use crate::error::{AgentError, Result};
 
-/// A store that has failed is asked last for so long: each call to a silent one takes its whole patience.
+/// A failed store is tried last for this long, because each request to it may take the full timeout.
 const REST_TIME: Duration = Duration::from_secs(60);
 
 /// See the file's header.
@@ -26,13 +26,13 @@ pub struct MultiStore {
 }
 
 impl MultiStore {
-    /// Joins stores; `n_needed` of them must have a backup for its run to be good.
+    /// A backup succeeds once `n_needed` of the stores have it.
     pub fn new(places: Vec<Place>, n_needed: usize) -> Self {
         let failed_at = Mutex::new(vec![None; places.len()]);
         Self { places, n_needed, failed_at }
     }
 
-    /// The places with their numbers, those that work first.
+    /// The stores with their indexes, healthy ones first.
     fn by_health(&self) -> Vec<(usize, &Place)> {
         let mut places: Vec<_> = self.places.iter().enumerate().collect();
         places.sort_by_key(|(number, _)| self.is_resting(*number));
@@ -40,7 +40,7 @@ impl MultiStore {
     }
 
     fn note_failure(&self, number: usize, error: &AgentError) {
-        // What is missing or damaged says nothing of the store.
+        // A missing or damaged object does not make the store unhealthy.
         if matches!(error, AgentError::Store { retryable: true, .. }) {
             let mut failed_at = self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
             failed_at[number] = Some(Instant::now());
@@ -52,7 +52,7 @@ impl MultiStore {
     }
 }
 
-/// Asks one place after the other until one answers.
+/// Tries each store until one succeeds.
 macro_rules! first {
     ($self:ident, $store:ident => $call:expr) => {{
         let mut last = None;
@@ -71,7 +71,7 @@ macro_rules! first {
     }};
 }
 
-/// Does something at every place, and fails if it failed anywhere.
+/// Runs the operation on every store, and fails if any of them fails.
 macro_rules! every {
     ($self:ident, $store:ident => $call:expr) => {{
         let mut failed = None;
@@ -135,7 +135,7 @@ impl SnapshotStore for MultiStore {
         last.map_or(Ok(None), Err)
     }
 
-    /// What any place has. Of two that differ the larger one is listed: the other was cut.
+    /// Lists the union of all stores. If sizes differ, the smaller copy is assumed to be truncated.
     async fn list(&self) -> Result<Vec<StoredObject>> {
         let (mut all, mut last) = (BTreeMap::new(), None);
         let mut n_answers = 0;

@@ -27,7 +27,7 @@ use crate::system::durable::create_private_file;
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
-/// Pause before a broken download is resumed; it grows as long as nothing comes.
+/// Delay before resuming a broken download. It grows while no data arrives.
 const RESUME_PAUSE: Duration = Duration::from_millis(500);
 const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 
@@ -38,7 +38,7 @@ pub struct S3Store {
     pub(super) bucket: String,
     pub(super) prefix: String,
     pub(super) options: S3Options,
-    /// Set once the store has refused a checksum header that nobody had asked for.
+    /// Set once the store has rejected the automatic checksum header.
     pub(super) refuses_checksums: Arc<AtomicBool>,
     pub(super) rejects_preconditions: Arc<AtomicBool>,
     pub(super) hidden: Arc<HiddenVersions>,
@@ -79,14 +79,14 @@ impl S3Store {
         format!("s3://{}/{}", self.bucket, self.prefix)
     }
 
-    /// The next bytes of an answer; an error where none come for half of the store's timeout.
+    /// The next chunk of a response. Fails after half of the store's timeout.
     async fn next_chunk(&self, name: &str, body: &mut ByteStream) -> Result<Option<Bytes>> {
         let silence_max = self.options.timeout / 2;
         let what = match tokio::time::timeout(silence_max, body.try_next()).await {
             Ok(Ok(chunk)) => return Ok(chunk),
             Ok(Err(error)) => format!("read {name}: {error}"),
             Err(_) => {
-                format!("read {name}: the answer began, then nothing came for {silence_max:?}")
+                format!("read {name}: the response stalled for {silence_max:?}")
             }
         };
         Err(AgentError::Store { store: self.describe(), what, retryable: true })
@@ -345,7 +345,7 @@ impl SnapshotStore for S3Store {
     }
 }
 
-/// S3's time stamp, or now where a store leaves it out: an object of unknown age must look young to a sweep.
+/// Defaults to now, so that cleanup never deletes an object of unknown age.
 pub(super) fn timestamp(time: Option<&aws_sdk_s3::primitives::DateTime>) -> Timestamp {
     let parsed = time.and_then(|time| Timestamp::from_second(time.secs()).ok());
     parsed.unwrap_or_else(|| Timestamp::now() + SignedDuration::from_secs(1))

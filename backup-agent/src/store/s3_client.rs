@@ -21,7 +21,7 @@ use crate::system::secret::{first_line, systemd_credential};
 const SLOWEST_RATE: u64 = 64 << 10;
 /// The SDK's own default of 3 is little for a job that runs once an hour.
 const ATTEMPTS_MAX: u32 = 6;
-/// What a store answers to a request that it will never understand.
+/// The error for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
 /// The error code for an object in an archive storage class. No retry helps, whatever status comes with it.
 const ARCHIVED: &str = "InvalidObjectState";
@@ -93,7 +93,7 @@ fn causes(error: &dyn std::error::Error) -> String {
     if told.is_empty() { DisplayErrorContext(error).to_string() } else { told.join(": ") }
 }
 
-/// Turns an SDK error into ours, in the store's own words where it had any.
+/// Converts an SDK error, keeping the store's own message.
 pub fn store_error<E>(store: &str, action: &str, error: &SdkError<E>) -> AgentError
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,

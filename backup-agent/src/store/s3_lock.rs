@@ -1,5 +1,5 @@
-//! Object Lock: a backup that nobody can delete for some days, whatever key he has. Set when an object is made; the bucket must have
-//! been made for it.
+//! S3 Object Lock protects a backup from deletion for a number of days. The lock is set at upload, and the bucket must have Object
+//! Lock enabled.
 
 use aws_sdk_s3::primitives::DateTime;
 use aws_sdk_s3::types::ObjectLockMode;
@@ -12,10 +12,10 @@ use crate::error::Result;
 /// Who may lift a lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum LockMode {
-    /// Keys with the right `s3:BypassGovernanceRetention`.
+    /// Credentials with `s3:BypassGovernanceRetention` can remove the lock
     #[default]
     Governance,
-    /// Nobody, not even the owner of the account.
+    /// Nobody can remove the lock, not even the account owner
     Compliance,
 }
 
@@ -58,13 +58,13 @@ impl S3Store {
         Ok(until.filter(|until| *until > Timestamp::now()))
     }
 
-    /// Warns where an object that was to be locked does not look so.
+    /// Warns if an object that should be locked is not.
     pub(super) async fn check_lock(&self, key: &str) {
         if self.options.lock.is_some() && matches!(self.lock_of(key).await, Ok(None)) {
             tracing::warn!(
                 %key,
-                "the store shows no lock for this object: either it has passed over --object-lock-days, or this key lacks \
-                 the right s3:GetObjectRetention"
+                "the store shows no lock for this object: either it ignored --object-lock-days, or this key lacks \
+                 the permission s3:GetObjectRetention"
             );
         }
     }

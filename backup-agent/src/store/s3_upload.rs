@@ -90,7 +90,7 @@ impl S3Store {
         Ok(())
     }
 
-    /// Sends; where the store refuses the checksum header that nobody asked for, sends again without, now and later.
+    /// Sends the request. If the store rejects the automatic checksum header, retries without it and omits it from then on.
     pub(super) async fn with_accepted_checksum<F>(&self, send: impl Fn() -> F) -> Result<()>
     where
         F: Future<Output = Result<()>>,
@@ -102,7 +102,7 @@ impl S3Store {
                     && self.options.checksum == S3Checksum::Auto
                     && self.checksum().is_some() =>
             {
-                tracing::warn!(%error, "the store takes no checksums; --s3-checksum none saves this try");
+                tracing::warn!(%error, "the store rejects checksums; set --s3-checksum none to skip this attempt");
                 self.refuses_checksums.store(true, Ordering::Relaxed);
                 send().await
             }
@@ -124,7 +124,7 @@ impl S3Store {
         self.options.lock.filter(|_| is_locked).map(ObjectLock::header).unzip()
     }
 
-    /// S3 takes nothing locked without a checksum of some kind: its oldest one, where a store knows no other.
+    /// Object Lock requires a checksum, so fall back to Content-MD5.
     fn md5(&self, bytes: &[u8]) -> Option<String> {
         let is_needed = self.options.lock.is_some() && self.checksum().is_none();
         is_needed.then(|| BASE64.encode(Md5::digest(bytes)))
@@ -275,7 +275,7 @@ impl<'a> Upload<'a> {
         Ok(())
     }
 
-    /// Frees what the failed upload holds. A failure here leaves it to the next sweep.
+    /// Aborts the failed upload. If that fails too, the next prune removes it.
     async fn abort(&self, multipart: &Multipart) {
         let store = self.store;
         let request = store.client.abort_multipart_upload().bucket(&store.bucket).key(&self.key);

@@ -1,4 +1,4 @@
-//! What the agent asks of any store. An implementation makes an object visible whole or not at all.
+//! The interface of a store. Implementations must make each object visible atomically.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -64,7 +64,7 @@ impl Place {
     }
 }
 
-/// The places that a store is made of; a single one is its own.
+/// The underlying stores, or the store itself if there is only one.
 pub fn places(store: &Arc<dyn SnapshotStore>) -> Vec<Place> {
     match store.places() {
         [] => vec![Place { store: Arc::clone(store), keep: None }],
@@ -83,12 +83,12 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         &[]
     }
 
-    /// Its places, those first that have not failed a moment ago.
+    /// The underlying stores, with recently failed ones last.
     fn healthy_first(&self) -> Vec<Place> {
         self.places().to_vec()
     }
 
-    /// Whether this one of its places has failed a moment ago, so that asking it again would only take time.
+    /// Whether this underlying store failed recently, so that retrying now would waste time.
     fn is_resting(&self, _number: usize) -> bool {
         false
     }
@@ -140,15 +140,15 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
     /// All objects, by name.
     async fn list(&self) -> Result<Vec<StoredObject>>;
 
-    /// Removes an object; one that is not there is no error.
+    /// Removes an object. A missing object is not an error.
     async fn delete(&self, name: &str) -> Result<()>;
 
-    /// Until when the store keeps an object from being deleted; `None` where it may be.
+    /// When the object's lock expires. `None` if it is not locked.
     async fn locked_until(&self, _name: &str) -> Result<Option<Timestamp>> {
         Ok(None)
     }
 
-    /// Removes uploads that were begun before `before` and never finished; says how many.
+    /// Removes unfinished uploads started before `before`, and returns their number.
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize>;
 }
 

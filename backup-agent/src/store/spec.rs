@@ -1,4 +1,4 @@
-//! `--store` as it is given: one URL, or several separated by commas, each with options of its own behind a question mark:
+//! Parses `--store`: comma-separated URLs, each with optional query parameters, such as
 //! `s3://bucket/prefix?endpoint=https://s3.example.com&keep-daily=30`.
 
 use std::path::PathBuf;
@@ -81,7 +81,7 @@ impl FromStr for StoreSpec {
             Some(options) => {
                 let unknown = options.iter().find(|(name, _)| !OPTIONS.contains(&name.as_str()));
                 if let Some((name, _)) = unknown {
-                    return Err(wrong(format!("\"{name}\" is no option of a store")));
+                    return Err(wrong(format!("\"{name}\" is not a store option")));
                 }
                 let spec = Self { location: url.parse()?, options };
                 spec.s3_options(&S3Options::default())?;
@@ -95,11 +95,11 @@ impl FromStr for StoreSpec {
 }
 
 fn wrong(what: String) -> AgentError {
-    AgentError::configuration(what, format!("A store takes {}.", OPTIONS.join(", ")))
+    AgentError::configuration(what, format!("Valid options: {}.", OPTIONS.join(", ")))
 }
 
 impl StoreSpec {
-    /// The common S3 options with this store's own above them.
+    /// The common S3 options, overridden by this store's own.
     pub fn s3_options(&self, common: &S3Options) -> Result<S3Options> {
         let mut all = common.clone();
         let (mut id_file, mut secret_file) = all.key_files.take().unzip();
@@ -114,7 +114,7 @@ impl StoreSpec {
                 "sse-kms-key-id" => all.sse_kms_key_id = text(),
                 "checksum" => {
                     all.checksum = S3Checksum::from_str(value, true)
-                        .map_err(|_| wrong(format!("{name}={value} makes no sense")))?;
+                        .map_err(|_| wrong(format!("invalid option {name}={value}")))?;
                 }
                 "cacert" => all.ca_file = Some(value.into()),
                 "access-key-id-file" => id_file = Some(PathBuf::from(value)),
@@ -123,12 +123,12 @@ impl StoreSpec {
                 "object-lock-mode" => {
                     let mode = LockMode::from_str(value, true);
                     lock_mode =
-                        Some(mode.map_err(|_| wrong(format!("{name}={value} makes no sense")))?);
+                        Some(mode.map_err(|_| wrong(format!("invalid option {name}={value}")))?);
                 }
                 _ => {}
             }
         }
-        // Zero days lift a lock that the other stores have.
+        // Zero days disables the lock for this store.
         let lock = lock_days.filter(|days| *days > 0);
         all.lock = lock.map(|days| ObjectLock { days, mode: lock_mode.unwrap_or_default() });
         all.key_files = id_file.zip(secret_file);
@@ -158,7 +158,7 @@ impl StoreSpec {
 }
 
 fn parsed<T: FromStr>(name: &str, value: &str) -> Result<T> {
-    value.parse().map_err(|_| wrong(format!("{name}={value} makes no sense")))
+    value.parse().map_err(|_| wrong(format!("invalid option {name}={value}")))
 }
 
 #[cfg(test)]

@@ -1,5 +1,5 @@
-//! HTTP and HTTPS by rustls, trusting the system's authorities or those of a file, through the proxy that `HTTPS_PROXY`,
-//! `HTTP_PROXY`, `ALL_PROXY` and `NO_PROXY` name. What is asked for is others' business.
+//! The HTTP(S) connector. It trusts the system's CAs or a CA file, and honours `HTTPS_PROXY`, `HTTP_PROXY`, `ALL_PROXY` and
+//! `NO_PROXY`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -11,7 +11,7 @@ use aws_smithy_http_client::tls::{Provider, TlsContext, TrustStore};
 use aws_smithy_runtime_api::client::http::{HttpConnectorSettings, SharedHttpConnector};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use quorate_host::Authorities;
+use quorate_host::TrustedCas;
 
 use crate::error::{AgentError, Result};
 
@@ -46,7 +46,7 @@ fn tls_context(ca_file: &Path) -> Result<TlsContext> {
     // The SDK panics on anything that it cannot parse, so it only gets certificates that rustls has accepted.
     for certificate in quorate_host::certificates(&text).map_err(unusable)? {
         let encoded = BASE64.encode(&certificate);
-        Authorities::new(vec![certificate]).map_err(|error| unusable(error.to_string()))?;
+        TrustedCas::new(vec![certificate]).map_err(|error| unusable(error.to_string()))?;
         let pem = format!("-----BEGIN CERTIFICATE-----\n{encoded}\n-----END CERTIFICATE-----\n");
         trust = trust.with_pem_certificate(pem);
     }

@@ -1,5 +1,4 @@
-//! How far long work is, on a line of the terminal: share, amount, rate, time left. The terminal is one, and so is this. Where
-//! standard error is no terminal nothing is drawn, and all that is printed stays plain lines.
+//! Progress bars. Their state is global, because there is one terminal. Nothing is drawn if standard error is not a terminal.
 
 use std::io::{self, Read, Write};
 use std::sync::LazyLock;

@@ -1,4 +1,4 @@
-//! The local room of one run: a private directory that is removed with the run, and after a crash by the next one.
+//! The private temporary directory of one run. It is removed afterwards, or by the next run after a crash.
 
 use std::fs::{self, File};
 use std::path::{Path, PathBuf};
@@ -10,7 +10,7 @@ use crate::system::durable::{create_private_dir, create_private_file};
 
 const PREFIX: &str = "quorate-backup-";
 const LOCK: &str = "in-use.lock";
-/// Its name until it is locked: whoever sweeps would lock it first.
+/// Temporary name until it is locked, so that another run's cleanup cannot take it.
 const NEW_LOCK: &str = "new.lock";
 
 /// A private directory, locked while it is in use and removed on drop.
@@ -60,7 +60,7 @@ fn sweep(parent: &Path) {
         // A directory without its lock file belongs to a run that has not got that far yet.
         let Ok(lock) = File::open(entry.path().join(LOCK)) else { continue };
         if flock(&lock, FlockOperation::NonBlockingLockExclusive).is_ok() {
-            tracing::info!(path = %entry.path().display(), "removing what a crashed run left");
+            tracing::info!(path = %entry.path().display(), "removing temporary files of a crashed run");
             let _ = fs::remove_dir_all(entry.path());
         }
     }

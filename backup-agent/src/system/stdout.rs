@@ -1,4 +1,4 @@
-//! Standard output of this program. A reader that has gone (`… | head`) ends it quietly, as it ends every other tool.
+//! Standard output that exits quietly on a broken pipe (`… | head`).
 
 use std::fmt::Arguments;
 use std::io::{self, Write};
@@ -7,7 +7,7 @@ use std::io::{self, Write};
 const EXIT_PIPE: i32 = 141;
 const EXIT_IO: i32 = 1;
 
-/// Writes a line, or ends the program where nobody can have it.
+/// Writes a line, or exits if that fails.
 pub fn line(text: Arguments<'_>) {
     let mut stdout = io::stdout().lock();
     let Err(error) = writeln!(stdout, "{text}") else { return };
@@ -18,7 +18,7 @@ pub fn line(text: Arguments<'_>) {
     std::process::exit(EXIT_IO);
 }
 
-/// What `println!` means in this crate: the library's own panics where the reader has gone.
+/// Replaces the standard `println!`, which panics on a broken pipe.
 macro_rules! println {
     ($($text:tt)*) => { $crate::system::stdout::line(format_args!($($text)*)) };
 }

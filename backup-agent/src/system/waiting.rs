@@ -1,5 +1,5 @@
-//! Waiting for somebody else, told: what for, how it stands, since when, until when. Whoever sees that it can never come ends
-//! it at once with an error of its own; this ends it when patience is over.
+//! Reports progress while waiting for a condition, and fails at the timeout. Callers fail earlier if the condition can no longer be
+//! met.
 
 use std::time::Duration;
 
@@ -26,13 +26,13 @@ pub struct Waiting {
 }
 
 impl Waiting {
-    /// Begins to wait for `what`, which reads after "waiting for ", for as long as `patience`.
+    /// `what` completes the phrase "waiting for …". `patience` is the timeout.
     pub fn new(what: impl Into<String>, patience: Duration, say: fn(&str)) -> Self {
         let until = Timestamp::now().saturating_add(patience).unwrap_or(Timestamp::MAX);
         Self { what: what.into(), say, began: Instant::now(), patience, until, told: None }
     }
 
-    /// Pauses before the next look, and tells how it stands where that is news.
+    /// Sleeps until the next poll, and prints the status if it has changed.
     ///
     /// # Errors
     /// [`AgentError::Cluster`] when patience is over.
@@ -40,7 +40,10 @@ impl Waiting {
         let waited = self.began.elapsed();
         if waited >= self.patience {
             return Err(AgentError::Cluster {
-                what: format!("{} did not come within {:?}: {stands}", self.what, self.patience),
+                what: format!(
+                    "waiting for {} timed out after {:?}: {stands}",
+                    self.what, self.patience
+                ),
             });
         }
         let is_news = match &self.told {
@@ -82,7 +85,9 @@ mod tests {
                 break error;
             }
         };
-        assert!(error.to_string().contains("m2 to start did not come within 70s: starting"));
+        assert!(
+            error.to_string().contains("waiting for m2 to start timed out after 70s: starting")
+        );
         let told = TOLD.lock().expect("the lock").clone();
         let stands: Vec<_> = told.iter().map(|line| line.contains("starting")).collect();
         assert_eq!(stands, [false, true, true], "{told:?}");

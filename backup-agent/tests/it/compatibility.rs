@@ -1,4 +1,4 @@
-//! The promise to whoever has stored backups with a released agent: this one lists, verifies and restores them.
+//! Backups written by released versions can still be listed, verified and restored.
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! The dead man's switch: called after each good run, over http and https; one that does not answer costs no backup.
+//! The heartbeat is sent after each successful backup, over HTTP and HTTPS. Its failure does not fail the backup.
 
 use std::net::Ipv4Addr;
 use std::sync::{Arc, Mutex};
@@ -101,7 +101,7 @@ async fn https_is_checked() {
         .with("--endpoints", &cluster.endpoints())
         .with_variable("QUORATE_BACKUP_HEARTBEAT_URL", &format!("{}/health", server.url));
     let distrusted = take.run(&["backup", "now"]).await.ok();
-    assert!(distrusted.stderr.contains("heartbeat URL was not reached"), "{}", distrusted.stderr);
+    assert!(distrusted.stderr.contains("heartbeat URL is unreachable"), "{}", distrusted.stderr);
     let trusted = take.with_variable("SSL_CERT_FILE", pki.ca().to_str().expect("text"));
     let trusted = trusted.with_variable("SSL_CERT_DIR", "/nonexistent");
     let told = trusted.run(&["backup", "now"]).await.ok();

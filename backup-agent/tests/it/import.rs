@@ -197,7 +197,7 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     let recover = agent.with("--work-dir", text(&path("work")));
     let recover = recover.with("--data-dir", text(&path("new")));
     let refused = recover.run(&["recover", "--yes"]).await.fails(7);
-    assert!(refused.stderr.contains("members answer: m1"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("old members are still running: m1"), "{}", refused.stderr);
     cluster.kill(0);
     // This release of etcd keeps no client URLs in its database.
     let offline = recover.run(&["recover", "--yes"]).await.ok().stdout;

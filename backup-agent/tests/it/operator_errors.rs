@@ -1,5 +1,5 @@
-//! What hurts a tired operator although each part works: a second disaster, a slip in a flag, a disk that is not mounted, damage that
-//! somebody has seen, another site with the same addresses.
+//! Operator mistakes: a stale source in a second disaster, a mistyped flag, an unmounted disk, known damage, and another site with
+//! the same addresses.
 
 use std::time::{Duration, Instant};
 
@@ -34,10 +34,10 @@ async fn a_second_disaster_is_no_finished_recovery() {
     let right = agent.with("--start-hook", &hook.command());
     right.run(&["recover", "--yes"]).await.ok();
     let again = right.run(&["recover", "--yes"]).await.ok();
-    assert!(again.stderr.contains("done before"), "{}", again.stderr);
+    assert!(again.stderr.contains("already done"), "{}", again.stderr);
     drop(hook);
     let second = right.run(&["recover", "--yes"]).await.fails(7);
-    assert!(second.stderr.contains("recovered from before"), "{}", second.stderr);
+    assert!(second.stderr.contains("source of an earlier recovery"), "{}", second.stderr);
     assert!(!second.stdout.contains("Recovered"), "{}", second.stdout);
 }
 

@@ -1,4 +1,4 @@
-//! Recorded changes after trouble: a recovery under a running agent, a store that is away, a backup that is damaged.
+//! Point-in-time restore after a recovery under a running agent, a store outage, and a damaged backup.
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};

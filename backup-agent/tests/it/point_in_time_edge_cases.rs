@@ -1,5 +1,4 @@
-//! Recorded changes where things happen to them: joined by an agent that cannot read them, history compacted while nobody recorded,
-//! users that change.
+//! Deltas that are merged without a decryption key, compaction while no agent records, and changes to users.
 
 use std::path::Path;
 use std::time::{Duration, Instant};

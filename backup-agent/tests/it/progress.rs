@@ -22,7 +22,7 @@ async fn a_terminal_shows_how_far_it_is() {
     assert!(shown.contains("downloading ["), "{shown}");
     // What was drawn is gone: the last line is the result alone.
     let last = shown.trim_end().rsplit(['\r', '\n']).next().expect("a line");
-    assert!(last.contains(" is whole: ") && !last.contains("checking"), "{last:?}");
+    assert!(last.contains(" is intact: ") && !last.contains("checking"), "{last:?}");
     let data_dir = folder.path().join("data");
     let restore = agent.clone().with("--data-dir", data_dir.to_str().expect("text"));
     let shown = restore.on_terminal(&["restore", "latest"], &[]).await.ok().stdout;

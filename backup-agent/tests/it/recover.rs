@@ -131,7 +131,7 @@ async fn survivor_brings_back_every_acknowledged_write(version: &str, n_back: us
     // They are of two clusters, and the one that lives is judged.
     store.run(&["check"]).await.ok();
     let again = agent.run(&["recover", "--yes"]).await.ok();
-    assert_eq!(again.stderr.matches("done before").count(), done, "{}", again.stderr);
+    assert_eq!(again.stderr.matches("already done").count(), done, "{}", again.stderr);
 }
 
 /// A member that still answers stops the recovery before anything is done; a running survivor does so as well.
@@ -150,8 +150,8 @@ async fn a_live_member_stops_the_recovery() {
 
     cluster.kill(0);
     let ran = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(ran.stderr.contains("members answer: m2, m3"), "{}", ran.stderr);
-    assert!(ran.stderr.contains("majority answers"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("old members are still running: m2, m3"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("majority responds"), "{}", ran.stderr);
     assert!(!work.path().join("new").exists());
 }
 
@@ -184,7 +184,7 @@ async fn a_backup_brings_a_cluster_back_and_can_be_resumed_and_undone() {
     assert!(ran.stderr.contains("start hook of m1 ended with"), "{}", ran.stderr);
     hook.write(&works);
     let ran = agent.run(&["recover", "--yes"]).await.ok();
-    assert!(ran.stderr.contains("done before"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("already done"), "{}", ran.stderr);
 
     let (pairs, now) = get_all(&client(&cluster.endpoints()).await).await;
     assert_eq!((pairs.len(), now), (20, revision + 1_000_000_000));

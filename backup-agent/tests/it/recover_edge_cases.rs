@@ -1,5 +1,4 @@
-//! `recover` where production is: logs that were purged, authentication with passwords, members that die at their start, logs
-//! that lost their end.
+//! `recover` with purged or truncated logs, password authentication, and members that crash at startup.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -118,7 +117,7 @@ async fn a_death_at_the_start_is_told_at_once() {
         hook.write(&broken);
         let began = Instant::now();
         let ran = agent.run(&["recover", "--yes"]).await.fails(8);
-        assert!(ran.stderr.contains(&format!("{name} ended with exit code")), "{}", ran.stderr);
+        assert!(ran.stderr.contains(&format!("{name} exited with exit code")), "{}", ran.stderr);
         assert!(ran.stderr.contains("no-such-flag"), "its log is shown: {}", ran.stderr);
         assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     }
@@ -161,7 +160,7 @@ async fn a_quota_that_is_too_small_is_told() {
     let plan = small.run(&["recover", "--dry-run"]).await.ok().stdout;
     assert!(plan.contains("--quota-backend-bytes 8000000"), "{plan}");
     let ran = small.run(&["recover", "--yes"]).await.fails(7);
-    assert!(ran.stderr.contains("m1 takes no writes"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("m1 rejects writes"), "{}", ran.stderr);
     assert!(ran.stderr.contains("larger --quota-backend-bytes"), "{}", ran.stderr);
 }
 

@@ -1,5 +1,4 @@
-//! The same recovery once more: on with one that was broken off, and a new one at the next disaster. Old data directories are still
-//! there, and old members may run again.
+//! Resuming an interrupted recovery, and starting a second one while old data directories and members still exist.
 
 use std::path::Path;
 
@@ -59,7 +58,7 @@ async fn what_came_between_two_runs_is_not_dropped() {
     assert!(refused.stderr.contains("a running server has"), "{}", refused.stderr);
     cluster.kill(0);
     let refused = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(refused.stderr.contains("has taken writes since"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("has new writes since"), "{}", refused.stderr);
 
     agent.run(&["recover", "--yes", "--without-later-writes"]).await.ok();
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 3);

@@ -52,7 +52,7 @@ async fn of_two_survivors_the_better_one_is_taken() {
 
     // At a terminal the person decides, for the plan alone here.
     let shown = agent.on_terminal(&["recover", "--dry-run"], &["2"]).await.ok().stdout;
-    assert!(shown.contains("Recommended: 1, of the survivors its log ends last"), "{shown}");
+    assert!(shown.contains("Recommended: 1, it has the most up-to-date log"), "{shown}");
     assert!(shown.contains("download backup"), "the second is the backup: {shown}");
     assert!(shown.contains("confirmed by members"), "{shown}");
 
@@ -110,12 +110,12 @@ async fn a_worse_choice_is_told() {
     let named = agent.clone().with("--from-data-dir", text(&old));
     let plan = named.run(&["recover", "--dry-run", "--yes"]).await.ok().stdout;
     assert!(plan.contains(&format!("the store reaches revision {revision}")), "{plan}");
-    assert!(plan.contains("Taken: 1."), "{plan}");
+    assert!(plan.contains("Selected: 1."), "{plan}");
 
     let agent = agent.with("--from-backup", &first);
     let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
-    assert!(plan.contains("Taken, as you say"), "{plan}");
-    let lacks = format!("what another source may have up to revision {revision}");
+    assert!(plan.contains("Selected by your flags"), "{plan}");
+    let lacks = format!("writes up to revision {revision} that another source may have");
     assert!(plan.contains(&lacks), "{plan}");
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
     let lost = "from revision 7 on: all that";
@@ -144,12 +144,15 @@ async fn the_store_alone_brings_recorded_changes_back() {
     let hook = Hook::new(QUORATE);
     let agent = recovery(store, work.path(), &hook).with("--from-backup", "latest");
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
-    assert!(report.contains("and the changes recorded behind it"), "{report}");
-    assert!(report.contains(&format!("from revision {} on: all that", revision + 1)), "{report}");
+    assert!(report.contains("and its deltas"), "{report}");
+    assert!(
+        report.contains(&format!("from revision {} on: all writes after", revision + 1)),
+        "{report}"
+    );
     let back = client(&cluster.endpoints()).await;
     assert_eq!((n_keys(&back, "early/").await, n_keys(&back, "late/").await), (5, 10));
     let again = agent.run(&["recover", "--yes"]).await.ok();
-    assert!(again.stderr.contains("done before"), "{}", again.stderr);
+    assert!(again.stderr.contains("already done"), "{}", again.stderr);
 }
 
 /// Only the learner has survived: its data come back, and it gets a vote.
@@ -191,7 +194,7 @@ async fn a_learner_is_a_survivor_too() {
     let agent = recovery(Agent::default(), work.path(), &hook)
         .with("--from-data-dir", text(&learner.data_dir("learner")));
     let told = agent.run(&["recover", "--yes"]).await.ok().stdout;
-    assert!(told.contains("learner was a learner and votes now"), "{told}");
+    assert!(told.contains("learner was a learner and is now a voter"), "{told}");
     let back = client(&url).await;
     assert_eq!(n_keys(&back, "k/").await, 12);
     let members = back.cluster().member_list().await.expect("a list").members;

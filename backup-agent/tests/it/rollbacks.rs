@@ -1,5 +1,5 @@
-//! Clusters that were taken back by etcd's own restore, which keeps their id: what was undone stays undone, and what several clusters
-//! have in one store stays apart.
+//! Clusters rolled back by etcd's own restore, which keeps the cluster ID. Discarded writes must not return, and clusters in one
+//! store stay separate.
 
 use std::path::Path;
 use std::process::Command;

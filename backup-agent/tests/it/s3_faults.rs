@@ -1,4 +1,4 @@
-//! Stores as strict as AWS, and stores in trouble: everything that is sent is right, everything that is waited for ends.
+//! Strict and faulty S3 servers: every request is valid, and every wait has a timeout.
 
 use std::time::{Duration, Instant};
 
@@ -170,7 +170,7 @@ async fn refused_deletions_are_told() {
     assert!(told["last_error"].as_str().expect("an error").contains("AccessDenied"), "{told}");
     assert!(told["last_success_at"].is_string() && told["n_failures"] == 0, "{told}");
     let checked = agent.run(&["check"]).await.fails(6);
-    assert!(checked.stderr.contains("not deleted since"), "{}", checked.stderr);
+    assert!(checked.stderr.contains("pruning has been failing since"), "{}", checked.stderr);
 
     proxy.set(Trouble::None);
     run.run(&["run", "--runs", "1"]).await.ok();

@@ -1,4 +1,4 @@
-//! The settings file, below variables and flags.
+//! The config file, and its precedence relative to variables and flags.
 
 use crate::support::Agent;
 
@@ -55,7 +55,7 @@ async fn encryption_to_nobody_is_told() {
     std::fs::write(&config, format!("{store}encrypt_to = \"\"\n")).expect("written");
     let agent = Agent::default().with("--config", config.to_str().expect("text"));
     let list = async |agent: &Agent| agent.run(&["list"]).await.ok().stderr;
-    assert!(list(&agent).await.contains(&format!("encrypt-to in the settings file {TOLD}")));
+    assert!(list(&agent).await.contains(&format!("encrypt-to in the config file {TOLD}")));
 
     let key = age::pq::Identity::generate().to_public().to_string();
     let keyed = agent.clone().with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key);

@@ -45,9 +45,9 @@ fn the_agent_gets_the_terminal_and_gives_it_back() {
     terminal.type_line(":recover --work-dir recovery");
     terminal.wait_for("type trial to confirm");
     terminal.type_line("trial");
-    terminal.wait_for("Data directory of a survivor");
+    terminal.wait_for("Data directory of a stopped surviving member");
     terminal.press("Enter");
-    let screen = terminal.wait_for("Data directory to make for n1");
+    let screen = terminal.wait_for("New data directory for n1");
     assert!(screen.contains(" backup 20"), "the wizard does not know the store:\n{screen}");
     terminal.press("C-c");
     terminal.wait_for("Press Enter to return");

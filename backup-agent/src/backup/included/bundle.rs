@@ -7,7 +7,7 @@ use crate::backup::TakeOptions;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
 use crate::format::included_facts::{IncludedFacts, OBJECT_SUFFIX};
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Manifest, StoredFacts};
 use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing};
 use crate::snapshot::{blocking, check_file};
 use crate::store::{ObjectFacts, SnapshotStore};

@@ -1,4 +1,4 @@
-//! The choice of a source: every survivor and everything in the store side by side, the best one recommended, and the person's word.
+//! Chooses the recovery source: compares survivors and backups, recommends one, and asks the operator.
 
 use std::path::{Path, PathBuf};
 
@@ -35,8 +35,7 @@ pub struct Chosen {
 }
 
 impl RecoverCommand {
-    /// Finds out where the data comes from: what an earlier run has begun with, what the flags name, or what the person says who
-    /// has seen them all.
+    /// Takes the source from an earlier run, from the flags, or from the operator's answer.
     pub(super) async fn choose(
         &mut self,
         store: Option<&dyn SnapshotStore>,
@@ -44,8 +43,8 @@ impl RecoverCommand {
         output: Output,
     ) -> Result<(Chosen, Option<Comparison>)> {
         if let Some(begun) = begun {
-            let aim = if self.undo { "takes it back" } else { "goes on with it" };
-            eprintln!("There is a recovery in {}: this {aim}.", self.work_dir.display());
+            let aim = if self.undo { "rolling it back" } else { "resuming it" };
+            eprintln!("Found a recovery in {}: {aim}.", self.work_dir.display());
             return Ok((self.begun_with(begun)?, None));
         }
         if let Some(path) = &self.from_file {
@@ -56,7 +55,7 @@ impl RecoverCommand {
         if !is_named {
             if !is_asked {
                 return Err(AgentError::configuration(
-                    "it is not said where the data comes from",
+                    "no recovery source was specified",
                     "Give --from-data-dir DIR, --from-backup ID or --from-file FILE.",
                 ));
             }
@@ -70,17 +69,17 @@ impl RecoverCommand {
         };
         let mut text = comparison_text(&compared);
         if let Some(named) = named.filter(|named| **named != compared.sources[0]) {
-            text.push_str(&format!("Taken, as you say: {named}.\n"));
+            text.push_str(&format!("Selected by your flags: {named}.\n"));
         }
         let is_passed_over = self.from_data_dir.len() == 1 && compared.sources[0].log_end.is_none();
         if named.is_none() && !is_asked && is_passed_over {
             text.push_str(
-                "Taken: 1. To take the data directory whatever it lacks, leave --store out.\n",
+                "Selected: 1. To use the data directory even though it has less data, omit --store.\n",
             );
         }
         match output {
             Output::Table => print!("{text}"),
-            // Whoever is asked has to see it; the document stays alone on standard output.
+            // The operator must see this, but standard output is reserved for the JSON document.
             Output::Json if named.is_none() && is_asked => eprint!("{text}"),
             Output::Json => {}
         }
@@ -130,15 +129,15 @@ impl RecoverCommand {
     fn another_source(&self) -> AgentError {
         AgentError::refused(
             format!("the recovery in {} has another source", self.work_dir.display()),
-            "Leave the source out to go on, say --undo to take it back, or give another --work-dir.",
+            "Omit the source to resume it, add --undo to roll it back, or use another --work-dir.",
         )
     }
 
     fn ask_for_survivors(&mut self) -> Result<()> {
-        eprintln!("Where does the data come from? Name what there is; then all of it is compared.");
+        eprintln!("Enter the available sources. They will be compared before anything is changed.");
         loop {
             let question = match self.from_data_dir.len() {
-                0 => "Data directory of a survivor, its server stopped",
+                0 => "Data directory of a stopped surviving member",
                 _ => "Another one",
             };
             let answer = ask(question, Some(NONE))?;
@@ -151,7 +150,7 @@ impl RecoverCommand {
                     step_out(&mut path);
                     self.from_data_dir.push(path);
                 }
-                false => eprintln!("{answer:?} is no directory here."),
+                false => eprintln!("{answer:?} is not a directory."),
             }
         }
     }
@@ -162,8 +161,8 @@ impl RecoverCommand {
         let clusters: Vec<_> = sources.iter().map(|source| source.cluster_id.clone()).collect();
         if let Some(other) = clusters.iter().find(|cluster| **cluster != clusters[0]) {
             return Err(AgentError::refused(
-                format!("the data directories are of two clusters, {} and {other}", clusters[0]),
-                "Name those of one cluster only.",
+                format!("the data directories belong to two clusters, {} and {other}", clusters[0]),
+                "Specify data directories of a single cluster.",
             ));
         }
         if let Some(store) = store {
@@ -180,7 +179,7 @@ impl RecoverCommand {
         if sources.is_empty() {
             return Err(AgentError::refused(
                 "there is nothing to recover from",
-                "Name a survivor's data directory with --from-data-dir, or the backups' place with --store.",
+                "Specify a survivor's data directory with --from-data-dir, or a backup store with --store.",
             ));
         }
         Ok(Comparison::of(sources, unreadable))
@@ -191,7 +190,7 @@ impl RecoverCommand {
         let (dirs, wal_dirs) = (&self.from_data_dir, &self.from_wal_dir);
         if !wal_dirs.is_empty() && wal_dirs.len() != dirs.len() {
             return Err(AgentError::configuration(
-                format!("{} --from-data-dir have {} --from-wal-dir", dirs.len(), wal_dirs.len()),
+                format!("got {} --from-data-dir but {} --from-wal-dir", dirs.len(), wal_dirs.len()),
                 "Give one for each, in the same order.",
             ));
         }
@@ -226,9 +225,9 @@ impl RecoverCommand {
             Some(Wanted::Id(id)) => {
                 let origin = Origin::Backup { id: id.to_string() };
                 let found = compared.sources.iter().find(|source| source.origin == origin);
-                found.map(Some).ok_or_else(|| AgentError::NotFound {
-                    what: format!("backup {id} is not there"),
-                })
+                found
+                    .map(Some)
+                    .ok_or_else(|| AgentError::NotFound { what: format!("backup {id} not found") })
             }
             None => Ok(None),
         }
@@ -294,7 +293,7 @@ fn ask_which(compared: &Comparison) -> Result<&Source> {
         };
         match found {
             Some(source) => return Ok(source),
-            None => eprintln!("{answer:?} is none of them."),
+            None => eprintln!("{answer:?} is not in the list."),
         }
     }
 }

@@ -1,4 +1,4 @@
-//! `recover`: the guided recovery on a terminal, and the same without questions by flags.
+//! `recover`: the guided recovery, interactive on a terminal or driven by flags.
 
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex};
@@ -23,77 +23,76 @@ use crate::system::progress::say;
 /// Flags of `recover`.
 #[derive(Args, Debug)]
 pub struct RecoverCommand {
-    /// Recover from the data directory of a member whose process is down. Given several times, the best of them and of what
-    /// --store has is taken
+    /// Recover from the data directory of a stopped member. If repeated or combined with --store, the best source is used
     #[arg(long, conflicts_with = "from_backup", value_name = "DIR", help_heading = "Source")]
     pub(super) from_data_dir: Vec<PathBuf>,
-    /// Its write-ahead log, where that is elsewhere; one for each --from-data-dir
+    /// Separate WAL directory; give one for each --from-data-dir
     #[arg(long, requires = "from_data_dir", value_name = "DIR", help_heading = "Source")]
     pub(super) from_wal_dir: Vec<PathBuf>,
-    /// What to do with entries at the end of its log that are not known to be committed
+    /// How to treat entries at the end of the WAL that are not known to be committed
     #[arg(long, value_enum, default_value_t, help_heading = "Source")]
     pub(super) tail: Tail,
-    /// Recover from a backup in --store: an id, or `latest` for the newest state it has, recorded changes included
+    /// Recover from a backup in --store: an ID, or `latest` for the newest state including deltas
     #[arg(long, help_heading = "Source")]
     pub(super) from_backup: Option<Wanted>,
-    /// Recover from a snapshot file: of etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd. No store is needed
+    /// Recover from a snapshot file (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd). No store is needed
     #[arg(long, conflicts_with_all = ["from_data_dir", "from_backup"], value_name = "FILE", help_heading = "Source")]
     pub(super) from_file: Option<PathBuf>,
-    /// Which cluster's `latest`, where several share the store (hexadecimal id)
+    /// Cluster ID (hex) for `latest`, if several clusters share the store
     #[arg(long, help_heading = "Source")]
     pub(super) cluster_id: Option<String>,
 
-    /// Member to restore first; by default the survivor, or the first of --initial-cluster
+    /// Member to restore first [default: the survivor, or the first in --initial-cluster]
     #[arg(long, help_heading = "Target")]
     pub(super) name: Option<String>,
-    /// Members the cluster shall have: name=peer-url,…; by default those it had. When resuming, members that have not joined can be
-    /// changed or left out
+    /// Members of the new cluster: name=peer-url,… When resuming, members that have not joined can be changed or omitted [default:
+    /// the old members]
     #[arg(long, help_heading = "Target")]
     pub(super) initial_cluster: Option<String>,
-    /// Where clients reach each member: name=client-url,…; by default as they were
+    /// Client URL of each member: name=client-url,… [default: the old URLs]
     #[arg(long, help_heading = "Target")]
     pub(super) client_urls: Option<String>,
-    /// Data directory to make for the first member; absent or empty
+    /// Data directory to create for the first member; must be empty or not exist
     #[arg(long, help_heading = "Target")]
     pub(super) data_dir: Option<PathBuf>,
-    /// Seed of the new ids; by default made anew
+    /// Seed of the new cluster and member IDs [default: generated]
     #[arg(long, help_heading = "Target")]
     pub(super) initial_cluster_token: Option<String>,
-    /// Raise the revision by this much and mark everything before as compacted; 0 leaves it. By default 1000000000, and 0 from the only
-    /// member of a cluster
+    /// Increase the revision by this amount and mark earlier revisions as compacted; 0 disables this [default: 1000000000, or 0 when
+    /// recovering a single-node cluster from its data directory]
     #[arg(long, help_heading = "Target")]
     pub(super) bump_revision: Option<u64>,
 
-    /// Directory for the journal and everything made on the way
+    /// Directory for the journal and intermediate files
     #[arg(long, env = "QUORATE_BACKUP_RECOVER_DIR", default_value = "quorate-recovery")]
     pub(super) work_dir: PathBuf,
-    /// Quota of the members in bytes; by default theirs, or what the data needs where that is more
+    /// Backend quota in bytes [default: the old quota, or more if the data needs it]
     #[arg(long, value_name = "BYTES", help_heading = "Target")]
     pub(super) quota_backend_bytes: Option<u64>,
-    /// Server that the start lines name; by default etcd for a survivor of etcd, else quorate-server
+    /// Server binary in the printed start commands [default: etcd if the survivor ran etcd, otherwise quorate-server]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     pub(super) server_binary: Option<PathBuf>,
-    /// Shell command that starts a member, told which by QUORATE_RECOVER_NAME, _DATA_DIR (first member only),
-    /// _PEER_URLS, _CLIENT_URLS, _LISTEN_PEER_URLS, _LISTEN_CLIENT_URLS, _INITIAL_CLUSTER,
-    /// _INITIAL_CLUSTER_STATE and _QUOTA_BACKEND_BYTES. Without it the start lines are shown
+    /// Shell command that starts a member. It receives QUORATE_RECOVER_NAME, _DATA_DIR (first member only), _PEER_URLS, _CLIENT_URLS,
+    /// _LISTEN_PEER_URLS, _LISTEN_CLIENT_URLS, _INITIAL_CLUSTER, _INITIAL_CLUSTER_STATE and _QUOTA_BACKEND_BYTES. Without a hook, the
+    /// start commands are printed for you to run
     #[arg(long)]
     pub(super) start_hook: Option<String>,
     /// Seconds to wait for each member to start and to catch up
     #[arg(long, default_value_t = 1800)]
     pub(super) wait: u64,
-    /// Do not probe whether the old members are off: you have made sure
+    /// Skip the check that the old members are stopped. Use only if you have verified it
     #[arg(long)]
     pub(super) others_are_off: bool,
-    /// Go on although a server has run on the survivor's data since they were read: what it took then is lost
+    /// Continue even if a server has used the survivor's data since it was read. Those writes are lost
     #[arg(long)]
     pub(super) without_later_writes: bool,
-    /// Only show the plan
+    /// Show the plan and exit
     #[arg(long)]
     pub(super) dry_run: bool,
-    /// Do not ask
+    /// Skip the confirmation prompt
     #[arg(long)]
     pub(super) yes: bool,
-    /// Take back what the recovery in --work-dir has done
+    /// Roll back the recovery in --work-dir
     #[arg(long)]
     pub(super) undo: bool,
     #[command(flatten)]
@@ -114,7 +113,6 @@ struct Printed<'a> {
 }
 
 impl RecoverCommand {
-    /// Runs the command.
     pub async fn run(mut self, output: Output) -> Result<()> {
         self.from_data_dir.iter_mut().for_each(step_out);
         let store = self.store.open().await?;
@@ -122,7 +120,7 @@ impl RecoverCommand {
         if self.undo && begun.is_none() {
             return Err(AgentError::refused(
                 format!("there is no recovery in {}", self.work_dir.display()),
-                "Name the directory of its journal with --work-dir.",
+                "Set --work-dir to the directory that holds its journal.",
             ));
         }
         let (chosen, sources) = self.choose(store.as_deref(), begun.as_ref(), output).await?;
@@ -176,14 +174,14 @@ impl RecoverCommand {
         }
         if !is_interactive() {
             return Err(AgentError::refused(
-                "nobody can be asked: this is no terminal",
-                "Look at the plan with --dry-run, then say --yes.",
+                "cannot ask for confirmation: no terminal",
+                "Review the plan with --dry-run, then add --yes.",
             ));
         }
         let question = if self.undo {
-            "This takes back what the recovery has done."
+            "This rolls back the recovery."
         } else {
-            "Are all old members off, and shall this be done?"
+            "Confirm that all old members are stopped and that this plan should run."
         };
         confirm(question, cluster_id)
     }
@@ -211,7 +209,7 @@ impl RecoverCommand {
     }
 }
 
-/// `…/member` is where the files are, and what many name; the data directory is the one above.
+/// Accepts `…/member` in place of the data directory, which is its parent.
 pub(super) fn step_out(path: &mut PathBuf) {
     let is_inner = path.ends_with("member") && path.join("snap").is_dir();
     if is_inner && path.pop() && path.as_os_str().is_empty() {

@@ -53,8 +53,8 @@ impl RecoverCommand {
     ) -> Result<String> {
         let Some(any) = peer_urls.keys().next() else {
             return Err(AgentError::configuration(
-                "what is left of the cluster does not say how its members are called",
-                "Give --initial-cluster NAME=PEER-URL, as the member had it.",
+                "the source does not record the member names",
+                "Add --initial-cluster NAME=PEER-URL with the member's original values.",
             ));
         };
         let usual =
@@ -63,7 +63,7 @@ impl RecoverCommand {
         let first = self.name.as_ref().or(usual).unwrap_or(any);
         if !peer_urls.contains_key(first) {
             return Err(AgentError::configuration(
-                format!("member \"{first}\" is not in the cluster to be"),
+                format!("member \"{first}\" is not in the new cluster"),
                 "Give --name with one of the names in --initial-cluster.",
             ));
         }
@@ -71,7 +71,7 @@ impl RecoverCommand {
     }
 }
 
-/// A learner that has survived gets a vote: it is the machine that is there.
+/// A surviving learner becomes a voter, because its host is the one that is available.
 fn voters(inventory: &Inventory) -> InitialUrls {
     let source_id = inventory.source_member().map(|member| member.id.as_str());
     let is_wanted = |member: &&MemberFacts| {

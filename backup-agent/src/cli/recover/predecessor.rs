@@ -1,5 +1,5 @@
-//! A directory that a cluster was recovered from stays where it was, and is still the first that comes to mind at the next disaster.
-//! What was written since the recovery is not in it.
+//! Rejects stale data directories. The source of an earlier recovery stays on disk and is easy to pick again, but it lacks every
+//! later write.
 
 use std::path::PathBuf;
 
@@ -18,11 +18,11 @@ pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Resul
             let made = earlier.data_dir.display();
             return Err(AgentError::refused(
                 format!(
-                    "{} is where the cluster was recovered from before: what was written since is not in it",
+                    "{} was the source of an earlier recovery and lacks all writes since then",
                     path.display()
                 ),
                 format!(
-                    "Name the directory of a member as it ran last: that of {} is {made}. To go back to the old state all the same, give \
+                    "Specify a member's most recent data directory: for {} that is {made}. To return to the old state anyway, give \
                      another --work-dir.",
                     earlier.first().name
                 ),
@@ -47,11 +47,11 @@ pub(super) fn refuse_replaced(
             let at = last.started_at.strftime("%F %H:%M:%SZ");
             return Err(AgentError::refused(
                 format!(
-                    "cluster {heir} has taken the place of the one that {newest} is of: what was written since is not in it"
+                    "cluster {heir} has replaced the cluster of {newest}, which lacks all writes since then"
                 ),
                 format!(
                     "Name the directory of a member of the new cluster, or take its newest backup, of {at}: --from-backup latest \
-                     --cluster-id {heir}. To go back to the old state all the same, leave --store out."
+                     --cluster-id {heir}. To return to the old state anyway, omit --store."
                 ),
             ));
         }

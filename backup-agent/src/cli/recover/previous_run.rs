@@ -1,4 +1,4 @@
-//! What an earlier run has left in the work directory: a recovery to go on with, or one that is over and makes room for the next.
+//! Decides whether to resume the recovery in the work directory, or to archive it and start a new one.
 
 use std::path::{Path, PathBuf};
 
@@ -18,13 +18,13 @@ impl RecoverCommand {
         let how = if self.undo {
             return Ok(Some(request));
         } else if journal.is_undone() {
-            "was taken back"
+            "was rolled back"
         } else if journal.has_changed_nothing() && self.chooses_again(&journal)? {
             journal.lock()?;
             "has not changed anything"
         } else if journal.is_finished(has_store) && !self.serves(&request).await? {
             refuse_known(&request, &self.from_data_dir)?;
-            "is finished, and its cluster does not answer any more"
+            "is finished, and its cluster no longer responds"
         } else {
             return Ok(Some(request));
         };
@@ -34,7 +34,7 @@ impl RecoverCommand {
             let aside = self.aside(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
             std::fs::rename(&self.work_dir, &aside)
                 .map_err(AgentError::io("rename", &self.work_dir))?;
-            eprintln!("What it has left is in {}.", aside.display());
+            eprintln!("Its files were moved to {}.", aside.display());
         }
         Ok(None)
     }
@@ -72,12 +72,12 @@ impl RecoverCommand {
         name.into()
     }
 
-    /// Whether the first member answers. One whose address is not known cannot be asked, and nothing speaks against it.
+    /// Whether the first member responds. Assumed true if its address is unknown.
     async fn serves(&self, request: &RecoverRequest) -> Result<bool> {
         let Some(url) = request.first().client_url.clone() else { return Ok(true) };
         let client = self.access.connect(vec![url]).await?;
         let status = client.maintenance().status().await;
-        // One that refuses the password serves all the same.
+        // A member that rejects the password is still running.
         Ok(status.map_or_else(|error| error.etcd().is_some(), |_| true))
     }
 }

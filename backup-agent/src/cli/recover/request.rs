@@ -1,4 +1,4 @@
-//! What is asked of a recovery, made of the flags, of the source that was chosen, and of what an earlier run has begun.
+//! Builds the recovery request from the flags, the chosen source and any earlier run.
 
 use std::path::{Path, PathBuf};
 
@@ -12,8 +12,8 @@ use crate::recover::{Inventory, MemberTarget, Origin, RecoverRequest, ServerKind
 use crate::restore::data_dir::{quota_for, token_for};
 use crate::system::mount_point::is_vacant_volume;
 
-/// How far the revision is raised where clients may have seen revisions that are lost: given out anew, they would mean other changes, and
-/// caches would miss them without an error. OpenShift uses the same amount.
+/// The default revision bump. If lost revisions were reused for other changes, client caches would silently miss them. OpenShift uses
+/// the same amount.
 const BUMP: u64 = 1_000_000_000;
 
 impl RecoverCommand {
@@ -27,7 +27,7 @@ impl RecoverCommand {
         let source = self.source(chosen, inventory)?;
         let members = self.members(inventory, begun)?;
         let usual = || match source {
-            // Alone, it had every write that was acknowledged. Beside a voter, a learner had not.
+            // A sole member has every acknowledged write. A learner may not.
             SourceRequest::DataDir { .. } if inventory.members().len() == 1 => 0,
             _ => BUMP,
         };
@@ -95,28 +95,28 @@ impl RecoverCommand {
             (Some(path), _) => absolute(path)?,
             (None, Some(begun)) => begun.data_dir.clone(),
             (None, None) if is_interactive() && !self.yes => {
-                let question = format!("Data directory to make for {first}, absent or empty");
+                let question =
+                    format!("New data directory for {first} (must be empty or not exist)");
                 absolute(Path::new(&ask(&question, None)?))?
             }
             (None, None) => {
                 return Err(AgentError::configuration(
-                    "the data directory to make is not given",
-                    "Give --data-dir DIR, absent or empty.",
+                    "no target data directory was specified",
+                    "Add --data-dir DIR. The directory must be empty or not exist.",
                 ));
             }
         };
         if begun.is_none_or(|begun| begun.data_dir != data_dir) && is_occupied(&data_dir) {
             return Err(AgentError::refused(
-                format!("{} is not empty, or no directory", data_dir.display()),
-                "Give --data-dir with a new path. Old data directories stay where they are until all is well again. To go on with a \
-                 recovery that has made it, name that one's --work-dir.",
+                format!("{} is not empty, or is not a directory", data_dir.display()),
+                "Use a new path for --data-dir, and keep the old data directories until the cluster is healthy. To resume the recovery that created this directory, use its --work-dir.",
             ));
         }
         for source in &self.from_data_dir {
             if data_dir.starts_with(absolute(source)?) {
                 return Err(AgentError::refused(
                     format!(
-                        "{} lies in {}, which is only read",
+                        "{} is inside {}, which must not be modified",
                         data_dir.display(),
                         source.display()
                     ),

@@ -34,7 +34,7 @@ impl Step for KeepRescued {
             title: "store the rescued snapshot as a backup, before anything is changed".into(),
             check: "its manifest is in the store".into(),
             equivalent: vec!["aws s3 cp WORK/snapshot.db s3://…".into()],
-            undo: "it stays: retention deletes it one day".into(),
+            undo: "the backup is kept until retention deletes it".into(),
         }
     }
 
@@ -46,7 +46,7 @@ impl Step for KeepRescued {
         let Some(store) = &workspace.store else { return Ok(String::new()) };
         let Some(kept) = workspace.seen.kept.get() else { return Ok(String::new()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        // This very one: another of the same revision says nothing of what was rescued.
+        // It must be this backup: another one at the same revision may hold different data.
         let backup = find_backup(&catalogue, None, &Wanted::Id(kept.clone()))?;
         Ok(format!("backup {}", backup.id))
     }
@@ -64,7 +64,7 @@ impl Step for FreshBackup {
             title: "take a first backup of the recovered cluster".into(),
             check: "its manifest is in the store and no member contradicts it".into(),
             equivalent: vec!["quorate-backup-agent backup now".into()],
-            undo: "it stays: retention deletes it one day".into(),
+            undo: "the backup is kept until retention deletes it".into(),
         }
     }
 
@@ -122,16 +122,16 @@ async fn keep(workspace: &Workspace) -> Result<()> {
     let stored =
         store_snapshot(store.as_ref(), &catalogue, (&file, content), provenance, &options).await?;
     (workspace.say)(&format!("      stored as backup {}", stored.id));
-    // Set once: a step is acted out once in a run.
+    // Set once, because a step runs once per process.
     let _ = workspace.seen.kept.set(stored.id);
     Ok(())
 }
 
-/// A store that is away keeps nobody from the survivor's data.
+/// An unreachable store must not block recovery from the survivor.
 fn not_needed(error: AgentError) -> AgentError {
     match error {
         AgentError::Store { store, what, retryable } => {
-            let way = "the recovery does not need it: leave --store and QUORATE_BACKUP_STORE out to go on without";
+            let way = "the store is optional: omit --store and QUORATE_BACKUP_STORE to continue without it";
             AgentError::Store { store, what: format!("{what} ({way})"), retryable }
         }
         other => other,

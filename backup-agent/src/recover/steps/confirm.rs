@@ -1,4 +1,4 @@
-//! Step `confirm`: the whole cluster is there, agrees with itself, and serves linearizable reads.
+//! Step `confirm`: checks that all members are present, have the same data and serve linearizable reads.
 
 use async_trait::async_trait;
 use quorate_client::EtcdError;
@@ -20,7 +20,7 @@ impl Step for Confirm {
     fn describe(&self, _request: &RecoverRequest) -> PlannedStep {
         PlannedStep {
             id: "confirm".into(),
-            title: "confirm that all members serve and agree".into(),
+            title: "confirm that all members are healthy and consistent".into(),
             check: "every member has the same HashKV at one revision, the list is complete".into(),
             equivalent: vec![
                 "etcdctl endpoint health --cluster".into(),
@@ -40,11 +40,11 @@ impl Step for Confirm {
         let failed = |what: String| AgentError::Cluster { what };
         // A member list confirmed by a quorum is a linearizable read.
         let list = workspace.client(request.first()).await?.cluster().member_list().await;
-        let list = list.map_err(|error| failed(format!("no quorum answers: {error}")))?;
+        let list = list.map_err(|error| failed(format!("no quorum: {error}")))?;
         let n_voters = list.members.iter().filter(|member| !member.is_learner).count();
         if n_voters != request.members.len() {
             return Err(failed(format!(
-                "{n_voters} members vote, {} were planned",
+                "the cluster has {n_voters} voters, but {} were planned",
                 request.members.len()
             )));
         }
@@ -59,7 +59,7 @@ impl Step for Confirm {
             wait_for(workspace, member, "catch up", reached).await?;
             match workspace.client(member).await?.maintenance().hash_kv(revision).await {
                 Ok(answer) => hashes.push((&member.name, answer.hash, answer.compact_revision)),
-                // A raised revision is itself compacted, and up to etcd 3.5 has no hash then.
+                // A bumped revision is marked as compacted, and etcd up to 3.5 cannot hash it.
                 Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
                     return Ok(format!(
                         "{n_voters} members serve at revision {revision}; HashKV can be compared after the \
@@ -77,7 +77,7 @@ impl Step for Confirm {
         }
         // The first member was started with its data, and knows the tokens it gives.
         let Some(&(_, hash, compact)) = hashes.first() else {
-            return Err(failed("no member takes the token that it has given".into()));
+            return Err(failed("no member accepts the auth token that it issued".into()));
         };
         let differs = hashes.iter().find(|(_, other, at)| *at == compact && *other != hash);
         if let Some((name, other, _)) = differs {
@@ -89,8 +89,8 @@ impl Step for Confirm {
         if !deaf.is_empty() {
             return Ok(format!(
                 "{n_voters} members, HashKV {hash} at revision {revision}. Restart {} now, one after the other: until 3.4.18 \
-                 and 3.5.4, an etcd that has joined a cluster with passwords takes none itself before its next start, and as \
-                 leader ends no lease",
+                 and 3.5.4, an etcd that joins a cluster with auth enabled accepts no passwords until it is restarted, and as \
+                 leader it expires no leases",
                 deaf.join(", ")
             ));
         }

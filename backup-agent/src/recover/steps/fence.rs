@@ -1,5 +1,4 @@
-//! Step `fence`: makes sure that nothing of the old cluster runs. Two clusters that both think they are the old one are
-//! worse than none.
+//! Step `fence`: checks that no member of the old cluster is running, to prevent split brain.
 
 use std::time::Duration;
 
@@ -23,14 +22,14 @@ pub struct Fence;
 impl Step for Fence {
     fn describe(&self, request: &RecoverRequest) -> PlannedStep {
         let title = if request.is_fenced {
-            "take your word that every old member is off (--others-are-off)"
+            "assume that every old member is stopped (--others-are-off)"
         } else {
-            "make sure that every member of the old cluster is off"
+            "check that every member of the old cluster is stopped"
         };
         PlannedStep {
             id: "fence".into(),
             title: title.into(),
-            check: "no peer or client port of an old member answers".into(),
+            check: "no peer or client port of an old member responds".into(),
             equivalent: vec!["etcdctl endpoint health --cluster   # must fail everywhere".into()],
             undo: "nothing is changed".into(),
         }
@@ -42,7 +41,7 @@ impl Step for Fence {
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
         if workspace.request.is_fenced {
-            return Ok("not probed: the operator has made sure".into());
+            return Ok("not probed: confirmed by the operator".into());
         }
         let members = workspace.inventory.members();
         let probes = members.iter().map(|member| async move {
@@ -52,19 +51,22 @@ impl Step for Fence {
         });
         let alive: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
         if alive.is_empty() {
-            return Ok(format!("none of {} members answers", members.len()));
+            return Ok(format!("none of {} members responds", members.len()));
         }
         let n_voters = members.iter().filter(|member| !member.is_learner).count();
         let n_alive = alive.iter().filter(|member| !member.is_learner).count();
         let names: Vec<_> = alive.iter().map(|member| member.name.as_str()).collect();
         let hint = if n_alive * 2 > n_voters {
-            "A majority answers: the cluster is not lost. Repair the failed members instead: remove each, \
+            "A majority responds: the cluster is not lost. Repair the failed members instead: remove each, \
              then add it again as a learner."
         } else {
             "Stop them, or wait: if enough members come back there is nothing to recover. Where the ports are \
              somebody else's, say --others-are-off."
         };
-        Err(AgentError::refused(format!("members answer: {}", names.join(", ")), hint))
+        Err(AgentError::refused(
+            format!("old members are still running: {}", names.join(", ")),
+            hint,
+        ))
     }
 }
 

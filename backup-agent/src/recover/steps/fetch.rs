@@ -1,4 +1,4 @@
-//! Step `fetch`: downloads the backup and verifies every byte of it; with the changes recorded behind it, where they are wanted.
+//! Step `fetch`: downloads and verifies the backup, and applies its deltas if requested.
 
 use async_trait::async_trait;
 
@@ -24,14 +24,14 @@ impl Step for FetchBackup {
         let (id, changes) = match &request.source {
             SourceRequest::Backup { id, until_revision: None, .. } => (id.as_str(), String::new()),
             SourceRequest::Backup { id, until_revision: Some(revision), .. } => {
-                (id.as_str(), format!(" and the changes behind it up to revision {revision}"))
+                (id.as_str(), format!(" and its deltas up to revision {revision}"))
             }
             SourceRequest::DataDir { .. } | SourceRequest::File { .. } => ("", String::new()),
         };
         PlannedStep {
             id: "fetch".into(),
             title: format!("download backup {id}{changes}"),
-            check: "size, hash, structure and content are those of its manifest".into(),
+            check: "size, hash, structure and content match the manifest".into(),
             equivalent: vec!["etcdutl snapshot status WORK/snapshot.db".into()],
             undo: "the download is deleted".into(),
         }

@@ -1,8 +1,8 @@
-//! Step `join-NAME`: one more member, as a learner first, then as a voter. One at a time, so that quorum never hangs on a member
-//! that has nothing yet.
+//! Step `join-NAME`: adds a member as a learner, then promotes it. Members join one at a time, so quorum never depends on an empty
+//! member.
 //!
-//! A learner takes no login, so with authentication on nobody can ask it how it does. The voters can: they know whether it has
-//! started, and refuse to promote it as long as it lags.
+//! A learner cannot authenticate clients, so with auth enabled its status is unavailable. The voters know whether it has started, and
+//! reject its promotion while it lags.
 
 use std::fmt::Display;
 
@@ -33,7 +33,7 @@ impl Step for Join {
         PlannedStep {
             id: format!("join-{}", member.name),
             title: format!("add {} as a learner, start it empty, promote it", member.name),
-            check: "it is a voter and has applied what the leader has".into(),
+            check: "it is a voter and has caught up with the leader".into(),
             equivalent: vec![
                 format!(
                     "etcdctl --endpoints {endpoint} member add {} --learner --peer-urls {peers}",
@@ -70,7 +70,7 @@ impl Step for Join {
         let leader = leader.map_err(|error| AgentError::Cluster { what: error.to_string() })?;
         let (applied, revision) =
             (leader.raft_applied_index, leader.header.unwrap_or_default().revision);
-        // The revision too: a member that got the log but not the restored state would have applied all of it.
+        // Compare the revision too: a member that has the log but not the restored state reports the same applied index.
         wait_for(workspace, member, "catch up", |status| {
             status.raft_applied_index >= applied
                 && status.header.is_some_and(|header| {
@@ -78,7 +78,7 @@ impl Step for Join {
                 })
         })
         .await?;
-        Ok(format!("member {:x} votes and has applied {applied} entries", voter.id))
+        Ok(format!("member {:x} is a voter and has applied {applied} entries", voter.id))
     }
 
     /// The cluster is off by now, and nobody joins it again.
@@ -88,15 +88,15 @@ impl Step for Join {
     }
 }
 
-/// Adds the learner. Right after a member has joined the cluster refuses until it has been healthy for a while.
+/// Adds the learner. After a member joins, the cluster rejects this until it has been healthy for a while.
 async fn add(workspace: &Workspace, client: &Client, member: &MemberTarget) -> Result<u64> {
-    let mut waiting = workspace.waiting(format!("the cluster to take {}", member.name));
+    let mut waiting = workspace.waiting(format!("the cluster to accept {}", member.name));
     loop {
         let error = match client.cluster().member_add_learner(member.peer_urls.clone()).await {
             Ok(answer) => return Ok(answer.member.unwrap_or_default().id),
             Err(error) => error,
         };
-        // Where the outcome is unknown it may have been added: look before asking again.
+        // If the outcome is unknown, check the member list before retrying.
         if let Some(there) = find(client, member).await? {
             return Ok(there.id);
         }
@@ -107,7 +107,7 @@ async fn add(workspace: &Workspace, client: &Client, member: &MemberTarget) -> R
     }
 }
 
-/// Gives the learner its vote as soon as the voters say that it has caught up.
+/// Promotes the learner once it has caught up.
 async fn promote(
     workspace: &Workspace,
     client: &Client,
@@ -134,7 +134,7 @@ async fn promote(
         let stands = match there.name.as_str() {
             "" => {
                 refuse_old_data(workspace, member).await?;
-                format!("it has not been heard of yet at {}", member.peer_urls.join(", "))
+                format!("it has not connected yet from {}", member.peer_urls.join(", "))
             }
             _ => format!("it runs; {error}"),
         };
@@ -142,8 +142,7 @@ async fn promote(
     }
 }
 
-/// True for refusals that pass by themselves (the learner is still catching up, a member has just been started), and where the
-/// outcome is unknown and has to be looked up.
+/// True for transient errors (the learner is catching up, or a member has just started) and for unknown outcomes.
 fn may_pass(error: &ClientError) -> bool {
     matches!(
         error.etcd(),

@@ -1,4 +1,4 @@
-//! The steps of a recovery, a file per kind; which of them a request needs is said in `step`.
+//! The recovery steps, one per file. `step` selects those that a request needs.
 
 mod backup;
 mod confirm;

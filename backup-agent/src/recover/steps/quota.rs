@@ -25,7 +25,7 @@ pub async fn ensure_room(workspace: &Workspace, status: &StatusResponse) -> Resu
     if size + size / 10 >= quota {
         return Err(AgentError::refused(
             format!(
-                "{} takes no writes: its database has {size} bytes, its quota is {quota}",
+                "{} rejects writes: its database has {size} bytes, its quota is {quota}",
                 first.name
             ),
             format!(

@@ -1,5 +1,5 @@
-//! Step `rescue`: the survivor's database with its log applied, as a snapshot in the work directory. The original is only
-//! read, and no server is started for it.
+//! Step `rescue`: applies the survivor's WAL to a copy of its database and writes a snapshot. It starts no server and does not modify
+//! the original.
 
 use async_trait::async_trait;
 use quorate_etcd_files::datadir::TailPolicy;
@@ -27,10 +27,10 @@ impl Step for Rescue {
         PlannedStep {
             id: "rescue".into(),
             title: format!(
-                "write what {} holds, its log included, as a snapshot; it is only read",
+                "export {} as a snapshot, including its WAL; the directory is not modified",
                 path.display()
             ),
-            check: "the snapshot is whole and not older than the survivor's database".into(),
+            check: "the snapshot is intact and not older than the survivor's database".into(),
             equivalent: vec![format!(
                 "quoratectl snapshot export{with_tail} {} WORK/snapshot.db",
                 path.display()
@@ -45,7 +45,7 @@ impl Step for Rescue {
         };
         let target = workspace.snapshot();
         if target.exists() {
-            // Of an earlier try: the step was not done, or it would not run again.
+            // Left by an earlier attempt that did not finish.
             std::fs::remove_file(&target).map_err(AgentError::io("remove", &target))?;
         }
         let policy = match tail {
@@ -80,7 +80,7 @@ impl Step for Rescue {
         Ok(format!("revision {}, {} keys", content.revision, content.total_keys))
     }
 
-    /// Old members that came up once more may have had a quorum, and have acknowledged what is not in the snapshot.
+    /// Old members that restarted may have formed a quorum and acknowledged writes that the snapshot lacks.
     async fn still_holds(&self, workspace: &Workspace) -> Result<()> {
         let SourceRequest::DataDir { path, .. } = &workspace.request.source else { return Ok(()) };
         let (before, now) = (workspace.request.log_end, workspace.inventory.log_end());
@@ -89,15 +89,15 @@ impl Step for Rescue {
             return Ok(());
         }
         if workspace.request.is_later_lost {
-            (workspace.say)("      left out, as you say: what the survivor has taken since");
+            (workspace.say)("      discarding the survivor's later writes, as requested");
             return Ok(());
         }
         Err(AgentError::refused(
             format!(
-                "{} has taken writes since this recovery has read it: a server ran on it, and others with it",
+                "{} has new writes since this recovery read it: a server ran on it with a quorum",
                 path.display()
             ),
-            "To bring them back too, stop all members, take this recovery back with --undo, and begin it again. To go on without them, say \
+            "To recover them too, stop all members, roll back with --undo, and start over. To continue without them, add \
              --without-later-writes.",
         ))
     }

@@ -43,11 +43,11 @@ impl Step for RestoreFirst {
         PlannedStep {
             id: "restore".into(),
             title: format!(
-                "make the data directory {} for {}",
+                "create the data directory {} for {}",
                 request.data_dir.display(),
                 first.name
             ),
-            check: "it holds what the snapshot holds, to the byte".into(),
+            check: "its content matches the snapshot".into(),
             equivalent: vec![command],
             undo: "the new directory is renamed aside".into(),
         }
@@ -55,7 +55,7 @@ impl Step for RestoreFirst {
 
     async fn act(&self, workspace: &Workspace) -> Result<()> {
         let request = &workspace.request;
-        // An earlier run may have made it and been cut short before it could say so.
+        // An earlier run may have created it and crashed before journaling that.
         if is_ours(request).await? {
             return Ok(());
         }
@@ -87,7 +87,7 @@ impl Step for RestoreFirst {
         let data_dir = DataDir::new(&workspace.request.data_dir, None);
         if !data_dir.database().exists() {
             // Made by an earlier run: Quorate turns the database into one of its own at the first start.
-            return Ok("a server has taken it over".into());
+            return Ok("a server is already using it".into());
         }
         let restored = inspect_database(&data_dir.database()).await?;
         Ok(format!("revision {}, HashKV {}", restored.revision, restored.hash_kv))
@@ -101,10 +101,13 @@ impl Step for RestoreFirst {
         }
         let path = &workspace.request.data_dir;
         if !path.exists() {
-            return Ok(format!("{} is not there any more", path.display()));
+            return Ok(format!("{} no longer exists", path.display()));
         }
         if !is_ours(&workspace.request).await? {
-            return Ok(format!("{} is not of this recovery and left alone", path.display()));
+            return Ok(format!(
+                "{} was not created by this recovery and is left unchanged",
+                path.display()
+            ));
         }
         let now = jiff::Timestamp::now().as_second();
         let (moved, aside): (_, OsString) = if is_volume_root(path) {
@@ -119,7 +122,7 @@ impl Step for RestoreFirst {
     }
 }
 
-/// Has the store remember which cluster takes the place of the old one: its agent looks after the old backups too.
+/// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
 async fn note_successor(store: &dyn SnapshotStore, workspace: &Workspace, new: &RestoredMember) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
@@ -129,11 +132,11 @@ async fn note_successor(store: &dyn SnapshotStore, workspace: &Workspace, new: &
         notes.write(store, old).await
     };
     if let Err(error) = noted.await {
-        tracing::warn!(%error, "the store does not remember which cluster takes the old one's place");
+        tracing::warn!(%error, "cannot record the new cluster in the store");
     }
 }
 
-/// Has the store forget that again: the old cluster is the one that counts, although the new one has younger backups.
+/// Records the rollback: the old cluster is current again, although the new one has newer backups.
 async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
@@ -149,7 +152,7 @@ async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
         notes.write(store, new).await
     };
     if let Err(error) = noted.await {
-        tracing::warn!(%error, "the store does not remember that this recovery was undone");
+        tracing::warn!(%error, "cannot record the rollback in the store");
     }
 }
 
@@ -159,7 +162,7 @@ pub(super) fn cluster_id(request: &RecoverRequest) -> Result<u64> {
     Ok(cluster.map_err(file_error)?.cluster_id)
 }
 
-/// True when the data directory was made by this recovery: its token, and so its cluster id, is nobody else's.
+/// True if this recovery created the data directory. Its token, and so its cluster ID, is unique.
 async fn is_ours(request: &RecoverRequest) -> Result<bool> {
     let data_dir = DataDir::new(&request.data_dir, None);
     if !data_dir.wal().exists() {

@@ -1,5 +1,4 @@
-//! Step `start-first`, and how any member is started: by the operator's hook, or by the operator while the recovery
-//! waits.
+//! Step `start-first`, and starting any member: through the start hook, or by the operator while the recovery waits.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -33,9 +32,9 @@ impl Step for StartFirst {
         PlannedStep {
             id: "start-first".into(),
             title: format!("start {} from {}", request.first().name, request.data_dir.display()),
-            check: "it leads a cluster of one and has the snapshot's HashKV".into(),
+            check: "it leads a single-node cluster and its HashKV matches the snapshot".into(),
             equivalent: vec![start_command(request, 0)],
-            undo: "stop it; the directory is renamed aside by the step before".into(),
+            undo: "stop it; undoing the previous step renames the directory".into(),
         }
     }
 
@@ -58,7 +57,7 @@ impl Step for StartFirst {
                     "{} runs with revision {revision}, it was restored to {wanted}",
                     first.name
                 ),
-                "It was started on another data directory. Stop it, start it on the one of the step before, and run this \
+                "It was started on another data directory. Stop it, start it on the directory from the previous step, and run this \
                  again.",
             ));
         }
@@ -86,7 +85,7 @@ impl Step for StartFirst {
         if status(workspace, first).await.is_ok() {
             return Err(AgentError::refused(
                 format!("{} still runs", first.name),
-                "Stop it, then undo again.",
+                "Stop it, then run --undo again.",
             ));
         }
         Ok(format!("{} is off", first.name))
@@ -140,7 +139,7 @@ pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
             (workspace.say)("      (move its old data directory away first)");
         }
         (workspace.say)(&format!("        {}", start_command(request, index)));
-        (workspace.say)("      with its other flags as they were, those of TLS above all");
+        (workspace.say)("      keep its other flags unchanged, especially those for TLS");
         if start_command(request, index).contains("://0.0.0.0:") {
             (workspace.say)(
                 "      0.0.0.0 listens on all interfaces; replace it with the host's IP address to restrict that",
@@ -163,8 +162,8 @@ pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
     match ended {
         Ok(Ok(status)) if status.success() => Ok(()),
         Ok(Ok(status)) => Err(failed(format!("ended with {status}"))),
-        Ok(Err(error)) => Err(failed(format!("does not run: {error}"))),
-        Err(_) => Err(failed(format!("was not done within {HOOK_TIMEOUT:?}"))),
+        Ok(Err(error)) => Err(failed(format!("cannot be run: {error}"))),
+        Err(_) => Err(failed(format!("did not finish within {HOOK_TIMEOUT:?}"))),
     }
 }
 
@@ -191,7 +190,7 @@ fn hook_command(request: &RecoverRequest, index: usize, hook: &str) -> Command {
     command
 }
 
-/// Whose server answers at a member's address.
+/// Which cluster the server at a member's address belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Runs {
     New,
@@ -199,7 +198,7 @@ enum Runs {
     Nobody,
 }
 
-/// One that wants to know who asks, or that is a learner and cannot tell, is taken for a new one.
+/// A server that requires credentials, or a learner that cannot answer, is assumed to be new.
 async fn who_runs(workspace: &Workspace, member: &MemberTarget) -> Result<Runs> {
     let answer = workspace.client(member).await?.maintenance().status().await;
     Ok(match answer {
@@ -225,7 +224,7 @@ fn is_of_old_cluster(workspace: &Workspace, status: &StatusResponse) -> bool {
         let ids = status.header.zip(cluster_id(&workspace.request).ok());
         return ids.is_some_and(|(header, new)| header.cluster_id != new);
     }
-    // Behind a point there is the number of its history.
+    // The timeline number follows the dot.
     let id = workspace.inventory.cluster_id().split('.').next().unwrap_or_default();
     let old = u64::from_str_radix(id, 16).ok();
     old.is_some() && status.header.map(|header| header.cluster_id) == old
@@ -287,7 +286,7 @@ pub async fn wait_for(
                     header.member_id, header.revision, status.raft_applied_index
                 )
             }
-            // It runs, and nobody has said who we are: waiting would not help.
+            // The member is running but needs credentials, so waiting would not help.
             Err(error @ AgentError::Refused { .. }) => return Err(error),
             Err(error) => {
                 workspace.left_running().check(&member.name)?;

@@ -1,4 +1,4 @@
-//! What a step is, and which steps a request needs, in which order. What a step does is in its own file.
+//! The interface of a step, and the sequence of steps for a request.
 
 use async_trait::async_trait;
 
@@ -8,22 +8,22 @@ use crate::recover::plan::PlannedStep;
 use crate::recover::request::{RecoverRequest, SourceRequest};
 use crate::recover::workspace::Workspace;
 
-/// One step: an act, the check that it took effect, and the way back. An act may be repeated after a crash.
+/// One step: an action, its check and its rollback. The action must be safe to repeat after a crash.
 #[async_trait]
 pub trait Step: Send + Sync {
     /// How it is shown, and its id.
     fn describe(&self, request: &RecoverRequest) -> PlannedStep;
     /// Does it.
     async fn act(&self, workspace: &Workspace) -> Result<()>;
-    /// Checks that it took effect; says what was found.
+    /// Verifies the action and returns what it found.
     async fn check(&self, workspace: &Workspace) -> Result<String>;
-    /// Looks whether what an earlier run has checked is still what is wanted.
+    /// Checks that the result of an earlier run is still valid.
     async fn still_holds(&self, _workspace: &Workspace) -> Result<()> {
         Ok(())
     }
-    /// Takes it back; says what was done. Steps that change nothing have nothing to take back.
+    /// Rolls the step back and returns what it did.
     async fn undo(&self, _workspace: &Workspace) -> Result<String> {
-        Ok("nothing to take back".to_owned())
+        Ok("nothing to undo".to_owned())
     }
 }
 
