@@ -20,7 +20,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Delete unneeded keys, compact and defragment {{ $labels.instance }}, or raise its quota. The database is above 80% of the quota, and writes fail at 100%.
-          runbook: docs/operations.md#nospace
+          runbook: docs/troubleshooting.md#nospace
 
       # Defragmentation needs room for a second copy of the database.
       - alert: DiskNearlyFull
@@ -32,7 +32,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Free up disk space on {{ $labels.instance }}. Less is available than the size of the database, and a member stops when its disk is full.
-          runbook: docs/operations.md#the-disk-is-full
+          runbook: docs/troubleshooting.md#the-disk-is-full
 
       - alert: CertificateEnds
         expr: quorate_tls_certificate_not_after_seconds{job="quorate"} - time() < 14 * 86400
@@ -150,4 +150,4 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Compare the members (quoratectl endpoint hashkv) and replace the one that differs. The agent has found other data on it.
-          runbook: docs/operations.md#corrupt
+          runbook: docs/troubleshooting.md#corrupt

@@ -166,7 +166,7 @@ const UNBOUND: [Key; 8] = [
 #[derive(Debug, thiserror::Error, PartialEq, Eq)]
 pub enum KeymapError {
     /// No action has this name.
-    #[error("keys: unknown action {0}. See docs/dashboard.md for the action names.")]
+    #[error("keys: unknown action {0}. See docs/dashboard-reference.md for the action names.")]
     UnknownAction(String),
     /// The key name cannot be parsed.
     #[error(

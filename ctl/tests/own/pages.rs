@@ -1,4 +1,4 @@
-//! Runs the commands in the README and the manuals verbatim, on one member and on three, with the
+//! Runs the commands in the tutorial and the guides verbatim, on one member and on three, with the
 //! real `etcdctl` available. Each page runs in private network and mount namespaces, so it has the
 //! ports, `/tmp` and `/etc/quorate` to itself.
 
@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::Command;
 use testbed::{Version, reference};
 
-const README: &str = include_str!("../../../README.md");
+const TUTORIAL: &str = include_str!("../../../docs/getting-started.md");
 const RUNBOOK: &str = include_str!("../../../docs/operations.md");
+const TROUBLESHOOTING: &str = include_str!("../../../docs/troubleshooting.md");
 const BACKUPS: &str = include_str!("../../../docs/backup.md");
 
 /// Timeout for one page. A page that hangs fails with its output so far.
@@ -70,12 +71,12 @@ fn on_a_machine(script: &str) -> String {
     said
 }
 
-/// The README's quick start works on one member and on three.
+/// The getting-started tutorial works on one member and on three.
 #[test]
-fn the_readme_works() {
-    let one = blocks(README, "One member").concat();
-    let three = blocks(README, "Three members").concat();
-    let backup = blocks(README, "Backup and restore").concat();
+fn the_tutorial_works() {
+    let one = blocks(TUTORIAL, "One member").concat();
+    let three = blocks(TUTORIAL, "Three members").concat();
+    let backup = blocks(TUTORIAL, "Backup and restore").concat();
     let said = on_a_machine(&format!(
         "as_a_clone\nset -x\n{}\n{three}\nserving 3\n{backup}\nls /tmp/restored/member\n",
         one.replace("/tmp/q1 &", "/tmp/q1 &\nserving 1")
@@ -95,9 +96,9 @@ fn the_runbook_works() {
     let [remove_and_add, promote] = &change[..] else { panic!("{change:#?}") };
     let [defragment] = &section("Compaction and defragmentation")[..] else { panic!() };
     let [upgrade] = &section("Upgrade and downgrade")[..] else { panic!() };
-    let [nospace] = &section("NOSPACE")[..] else { panic!() };
-    let [corrupt] = &section("CORRUPT")[..] else { panic!() };
-    let lost = section("Quorum is lost");
+    let [nospace] = &blocks(TROUBLESHOOTING, "NOSPACE")[..] else { panic!() };
+    let [corrupt] = &blocks(TROUBLESHOOTING, "CORRUPT")[..] else { panic!() };
+    let lost = blocks(TROUBLESHOOTING, "Quorum is lost");
     let rescue = lost.iter().find(|block| block.contains("snapshot export")).unwrap();
     let remove_and_add = remove_and_add.replace("3db55e5dde322aa1", "$(id_of m2)");
     let promote = promote.replace("8a28cde904296aab", "$(id_of m2)");

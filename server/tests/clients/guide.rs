@@ -140,7 +140,7 @@ impl Drop for Machines {
 fn the_guide_works() {
     let machines = Machines::new();
     machines.follow("Three members");
-    machines.follow("Is it well?");
+    machines.follow("Check the cluster's health");
     machines.etcdctl("put /registry/pods/default/early 1");
     machines.follow("Backups");
     let seen = machines.revision();

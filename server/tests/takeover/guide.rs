@@ -125,10 +125,10 @@ async fn follow_the_guide(version: Version) {
     machine.follow(&section("Replace the binary"));
     assert!(machine.runs_quorate());
     assert_eq!(machine.lone.state().await, state);
-    machine.follow(&section("The way back before the first write"));
+    machine.follow(&section("Roll back before the first write"));
     assert!(!machine.runs_quorate());
     assert_eq!(machine.lone.state().await, state);
-    machine.follow(&section("Move by a snapshot"));
+    machine.follow(&section("Migrate with a snapshot"));
     assert!(machine.runs_quorate());
     assert_eq!(machine.lone.state().await, state);
     machine.lone.put(5).await;

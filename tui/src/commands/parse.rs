@@ -289,7 +289,7 @@ fn run_external(name: &str, arguments: &[String], world: &World) -> Result<Vec<R
         return Ok(vec![Request::OpenOverlay(Box::new(RunExternal::recover(program)))]);
     }
     match &world.settings.backup[..] {
-        [] => Err("the profile has no backup command: see backup in docs/dashboard.md".into()),
+        [] => Err("the profile has no backup command: see docs/dashboard-reference.md".into()),
         program => {
             let program = backup_of(program, &world.cluster.access);
             Ok(vec![Request::OpenOverlay(Box::new(RunExternal::backup(program)))])
