@@ -5,6 +5,7 @@
 mod golden_file;
 mod keys;
 mod many_keys;
+mod readme_picture;
 mod scenes;
 mod session;
 
