@@ -46,7 +46,7 @@ tests:
           - exp_labels: {severity: critical}
             exp_annotations:
               summary: Start quorate-backup-agent. No agent answers, so no backup is taken.
-              runbook: docs/backup.md#is-it-still-running
+              runbook: docs/backup.md#run-on-a-schedule
 
   # Timestamps are relative to the start of the test, so negative ones are in the past.
   - name: everything else that can be wrong

@@ -50,14 +50,14 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Read the log of the backup agent on {{ $labels.instance }}. What was written since the last backup is not safe.
-          runbook: docs/backup.md#when-it-fails
+          runbook: docs/backup-reference.md#troubleshooting
 
       - alert: BackupFails
         expr: quorate_backup_failures >= 3
         labels: {severity: warning}
         annotations:
           summary: Read last_error in the status file on {{ $labels.instance }}. The last {{ $value }} runs have failed.
-          runbook: docs/backup.md#when-it-fails
+          runbook: docs/backup-reference.md#troubleshooting
 
       # A standby is healthy only while the active agent is. A key loss has its own alert.
       - alert: BackupsStopped
@@ -66,7 +66,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Read the reason at /health on the backup agents of {{ $labels.cluster }}. Backups or the recording of changes have stopped.
-          runbook: docs/backup.md#is-it-still-running
+          runbook: docs/backup-reference.md#health
 
       - alert: BackupAgentUnhealthy
         expr: quorate_backup_healthy == 0 and on (cluster) max by (cluster) (quorate_backup_healthy) == 1
@@ -74,7 +74,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Read the reason at /health on {{ $labels.instance }}. Another agent is taking backups, but this one could not take over.
-          runbook: docs/backup.md#is-it-still-running
+          runbook: docs/backup-reference.md#health
 
       - alert: SeveralBackupAgentsActive
         expr: sum by (cluster) (quorate_backup_active) > 1
@@ -82,21 +82,21 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Check that the backup agents of {{ $labels.cluster }} share a store, and read lease_error in their status files. They are duplicating work.
-          runbook: docs/backup.md#is-it-still-running
+          runbook: docs/backup-reference.md#agent-election
 
       - alert: ClusterLostKeys
         expr: max by (cluster) (quorate_backup_key_loss) == 1
         labels: {severity: critical}
         annotations:
           summary: Read key_loss in the backup agent's status file, then restore or unpin. {{ $labels.cluster }} has lost most of its keys.
-          runbook: docs/backup.md#restore
+          runbook: docs/restore.md#respond-to-a-key-loss
 
       - alert: NewBackupTimeline
         expr: time() - max by (cluster) (quorate_backup_timeline_changed_timestamp_seconds) < 3600
         labels: {severity: warning}
         annotations:
           summary: Check whether {{ $labels.cluster }} was restored or wiped on purpose. Its history does not provably continue its earlier backups.
-          runbook: docs/backup.md#restore
+          runbook: docs/restore.md#respond-to-a-new-timeline
 
       - alert: BackupNotificationsFail
         expr: quorate_backup_notification_failing == 1
@@ -104,7 +104,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Read last_notification_error in the status file on {{ $labels.instance }}. A notification was not delivered.
-          runbook: docs/backup.md#is-it-still-running
+          runbook: docs/backup-reference.md#notifications
 
       - alert: BackupAgentGone
         expr: absent(quorate_backup_failures)
@@ -112,7 +112,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: Start quorate-backup-agent. No agent answers, so no backup is taken.
-          runbook: docs/backup.md#is-it-still-running
+          runbook: docs/backup.md#run-on-a-schedule
 
       # For `--drill-schedule @weekly`. Without drills there is no such figure, and no alert.
       - alert: BackupNotProved
@@ -120,14 +120,14 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Run a drill by hand (quorate-backup-agent drill). For more than a week no backup was shown to be restorable.
-          runbook: docs/backup.md#verify-and-drill
+          runbook: docs/backup.md#verify-backups-and-run-drills
 
       - alert: DrillFails
         expr: quorate_backup_drill_failing == 1
         labels: {severity: warning}
         annotations:
           summary: Read last_drill_error in the status file on {{ $labels.instance }}. The last backup could not be restored to try it.
-          runbook: docs/backup.md#verify-and-drill
+          runbook: docs/backup.md#verify-backups-and-run-drills
 
       - alert: ChangesNotRecorded
         expr: time() - quorate_backup_recorded_timestamp_seconds > 300
@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Look whether the store of {{ $labels.instance }} can be reached. Changes since the last backup are not stored.
-          runbook: docs/backup.md#any-moment
+          runbook: docs/backup-reference.md#troubleshooting
 
       - alert: OldBackupsStay
         expr: quorate_backup_prune_failing == 1
@@ -143,7 +143,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: Give the agent on {{ $labels.instance }} the right to delete, or take its keep rules out. The store fills up.
-          runbook: docs/backup.md#what-is-kept
+          runbook: docs/backup.md#set-retention
 
       - alert: MemberCorrupt
         expr: quorate_backup_corrupt_members > 0

@@ -10,6 +10,8 @@ const TUTORIAL: &str = include_str!("../../../docs/getting-started.md");
 const RUNBOOK: &str = include_str!("../../../docs/operations.md");
 const TROUBLESHOOTING: &str = include_str!("../../../docs/troubleshooting.md");
 const BACKUPS: &str = include_str!("../../../docs/backup.md");
+const RESTORE: &str = include_str!("../../../docs/restore.md");
+const RECOVERY: &str = include_str!("../../../docs/recovery.md");
 
 /// Timeout for one page. A page that hangs fails with its output so far.
 const PATIENCE_SECONDS: &str = "200";
@@ -116,10 +118,9 @@ fn the_runbook_works() {
     assert!(said.trim_end().ends_with("20"), "{said}");
 }
 
-/// The fenced commands of a page, in their order.
-fn fenced(page: &str) -> Vec<&str> {
-    let behind_fences = page.split("\n```sh\n").skip(1);
-    behind_fences.map(|rest| rest.split("```").next().unwrap()).collect()
+/// The first command block of a section.
+fn first_block(page: &str, title: &str) -> String {
+    blocks(page, title).remove(0)
 }
 
 /// The backup manual, from the first backup to the recovery of a cluster that has lost all members but one directory.
@@ -127,24 +128,18 @@ fn fenced(page: &str) -> Vec<&str> {
 fn the_backup_manual_works() {
     let tls = blocks(RUNBOOK, "Three members with TLS");
     let [certificates, settings, start, _] = &tls[..] else { panic!("{tls:#?}") };
-    let commands = fenced(BACKUPS);
-    let [
-        first,
-        config,
-        several,
-        encryption,
-        schedule,
-        prune,
-        check,
-        drill,
-        restore,
-        moment,
-        one_key,
-        recover,
-    ] = commands[..]
-    else {
-        panic!("{commands:#?}")
-    };
+    let first = first_block(BACKUPS, "Take a first backup");
+    let config = first_block(BACKUPS, "Use a config file");
+    let several = first_block(BACKUPS, "Use several stores");
+    let encryption = first_block(BACKUPS, "Encrypt backups");
+    let schedule = first_block(BACKUPS, "Run on a schedule");
+    let prune = first_block(BACKUPS, "Set retention");
+    let check = first_block(BACKUPS, "Monitor backups");
+    let drill = first_block(BACKUPS, "Verify backups and run drills");
+    let restore = first_block(RESTORE, "Restore a cluster");
+    let moment = first_block(RESTORE, "Restore to a point in time");
+    let one_key = first_block(RESTORE, "Restore a single key");
+    let recover = first_block(RECOVERY, "Run the recovery");
     let moment = moment
         .replace("2026-12-18T03:00:00Z", "$(cat /tmp/before)")
         .replace("123456", "$(cat /tmp/revision)");
@@ -162,8 +157,8 @@ fn the_backup_manual_works() {
          {one_key}\nquoratectl get some20\n\
          kill $(cat /tmp/agent.pid)\nput_some\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
          at_a_terminal '{recover}'\n\
-         answer 'Data directory of a survivor' /var/lib/quorate/data\nanswer 'Another one' ''\n\
-         answer 'Which one?' ''\nanswer 'Data directory to make' /var/lib/quorate/new\n\
+         answer 'Data directory of a stopped' /var/lib/quorate/data\nanswer 'Another one' ''\n\
+         answer 'Which one?' ''\nanswer 'New data directory for' /var/lib/quorate/new\n\
          confirm\n\
          for n in 1 2 3; do start_told m$n; done\n\
          wait $terminal || {{ cat /tmp/shown; exit 1; }}\ntr -d '\\r' < /tmp/shown\n",

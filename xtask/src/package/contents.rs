@@ -107,6 +107,10 @@ const AGENT: &[Item] = &[
     ),
     settings("quorate-backup-agent", "/etc/default/quorate-backup-agent"),
     file("docs/backup.md", "/usr/share/doc/quorate-backup-agent/backup.md"),
+    file("docs/restore.md", "/usr/share/doc/quorate-backup-agent/restore.md"),
+    file("docs/recovery.md", "/usr/share/doc/quorate-backup-agent/recovery.md"),
+    file("docs/backup-reference.md", "/usr/share/doc/quorate-backup-agent/backup-reference.md"),
+    file("docs/adr/0010-timelines.md", "/usr/share/doc/quorate-backup-agent/adr/0010-timelines.md"),
     file(
         "packaging/monitoring/alerts.yaml",
         "/usr/share/doc/quorate-backup-agent/examples/alerts.yaml",

@@ -77,9 +77,9 @@ answer() {
 
 # Types the cluster ID shown by the final prompt.
 confirm() {
-    shows 'to go on, anything else'
+    shows 'to continue, or anything else'
     # The prompt has no trailing newline, so sed's output would have none either.
-    printf '%s\n' "$(sed -n 's/.*Type \([0-9a-f]*\) to go on.*/\1/p' /tmp/shown | head -n 1)" >&3
+    printf '%s\n' "$(sed -n 's/.*Type \([0-9a-f]*\) to continue.*/\1/p' /tmp/shown | head -n 1)" >&3
 }
 
 # Starts a member with the command that the wizard shows, keeping its TLS settings.
