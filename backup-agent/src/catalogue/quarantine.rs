@@ -20,14 +20,14 @@ pub fn quarantine_object(timeline: &str) -> String {
     format!("{timeline}/damaged.json")
 }
 
-/// Reads what is remembered of a cluster, whose object the store has listed.
+/// Reads a timeline's quarantine list.
 pub async fn read_quarantine(store: &dyn SnapshotStore, timeline: &str) -> Quarantine {
     let read = store.get_bytes(&quarantine_object(timeline), SIZE_MAX).await;
     read.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
 }
 
-/// Passes on how reading a backup whole has ended, and has the store remember damage, or forget it where the backup is
-/// whole. A store that takes no note is no reason to fail.
+/// Returns the result of a full read, after adding the backup to the quarantine list or removing it. A failure to update the list is
+/// only logged.
 pub async fn judged<T>(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
@@ -50,7 +50,7 @@ pub async fn judged<T>(
     let bytes = serde_json::to_vec_pretty(&suspects).expect("names and texts are plain data");
     if let Err(error) = store.put_bytes(&quarantine_object(&backup.cluster_id), bytes.into()).await
     {
-        tracing::warn!(%error, id = %backup.id, "the store does not remember how this backup is");
+        tracing::warn!(%error, id = %backup.id, "cannot update the list of damaged backups");
     }
     outcome
 }

@@ -176,7 +176,7 @@ impl Timeline {
     }
 }
 
-/// What is wrong with a backup's snapshot, as far as the store's list tells.
+/// Detects a missing or truncated snapshot from the store listing.
 fn damage(manifest: &Manifest, sizes: &Sizes<'_>) -> Option<String> {
     let (object, stored) = (&manifest.snapshot.object, manifest.snapshot.object_bytes());
     match sizes.get(object.as_str()) {
@@ -202,8 +202,7 @@ async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest
     // A manifest that was moved or copied would lead prune and restore to the wrong objects.
     let own = manifest.id.manifest_object(&manifest.cluster_id);
     if let Some(prefix) = name.strip_suffix(&own).and_then(|rest| rest.strip_suffix('/')) {
-        let what =
-            format!("{own} is a backup of another store: add /{prefix} to the name of this one");
+        let what = format!("{own} is a backup of another store: append /{prefix} to --store");
         return Err(AgentError::damaged(what));
     }
     if own.ends_with(&format!("/{name}")) {

@@ -30,13 +30,13 @@ impl Daemon {
         match with_grace(attempt, stop, grace).await {
             Ok(manifest) => self.conclude(&manifest, stop).await,
             Err(AgentError::Cancelled) => {
-                tracing::warn!("told to stop: the backup under way was given up");
+                tracing::warn!("stopping: the running backup was cancelled");
             }
             Err(error) => {
                 self.note_failure(&error, None, Retry::AfterPause);
                 let cleanup = async {
                     self.note_half_stored(started_at).await;
-                    // What no keep rule wants goes before the next try, where there is no room as well as where one store has it.
+                    // Prune before retrying if a store is full, or if at least one store has the backup.
                     if error.is_full() || self.half_stored.is_some() {
                         self.prune().await;
                     }
@@ -47,7 +47,7 @@ impl Daemon {
         }
     }
 
-    /// Takes a backup, or gives the one of the last try to the stores that lack it.
+    /// Takes a backup, or copies the previous attempt's backup to the stores that lack it.
     async fn attempt(&mut self) -> Result<Manifest> {
         self.filled.check(&self.store).await?;
         let manifest = match self.to_complete() {
@@ -56,7 +56,7 @@ impl Daemon {
         };
         if manifest.is_counted() {
             self.filled.note(&self.store, &manifest).await;
-            // A disk may have been taken off while the backup was under way.
+            // A disk may have been unmounted during the backup.
             if let Some(emptied) = self.filled.check(&self.store).await? {
                 tracing::error!("{emptied}");
             }
@@ -146,17 +146,17 @@ impl Daemon {
         });
     }
 
-    /// A heartbeat that does not arrive is told, and fails no backup.
+    /// A failed heartbeat is reported, but does not fail the backup.
     async fn beat(&mut self) {
         let Some(heartbeat) = &self.connections.heartbeat else { return };
         let error = heartbeat.beat().await.err();
         if let Some(error) = &error {
-            tracing::warn!(%error, "the backup is stored, the heartbeat URL was not reached");
+            tracing::warn!(%error, "backup stored, but the heartbeat URL is unreachable");
         }
         self.status.update(|status| status.last_heartbeat_error = error);
     }
 
-    /// A failed drill is told and tried again after the next backup.
+    /// A failed drill is reported and retried after the next backup.
     async fn prove(&mut self, manifest: &Manifest) {
         let Some(options) = &self.options.drill else { return };
         self.manager.status("proving a restore");

@@ -18,7 +18,7 @@ pub(super) struct Filled(BTreeMap<usize, Held>);
 struct Held {
     /// Asked for first, since a whole list may be long.
     newest: String,
-    /// Written while the disk was being taken off, into the folder under it: these are no sign of it.
+    /// Manifests written to the bare mount point during an unmount. They do not show that the disk is back.
     strays: BTreeSet<String>,
 }
 
@@ -66,7 +66,7 @@ impl Filled {
             return Ok(None);
         }
         let (store_names, n_left) = (emptied.join(", "), places.len() - emptied.len());
-        let what = "it had backups and is empty: is its disk mounted? To begin anew there, start the agent again";
+        let what = "it had backups and is empty: is its disk mounted? To start over with an empty store, restart the agent";
         if n_left < store.n_needed().max(1) {
             let what = what.to_owned();
             return Err(AgentError::Store { store: store_names, what, retryable: true });

@@ -33,7 +33,7 @@ pub async fn serve(address: SocketAddr, status: watch::Receiver<Status>) -> Resu
     tracing::info!(%address, "serving /metrics and /health");
     tokio::spawn(async move {
         if let Err(error) = axum::serve(listener, pages).await {
-            tracing::error!(%error, "metrics are not served any more");
+            tracing::error!(%error, "the metrics server has stopped");
         }
     });
     Ok(())
@@ -48,7 +48,7 @@ async fn health(State(status): State<watch::Receiver<Status>>) -> impl IntoRespo
     let status = status.borrow();
     let reason = problem(&status);
     let (is_well, reason) = (reason.is_none(), reason.unwrap_or_default());
-    // The words of etcd's own page, so that one probe reads both.
+    // Uses etcd's response format, so that the same probe works for both.
     let body = serde_json::json!({ "health": is_well.to_string(), "reason": reason });
     let code = if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
@@ -63,7 +63,7 @@ fn problem(status: &Status) -> Option<&str> {
     status.problem.as_deref().or(stale)
 }
 
-/// A figure: its name, what it is, and its value, absent where there is none yet.
+/// A metric's name, help text and value, if it has one yet.
 type Figure = (&'static str, &'static str, Option<f64>);
 
 fn figures(status: &Status) -> [Figure; 20] {
@@ -127,9 +127,17 @@ fn figures(status: &Status) -> [Figure; 20] {
         ("stored_total", "Backups stored since the start.", Some(status.n_stored as f64)),
         ("failed_total", "Runs that failed since the start.", Some(status.n_failed as f64)),
         ("last_revision", "Revision of the newest backup.", last.map(|last| last.revision as f64)),
-        ("last_bytes", "Size of its snapshot.", last.map(|last| last.size_bytes as f64)),
-        ("last_stored_bytes", "Size in the store.", last.map(|last| last.stored_bytes as f64)),
-        ("last_duration_seconds", "How long it took.", last.map(|last| last.seconds)),
+        (
+            "last_bytes",
+            "Snapshot size of the newest backup.",
+            last.map(|last| last.size_bytes as f64),
+        ),
+        (
+            "last_stored_bytes",
+            "Stored size of the newest backup.",
+            last.map(|last| last.stored_bytes as f64),
+        ),
+        ("last_duration_seconds", "Duration of the newest backup.", last.map(|last| last.seconds)),
     ]
 }
 

@@ -11,7 +11,7 @@ use crate::format::manifest::Manifest;
 use crate::system::spool::Spool;
 
 impl Daemon {
-    /// Remembers what the failed run that began then has stored all the same.
+    /// Remembers a backup that the failed run stored in some of the stores.
     pub(super) async fn note_half_stored(&mut self, started_at: Timestamp) {
         let Some(cluster_id) = self.cluster_id.as_deref().filter(|_| self.store.places().len() > 1)
         else {

@@ -13,8 +13,7 @@ use crate::retention::prune::{Pruned, plan_prune, prune};
 use crate::store::{Place, SnapshotStore, places};
 
 impl Daemon {
-    /// A failed prune is told and tried again after the next backup; this one is there all the same. A store in trouble keeps no other
-    /// from being pruned.
+    /// A failed prune is reported and retried after the next backup. It does not fail the backup or block pruning of other stores.
     pub(super) async fn prune(&mut self) {
         let cluster_id = self.cluster_id.clone().unwrap_or_default();
         let (mut all, mut failed) = (Pruned::default(), None);
@@ -67,7 +66,7 @@ impl Daemon {
         if self.options.delta_every.is_some()
             && let Err(error) = merge_deltas(store, &catalogue, cluster_id).await
         {
-            tracing::warn!(%error, "small deltas are not joined");
+            tracing::warn!(%error, "cannot merge small deltas");
         }
         if self.options.delta_every.is_none() {
             note_recording_is_off(store, &catalogue, cluster_id).await;

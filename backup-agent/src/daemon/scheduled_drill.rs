@@ -22,7 +22,7 @@ pub struct DrillOptions {
     pub binary: PathBuf,
 }
 
-/// Proves a backup where that is due; `None` where it is not.
+/// Runs a drill if one is due.
 pub async fn prove_when_due(
     options: &DrillOptions,
     connections: &Connections,
@@ -40,7 +40,7 @@ pub async fn prove_when_due(
     let (binary, credentials) = (&options.binary, connections.client.config().credentials.clone());
     let keys = &take.packing.keys;
     let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
-    tracing::info!(id = %report.id, seconds = report.seconds, "restore proved by a drill");
+    tracing::info!(id = %report.id, seconds = report.seconds, "restore drill passed");
     let proved = Proved { id: report.id, at: Timestamp::now() };
     let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
     notes.proved = Some(proved.clone());

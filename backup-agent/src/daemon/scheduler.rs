@@ -31,7 +31,7 @@ use crate::format::manifest::Manifest;
 use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
 use crate::store::{PinsAcrossStores, SnapshotStore};
 
-/// First pause after a failure; it doubles with every further one.
+/// Initial retry delay. It doubles after each failure.
 const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);
 /// Longest pause after a failure.
 const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(15);
@@ -47,11 +47,11 @@ pub struct DaemonOptions {
     pub retention: RetentionPolicy,
     /// Limit of one run.
     pub deadline: Duration,
-    /// How long a run may go on after the agent was told to stop.
+    /// How long a running backup may continue after a stop signal.
     pub grace: Duration,
-    /// How often changes between backups are written; never where absent.
+    /// The delta interval. `None` disables recording.
     pub delta_every: Option<Duration>,
-    /// When to prove a backup by a drill; never where absent.
+    /// The drill schedule. `None` disables drills.
     pub drill: Option<DrillOptions>,
     /// Stop after this many runs (for tests and for a oneshot unit); never where absent.
     pub runs_max: Option<u32>,
@@ -254,9 +254,9 @@ impl Daemon {
         true
     }
 
-    /// What was dated by a clock that was ahead says nothing: the store tells anew when the last backup was taken.
+    /// Times from a clock that was ahead are useless, so read the last backup's time from the store again.
     fn forget_times(&mut self) {
-        tracing::warn!("the clock was set back: the next run is worked out anew");
+        tracing::warn!("the clock was set back: rescheduling the next backup");
         self.last_run_at = None;
         self.status.update(|status| status.last_success_at = None);
     }
@@ -309,8 +309,8 @@ impl Daemon {
         })
     }
 
-    /// Reads from the store when this cluster's last backup was taken. A cluster that is down has no id to go by;
-    /// then any backup in the store counts, and the run that follows says what is wrong with the cluster.
+    /// Reads the time of this cluster's last backup from the store. If the cluster is down its ID is unknown, so any backup is used,
+    /// and the next run reports the outage.
     async fn learn_history(&mut self) -> Result<()> {
         let catalogue = Catalogue::read(self.store.as_ref()).await?;
         if self.cluster_id.is_none() {
@@ -347,7 +347,7 @@ fn retry_pause(n_failures: u32) -> SignedDuration {
     doubled.min(RETRY_PAUSE_MAX)
 }
 
-/// Lets a run go on for `grace` after a stop, then gives it up.
+/// After a stop signal, lets a backup continue for `grace` before cancelling it.
 pub(super) async fn with_grace<T>(
     run: impl Future<Output = Result<T>>,
     stop: &CancellationToken,
@@ -358,7 +358,7 @@ pub(super) async fn with_grace<T>(
         result = &mut run => return result,
         () = stop.cancelled() => {}
     }
-    tracing::info!(?grace, "told to stop: finishing the backup under way");
+    tracing::info!(?grace, "stopping: waiting for the running backup");
     tokio::time::timeout(grace, run).await.unwrap_or(Err(AgentError::Cancelled))
 }
 

@@ -107,9 +107,9 @@ pub struct Status {
     pub last_success_at: Option<Timestamp>,
     /// Text of the last failure since then.
     pub last_error: Option<String>,
-    /// Why old backups are not deleted, as long as that is so.
+    /// The error, while pruning is failing.
     pub last_prune_error: Option<String>,
-    /// Endpoints whose members most others contradict: their data is corrupt.
+    /// Endpoints whose data differs from the majority.
     pub corrupt_members: Vec<String>,
     /// Failures since then.
     pub n_failures: u32,
@@ -172,7 +172,7 @@ impl Status {
     }
 }
 
-/// Publishes the status, and writes it where a file was asked for. Clones are the same.
+/// Publishes the status and writes the status file, if any. Clones share their state.
 #[derive(Clone, Debug)]
 pub struct StatusFile {
     path: Option<PathBuf>,

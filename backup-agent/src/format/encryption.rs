@@ -18,7 +18,7 @@ pub enum Recipient {
     Classic(age::x25519::Recipient),
     /// As `age-keygen -pq` makes them.
     PostQuantum(Box<age::pq::Recipient>),
-    /// A secret key that was given by mistake. [`Keys::new`] refuses it: a refusal of the command line would show it, also in logs.
+    /// A private key that was passed by mistake. [`Keys::new`] rejects it, because clap's error would print it.
     Secret,
 }
 

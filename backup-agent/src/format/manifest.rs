@@ -251,7 +251,7 @@ impl Manifest {
         (origin.began_at == self.captured_at() && origin.parent.is_some()).then_some(origin)
     }
 
-    /// The members that most others contradict; none where it is not known who is right.
+    /// The members that disagree with the majority. Empty if there is no majority.
     pub fn contradicting(&self) -> impl Iterator<Item = &HashAnswer> {
         let is_known = self.proof.verdict == Verdict::Confirmed;
         let answers = self.proof.answers.iter();
@@ -307,7 +307,7 @@ impl Manifest {
         }
         let mut manifest: Self = serde_json::from_str(envelope.manifest.get())
             .map_err(|error| damaged(format!("lacks facts: {error}")))?;
-        // There are manifests that call a backup disputed which most members confirm.
+        // Some stored manifests say "disputed" although the majority confirmed the backup.
         if manifest.proof.verdict == Verdict::Disputed {
             manifest.proof.verdict = Verdict::of(&manifest.proof.answers);
         }

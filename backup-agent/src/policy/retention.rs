@@ -57,7 +57,7 @@ pub struct KeptBackup {
     pub series: String,
     /// When it was started.
     pub taken_at: Timestamp,
-    /// True when finished and proven; false when members contradicted it.
+    /// False if other members contradicted the backup.
     pub is_counted: bool,
     /// True for the newest counted one of its cluster by revision, whatever its date says.
     pub is_newest: bool,
@@ -211,8 +211,8 @@ fn is_older(taken_at: Timestamp, now: Timestamp, days: u32) -> bool {
 /// So many backups behind a gap show that it was one.
 const BEHIND_GAP: usize = 3;
 
-/// From when an age is counted, given the times of backups, newest first. That is now; but where the newest ones are further apart than
-/// the age, from before the gap: a clock that is ahead for a run must not delete what is young.
+/// The reference time for ages, given backup times, newest first. Normally it is now. After a gap longer than the age limit it is the
+/// time before the gap, so that a clock jump cannot delete recent backups.
 pub fn counted_from(
     taken: impl IntoIterator<Item = Timestamp>,
     now: Timestamp,

@@ -173,7 +173,7 @@ pub enum Due {
 
 /// Says when to run, given the start of the last successful run, if there is one.
 ///
-/// A history from the future (the clock was set back) says nothing: the schedule is followed from `now`.
+/// Ignore a last run in the future (the clock was set back), and schedule from `now`.
 pub fn next_due(
     schedule: &Schedule,
     jitter: Jitter,

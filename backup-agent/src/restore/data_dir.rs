@@ -15,9 +15,9 @@ use crate::system::durable::free_bytes;
 use crate::system::mount_point::Staging;
 use crate::system::progress::Progress;
 
-/// Quota of a server that is not told another, in bytes.
+/// The default backend quota, in bytes.
 pub const QUOTA_DEFAULT: u64 = 2 << 30;
-/// What etcd advises not to go beyond, and what is enough for most.
+/// The maximum quota that etcd recommends.
 const QUOTA_USUAL: u64 = 8 << 30;
 
 /// The quota that a member needs for a database of this size, in bytes; `None` where the default leaves room for a quarter
@@ -120,7 +120,7 @@ pub async fn restore(
     })
 }
 
-/// The new directory must hold what the snapshot held, to the byte.
+/// The new directory must match the snapshot exactly.
 fn compare(
     snapshot: &SnapshotContent,
     restored: &SnapshotContent,

@@ -138,7 +138,7 @@ impl LoopbackServer {
                 {
                     return Ok(());
                 }
-                // With auth on, a server from 2026 on tells its status to known users only, its health to all.
+                // With auth enabled, newer servers require credentials for status, but not for health.
                 Err(error) if is_auth_error(&error) && self.is_healthy(client.config()).await => {
                     return Ok(());
                 }
@@ -213,7 +213,7 @@ pub fn log_tail(path: &Path) -> String {
     let text = String::from_utf8_lossy(&bytes);
     let lines: Vec<_> = text.lines().collect();
     let first = lines.len().saturating_sub(LOG_LINES);
-    // A program in Go says why first, and then from where, in many lines.
+    // A Go panic prints its cause first, followed by a long stack trace.
     let is_reason = |line: &&&str| {
         ["\"level\":\"fatal\"", "\"level\":\"panic\"", "panic: ", "fatal error: "]
             .iter()

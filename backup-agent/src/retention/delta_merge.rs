@@ -11,7 +11,7 @@ const SMALL_MAX: usize = 60;
 /// Largest joined object, in bytes.
 const JOINED_MAX: u64 = 16 << 20;
 
-/// Joins what can be joined and deletes what is in the result. Whatever breaks this off leaves more objects, never fewer changes.
+/// Merges deltas, then deletes the originals. An interruption leaves duplicates but never loses changes.
 pub async fn merge_deltas(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,

@@ -139,7 +139,7 @@ fn cluster_version(database: &Database) -> FileResult<String> {
     Ok(String::from_utf8_lossy(&version).into_owned())
 }
 
-/// Damage is damage of the backup; everything else is the disk's.
+/// Corruption is the backup's fault. Any other error is a local I/O error.
 pub(crate) fn file_error(error: FileError) -> AgentError {
     match error {
         FileError::Io { action, path, source } => AgentError::Io { action, path, source },

@@ -184,7 +184,7 @@ async fn prune_explains_then_deletes() {
 
 /// Wrong words end with a code and a hint, before anything is done.
 #[tokio::test(flavor = "multi_thread")]
-async fn bad_input_ends_with_a_hint() {
+async fn bad_input_fails_with_a_hint() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_directory(directory.path());
     let ran = agent
@@ -244,7 +244,7 @@ async fn one_corrupt_member_does_not_stop_backups() {
 
 /// A snapshot that was cut in the store is damaged, and no backup.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_cut_snapshot_is_damaged() {
+async fn a_truncated_snapshot_is_damaged() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let store = Agent::with_directory(directory.path());

@@ -41,7 +41,7 @@ async fn monitor(answer: Option<&'static str>) -> (String, Arc<Mutex<Vec<String>
 
 /// Every good run is told, no failed one, and the URL stands nowhere.
 #[tokio::test(flavor = "multi_thread")]
-async fn good_runs_are_told() {
+async fn only_successful_backups_send_a_heartbeat() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (url, calls) = monitor(Some("200 OK")).await;
@@ -63,7 +63,7 @@ async fn good_runs_are_told() {
 
 /// A monitor that is silent, and one that refuses, are told in the status; the backup is there, and the run ends in time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_monitor_costs_no_backup() {
+async fn an_unresponsive_monitor_does_not_fail_the_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
     for (answer, told) in [(None, "no answer within"), (Some("404 Not Found"), "answered 404")] {
         let folder = tempfile::tempdir().expect("a temporary directory");

@@ -5,7 +5,7 @@ use crate::support::{Agent, Cluster, StrictS3, Trouble, TroubledS3};
 /// Every store gets every backup; one in trouble does not stop a run that needs fewer; `copy` brings it up to date; whichever is
 /// left, or whole, restores; each keeps by its own rules.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_store_in_trouble_costs_nothing() {
+async fn a_failing_store_does_not_block_the_others() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     let server = StrictS3::start().await;

@@ -52,7 +52,7 @@ async fn backups_are_locked_for_their_days() {
 
 /// A bucket that was not made for it refuses, and the hint says how it is made.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bucket_without_lock_is_told() {
+async fn a_bucket_without_object_lock_is_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let agent = Agent::with_s3_at(&server.url, "b").with("--endpoints", &cluster.endpoints());

@@ -17,7 +17,7 @@ async fn n_backups(store: &Agent, cluster_id: &str) -> usize {
 /// A recovery that failed for its hook goes on with another one. Once it is finished, the same command on a cluster that has died again
 /// would go back to before it, and is refused.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_second_disaster_is_no_finished_recovery() {
+async fn a_finished_recovery_is_not_reused_for_a_second_disaster() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
     cluster.kill(0);

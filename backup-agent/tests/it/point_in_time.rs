@@ -181,16 +181,16 @@ async fn any_moment_comes_back(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_moment_of_quorate_comes_back() {
+async fn quorate_restores_to_any_point_in_time() {
     any_moment_comes_back(QUORATE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_moment_of_etcd_comes_back() {
+async fn etcd_restores_to_any_point_in_time() {
     any_moment_comes_back("3.7.4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn any_moment_of_an_old_etcd_comes_back() {
+async fn an_old_etcd_restores_to_any_point_in_time() {
     any_moment_comes_back("3.4.23").await;
 }

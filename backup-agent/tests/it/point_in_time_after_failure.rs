@@ -91,7 +91,7 @@ async fn an_agent_follows_a_recovery_of_quorate() {
 /// One of two stores takes nothing, and the newest backup is damaged: every revision comes back all the same, and `check` names the
 /// store.
 #[tokio::test(flavor = "multi_thread")]
-async fn trouble_in_a_store_hides_no_moment() {
+async fn every_revision_restores_despite_a_failing_store() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
     put_many(&member, "k", 5, 10).await;

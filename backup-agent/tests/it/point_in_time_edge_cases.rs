@@ -19,7 +19,7 @@ fn deltas(store: &Path) -> Vec<String> {
 
 /// A hundred small encrypted objects become one, made by an agent without the secret key; every revision in them comes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn encrypted_changes_are_joined_unread() {
+async fn encrypted_deltas_are_merged_without_a_key() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -135,7 +135,7 @@ async fn changed_users_are_backed_up() {
 
 /// A store that is away for a while costs no moment: the changes that come meanwhile have the times at which they came.
 #[tokio::test(flavor = "multi_thread")]
-async fn moments_while_the_store_was_away() {
+async fn changes_during_a_store_outage_keep_their_times() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let member = client(&cluster.endpoints()).await;
     let folder = tempfile::tempdir().expect("a temporary directory");

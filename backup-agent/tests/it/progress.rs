@@ -5,7 +5,7 @@ use crate::support::{Agent, Cluster, StrictS3, client, put_many};
 /// Backup, verification, copy and restore show how far they are, with rate and time left, and clean up after themselves; without a
 /// terminal there are plain lines only.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_terminal_shows_how_far_it_is() {
+async fn progress_bars_appear_only_on_a_terminal() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
     let server = StrictS3::start().await;

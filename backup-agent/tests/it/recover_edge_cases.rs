@@ -95,7 +95,7 @@ async fn passwords_are_enough(version: &str) {
 
 /// A member that dies at its start is told at once, with the end of its log.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_death_at_the_start_is_told_at_once() {
+async fn a_crash_at_startup_is_reported_immediately() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
     // The members' client URLs are in the database a moment after they were published.
@@ -128,7 +128,7 @@ async fn a_death_at_the_start_is_told_at_once() {
 /// A survivor whose log ends before what its database had applied: that is told before anything is done, and what is there
 /// comes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_log_shorter_than_what_was_applied_is_told() {
+async fn a_truncated_log_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
     put_many(&member, "k", 50, 10).await;
@@ -148,7 +148,7 @@ async fn a_log_shorter_than_what_was_applied_is_told() {
 /// A quota that the data fill takes no writes: told at once, not found out by the first client. A quota that is named stands in the
 /// start lines and is handed to the hook.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_quota_that_is_too_small_is_told() {
+async fn an_insufficient_quota_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 20, 1_000_000).await;
     tokio::time::sleep(Duration::from_millis(500)).await;

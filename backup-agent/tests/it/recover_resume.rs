@@ -17,7 +17,7 @@ fn recovery(cluster: &Cluster, folder: &Path, name: &str) -> Agent {
 
 /// The directory of the first disaster is not what the second one is recovered from, whatever the work directory knows of it.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_kept_directory_is_not_the_newest() {
+async fn the_source_of_an_earlier_recovery_is_rejected() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "early", 3, 10).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -42,7 +42,7 @@ async fn a_kept_directory_is_not_the_newest() {
 
 /// Between two runs the old member was up, with a quorum: what it has acknowledged is not dropped without a word.
 #[tokio::test(flavor = "multi_thread")]
-async fn what_came_between_two_runs_is_not_dropped() {
+async fn writes_between_two_runs_are_not_dropped() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "early", 3, 10).await;
     cluster.kill(0);

@@ -82,7 +82,7 @@ async fn of_two_survivors_the_better_one_is_taken() {
 /// A script names the one directory that is left, and the store has more: that is taken. Whoever names an older backup gets it, and is
 /// told what may be lost.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_worse_choice_is_told() {
+async fn choosing_an_older_source_shows_the_data_loss() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let writer = client(&cluster.endpoints()).await;
     put_many(&writer, "k", 5, 10).await;

@@ -85,7 +85,7 @@ async fn a_bumped_restore_is_above_and_compacted() {
 /// A backup of Quorate boots in real etcd, and one of real etcd boots in Quorate: the drill compares HashKV with either
 /// server.
 #[tokio::test(flavor = "multi_thread")]
-async fn backups_go_both_ways() {
+async fn backups_restore_across_etcd_and_quorate() {
     for (from, into) in [(QUORATE, "3.7.4"), ("3.7.4", QUORATE)] {
         let cluster = Cluster::start(from, 1).await;
         put_many(&client(&cluster.endpoints()).await, "k", 25, 40).await;

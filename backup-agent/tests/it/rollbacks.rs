@@ -132,12 +132,12 @@ async fn recorded_changes_are_not_mixed(version: &str, is_away: bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recorder_notices_that_a_cluster_was_taken_back() {
+async fn a_running_recorder_detects_a_rollback() {
     recorded_changes_are_not_mixed("3.7.4", false).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_recorder_that_was_away_notices_it_too() {
+async fn a_restarted_recorder_detects_a_rollback() {
     recorded_changes_are_not_mixed(QUORATE, true).await;
 }
 

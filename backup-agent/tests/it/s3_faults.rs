@@ -13,7 +13,7 @@ use crate::support::{
 /// A server that checks what AWS checks takes small and large backups with the default settings and with every kind of
 /// checksum, and gives back what was sent.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_strict_store_takes_what_is_sent() {
+async fn a_strict_store_accepts_all_uploads() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let agent = Agent::with_s3_at(&server.url, "prod");
@@ -34,7 +34,7 @@ async fn a_strict_store_takes_what_is_sent() {
 /// A store that takes connections and says nothing, and one whose answers stop after they have begun, are given up by every
 /// command after the stated time.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_silent_store_is_given_up() {
+async fn an_unresponsive_store_times_out() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let proxy = TroubledS3::start(&server.url).await;
@@ -62,7 +62,7 @@ async fn a_silent_store_is_given_up() {
 
 /// A download that breaks off again and again is taken up where it was.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_download_goes_on_where_it_broke() {
+async fn a_broken_download_is_resumed() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 5, 1_000_000).await;
     let server = StrictS3::start().await;
@@ -97,7 +97,7 @@ async fn a_proxy_is_used() {
 /// In a bucket without a prefix only the agent's own unfinished uploads are ended, and all of them, however many pages they
 /// fill.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_our_unfinished_uploads_are_ended() {
+async fn only_our_unfinished_uploads_are_aborted() {
     const N_FOREIGN: usize = 1_010;
     let server = StrictS3::start().await;
     let other = server.client();
@@ -131,7 +131,7 @@ async fn only_our_unfinished_uploads_are_ended() {
 
 /// A store that knows no checksum headers is found out by the first upload. Who insists on one is told the flag.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_store_without_checksums_is_found_out() {
+async fn missing_checksum_support_is_detected() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let proxy = TroubledS3::start(&server.url).await;
@@ -148,7 +148,7 @@ async fn a_store_without_checksums_is_found_out() {
 
 /// A key that may not delete: the backup is stored, and both the status file and `check` tell that old ones stay.
 #[tokio::test(flavor = "multi_thread")]
-async fn refused_deletions_are_told() {
+async fn denied_deletions_are_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let proxy = TroubledS3::start(&server.url).await;

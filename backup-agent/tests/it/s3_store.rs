@@ -42,7 +42,7 @@ async fn small_objects() {
 
 /// A server that answers 503 now and then is asked again.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_overloaded_server_is_asked_again() {
+async fn requests_to_an_overloaded_server_are_retried() {
     let server = S3Server::start().await;
     let keys = tempfile::tempdir().expect("a temporary directory");
     let store = open(&server, &keys, S3Checksum::Crc32c).await;
@@ -55,7 +55,7 @@ async fn an_overloaded_server_is_asked_again() {
 
 /// Wrong keys end in the store's own words and are not retryable.
 #[tokio::test(flavor = "multi_thread")]
-async fn wrong_keys_are_told() {
+async fn wrong_credentials_are_reported() {
     let server = S3Server::start().await;
     let keys = tempfile::tempdir().expect("a temporary directory");
     let files = key_files(keys.path());

@@ -4,7 +4,7 @@ use crate::support::Agent;
 
 /// Flags stand above variables, variables above the file; an unknown key is refused with the one that was meant.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_file_is_the_ground() {
+async fn flags_and_variables_override_the_config_file() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let config = folder.path().join("backup.toml");
     let store = |name: &str| format!("file://{}/{name}", folder.path().display());
@@ -47,7 +47,7 @@ async fn the_printed_file_can_be_used() {
 
 /// Encryption to an empty word is told, wherever it stands: what should have filled it in may have failed. A key above it ends that.
 #[tokio::test(flavor = "multi_thread")]
-async fn encryption_to_nobody_is_told() {
+async fn an_empty_recipient_list_logs_a_warning() {
     const TOLD: &str = "is empty: nothing is encrypted";
     let folder = tempfile::tempdir().expect("a temporary directory");
     let config = folder.path().join("backup.toml");

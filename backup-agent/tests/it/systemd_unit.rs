@@ -25,7 +25,7 @@ fn the_unit_starts_everywhere_and_its_status_stays() {
 
 /// What `SetCredential` puts in place of a missing file is no key: the next source is asked.
 #[tokio::test(flavor = "multi_thread")]
-async fn blank_credentials_are_none() {
+async fn blank_credentials_are_ignored() {
     let server = S3Server::start().await;
     let credentials = tempfile::tempdir().expect("a temporary directory");
     let names = [
