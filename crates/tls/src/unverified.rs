@@ -26,6 +26,7 @@ impl UnverifiedDialer {
     pub fn new(pair: Option<&Pair>) -> Result<UnverifiedDialer, TlsError> {
         let provider = Arc::new(aws_lc_rs::default_provider());
         let verifier = ServerVerifier {
+            has_no_ca: false,
             trust: Arc::new(ServerTrust::insecure(provider.clone())),
             rules: Arc::new(Rules::default()),
             why: RejectionReason::default(),
