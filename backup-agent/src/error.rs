@@ -4,6 +4,9 @@
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
+use std::sync::LazyLock;
+
+use crate::advice;
 
 pub type Result<T, E = AgentError> = std::result::Result<T, E>;
 
@@ -117,9 +120,12 @@ impl AgentError {
             Self::Configuration { hint, .. }
             | Self::Integrity { hint, .. }
             | Self::Refused { hint, .. } => Some(hint),
-            Self::NotFound { .. } => Some(
-                "Run `quorate-backup-agent list` with the same --store to see the available backups.",
-            ),
+            Self::NotFound { .. } => {
+                static HINT: LazyLock<String> = LazyLock::new(|| {
+                    format!("To see what the store has, run `{}`.", advice::command(["list"]))
+                });
+                Some(&HINT)
+            }
             Self::Cluster { what } if what.contains("permission denied") => Some(
                 "Taking a snapshot requires the role root. Use the user root, or a client certificate whose CommonName is root.",
             ),

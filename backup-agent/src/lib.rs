@@ -26,6 +26,7 @@
 #[macro_use]
 mod system;
 
+mod advice;
 pub mod backup;
 pub mod catalogue;
 pub mod cli;

@@ -166,12 +166,19 @@ impl Catalogue {
         let mut pinned: Vec<_> = pinned.collect();
         let related = self.related_timelines(timeline);
         pinned.retain(|backup| related.contains(&backup.cluster_id.as_str()));
-        pinned.sort_by_key(|backup| (backup.cluster_id != timeline, backup.started_at));
+        let ended_timeline = |backup: &Manifest| {
+            let newest = self.newest_of(&backup.cluster_id);
+            let is_followed =
+                newest.is_some_and(|it| it.snapshot.revision > backup.snapshot.revision);
+            backup.cluster_id != timeline && !is_followed
+        };
+        pinned.sort_by_key(|backup| (ended_timeline(backup), backup.started_at));
         let before = pinned.last()?;
         Some(KeyLoss {
             timeline: before.cluster_id.clone(),
             keys_before: before.snapshot.total_keys,
             pinned: pinned.iter().map(|backup| backup.id.clone()).collect(),
+            ended_timeline: ended_timeline(before),
             current_timeline: timeline.to_owned(),
             keys_now: self.newest_of(timeline).map_or(0, |newest| newest.snapshot.total_keys),
         })

@@ -7,13 +7,13 @@ use std::fmt;
 use jiff::Timestamp;
 use serde::Serialize;
 
+use crate::advice;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::manifest::Manifest;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
 use crate::store::SnapshotStore;
-use crate::system::advice;
 
 impl Pin {
     pub async fn set(self, store: &dyn SnapshotStore, backup: &Manifest) -> Result<()> {
@@ -30,19 +30,26 @@ pub struct KeyLoss {
     pub keys_before: u64,
     /// The pinned backups, the one to restore last.
     pub pinned: Vec<BackupId>,
+    /// The loss came with the next timeline, so the last pinned backup is its own timeline's newest.
+    pub ended_timeline: bool,
     pub current_timeline: String,
     pub keys_now: u64,
 }
 
 impl KeyLoss {
+    fn last_good(&self) -> &str {
+        self.pinned.last().map_or("", BackupId::as_str)
+    }
+
     pub fn hint(&self) -> String {
         let ids = self.pinned.iter().map(BackupId::as_str);
         let unpin = advice::command(["unpin"].into_iter().chain(ids));
-        let choice = match self.timeline == self.current_timeline {
-            true => {
-                "Restore that backup, or a time before the loss, to get the keys back.".to_owned()
-            }
+        let choice = match self.ended_timeline {
             false => format!(
+                "For the data from before the loss, name backup {} instead of `latest`.",
+                self.last_good()
+            ),
+            true => format!(
                 "Add --cluster-id {} for the data from before the loss, or --cluster-id {} for the current data.",
                 selector(&self.timeline),
                 selector(&self.current_timeline)
@@ -54,10 +61,10 @@ impl KeyLoss {
 
 impl fmt::Display for KeyLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id = self.pinned.last().map_or("", BackupId::as_str);
+        let id = self.last_good();
         write!(
             f,
-            "the cluster lost most of its keys: backup {id} has {}, the newest backup has {}",
+            "the cluster lost most of its keys after backup {id}, which has {} keys; the newest backup has {}",
             self.keys_before, self.keys_now
         )
     }

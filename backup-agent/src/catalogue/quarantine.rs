@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
+use crate::format::delta::DeltaName;
 use crate::format::manifest::Manifest;
 use crate::store::SnapshotStore;
 
@@ -18,6 +19,18 @@ pub type Quarantine = BTreeMap<BackupId, String>;
 /// The object's name.
 pub fn quarantine_object(timeline: &str) -> String {
     format!("{timeline}/damaged.json")
+}
+
+/// The marker next to a damaged delta.
+pub fn delta_marker(delta: &str) -> String {
+    format!("{delta}.damaged")
+}
+
+/// Marks a delta as damaged, so that `list`, `check` and the recorder see the gap.
+pub async fn quarantine_delta(store: &dyn SnapshotStore, delta: &DeltaName) {
+    if let Err(error) = store.put_bytes(&delta_marker(&delta.object), "{}\n".into()).await {
+        tracing::warn!(%error, delta = delta.object, "cannot mark the delta as damaged");
+    }
 }
 
 /// Reads a timeline's quarantine list.

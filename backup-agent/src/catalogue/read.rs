@@ -8,7 +8,7 @@ use jiff::Timestamp;
 use super::contents::{Catalogue, Timeline};
 use super::index::{Index, LACKING_MAX, is_index};
 use crate::catalogue::notes::{Notes, notes_object};
-use crate::catalogue::quarantine::{quarantine_object, read_quarantine};
+use crate::catalogue::quarantine::{delta_marker, quarantine_object, read_quarantine};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::format::checkpoint::checkpoint_object;
@@ -37,7 +37,13 @@ impl Catalogue {
             if let Some(delta) = DeltaName::parse(&object.name, object.size) {
                 let timeline = catalogue.timelines.entry(delta.timeline().to_owned()).or_default();
                 timeline.tip = timeline.tip.max(delta.last);
-                timeline.deltas.push(delta);
+                let marker = delta_marker(&object.name);
+                if sizes.contains_key(marker.as_str()) {
+                    let reason = format!("its checksum was wrong; delete {marker} to try it again");
+                    catalogue.damaged.push((delta.object, reason));
+                } else {
+                    timeline.deltas.push(delta);
+                }
             } else if let ObjectKind::Snapshot(id) = object_kind(&object.name) {
                 catalogue
                     .unfinished

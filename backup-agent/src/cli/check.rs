@@ -15,7 +15,8 @@ use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::timeline_name::{cluster_of, selector};
 use crate::policy::parse_duration;
-use crate::resolve::{find_backup, select_timeline};
+use crate::resolve::{find_backup, restorable_revision, select_timeline};
+use crate::store::SnapshotStore;
 
 /// How far the store's record of the recording may lag, beyond `--delta-every`. It covers the 30 s between two checkpoints and a
 /// takeover by another agent.
@@ -70,6 +71,9 @@ impl CheckCommand {
         let timeline = select_timeline(&catalogue, self.cluster_id.as_deref())?;
         let manifest = &find_backup(&catalogue, Some(&selector(timeline)), &Wanted::Latest)?;
         let (key_loss, recording) = (catalogue.key_loss(timeline), recording(&catalogue, timeline));
+        if recording.is_some() && !self.ignore_recording {
+            judge_completeness(store.as_ref(), &catalogue, timeline).await?;
+        }
         let cluster_id = Some(manifest.cluster_id.as_str());
         let from_future: Vec<_> = catalogue.from_future(cluster_id).map(|it| &it.id).collect();
         let Some(taken_at) = catalogue.last_success(cluster_id) else {
@@ -161,6 +165,28 @@ fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
     let own = catalogue.timelines_of(cluster_of(timeline)).into_iter();
     let checkpoint = own.rev().find_map(|other| catalogue.checkpoint(other))?;
     Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
+}
+
+/// Fails if the store cannot restore everything that the recorder has confirmed.
+async fn judge_completeness(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    timeline: &str,
+) -> Result<()> {
+    let confirmed = catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
+    let recorded = confirmed.map_or(0, |confirmed| confirmed.revision);
+    if restorable_revision(catalogue, timeline) >= recorded {
+        return Ok(());
+    }
+    // The checkpoint was read after the listing, so it may be newer.
+    let restorable = restorable_revision(&Catalogue::read(store).await?, timeline);
+    if restorable >= recorded {
+        return Ok(());
+    }
+    Err(AgentError::Integrity {
+        what: format!("changes were recorded up to revision {recorded}, but the store can restore only revision {restorable}"),
+        hint: "Deltas are missing or damaged. A running agent records them again within a minute. If none is running, take a full backup.".into(),
+    })
 }
 
 fn print_checked(text: &str, checked: &Checked<'_>) {

@@ -23,8 +23,8 @@ use super::run::{PRINT_CONFIG, RunCommand};
 use super::settings::{print_settings, store_arguments, with_settings};
 use super::variables::with_clean_variables;
 use super::verify::VerifyCommand;
+use crate::advice;
 use crate::error::Result;
-use crate::system::advice;
 use crate::system::progress::Lines;
 
 const AFTER_HELP: &str = "\

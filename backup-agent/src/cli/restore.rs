@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::flags::{OptionalStoreFlags, Output};
 use super::print;
 use super::selection::{StateFlags, required_store};
+use crate::advice;
 use crate::backup::import::ExternalSnapshot;
 use crate::catalogue::{Catalogue, notes};
 use crate::error::{AgentError, Result};
@@ -21,7 +22,6 @@ use crate::restore::data_dir::{
     RestoredMember, Target, bind_to_state, quota_for, restore, token_for,
 };
 use crate::store::SnapshotStore;
-use crate::system::advice;
 use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]

@@ -57,6 +57,10 @@ pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
         let is_given = given.value_source(id).is_some_and(|it| it != ValueSource::DefaultValue);
         let Some(long) = arg.get_long().filter(|_| is_given) else { continue };
         for value in given.get_raw(id).into_iter().flatten() {
+            // The command may be run from another directory.
+            let is_path = arg.get_value_parser().type_id() == std::any::TypeId::of::<PathBuf>();
+            let absolute = std::path::absolute(value).ok().filter(|_| is_path);
+            let value = absolute.as_deref().map_or(value, Path::as_os_str);
             arguments.extend([format!("--{long}"), value.to_string_lossy().into_owned()]);
         }
     }

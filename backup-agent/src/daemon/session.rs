@@ -23,6 +23,7 @@ use crate::error::AgentError;
 use crate::format::checkpoint::{Checkpoint, Confirmed, checkpoint_object};
 use crate::format::delta::{Delta, LeaseFacts};
 use crate::format::manifest::Manifest;
+use crate::resolve::restorable_revision;
 use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording, is_superseded};
 
 /// A delta is written early when it reaches this size.
@@ -31,6 +32,8 @@ const DELTA_MAX_BYTES: usize = 16 << 20;
 const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 /// The longest time between two checkpoints, which `check` reads.
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
+/// How often the recorder checks that the store can still restore what it has written.
+const AUDIT_EVERY: Duration = Duration::from_secs(60);
 /// How long a watch may be silent while it owes events.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
@@ -111,7 +114,12 @@ impl<'a> Session<'a> {
     async fn follow(&mut self) -> Result<std::convert::Infallible, Interruption> {
         let every = self.recorder.every;
         let (mut flush_at, mut auth_check_at) = (Instant::now(), Instant::now());
+        let mut audit_at = Instant::now() + AUDIT_EVERY;
         loop {
+            if Instant::now() >= audit_at {
+                self.audit().await?;
+                audit_at = Instant::now() + AUDIT_EVERY;
+            }
             if Instant::now() >= auth_check_at {
                 auth_check_at = Instant::now() + CONFIRM_EVERY;
                 self.check_auth_revision().await;
@@ -139,6 +147,23 @@ impl<'a> Session<'a> {
             }
             self.follow_backups()?;
         }
+    }
+
+    /// Objects can disappear or turn out to be damaged after they were written. The next session records the missing changes again, or
+    /// asks for a full backup.
+    async fn audit(&self) -> Result<(), Interruption> {
+        let catalogue = Catalogue::read(self.recorder.writer.store()).await.map_err(broken)?;
+        let restorable = restorable_revision(&catalogue, self.recording.timeline());
+        let stored = self.recording.stored_revision();
+        if restorable >= stored {
+            return Ok(());
+        }
+        let error = format!(
+            "changes were stored up to revision {stored}, but the store can restore only revision {restorable}"
+        );
+        tracing::error!("{error}");
+        self.recorder.status.update(|status| status.recording_error = Some(error));
+        Err(Interruption::Outdated)
     }
 
     /// Asks for the cluster's revision, and reads the watch until it has arrived there.

@@ -377,13 +377,10 @@ impl Oracle {
     }
 
     fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
-        let fewest = self.eras.iter().skip(1).flat_map(|era| &era.states);
-        let fewest = fewest.map(|(state, _)| state.keys.len()).min().unwrap_or(usize::MAX / 2);
-        let has_more = |it: &Promise| self.state(it.position).keys.len() > fewest * 2;
         let has_filled = |it: &Promise| self.state(it.position).keys.len() >= 10;
         error.contains("lost most of its keys")
             && !question.scope.as_ref().is_some_and(|scope| scope.contains('.'))
-            && self.promises.iter().any(|it| has_more(it) || has_filled(it))
+            && (self.eras.len() > 1 || self.promises.iter().any(has_filled))
     }
 
     fn judge_state(

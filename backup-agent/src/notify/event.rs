@@ -95,7 +95,7 @@ impl Event {
         let loss = backup.lineage.as_ref().and_then(|it| it.keys_before_loss).map(|before| {
             let keys = backup.snapshot.total_keys;
             let message = format!(
-                "the key count fell from {before} to {keys}; the last backups before the loss are pinned"
+                "the key count went from {before} to {keys}; the last backups before the loss are pinned"
             );
             Self::new(Kind::KeyLoss, message)
         });

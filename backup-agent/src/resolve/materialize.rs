@@ -8,7 +8,7 @@ use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
 use super::rows::{Rows, apply};
-use crate::catalogue::quarantine::judged;
+use crate::catalogue::quarantine::{judged, quarantine_delta};
 use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{AgentError, Result};
 use crate::format::delta::{Delta, DeltaName};
@@ -105,7 +105,11 @@ async fn execute(
     let mut rows = Rows::default();
     for name in &plan.deltas {
         let unusable = |error| blame(&name.object, error, room);
-        for part in read_parts(request.store, name).await.map_err(unusable)? {
+        let parts = read_parts(request.store, name).await;
+        if matches!(parts, Err(AgentError::Integrity { .. })) {
+            quarantine_delta(request.store, name).await;
+        }
+        for part in parts.map_err(unusable)? {
             let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
             let events = replay.feed(&delta).map_err(|error| rejected(name, error))?;
             rows.extend(&events, &delta.leases);
@@ -162,6 +166,8 @@ fn warnings(target: &Target, catalogue: &Catalogue, plan: &Plan, replay: &Replay
     let mut warnings = Vec::new();
     if matches!(target, Target::Latest | Target::LatestRecorded) {
         let newer = catalogue.damaged_after(timeline, revision);
+        let loss = catalogue.key_loss(timeline).filter(|loss| !loss.pinned.contains(&plan.base.id));
+        warnings.extend(loss.map(|loss| format!("{loss}. {}", loss.hint())));
         warnings.extend(newer.map(|(object, reason)| format!("skipped {object}: {reason}")));
     }
     if let Stop::Time(time) = plan.stop

@@ -14,5 +14,7 @@ mod windows;
 pub use materialize::{Materialized, Request, materialize};
 pub use refusal::Refusal;
 pub use replay::{Replay, ReplayError};
-pub use resolver::{Plan, Stop, Target, find_backup, resolve, select_timeline};
+pub use resolver::{
+    Plan, Stop, Target, find_backup, resolve, restorable_revision, select_timeline,
+};
 pub use windows::{Window, windows};

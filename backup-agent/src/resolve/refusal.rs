@@ -3,11 +3,11 @@
 use jiff::Timestamp;
 
 use super::windows::Window;
+use crate::advice;
 use crate::catalogue::pins::KeyLoss;
 use crate::error::AgentError;
 use crate::format::backup_id::BackupId;
 use crate::format::timeline_name::selector;
-use crate::system::advice;
 
 /// `elsewhere` names another timeline that has what was asked for. The resolver never switches to it on its own.
 #[derive(Clone, Debug, PartialEq, Eq)]

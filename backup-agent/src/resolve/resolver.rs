@@ -13,7 +13,7 @@ use crate::format::backup_id::BackupId;
 use crate::format::delta::DeltaName;
 use crate::format::import_facts::is_imported;
 use crate::format::manifest::Manifest;
-use crate::format::timeline_name::{cluster_of, is_of, number};
+use crate::format::timeline_name::{cluster_of, is_of, number, selector};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -142,7 +142,7 @@ fn unambiguous_timeline<'a>(
 ) -> Result<&'a str, Refusal> {
     let timeline = select_timeline(catalogue, scope)?;
     match catalogue.key_loss(timeline) {
-        Some(loss) if loss.timeline != timeline && !names_a_timeline(scope) => {
+        Some(loss) if loss.ended_timeline && !names_a_timeline(scope) => {
             Err(Refusal::KeyLoss(Box::new(loss)))
         }
         _ => Ok(timeline),
@@ -267,4 +267,10 @@ fn other_timeline(
 ) -> Option<String> {
     let related = catalogue.related_timelines(timeline);
     related.into_iter().rfind(|other| *other != timeline && has_it(other)).map(str::to_owned)
+}
+
+/// The newest revision that a timeline can restore. 0 if it has no usable backup.
+pub fn restorable_revision(catalogue: &Catalogue, timeline: &str) -> i64 {
+    let plan = resolve(catalogue, Some(&selector(timeline)), &Target::LatestRecorded);
+    plan.map_or(0, |plan| plan.last_revision())
 }

@@ -3,7 +3,6 @@
 #[macro_use]
 pub mod stdout;
 
-pub mod advice;
 pub mod durable;
 pub mod file_hash;
 pub mod http;

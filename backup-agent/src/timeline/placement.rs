@@ -147,13 +147,16 @@ fn protect_from_key_loss(
 ) {
     let mut backups: Vec<_> = catalogue.counted(Some(previous)).collect();
     backups.sort_by_key(|backup| std::cmp::Reverse((backup.snapshot.revision, backup.started_at)));
-    let Some(before) = backups.first().map(|newest| newest.snapshot.total_keys) else { return };
-    // A cluster that came back empty is suspicious at any size.
-    let is_unrelated = placement.timeline != previous
-        && placement.lineage.origin.as_ref().is_some_and(|origin| {
-            origin.cause != Cause::Unproved && origin.fork_revision.is_none()
-        });
-    if has_lost_most_keys(before, n_keys) || (is_unrelated && n_keys * 2 < before) {
+    let Some(newest) = backups.first() else { return };
+    let before = newest.snapshot.total_keys;
+    let origin = placement.lineage.origin.as_ref().filter(|_| placement.timeline != previous);
+    let is_unrelated =
+        origin.is_some_and(|it| it.cause != Cause::Unproved && it.fork_revision.is_none());
+    // A cluster that came back empty has lost its keys, however many new ones it has by now. That needs fingerprints to tell.
+    let is_restored = catalogue.notes(previous).successors.contains(&placement.timeline);
+    let is_replaced = newest.lineage.is_some() && !is_restored && before > 0;
+    if has_lost_most_keys(before, n_keys) || (is_unrelated && (is_replaced || n_keys * 2 < before))
+    {
         placement.lineage.keys_before_loss = Some(before);
         placement.protect = backups.into_iter().take(KEY_LOSS_PINS).cloned().collect();
     }

@@ -3,7 +3,7 @@
 //! Every connection starts the watch a few revisions early and compares the replayed events with their recorded fingerprints. Proof and
 //! new events arrive on the same stream, so the cluster cannot be replaced between the check and its use.
 
-use jiff::Timestamp;
+use jiff::{SignedDuration, Timestamp};
 use prost::Message;
 use quorate_proto::mvccpb::Event;
 use quorate_proto::mvccpb::event::EventType;
@@ -15,6 +15,9 @@ use crate::format::checkpoint::Confirmed;
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
 use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use crate::resolve::{Target, resolve};
+
+/// A running recorder confirms its position more often than this. After a longer pause, arrival times say little.
+const STALL: SignedDuration = SignedDuration::from_secs(15);
 
 /// Why recording cannot continue without a new full backup.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -68,6 +71,8 @@ pub struct Recording {
     is_proved: bool,
     /// Changes up to here happened before this connection, so their arrival time says little.
     late_until: i64,
+    /// When the watch was last known to be up to date.
+    current_at: Option<Timestamp>,
     confirmed: Option<Confirmed>,
     /// Becomes `confirmed` once `pending` is stored.
     received: Option<Confirmed>,
@@ -96,6 +101,7 @@ impl Recording {
             cursor: 0,
             is_proved: false,
             late_until: 0,
+            current_at: None,
             confirmed: None,
             received: None,
             keys_at_backup: plan.base.snapshot.total_keys,
@@ -197,7 +203,8 @@ impl Recording {
         self.is_proved |= has_replayed;
         events.drain(..n_old);
         let Some(first) = fingerprints.first() else { return Ok(()) };
-        let is_late = first.revision <= self.late_until;
+        let was_stalled = self.current_at.is_some_and(|it| at.duration_since(it) > STALL);
+        let is_late = first.revision <= self.late_until || was_stalled;
         fingerprints.into_iter().for_each(|fingerprint| self.tail.push(fingerprint));
         events.iter().for_each(|event| self.count_keys(event));
         let batch = Batch { at_ms: ceil_millis(at), events, is_late };
@@ -222,6 +229,7 @@ impl Recording {
         if !self.has_reached(read.revision) {
             return;
         }
+        self.current_at = Some(read.at);
         match read.revision <= self.stored_revision() {
             true => self.confirmed = Some(read),
             false => self.received = Some(read),

@@ -378,3 +378,84 @@ async fn one_revision_with_many_deletions_is_recorded() {
     assert_eq!(restored["hash_kv"], member.maintenance().hash_kv(42).await.expect("a hash").hash);
     assert_eq!(restored["total_keys"], 0);
 }
+
+/// The loss lies inside the old timeline, whose newest backup is therefore the empty one.
+#[tokio::test(flavor = "multi_thread")]
+async fn after_a_repair_the_alert_names_the_last_good_backup() {
+    let mut stage = Stage::start("3.7.4", 1).await;
+    put_many(&client(&stage.cluster.endpoints()).await, "k", 20, 1).await;
+    let good = stage.backup().await["id"].as_str().expect("an id").to_owned();
+    stage.delete("k").await;
+    stage.backup().await;
+    let emptied = stage.store.run(&["fetch", "latest", &stage.path("empty.db")]).await.ok();
+    assert!(emptied.stderr.contains(&format!("name backup {good}")), "{}", emptied.stderr);
+
+    let snapshot = stage.path("good.db");
+    stage.store.run(&["fetch", &good, &snapshot]).await.ok();
+    take_back(&mut stage.cluster, Path::new(&snapshot)).await;
+    stage.backup().await;
+    assert_eq!(restored(&stage.store, "3.7.4", &["latest"]).await.len(), 20);
+    let alert = stage.store.run(&["check"]).await.fails(3).stderr;
+    assert!(alert.contains(&format!("name backup {good}")), "{alert}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_wiped_cluster_is_noticed_even_if_it_has_filled_up_again() {
+    let mut stage = Stage::start(QUORATE, 1).await;
+    put_many(&client(&stage.cluster.endpoints()).await, "old", 5, 1).await;
+    stage.backup().await;
+    stage.cluster.kill(0);
+    std::fs::remove_dir_all(&stage.cluster.members[0].data_dir).expect("wiped");
+    stage.cluster.restart(0).await;
+    put_many(&client(&stage.cluster.endpoints()).await, "new", 8, 1).await;
+    stage.backup().await;
+    stage.store.run(&["fetch", "latest", &stage.path("s.db")]).await.fails(7);
+
+    let missing = stage.store.run(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
+    let list = missing.split('`').find(|part| part.starts_with("quorate-backup-agent list"));
+    assert!(run_as_printed(list.expect("a command")).contains("no common history found"));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_damaged_delta_is_reported_and_recorded_again() {
+    let stage = Stage::start(QUORATE, 1).await;
+    let member = client(&stage.cluster.endpoints()).await;
+    let _recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+    let first = put(&member, "a", "1").await;
+    stage.store.wait_recorded(first).await;
+    let timeline = std::fs::read_dir(stage.path("the store")).expect("a store").flatten();
+    let deltas = timeline.filter_map(|it| std::fs::read_dir(it.path().join("deltas")).ok());
+    let delta = deltas.flatten().flatten().next().expect("a delta").path();
+    for value in ["2", "3"] {
+        stage.store.wait_recorded(put(&member, "a", value).await).await;
+    }
+    std::fs::write(delta, "damaged").expect("written");
+
+    let last = (first + 2).to_string();
+    stage.store.run(&["fetch", "--revision", &last, &stage.path("s.db")]).await.fails(3);
+    let alert = stage.store.run(&["check"]).await.fails(3).stderr;
+    assert!(alert.contains("can restore only revision 1"), "{alert}");
+    let deadline = Instant::now() + 2 * PATIENCE;
+    while stage.store.run(&["check"]).await.code != 0 {
+        assert!(Instant::now() < deadline, "the gap was not filled");
+        tokio::time::sleep(Duration::from_secs(2)).await;
+    }
+    stage.store.run(&["fetch", "--revision", &last, &stage.path("s.db")]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_time_at_which_the_agent_was_frozen_gives_a_warning() {
+    let stage = Stage::start(QUORATE, 1).await;
+    let recorder = stage.recorder("100ms");
+    stage.status(|status| status["recorded_at"].is_string()).await;
+    recorder.signal(rustix::process::Signal::STOP);
+    let revision = put(&client(&stage.cluster.endpoints()).await, "a", "1").await;
+    tokio::time::sleep(Duration::from_secs(16)).await;
+    let frozen_at = Timestamp::now().to_string();
+    recorder.signal(rustix::process::Signal::CONT);
+    stage.store.wait_recorded(revision).await;
+    let fetch = ["fetch", "--time", &frozen_at, &stage.path("s.db"), "--output", "json"];
+    let fetched = stage.store.run(&fetch).await.ok().json();
+    assert!(fetched["revision"] == 1 && fetched["warnings"][0].is_string(), "{fetched}");
+}

@@ -45,6 +45,15 @@ impl RecoverCommand {
         }
         let wanted = self.from_backup.as_ref().unwrap_or(&Wanted::Latest);
         let backup = find_backup(&catalogue, self.cluster_id.as_deref(), wanted)?;
+        let cluster_id = cluster_of(&backup.cluster_id);
+        let all = timelines::summaries(&catalogue, |it| cluster_of(it) == cluster_id);
+        if all.len() > 1 {
+            eprint!("This cluster has several timelines:\n{}", timelines::table(&all));
+        }
+        let loss = catalogue.key_loss(&backup.cluster_id);
+        if let Some(loss) = loss.filter(|loss| !loss.pinned.contains(&backup.id)) {
+            eprintln!("Warning: {loss}. {}", loss.hint());
+        }
         let mut sources = in_store(&catalogue, &backup.cluster_id);
         // The revisions of other imported files may belong to other clusters.
         if backup.import.is_some() {

@@ -12,6 +12,11 @@ const PATIENCE: Duration = Duration::from_secs(60);
 pub struct Running(Child);
 
 impl Running {
+    pub fn signal(&self, signal: rustix::process::Signal) {
+        let pid = rustix::process::Pid::from_child(&self.0);
+        rustix::process::kill_process(pid, signal).expect("a signal");
+    }
+
     pub fn start(agent: &Agent, arguments: &[&str]) -> Self {
         Self(agent.command(&[&["run"], arguments].concat()).spawn().expect("the agent starts"))
     }
