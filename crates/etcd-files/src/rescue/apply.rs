@@ -194,6 +194,7 @@ fn checkpoint_leases(state: &mut State<'_>, request: &LeaseCheckpointRequest) {
 fn change_alarm(state: &mut State<'_>, request: &AlarmRequest) {
     let alarm = etcdserverpb::AlarmMember { member_id: request.member_id, alarm: request.alarm };
     match request.action() {
+        AlarmAction::Activate if request.alarm == AlarmType::None as i32 => {}
         AlarmAction::Activate => {
             state.alarms.insert((alarm.alarm, alarm.member_id));
             state.change(bucket::ALARM, &alarm.encode_to_vec(), Some(Vec::new()));

@@ -19,6 +19,7 @@ use crate::rows::bucket;
 const INVALID: Applied = Applied::Refused("invalid auth management");
 const NO_USER: Applied = Applied::Refused("user name not found");
 const NO_ROLE: Applied = Applied::Refused("role name not found");
+const BAD_HASH: Applied = Applied::Refused("password hash is not valid base64");
 
 /// Applies an auth request. Returns `None` for any other request.
 pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest) -> Option<Applied> {
@@ -101,7 +102,7 @@ fn add_user(state: &mut State<'_>, request: &AuthUserAddRequest) -> Applied {
         true => Some(Bytes::new()),
         false => hashed(&request.hashed_password),
     };
-    let Some(password) = password else { return CLEAR_PASSWORD };
+    let Some(password) = password else { return BAD_HASH };
     put_user(
         state,
         authpb::User {
@@ -114,14 +115,10 @@ fn add_user(state: &mut State<'_>, request: &AuthUserAddRequest) -> Applied {
     finish(state)
 }
 
-const CLEAR_PASSWORD: Applied = Applied::Impossible(
-    "it sets a password that only a server can hash; start a server on a copy of the directory instead",
-);
-
-/// Decodes a bcrypt hash. Returns `None` if the request carries none, as in etcd 3.4.
+/// Decodes a password hash, which may be empty. `decode_request` has already hashed the plaintext
+/// passwords of etcd 3.4.
 fn hashed(base64: &str) -> Option<Bytes> {
-    let decoded = base64::engine::general_purpose::STANDARD.decode(base64).ok()?;
-    (!decoded.is_empty()).then(|| Bytes::from(decoded))
+    base64::engine::general_purpose::STANDARD.decode(base64).ok().map(Bytes::from)
 }
 
 fn delete_user(state: &mut State<'_>, name: &str) -> Applied {
@@ -143,7 +140,7 @@ fn change_password(state: &mut State<'_>, request: &AuthUserChangePasswordReques
     match hashed(&request.hashed_password) {
         Some(password) if !no_password => user.password = password,
         _ if no_password => user.password = Bytes::new(),
-        _ => return CLEAR_PASSWORD,
+        _ => return BAD_HASH,
     }
     put_user(state, user);
     finish(state)

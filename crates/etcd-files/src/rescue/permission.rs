@@ -1,7 +1,7 @@
 //! Permission checks, as in `etcd:server/etcdserver/apply/auth.go` and `auth/store.go`. etcd checks
 //! at apply time, so the log contains denied requests, which must change nothing.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use prost::Message;
@@ -58,7 +58,11 @@ impl Auth {
         let mut granted: Vec<Interval> =
             fitting.map(|p| Interval::new(&p.key, &p.range_end)).collect();
         granted.sort();
-        let wanted = Interval::new(&need.key, &need.range_end);
+        let mut wanted = Interval::new(&need.key, &need.range_end);
+        // A reversed range contains no key, so only its start key is checked.
+        if wanted.end.as_ref().is_some_and(|end| *end <= wanted.start) {
+            wanted = Interval::new(&need.key, &[]);
+        }
         // Adjacent grants combine to cover a range.
         let mut reached = wanted.start.clone();
         for interval in granted {
@@ -102,6 +106,10 @@ pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<
     if !auth.is_enabled {
         return None;
     }
+    // Root may revoke any lease, even with an outdated auth revision.
+    if request.lease_revoke.is_some() && check_admin(state, request).is_none() {
+        return None;
+    }
     let needs = needs(state, request);
     // Compactions are authorized before they are proposed, and the server proposes some without a
     // user.
@@ -141,24 +149,25 @@ pub(super) fn check_admin(state: &State<'_>, request: &InternalRaftRequest) -> O
 }
 
 fn needs(state: &State<'_>, request: &InternalRaftRequest) -> Vec<Need> {
-    let mut needs = Vec::new();
+    let (mut needs, mut leases) = (Vec::new(), BTreeSet::new());
     if let Some(put) = &request.put {
-        of_put(put, &mut needs);
-        of_lease(state, put.lease, &mut needs);
+        of_put(put, &mut needs, &mut leases);
     }
     if let Some(delete) = &request.delete_range {
         of_delete(delete, &mut needs);
     }
     if let Some(txn) = &request.txn {
-        of_txn(txn, &mut needs);
+        of_txn(txn, &mut needs, &mut leases);
     }
     if let Some(revoke) = &request.lease_revoke {
-        of_lease(state, revoke.id, &mut needs);
+        leases.insert(revoke.id);
     }
+    of_leases(state, leases, &mut needs);
     needs
 }
 
-fn of_put(put: &PutRequest, needs: &mut Vec<Need>) {
+fn of_put(put: &PutRequest, needs: &mut Vec<Need>, leases: &mut BTreeSet<i64>) {
+    leases.insert(put.lease);
     let need = |is_write| Need { key: put.key.clone(), range_end: Bytes::new(), is_write };
     needs.push(need(true));
     if put.prev_kv {
@@ -176,11 +185,12 @@ fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<Need>) {
 }
 
 /// Using or revoking a lease requires write permission on all its keys.
-fn of_lease(state: &State<'_>, id: i64, needs: &mut Vec<Need>) {
-    if id == 0 {
+fn of_leases(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<Need>) {
+    leases.remove(&0);
+    if leases.is_empty() {
         return;
     }
-    let attached = state.live.iter().filter(|(_, live)| live.lease == id);
+    let attached = state.live.iter().filter(|(_, live)| leases.contains(&live.lease));
     needs.extend(attached.map(|(key, _)| Need {
         key: key.clone(),
         range_end: Bytes::new(),
@@ -189,16 +199,16 @@ fn of_lease(state: &State<'_>, id: i64, needs: &mut Vec<Need>) {
 }
 
 /// Requires the permissions of both branches, whichever runs.
-fn of_txn(txn: &TxnRequest, needs: &mut Vec<Need>) {
+fn of_txn(txn: &TxnRequest, needs: &mut Vec<Need>, leases: &mut BTreeSet<i64>) {
     for compare in &txn.compare {
         let (key, range_end) = (compare.key.clone(), compare.range_end.clone());
         needs.push(Need { key, range_end, is_write: false });
     }
     for operation in txn.success.iter().chain(&txn.failure) {
         match &operation.request {
-            Some(Request::RequestPut(put)) => of_put(put, needs),
+            Some(Request::RequestPut(put)) => of_put(put, needs, leases),
             Some(Request::RequestDeleteRange(delete)) => of_delete(delete, needs),
-            Some(Request::RequestTxn(inner)) => of_txn(inner, needs),
+            Some(Request::RequestTxn(inner)) => of_txn(inner, needs, leases),
             Some(Request::RequestRange(range)) => {
                 let (key, range_end) = (range.key.clone(), range.range_end.clone());
                 needs.push(Need { key, range_end, is_write: false });

@@ -81,9 +81,11 @@ fn evaluate(state: &State<'_>, compare: &Compare) -> Result<bool> {
     Ok(true)
 }
 
+/// As in etcd, an unknown target compares as equal, and an unknown result operator succeeds.
 fn holds(compare: &Compare, pair: &mvccpb::KeyValue) -> bool {
     let union = compare.target_union.as_ref();
     let order = match compare.target() {
+        _ if CompareTarget::try_from(compare.target).is_err() => std::cmp::Ordering::Equal,
         CompareTarget::Value => {
             let wanted = match union {
                 Some(TargetUnion::Value(value)) => &value[..],
@@ -111,6 +113,7 @@ fn holds(compare: &Compare, pair: &mvccpb::KeyValue) -> bool {
         }
     };
     match compare.result() {
+        _ if CompareResult::try_from(compare.result).is_err() => true,
         CompareResult::Equal => order.is_eq(),
         CompareResult::NotEqual => order.is_ne(),
         CompareResult::Greater => order.is_gt(),
