@@ -13,6 +13,8 @@ mod member;
 mod migration;
 mod observer;
 mod peer_listener;
+#[cfg(test)]
+mod replay_equivalence;
 mod restore;
 mod run;
 mod signals;
