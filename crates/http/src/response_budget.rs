@@ -384,7 +384,7 @@ mod tests {
         stalled.keep_bytes(Bytes::from_static(b"response"));
         chunk.keep_chunk(RangeStreamResponse::default());
         budget.pool.drop_stalled(Duration::from_secs(3600));
-        assert_eq!(stalled.take_bytes(3).unwrap().unwrap(), "ans");
+        assert_eq!(stalled.take_bytes(3).unwrap().unwrap(), "res");
         budget.pool.drop_stalled(Duration::ZERO);
         assert!(stalled.take_bytes(3).is_err() && chunk.take_chunk().is_err());
         being_built.keep_bytes(Bytes::from_static(b"x"));

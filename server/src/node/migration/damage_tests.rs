@@ -62,7 +62,7 @@ fn a_log_that_ends_too_early_is_refused_before_the_move() {
         &[&b"consistent_index"[..], &9_u64.to_be_bytes()].concat(),
     );
     let error = refused(&layout);
-    assert!(error.contains("ends here with entry 3"), "{error}");
+    assert!(error.contains("the log ends at entry 3"), "{error}");
     assert!(error.contains("applied up to entry 9"), "{error}");
 }
 
