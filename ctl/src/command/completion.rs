@@ -10,6 +10,7 @@ use std::ffi::OsString;
 /// To load it in bash: `source <(quoratectl completion bash)`.
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// bash, zsh, fish or powershell
     #[arg(value_name = "SHELL")]
     shell: Vec<OsString>,
 }

@@ -18,11 +18,13 @@ pub struct Args {
 enum Action {
     /// Checks whether the cluster can be downgraded to VERSION (X.Y.Z)
     Validate {
+        /// Target version, for example 3.6.0
         #[arg(value_name = "VERSION")]
         version: Vec<OsString>,
     },
     /// Starts a downgrade to VERSION (X.Y.Z)
     Enable {
+        /// Target version, for example 3.6.0
         #[arg(value_name = "VERSION")]
         version: Vec<OsString>,
     },

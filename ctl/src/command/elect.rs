@@ -16,6 +16,7 @@ const SESSION_TTL: i64 = 60;
 /// Campaigns in election NAME with PROPOSAL until interrupted, or observes its leaders
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// Election name, and the value to publish as its leader
     #[arg(value_name = "NAME [PROPOSAL]")]
     words: Vec<OsString>,
     /// Observe instead of campaigning

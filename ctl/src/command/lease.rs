@@ -18,16 +18,19 @@ pub struct Args {
 enum Action {
     /// Grants a lease of TTL seconds
     Grant {
+        /// Time to live in seconds
         #[arg(value_name = "TTL")]
         ttl: Vec<OsString>,
     },
     /// Revokes a lease and deletes its keys
     Revoke {
+        /// Lease ID in hexadecimal
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
     },
     /// Shows the remaining TTL of a lease
     Timetolive {
+        /// Lease ID in hexadecimal
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
         /// Also list the keys attached to the lease
@@ -41,6 +44,7 @@ enum Action {
     },
     /// Renews a lease until interrupted
     KeepAlive {
+        /// Lease ID in hexadecimal
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
         /// Renew once and exit

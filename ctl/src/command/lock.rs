@@ -18,6 +18,7 @@ use std::process::{Command, Stdio};
 /// through.
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// Lock name, and optionally a command to run while holding the lock
     #[arg(value_name = "NAME [COMMAND …]")]
     words: Vec<OsString>,
     /// Seconds until the lock is released if this process dies

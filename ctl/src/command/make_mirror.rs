@@ -27,6 +27,7 @@ const REPORT_INTERVAL: Duration = Duration::from_secs(30);
 /// Copies keys to another cluster, then replicates changes until interrupted
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// Client endpoint of the destination cluster
     #[arg(value_name = "DESTINATION")]
     destination: Vec<OsString>,
     /// Mirror only keys with this prefix

@@ -23,6 +23,7 @@ pub struct Args {
 enum Action {
     /// Adds a member and prints the settings to start it with
     Add {
+        /// Name of the new member
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
         /// Peer URLs of the new member, comma-separated
@@ -36,6 +37,7 @@ enum Action {
     },
     /// Permanently removes a member
     Remove {
+        /// Member ID in hexadecimal, as shown by `member list`
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
         #[command(flatten)]
@@ -43,6 +45,7 @@ enum Action {
     },
     /// Replaces a member's peer URLs
     Update {
+        /// Member ID in hexadecimal, as shown by `member list`
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
         /// The new peer URLs, comma-separated
@@ -59,6 +62,7 @@ enum Action {
     },
     /// Promotes a learner to a voting member
     Promote {
+        /// Member ID in hexadecimal, as shown by `member list`
         #[arg(value_name = "MEMBER")]
         id: Vec<OsString>,
         #[command(flatten)]

@@ -12,6 +12,7 @@ use std::ffi::OsString;
 /// Transfers leadership to another member. The current leader must be in --endpoints
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// ID of the new leader in hexadecimal, as shown by `member list`
     #[arg(value_name = "MEMBER")]
     target: Vec<OsString>,
     #[command(flatten)]

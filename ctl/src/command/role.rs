@@ -21,16 +21,19 @@ pub struct Args {
 enum Action {
     /// Adds a role
     Add {
+        /// Role name
         #[arg(value_name = "ROLE")]
         name: Vec<OsString>,
     },
     /// Deletes a role and revokes it from all users
     Delete {
+        /// Role name
         #[arg(value_name = "ROLE")]
         name: Vec<OsString>,
     },
     /// Shows a role's permissions
     Get {
+        /// Role name
         #[arg(value_name = "ROLE")]
         name: Vec<OsString>,
     },
@@ -41,6 +44,7 @@ enum Action {
     },
     /// Grants a role permission on keys. TYPE is read, write or readwrite
     GrantPermission {
+        /// Role name, permission type, key, and optionally the exclusive end of a range
         #[arg(value_name = "ROLE TYPE KEY [END]")]
         words: Vec<OsString>,
         /// All keys that start with KEY
@@ -52,6 +56,7 @@ enum Action {
     },
     /// Revokes a permission from a role. The range must match the granted range
     RevokePermission {
+        /// Role name, key, and optionally the exclusive end of a range
         #[arg(value_name = "ROLE KEY [END]")]
         words: Vec<OsString>,
         /// All keys that start with KEY

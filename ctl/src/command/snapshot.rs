@@ -28,6 +28,7 @@ pub struct Args {
 enum Action {
     /// Saves a snapshot to FILE. --endpoints must name exactly one member
     Save {
+        /// Snapshot file to write
         #[arg(value_name = "FILE")]
         file: Vec<OsString>,
     },

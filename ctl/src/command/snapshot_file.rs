@@ -30,6 +30,7 @@ pub enum Action {
     ///
     /// FILE may also be the data directory of a stopped etcd or Quorate member.
     Status {
+        /// Snapshot file or data directory to inspect
         #[arg(value_name = "FILE")]
         file: Vec<OsString>,
     },

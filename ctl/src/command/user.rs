@@ -19,6 +19,7 @@ pub struct Args {
 enum Action {
     /// Adds a user. Prompts for the password unless it is given as NAME:PASSWORD
     Add {
+        /// User name
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
         /// Prompt for the password twice. With =false, read it from stdin
@@ -33,11 +34,13 @@ enum Action {
     },
     /// Deletes a user
     Delete {
+        /// User name
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
     },
     /// Shows a user's roles
     Get {
+        /// User name
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
         /// Also show the permissions of each role
@@ -51,6 +54,7 @@ enum Action {
     },
     /// Changes a user's password
     Passwd {
+        /// User name
         #[arg(value_name = "NAME")]
         name: Vec<OsString>,
         /// Prompt for the password twice. With =false, read it from stdin
@@ -59,11 +63,13 @@ enum Action {
     },
     /// Grants a role to a user
     GrantRole {
+        /// User name and role name
         #[arg(value_name = "USER ROLE")]
         names: Vec<OsString>,
     },
     /// Revokes a role from a user
     RevokeRole {
+        /// User name and role name
         #[arg(value_name = "USER ROLE")]
         names: Vec<OsString>,
     },

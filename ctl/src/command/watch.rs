@@ -28,6 +28,7 @@ use tokio::task::LocalSet;
 /// The range can also be set with ETCDCTL_WATCH_KEY and ETCDCTL_WATCH_RANGE_END.
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// Key to watch, and optionally the exclusive end of a range and a command to run
     #[arg(value_name = "KEY [RANGE_END] [-- COMMAND …]")]
     words: Vec<OsString>,
     /// Read `watch [OPTIONS] KEY [RANGE_END]` and `progress` commands from stdin
