@@ -250,7 +250,7 @@ impl Names {
     }
 }
 
-/// `Path::join` without the slash that an empty rest would leave.
+/// Like `Path::join`, but adds no trailing slash if the second path is empty.
 fn join(to: &Path, rest: &Path) -> PathBuf {
     if rest.as_os_str().is_empty() { to.to_owned() } else { to.join(rest) }
 }

@@ -22,7 +22,7 @@ const REVISIONS_PER_CLAIM: i64 = if cfg!(test) { 4 } else { 2048 };
 const REVISION_MAX: i64 = i64::MAX - 1;
 /// While one thread waits for the disk, another sorts.
 const THREADS_PER_CORE: usize = 2;
-/// No disk keeps more threads than this busy.
+/// More threads than this do not read faster on any disk.
 const THREADS_MAX: usize = 12;
 
 /// An open store, its single writer, and any unfinished compaction.

@@ -53,8 +53,8 @@ pub(crate) type CoreStoredMembership = openraft::StoredMembership<LeaderId, Memb
 pub(crate) type CoreSnapshotMeta = openraft::SnapshotMeta<LeaderId, MemberId, EmptyNode>;
 pub(crate) type CoreSnapshot<D> = openraft::Snapshot<LeaderId, MemberId, EmptyNode, D>;
 
-/// The position before the first entry. The log starts at index 1, as etcd's does. openraft starts at 0, so it is told
-/// that entry 0 existed and has been purged.
+/// The position before the first entry. The log starts at index 1, as etcd's does. openraft starts at 0, so the log
+/// store reports that entry 0 existed and has been purged.
 pub(crate) const ORIGIN: LogId = LogId { leader_id: LeaderId { term: 0, node_id: 0 }, index: 0 };
 
 pub(crate) fn log_id(mark: &AppliedMark) -> LogId {

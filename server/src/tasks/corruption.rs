@@ -1,7 +1,7 @@
 //! Corruption checks: compares the members' data hashes at startup, periodically and after compactions. Members in the
 //! minority get the CORRUPT alarm, which makes the cluster reject writes.
 //!
-//! Follows `etcd:server/etcdserver/corrupt.go`, except that the majority decides. etcd blames whoever differs from the
+//! Follows `etcd:server/etcdserver/corrupt.go`, except that the majority decides. etcd blames any member that differs from the
 //! leader, and does not let a healthy member start next to a corrupt one.
 
 use crate::apply::{Outcome, State};

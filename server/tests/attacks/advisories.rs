@@ -223,7 +223,7 @@ fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
     assert_eq!(is_served(&pki, &revoked, grpc, http), (false, false));
 }
 
-/// GHSA-6vch-q96h-7gc3: unfinished TLS handshakes are kept forever. Quorate closes them while the old etcd still holds its own.
+/// GHSA-6vch-q96h-7gc3: unfinished TLS handshakes are kept forever. Quorate closes them, but the old etcd does not.
 #[test]
 fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
     let folder = tempfile::tempdir().unwrap();

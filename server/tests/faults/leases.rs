@@ -19,7 +19,7 @@ use super::{query, rpc};
 
 /// Hangs the leader's WAL, and returns when a sync is blocked in it.
 async fn hang_wal(fixture: &Fixture, leader: usize) {
-    // A single small write to an idle, fast WAL is the case that invites a sync on raft's thread.
+    // A single small write to an idle, fast WAL is the most likely to be synced on raft's thread.
     put(&fixture.urls[leader], "k", "fast").await;
     sleep(Duration::from_millis(200)).await;
     let disk = fixture.disk(leader, Component::Wal);

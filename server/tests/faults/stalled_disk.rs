@@ -39,7 +39,7 @@ async fn leader_steps_aside_and_recovers(component: Component) {
     wait_until_ready(url).await;
     let disk = fixture.disk(stalled, component);
     disk.hang();
-    // Too large for any shortcut for small writes: the sync blocks a writer thread, and heartbeats continue.
+    // Too large for a small-write fast path: the sync blocks a writer thread, and heartbeats continue.
     let mut kv = query::kv(&healthy[0], rpc::ATTEMPT);
     let _ = kv.put(rpc::put_request("large", vec![b'x'; MIB as usize])).await;
     let writer = rpc::keep_writing(&healthy[0]);

@@ -41,7 +41,7 @@ fn log_of(data_dir: &Path) -> Vec<u8> {
     log
 }
 
-/// This holds on the leader and on a follower. Unknown fields are dropped.
+/// The WAL has the client's bytes on both the leader and a follower. Unknown fields are dropped.
 #[tokio::test]
 async fn a_put_is_logged_as_it_was_sent() {
     let folder = tempfile::tempdir().unwrap();

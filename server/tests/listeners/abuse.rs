@@ -285,7 +285,7 @@ fn half_open_connections_do_not_block_other_clients() {
         }
     }
     etcdctl(Version::V3_7_4, &flags, "put a b").good();
-    // All but the newest have been closed, and those follow soon.
+    // All but the newest have been closed, and those time out soon.
     until("the half-open ones are gone", || {
         held.retain_mut(|stream| {
             stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();

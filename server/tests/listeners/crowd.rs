@@ -15,10 +15,10 @@ use testbed::Version;
 
 const CONNECTIONS: usize = 10_000;
 const WATCHERS: usize = 100_000;
-/// Watchers of one stream; real clients have fewer.
+/// Watchers per stream. Real clients have fewer.
 const PER_STREAM: usize = 10_000;
 const LEASES: usize = 30_000;
-/// Grants at a time.
+/// Concurrent lease grants.
 const LEASE_WORKERS: usize = 500;
 
 fn member(folder: &std::path::Path) -> SingleNode {

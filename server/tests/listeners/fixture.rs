@@ -127,7 +127,7 @@ impl SingleNode {
     }
 }
 
-/// Starts a single member of Quorate and then one of etcd, each when the iterator reaches it, named `ours` and `etcd`.
+/// Lazily starts a single Quorate member named `ours`, then a single etcd member named `etcd`.
 pub fn both(folder: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, SingleNode)> {
     let programs = [("ours", ours()), ("etcd", etcd())];
     programs

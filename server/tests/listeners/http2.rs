@@ -84,7 +84,7 @@ fn cancelling_many_reads_keeps_the_connection() {
     wire.send(&waiting.into_iter().flat_map(cancel).collect::<Vec<u8>>());
     wire.round_trip();
 
-    // What a server finds in its socket buffer after a pause.
+    // Simulates the backlog that a server finds in its socket buffer after a pause.
     let backlog = many_streams(100_001).into_iter().flat_map(|id| [range(id), cancel(id)].concat());
     wire.send(&backlog.collect::<Vec<u8>>());
     wire.round_trip();

@@ -96,7 +96,7 @@ async fn revision_compaction_keeps_what_etcds_keeps() {
         assert!(!is_compacted(&caller, 1).await, "{kind}: at once");
         callers.push((kind, caller));
     }
-    // 251 revisions, of which the last hundred and one can still be read.
+    // 251 revisions, of which the last 101 can still be read.
     for (kind, caller) in &callers {
         let begun = Instant::now();
         while !is_compacted(caller, 1).await {

@@ -15,7 +15,7 @@ use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
 
-/// Errors of etcd's table that no client can provoke at will.
+/// Errors of etcd's table that a client cannot trigger reliably.
 const UNPROVOKABLE: &[(E, &str)] = &[
     (E::WatchCanceled, "sent only to a client that has closed its own stream"),
     (E::MemberExists, "IDs hash the URLs and the time; duplicate URLs are rejected first"),

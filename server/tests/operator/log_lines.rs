@@ -28,7 +28,7 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
     until(message, || async { find() }).await
 }
 
-/// A peer that stops and comes back is logged with etcd's messages and fields. Quorate also logs the released field `peer`.
+/// A peer that stops and comes back is logged with etcd's messages and fields. Quorate also logs `peer`, as earlier releases did.
 #[tokio::test]
 async fn peer_outages_are_logged_as_by_etcd() {
     for program in both_servers() {

@@ -30,7 +30,7 @@ async fn capacity(url: &str, value: usize) -> usize {
     panic!("the quota does not hold");
 }
 
-/// This holds for any size, although redb rounds a row up to a power of two of pages.
+/// The quota holds as much as etcd's for any value size, although redb rounds a row up to a power-of-two page count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_fill_the_quota_as_in_etcd() {
     let folder = tempfile::tempdir().unwrap();

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 use testbed::free_ports;
 
-/// How long etcd wants members to have been connected before one is removed or added (`HealthInterval`).
+/// How long members must have been connected before etcd allows a membership change (`HealthInterval`).
 const CONNECTED: Duration = Duration::from_secs(5);
 
 /// Timings for distant members, which make periodic peer checks infrequent.

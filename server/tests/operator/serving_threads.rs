@@ -55,7 +55,7 @@ fn serving_cpu(process: &Process) -> Duration {
     Duration::from_millis(10 * stats.iter().map(ticks).sum::<u64>())
 }
 
-/// A small limit does not make a read small. CPU time is compared instead of latency, so machine load does not matter.
+/// A read with a small limit can still be expensive. CPU time is compared instead of latency, so machine load does not matter.
 #[tokio::test]
 async fn expensive_reads_with_a_small_limit_run_elsewhere() {
     let directory = tempfile::tempdir().unwrap();
@@ -173,7 +173,7 @@ async fn a_hung_disk_read_does_not_stall_connections() {
         let mut renewals = leases.lease_keep_alive(renewal).await.unwrap().into_inner();
         assert_eq!(renewals.message().await.unwrap().unwrap().ttl, 600);
         assert_eq!(caller.kv().range(get(1000)).await.unwrap().into_inner().kvs[0].value, "new");
-        // Connections are dealt to the serving threads in turn.
+        // Connections are assigned to the serving threads round-robin.
         for _ in threads(process, "api-", "comm") {
             let mut curl = tokio::process::Command::new("curl");
             let probe = curl.args(["-sf", &format!("{url}/livez")]).kill_on_drop(true).output();
@@ -195,7 +195,7 @@ async fn a_hung_disk_read_does_not_stall_connections() {
     assert!(!log.contains("poisoned") && !log.contains("panicked"), "{log}");
 }
 
-/// Results above the bounds of the serving thread are complete.
+/// A read that is too large for the serving thread still returns its complete result.
 #[tokio::test]
 async fn long_lease_lists_and_large_responses_are_complete() {
     let directory = tempfile::tempdir().unwrap();

@@ -57,7 +57,7 @@ async fn log_of(program: &Path) -> String {
     cluster.members[0].process.log_text()
 }
 
-/// The lines with this message about our requests, with what differs between two runs blanked.
+/// The log lines with this message about the test's requests, with nondeterministic values masked.
 fn lines(log: &str, message: &str) -> Vec<Value> {
     let lines = log.lines().filter_map(|line| serde_json::from_str::<Value>(line).ok());
     let mut lines: Vec<Value> = lines.filter(|line| line["msg"] == message).collect();

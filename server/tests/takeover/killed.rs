@@ -39,7 +39,7 @@ async fn killed(version: Version) {
     println!("{}: {} acknowledged, {} from the log", version.name(), puts.len(), rescued.entries);
 }
 
-/// This holds for every etcd release. A copy of the database alone would lose writes.
+/// Acknowledged writes are recovered for every etcd release. A copy of the database alone would lose writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_etcd_loses_nothing_to_our_reader() {
     for _ in 0..rounds() {

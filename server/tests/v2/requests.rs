@@ -43,7 +43,7 @@ PUT /type?value=q <application/json< {}
 DELETE /type < prevValue=wrong
 GET /type
 
-# Texts
+# Escaping and encodings
 PUT /text < value=<b>%26amp;</b>
 PUT /text < value=%3Cb%3E%26amp%3B%3C%2Fb%3E
 PUT /text < value=a%22b%5Cc%2F
@@ -69,7 +69,7 @@ PUT /%FF < value=1
 GET /%FF
 GET /nothing%3C%FF
 
-# Forms that are broken
+# Malformed forms
 PUT /form < value=%zz
 PUT /form < value=%f
 PUT /form < value=a;b=c
@@ -81,7 +81,7 @@ PUT /form < value
 GET /form?&&
 DELETE /form
 
-# Values of parameters, each of those that there are
+# Valid and invalid values of every parameter
 GET /foo?recursive=1
 GET /foo?recursive=t
 GET /foo?recursive=TRUE
@@ -263,7 +263,7 @@ GET /h?recursive=true&sorted=true
 DELETE /h?recursive=true
 DELETE /_hidden
 
-# In order
+# In-order keys
 POST /queue < value=job1
 POST /queue < value=job2
 POST /queue?dir=true
@@ -278,7 +278,7 @@ POST /queue/sub/way < value=x
 DELETE /queue?recursive=true
 POST <application/json< {"a":1}
 
-# Times to live
+# TTLs
 PUT /ttl?ttl=100 < value=1
 GET /ttl
 PUT /ttl < value=2&ttl=100
@@ -366,6 +366,6 @@ PUT ~/v2/members/1234 <application/json< {"peerURLs":["http://127.0.0.1:1"]}
 PUT ~/v2/members/nope <application/json< {"peerURLs":["http://127.0.0.1:1"]}
 PUT ~/v2/members/1234 <application/json< {"peerURLs":[]}
 
-# What is left
+# The final state
 GET /?recursive=true&sorted=true
 "##;

@@ -1,5 +1,5 @@
-//! Checks on real etcd and Quorate members that dead, hung, unreachable, inaccessible and unstarted members are told
-//! apart, and that nothing destructive is proposed for a member that may be alive.
+//! Checks on real etcd and Quorate members that the model distinguishes dead, hung, unreachable, inaccessible and
+//! unstarted members, and that nothing destructive is proposed for a member that may be alive.
 
 use std::path::PathBuf;
 use std::time::{Duration, Instant};

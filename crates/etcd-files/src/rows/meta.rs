@@ -38,7 +38,7 @@ struct ConfState {
     voters_outgoing: Vec<u64>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     learners_next: Vec<u64>,
-    /// Always written, as up to 3.6; 3.7 omits it when unset and reads both.
+    /// Always written, as etcd did up to 3.6. etcd 3.7 omits it when unset, and reads both forms.
     auto_leave: bool,
 }
 

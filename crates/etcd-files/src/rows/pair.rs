@@ -1,4 +1,4 @@
-//! Zero-allocation parsing of the values in bucket `key`, of which there may be a hundred million.
+//! Parses the values in bucket `key` without allocating, because there can be a hundred million.
 //! To get the user's value, decode a `mvccpb.KeyValue` instead.
 
 use prost::encoding::WireType::{LengthDelimited, Varint};

@@ -20,8 +20,8 @@
 //! 3. Any further record, which must belong to a later batch.
 //!
 //! The third record was written after a sync that covered the first, and therefore the tear. The
-//! tear is then corruption. With less evidence it may come from a crash and is repaired, so a tear
-//! in the last batch or two is undecidable.
+//! tear is then corruption. With less evidence, the tear is treated as crash damage and repaired.
+//! Corruption in the last batch or two therefore cannot be told from a crash.
 //!
 //! A record is verified against the stored checksum of its predecessor. The first one after a tear
 //! can only be verified by its successor. Only an unbroken chain counts, so remains of an older

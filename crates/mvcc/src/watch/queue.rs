@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 
-/// Delay before a connection polls again after getting nothing for lack of room.
+/// Delay before a connection polls again when the memory budget had no room for its events.
 const POLL_RETRY: Duration = Duration::from_millis(100);
 
 /// The queued messages, and the watchers that are waiting for room.

@@ -7,14 +7,14 @@ use tokio::time::Instant;
 
 /// Number of recent WAL syncs whose median represents a disk's speed.
 const SAMPLES: usize = 16;
-/// A faster disk than this is never worth an election, however fast the others are.
+/// A disk that syncs faster than this never triggers a transfer, however fast the other disks are.
 const SLOW_SYNC: Duration = Duration::from_millis(20);
 /// How many times slower than a follower the leader must be.
 const SLOWER_BY: u32 = 4;
 /// Election timeouts for which the difference must persist.
 const PERSISTENCE: u32 = 10;
-/// Election timeouts before the same member transfers for slowness again. Doubles with each transfer, because slowness
-/// that follows the leader (its load, not its disk) must not pass leadership around forever.
+/// Election timeouts before the same member transfers for slowness again. Doubles with each transfer. Otherwise, if the
+/// leader's load causes the slowness instead of its disk, leadership would rotate forever.
 const COOLDOWN: u32 = 600;
 const COOLDOWN_DOUBLINGS_MAX: u32 = 7;
 

@@ -32,8 +32,8 @@ use quorate_state::types::MemberId;
 
 /// Minimum interval between two pings of a peer.
 const PING_MIN: Duration = Duration::from_millis(100);
-/// When a leader closes its stream because it removed this member, it gets this long to apply the removal before it is
-/// pinged.
+/// Delay before pinging a peer that closed its stream. If a leader closed it because it removed this member, the leader
+/// needs this time to apply the removal.
 const APPLY_TIME: Duration = Duration::from_millis(20);
 
 /// The gRPC transport to the peers. Clones share all state.

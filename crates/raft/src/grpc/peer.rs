@@ -128,8 +128,8 @@ impl PeerLink {
         }
         let is_broken = match error {
             Some(PeerError::Unreachable(_)) => true,
-            // Before the first response, the connection attempt may still be running. Switching would cancel it, and it
-            // fails by itself if the URL does not work.
+            // Before the first response, the connection attempt may still be running, and switching would cancel it.
+            // If the URL does not work, that attempt fails anyway.
             Some(PeerError::Timeout) => connections.has_responded,
             _ => false,
         };
@@ -140,8 +140,8 @@ impl PeerLink {
         }
     }
 
-    /// Records a ping response, and returns true if the peer was inactive. The peer is active from its own first
-    /// request, as in etcd, where a starting member connects to the others before it is ready for clients.
+    /// Records a ping response, and returns true if the peer was inactive. The peer counts as active since the first
+    /// request that it sent, as in etcd, where a starting member connects to the others before it is ready for clients.
     pub(super) fn answered(&self, round_trip: Duration) -> bool {
         self.round_trip_us.store(round_trip.as_micros() as u64, Ordering::Relaxed);
         let (mut liveness, now) = (self.liveness.lock(), Instant::now());

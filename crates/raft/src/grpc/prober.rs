@@ -30,7 +30,7 @@ impl Prober {
                 peer_id = format_args!("{:x}", peer.id),
                 peer = format_args!("{:x}", peer.id),
                 "peer became active"
-            ); // `peer` is the released field name.
+            ); // Earlier releases logged the field `peer`.
         }
     }
 

@@ -132,7 +132,7 @@ impl LeaderOps {
         if !self.quorum_responds(&after.counting().collect::<Vec<_>>()).await {
             return Err(Refusal::NotNow);
         }
-        // Logged as a member update that, to etcd, changes nothing.
+        // Written to the log as a member update, which is a no-op for etcd.
         let member = Member { id, peer_urls, ..Member::default() };
         let context = ConfChangeContext { member, is_promote: false };
         let context =

@@ -149,7 +149,7 @@ fn encode_change(change: &ConfChange) -> Bytes {
     explicit.encode_to_vec().into()
 }
 
-/// Inside an entry, the membership has no mark of its own: the entry's log ID is its mark.
+/// A membership inside an entry stores no log position, because the entry's log ID provides it.
 fn encode_membership(membership: &Membership) -> Bytes {
     let stored = StoredMembership { membership: membership.clone(), ..StoredMembership::default() };
     stored.encode()

@@ -123,7 +123,7 @@ impl GroupWriter {
             self.synced.reach(last);
         }
         if took > SYNC_SLOW {
-            // `took_ms` is the released field name.
+            // Earlier releases logged the field `took_ms`.
             let took_ms = took.as_millis() as u64;
             tracing::warn!(?took, took_ms, expected_duration = ?SYNC_SLOW, "slow fdatasync");
         }

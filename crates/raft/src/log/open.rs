@@ -191,7 +191,7 @@ impl Boot {
         }
     }
 
-    /// The index up to which the log does not describe the state. A restored directory starts with a database that no
+    /// The index up to which replaying the log cannot rebuild the state. A restored directory starts with a database that no
     /// entry produced, and a snapshot record at its index. A follower without that state must get a snapshot, never the
     /// entries.
     fn first_state(&self, applied: u64) -> u64 {

@@ -21,8 +21,8 @@ use crate::disk_health::SyncTimes;
 use crate::error::Fatal;
 use crate::type_config::{Entry, LogId, TypeConfig, Vote};
 
-/// How long a new commit index waits for entries to be written with. It is never synced on its own, so the delay loses
-/// nothing, and under load it saves waking the thread.
+/// How long a new commit index is held so that it can be written with the next entries. It is never synced alone, so
+/// the delay loses nothing, and under load it saves a thread wakeup.
 const COMMIT_DELAY: Duration = Duration::from_millis(10);
 
 /// A queued WAL operation.

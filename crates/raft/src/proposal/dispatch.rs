@@ -1,6 +1,7 @@
 //! Passes proposals to openraft or to the leader, in groups. `propose` waits for their outcomes.
 //!
-//! openraft starts writing and sending with the first proposal it gets, so a group is submitted from raft's own thread.
+//! openraft starts writing and sending as soon as it gets the first proposal. Submitting from raft's own thread keeps a
+//! group together.
 
 use std::sync::Arc;
 
@@ -44,7 +45,7 @@ impl<O: Send + 'static> Shared<O> {
         let is_relayed = matches!(origin, Origin::Follower(_));
         let (sink, term): (Arc<dyn FailureSink>, _) = match origin {
             Origin::Local if !self.is_leader() => {
-                // The relay stops only at shutdown, which the caller notices by itself.
+                // The relay stops only at shutdown, which the caller detects separately.
                 let _ = self.relay.send(RelayItem::Proposal(request_id, command)).await;
                 return;
             }

@@ -133,7 +133,7 @@ async fn a_signed_token_outlives_its_members() {
     assert!(wire.call(put("k")).await.contains("invalid auth token"));
 }
 
-/// Expiry deletes a lease's keys whoever wrote them, and a holder with the right permissions can keep them alive.
+/// Expiry deletes a lease's keys regardless of who wrote them. A user with the required permissions can keep them alive.
 #[tokio::test]
 async fn leases_expire_under_authentication() {
     let members = Members::start(&[]);

@@ -130,7 +130,7 @@ async fn a_watch_ends_with_its_right() {
         put(root, "k1").await;
         let event = watching.next().await;
         assert_eq!((event.watch_id, event.events.len()), (id, 1), "{event:?}");
-        // Consecutive entries: the second must not be delivered.
+        // The revocation and the put are consecutive log entries. The put must not be delivered.
         ask(root, loss.clone()).await;
         put(root, "k1").await;
         put(root, "mark").await;

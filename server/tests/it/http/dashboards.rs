@@ -85,7 +85,7 @@ fn what_etcds_dashboard_and_alerts_ask_for_is_there() {
         let url = cluster.members[0].client_url.clone();
         for (path, body) in [
             ("/v3/kv/put", r#"{"key":"Zm9v"}"#),
-            // A finished stream, which the panel of open streams subtracts.
+            // A finished stream. The open streams panel subtracts finished from started streams.
             ("/v3/lease/keepalive", r#"{"ID":1}"#),
             // FailedPrecondition: one of the codes that count as a failure.
             ("/v3/auth/enable", "{}"),

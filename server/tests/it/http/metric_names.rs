@@ -89,7 +89,7 @@ fn names_types_labels_and_buckets_are_etcds() {
     assert!(differences.is_empty(), "{} differ\n{}", differences.len(), differences.join("\n"));
 }
 
-/// One fresh member shows every name of the reference list that needs no event, with its type.
+/// A fresh member exposes every metric in the reference list with the right type, except those that need an event first.
 #[test]
 fn a_fresh_member_shows_the_reference_list() {
     let folder = tempfile::tempdir().unwrap();
