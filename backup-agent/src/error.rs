@@ -18,7 +18,7 @@ pub enum AgentError {
     /// No member responded, or the response was an error.
     #[error("{what}")]
     Cluster {
-        /// What failed, with the server's own words.
+        /// Includes the server's error message.
         what: String,
     },
     /// The store is unreachable or returned an error.
@@ -26,7 +26,7 @@ pub enum AgentError {
     Store {
         /// The store, as `s3://bucket/prefix` or `file:///path`.
         store: String,
-        /// What failed, with the store's own words.
+        /// Includes the store's error message.
         what: String,
         /// Whether the same request may succeed when sent again.
         retryable: bool,
@@ -73,7 +73,6 @@ pub enum AgentError {
 }
 
 impl AgentError {
-    /// Builds an [`AgentError::Io`].
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { action, path, source }
@@ -88,12 +87,10 @@ impl AgentError {
         }
     }
 
-    /// Builds an [`AgentError::Refused`].
     pub fn refused(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::Refused { what: what.into(), hint: hint.into() }
     }
 
-    /// Builds an [`AgentError::Configuration`].
     pub fn configuration(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::Configuration { what: what.into(), hint: hint.into() }
     }

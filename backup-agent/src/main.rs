@@ -14,7 +14,7 @@ fn main() -> anyhow::Result<ExitCode> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     // Boxed: the state of the largest command would not fit the main thread's stack comfortably in debug builds.
     let result = runtime.block_on(Box::pin(execute(line)));
-    // A blocking read of a terminal must not hold the exit up.
+    // A blocking read from the terminal must not delay the exit.
     runtime.shutdown_background();
     Ok(result.map_or_else(|error| fail(&error), |()| ExitCode::SUCCESS))
 }

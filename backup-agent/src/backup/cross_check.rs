@@ -13,16 +13,16 @@ use super::survey::{MemberState, Survey};
 use crate::error::Result;
 use crate::format::manifest::{HashAnswer, HashOutcome, Proof, SnapshotFacts, Verdict};
 
-/// Longest wait for one member's hash: it reads its whole key space.
+/// Timeout of one member's HashKV, which reads its whole key space.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
-/// A member that has not applied the revision yet is asked again this often, with this pause.
+/// Retries for a member that has not applied the revision yet.
 const CATCH_UP_TRIES: u32 = 20;
 const CATCH_UP_PAUSE: Duration = Duration::from_millis(150);
 
 /// Computes HashKV of the snapshot as it would be after a compaction at the given revision.
 pub type HashAfterCompaction<'a> = &'a (dyn Fn(i64) -> Result<u32> + Send + Sync);
 
-/// Asks every member but `source_id` and sums up.
+/// Requests HashKV from every member except `source_id`, and derives the verdict.
 pub async fn prove(
     client: &Client,
     survey: &Survey,
@@ -142,8 +142,7 @@ mod tests {
         compare(&state, &snapshot, Ok(answer(hash, compact_revision)), &after).outcome
     }
 
-    /// Same compact revision: equal or different. A later one: compared with the file after that compaction. One the
-    /// file cannot be brought to: not comparable.
+    /// A later compaction is simulated on the file. A compaction beyond the snapshot's revision cannot be compared.
     #[test]
     fn compares_only_what_is_comparable() {
         assert_eq!(outcome(2, -1), HashOutcome::Equal);

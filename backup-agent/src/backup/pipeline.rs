@@ -27,14 +27,11 @@ use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
 use crate::timeline::{Capture, Evidence, Placement, mark_superseded, place};
 
-/// Options of one backup.
 #[derive(Clone, Debug)]
 pub struct TakeOptions {
-    /// Directory for the local copy while it is verified and uploaded.
     pub spool_dir: PathBuf,
     /// How much to read back after the upload.
     pub read_back: ReadBack,
-    /// How the snapshot is packed.
     pub packing: Packing,
     /// Files and directories to store with the snapshot.
     pub include: Vec<PathBuf>,
@@ -83,7 +80,7 @@ pub async fn take(
     finish(manifest, placement, store, &file, options, spool.path()).await
 }
 
-/// The error of a backup that does not count.
+/// The error for a disputed backup.
 pub fn disputed(manifest: &Manifest) -> AgentError {
     AgentError::Integrity {
         what: format!("backup {} is disputed: it is not known which member is right", manifest.id),
@@ -277,7 +274,7 @@ fn report_proof(manifest: &Manifest) {
     let proof = &manifest.proof;
     match proof.verdict {
         Verdict::Confirmed => {}
-        // A cluster of one has nobody to ask.
+        // A single-node cluster has no other member to ask.
         Verdict::Unconfirmed if manifest.members.len() == 1 => {}
         Verdict::Unconfirmed => tracing::warn!(
             answers = proof.answers.len(),

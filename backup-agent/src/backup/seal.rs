@@ -7,16 +7,12 @@ use crate::format::backup_id::BackupId;
 use crate::format::manifest::{Manifest, MemberFacts, Proof, SnapshotFacts, Source, Verdict};
 use crate::snapshot::SnapshotContent;
 
-/// Who gave a snapshot, and the cluster around it.
+/// The member and the cluster that a snapshot came from.
 #[derive(Clone, Debug)]
 pub struct Provenance {
-    /// Cluster id, hexadecimal.
     pub cluster_id: String,
-    /// The member.
     pub source: Source,
-    /// The members.
     pub members: Vec<MemberFacts>,
-    /// The alarms.
     pub alarms: Vec<String>,
 }
 

@@ -5,11 +5,10 @@
 
 use super::survey::MemberState;
 
-/// Applied entries a member may be behind the most advanced one and still count as keeping up. etcd itself refuses
-/// to promote a learner that is further behind than a tenth; this is stricter than that on any busy cluster.
+/// How many applied entries a member may lag behind the most advanced one and still count as caught up. On a busy cluster this is stricter
+/// than etcd's 10% rule for promoting learners.
 const LAG_ENTRIES_MAX: u64 = 1_000;
 
-/// The ranking.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     /// Endpoints to try, best first.
@@ -18,7 +17,7 @@ pub struct Selection {
     pub excluded: Vec<(String, &'static str)>,
 }
 
-/// Ranks members. Equal ones keep the order of the endpoints, so the operator's order decides.
+/// Ranks members. Ties keep the order of the endpoints.
 pub fn rank(states: &[MemberState]) -> Selection {
     let mut selection = Selection::default();
     let most_applied = states.iter().map(|state| state.applied_index).max().unwrap_or(0);
@@ -69,7 +68,7 @@ mod tests {
 
     /// A follower that keeps up comes before the leader, and the leader before a follower that lags.
     #[test]
-    fn a_close_follower_then_the_leader_then_a_laggard() {
+    fn ranks_caught_up_follower_then_leader_then_lagging_follower() {
         let leader = MemberState { is_leader: true, ..member("leader", 50_000, 900) };
         let states = [leader, member("lags", 40_000, 700), member("close", 49_990, 899)];
         assert_eq!(order(&states), ["close", "leader", "lags"]);
@@ -95,7 +94,7 @@ mod tests {
 
     /// A survivor without a quorum can still be backed up.
     #[test]
-    fn a_lone_survivor_is_taken() {
+    fn a_survivor_without_quorum_is_selected() {
         let survivor = MemberState { has_leader: false, ..member("survivor", 5, 5) };
         assert_eq!(order(&[survivor]), ["survivor"]);
     }

@@ -16,7 +16,7 @@ use crate::system::durable::{create_private_file, free_bytes};
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
-/// A stream that is silent for this long is given up.
+/// Idle timeout of the snapshot stream.
 const SILENCE_MAX: Duration = Duration::from_secs(60);
 const BUFFER_BYTES: usize = 1 << 20;
 
@@ -38,7 +38,7 @@ pub struct Streamed {
 /// Streams from one endpoint into `target`. `expected_bytes` is the database size the member reported.
 ///
 /// # Errors
-/// The disk has no room, the member fails or falls silent, or the digest differs.
+/// The disk is full, the member fails or stalls, or the digest does not match.
 pub async fn stream(
     client: &Client,
     endpoint: &str,
@@ -93,6 +93,6 @@ fn check_room(target: &Path, expected_bytes: u64) -> Result<()> {
     }
     Err(AgentError::refused(
         format!("{} has {free} bytes free, the snapshot needs {needed}", directory.display()),
-        "Free space there, or name another directory with --spool-dir.",
+        "Free space there, or choose another directory with --spool-dir.",
     ))
 }

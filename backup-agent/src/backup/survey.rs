@@ -12,39 +12,31 @@ use quorate_cluster::model::{
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 
-/// Longest wait for one member's status.
+/// Timeout of one status request.
 pub const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 
-/// What one endpoint said about itself.
+/// One member's status.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberState {
-    /// Endpoint asked.
     pub endpoint: String,
-    /// Cluster it belongs to.
     pub cluster_id: u64,
-    /// Its id.
     pub member_id: u64,
-    /// True when it names itself leader.
     pub is_leader: bool,
-    /// True when it knows a leader.
     pub has_leader: bool,
-    /// True when it does not vote.
     pub is_learner: bool,
     /// True when a CORRUPT alarm names it.
     pub is_corrupt: bool,
     /// Newest revision it has applied.
     pub revision: i64,
-    /// Applied index.
     pub applied_index: u64,
     /// Database size in bytes.
     pub size_bytes: u64,
-    /// Server version.
     pub version: String,
     /// Storage version, empty before 3.6.
     pub storage_version: String,
 }
 
-/// The cluster as it was found.
+/// The cluster's state before a backup.
 #[derive(Clone, Debug, Default)]
 pub struct Survey {
     /// Members that answered, each once, in the order of the endpoints.
@@ -58,7 +50,7 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Looks at all members, by the endpoints given and by every address that the cluster knows of itself.
+    /// Queries all members, at the given endpoints and at their advertised client URLs.
     ///
     /// # Errors
     /// No endpoint answered, or they belong to different clusters.
@@ -76,7 +68,7 @@ impl Survey {
                 format!(
                     "endpoints belong to different clusters: {first} to {own}, {endpoint} to {other}"
                 ),
-                "Give the endpoints of one cluster only.",
+                "List the endpoints of one cluster only.",
             ));
         }
         if survey.states.is_empty() {

@@ -48,7 +48,7 @@ pub async fn upload(
     store.put_file(&snapshot.object, object, &facts).await?;
     check_stored(store, snapshot).await?;
     if read_back == ReadBack::Full {
-        // Its hash is that of the packed file, which was made of a verified one: no key is needed.
+        // The packed file was made from a verified one, so comparing its hash is enough and needs no key.
         let sha256 = store.read_sha256(&snapshot.object).await?;
         if sha256 != facts.sha256 {
             return Err(AgentError::damaged(format!(
@@ -76,7 +76,7 @@ pub async fn copy_backup(
     write_manifest(to, manifest).await
 }
 
-/// Compares the store's own facts of the object with the manifest's, without reading it.
+/// Compares the object's size and metadata with the manifest, without downloading it.
 pub async fn check_stored(store: &dyn SnapshotStore, snapshot: &SnapshotFacts) -> Result<()> {
     let name = &snapshot.object;
     let Some(stored) = store.stat(name).await? else {

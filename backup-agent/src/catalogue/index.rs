@@ -1,8 +1,8 @@
-//! The index of a cluster's backups: copies of all its manifests in one object, so that a store of thousands is read by a list
-//! and a few objects.
+//! The index: copies of all of a cluster's manifests in one object, so that reading thousands of backups takes a listing and a few
+//! requests.
 //!
-//! It is never the truth. The list says which manifests there are; a copy is used only where name, size and time of the stored
-//! manifest are those it was made from. An index that is missing, old or damaged costs time and nothing else.
+//! It is only a cache. The listing decides which manifests exist, and a copy is used only if the manifest's name, size and time are
+//! unchanged. A missing, stale or damaged index only costs time.
 
 use std::collections::BTreeMap;
 
@@ -19,7 +19,7 @@ const FORMAT_VERSION: u32 = 2;
 const ZSTD_LEVEL: i32 = 3;
 /// Largest index read, in bytes; one of 10,000 backups has about 2 MB.
 const SIZE_MAX: u64 = 256 << 20;
-/// An index is written anew once it lacks this many manifests.
+/// The index is rewritten once it lacks this many manifests.
 pub const LACKING_MAX: usize = 20;
 
 /// Copies of manifests by the names of their objects.
@@ -37,13 +37,12 @@ struct Copied {
     manifest: Manifest,
 }
 
-/// True for the name of an index.
 pub fn is_index(name: &str) -> bool {
     name.ends_with(SUFFIX)
 }
 
 impl Index {
-    /// Reads an index that the store has listed; an empty one where it cannot be used.
+    /// Returns an empty index if the object cannot be used.
     pub async fn read(store: &dyn SnapshotStore, name: &str) -> Self {
         let read = async {
             let bytes = store.get_bytes(name, SIZE_MAX).await?;
@@ -63,7 +62,7 @@ impl Index {
         }
     }
 
-    /// Takes the copies of another one in.
+    /// Adds the entries of another index.
     pub fn merge(&mut self, other: Self) {
         self.manifests.extend(other.manifests);
     }
@@ -75,13 +74,11 @@ impl Index {
         is_same.then_some(copied.manifest)
     }
 
-    /// Adds a copy.
     pub fn add(&mut self, object: &StoredObject, manifest: &Manifest) {
         let StoredObject { name, size, modified, .. } = object.clone();
         self.manifests.insert(name, Copied { size, modified, manifest: manifest.clone() });
     }
 
-    /// Stores the index of a cluster.
     pub async fn write(mut self, store: &dyn SnapshotStore, timeline: &str) -> Result<()> {
         self.format_version = FORMAT_VERSION;
         let text = serde_json::to_vec(&self).expect("an index is plain data");

@@ -10,7 +10,6 @@ use crate::store::SnapshotStore;
 /// Largest object that is read, in bytes.
 const SIZE_MAX: u64 = 64 << 10;
 
-/// The notes of one cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Notes {
@@ -18,49 +17,41 @@ pub struct Notes {
     pub pruning_fails: Option<Failure>,
     /// The last backup that was restored, booted and compared, and when.
     pub proved: Option<Proved>,
-    /// Ids of the clusters that `recover` and `restore` have made of this one's backups, the latest last.
+    /// IDs of the clusters that `recover` and `restore` created from this one's backups, oldest first.
     pub successors: Vec<String>,
-    /// The members that were restored from a backup last.
+    /// The most recently restored members.
     pub restored: Vec<Restored>,
-    /// When `recover --undo` gave this cluster up: it has taken nobody's place.
+    /// When `recover --undo` rolled this cluster back. It then replaces no other cluster.
     pub undone: Option<Timestamp>,
 }
 
-/// So many successors and restored members are remembered.
+/// The maximum number of successors, and of restored members.
 const REMEMBERED_MAX: usize = 50;
 
 /// A member that was restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
-    /// The backup.
     pub id: String,
-    /// The seed of its ids.
+    /// The cluster token.
     pub token: String,
-    /// The member's name.
     pub member: String,
-    /// When.
     pub at: Timestamp,
 }
 
-/// Something that goes wrong again and again.
+/// A persistent failure.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Failure {
-    /// Since when.
     pub since: Timestamp,
-    /// The last error.
     pub error: String,
 }
 
 /// A drill that passed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Proved {
-    /// The backup.
     pub id: String,
-    /// When.
     pub at: Timestamp,
 }
 
-/// The object's name.
 pub fn notes_object(timeline: &str) -> String {
     format!("{timeline}/notes.json")
 }
@@ -73,7 +64,7 @@ impl Notes {
         notes.unwrap_or_default()
     }
 
-    /// Remembers that a cluster was made of this one's backups.
+    /// Records a cluster that was restored from this one's backups.
     pub fn add_successor(&mut self, cluster_id: String) {
         if !self.successors.contains(&cluster_id) {
             self.successors.push(cluster_id);
@@ -82,7 +73,7 @@ impl Notes {
         self.successors.drain(..n_old);
     }
 
-    /// Remembers that a member was restored; says when the same one was before, with the same ids.
+    /// Records a restored member. Returns when it was last restored with the same IDs, if ever.
     pub fn add_restored(&mut self, restored: Restored) -> Option<Timestamp> {
         let is_same = |it: &&Restored| {
             (&it.id, &it.token, &it.member) == (&restored.id, &restored.token, &restored.member)
@@ -94,7 +85,6 @@ impl Notes {
         before
     }
 
-    /// Stores them.
     pub async fn write(&self, store: &dyn SnapshotStore, timeline: &str) -> Result<()> {
         let bytes = serde_json::to_vec_pretty(self).expect("notes are plain data");
         store.put_bytes(&notes_object(timeline), bytes.into()).await

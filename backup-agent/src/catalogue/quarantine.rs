@@ -13,10 +13,9 @@ use crate::store::SnapshotStore;
 /// Largest object that is read, in bytes.
 const SIZE_MAX: u64 = 1 << 20;
 
-/// What is wrong with each.
+/// Damaged backups, each with the reason.
 pub type Quarantine = BTreeMap<BackupId, String>;
 
-/// The object's name.
 pub fn quarantine_object(timeline: &str) -> String {
     format!("{timeline}/damaged.json")
 }

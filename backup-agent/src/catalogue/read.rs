@@ -213,7 +213,7 @@ async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest
     }
     if own.ends_with(&format!("/{name}")) {
         let what = format!(
-            "{name} is a backup of the store above: leave the last part of the name of this one out"
+            "{name} belongs to the parent store: remove the last path component from --store"
         );
         return Err(AgentError::damaged(what));
     }

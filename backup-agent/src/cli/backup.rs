@@ -126,7 +126,6 @@ fn print_manifest(manifest: &Manifest) {
     }
 }
 
-/// A verdict in words.
 pub fn verdict(verdict: Verdict) -> &'static str {
     match verdict {
         Verdict::Confirmed => "confirmed",

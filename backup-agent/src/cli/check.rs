@@ -22,7 +22,6 @@ use crate::store::SnapshotStore;
 /// takeover by another agent.
 const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
 
-/// Flags of `check`.
 #[derive(Args, Debug)]
 pub struct CheckCommand {
     #[command(flatten)]
@@ -51,13 +50,13 @@ struct Checked<'a> {
     revision: i64,
     age_seconds: i64,
     max_age_seconds: i64,
-    /// Backups dated in the future: their clock was wrong, and they say nothing about age.
+    /// Backups dated in the future. They are ignored for the age check.
     from_future: Vec<&'a BackupId>,
     /// Present while old backups cannot be deleted.
     pruning_fails: Option<&'a Failure>,
-    /// The last restore that was proved.
+    /// The last successful drill.
     proved: Option<&'a Proved>,
-    /// What each store has, where there are several.
+    /// Each store's summary, if there are several.
     stores: &'a [Holding],
     /// The store has every change up to this time.
     recorded_at: Option<Timestamp>,

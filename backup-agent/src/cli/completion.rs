@@ -1,5 +1,4 @@
-//! `completion`: the shell's completion script, from the same definition as the help. `generate`: those and the man pages
-//! as files, for packages.
+//! `completion` prints a shell completion script. `generate` writes the scripts and man pages as files, for packaging.
 
 use std::path::PathBuf;
 
@@ -11,7 +10,6 @@ use crate::error::{AgentError, Result};
 
 const NAME: &str = "quorate-backup-agent";
 
-/// Flags of `completion`.
 #[derive(Args, Debug)]
 pub struct CompletionCommand {
     /// Shell to write the script for
@@ -19,7 +17,6 @@ pub struct CompletionCommand {
 }
 
 impl CompletionCommand {
-    /// Runs the command.
     pub fn run(self) -> Result<()> {
         let mut command = CommandLine::command();
         clap_complete::generate(self.shell, &mut command, NAME, &mut std::io::stdout());
@@ -27,7 +24,6 @@ impl CompletionCommand {
     }
 }
 
-/// Flags of `generate`.
 #[derive(Args, Debug)]
 pub struct GenerateCommand {
     /// Directory to write `man/` and `completions/` into
@@ -35,7 +31,6 @@ pub struct GenerateCommand {
 }
 
 impl GenerateCommand {
-    /// Runs the command.
     pub fn run(self) -> Result<()> {
         self.write().map_err(AgentError::io("write into", &self.dir))
     }

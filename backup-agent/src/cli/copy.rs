@@ -20,7 +20,6 @@ use crate::resolve::find_backup;
 use crate::store::{SnapshotStore, places};
 use crate::system::spool::Spool;
 
-/// Flags of `copy`.
 #[derive(Args, Debug)]
 pub struct CopyCommand {
     /// Backup ID, or `latest` [default: all backups]
@@ -49,7 +48,7 @@ impl CopyCommand {
         if places.len() < 2 {
             return Err(AgentError::configuration(
                 "copy needs at least two stores",
-                "Give --store for each: --store s3://here/x --store file:///mnt/there.",
+                "Repeat --store for each: --store s3://here/x --store file:///mnt/there.",
             ));
         }
         let mut catalogues = Vec::new();
@@ -102,7 +101,7 @@ impl CopyCommand {
         Ok(())
     }
 
-    /// Copies the changes between backups that the other store does not have, in whatever pieces.
+    /// Copies the deltas whose revisions the other store lacks.
     async fn copy_changes(
         &self,
         catalogue: &Catalogue,

@@ -16,7 +16,6 @@ use crate::resolve::find_backup;
 use crate::restore::drill::{DrillReport, drill, drill_file};
 use crate::system::spool::Spool;
 
-/// Flags of `drill`.
 #[derive(Args, Debug)]
 pub struct DrillCommand {
     /// Backup id, or `latest`

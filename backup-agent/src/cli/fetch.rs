@@ -52,12 +52,11 @@ struct FetchedFiles<'a> {
 }
 
 impl FetchCommand {
-    /// Runs the command.
     pub async fn run(self, output: Output) -> Result<()> {
         if self.file.exists() {
             return Err(AgentError::refused(
                 format!("{} exists", self.file.display()),
-                "Name a new file: nothing is overwritten.",
+                "Choose a new path: existing files are never overwritten.",
             ));
         }
         let store = self.store.open().await?;

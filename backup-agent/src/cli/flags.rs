@@ -22,12 +22,12 @@ use crate::system::secret::{first_line, systemd_credential};
 
 /// Name of the systemd credential that holds the password of `--user`.
 const SYSTEMD_PASSWORD: &str = "password";
-/// Credential of the systemd unit with the keys that read encrypted backups.
+/// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";
 /// Name of the systemd credential that holds the key of `--cert`.
 const SYSTEMD_CLIENT_KEY: &str = "client.key";
 
-/// Name of the systemd credential that holds the URL of the dead man's switch.
+/// Name of the systemd credential that holds the heartbeat URL.
 const SYSTEMD_HEARTBEAT: &str = "heartbeat-url";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
@@ -49,7 +49,6 @@ pub enum LogFormat {
     Json,
 }
 
-/// The cluster.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Cluster")]
 pub struct ClusterFlags {
@@ -122,7 +121,7 @@ impl AccessFlags {
         files.into_iter().flatten().cloned().collect()
     }
 
-    /// The TLS files, where any is named.
+    /// The TLS files, if any are configured.
     pub fn tls(&self) -> Option<Tls> {
         let is_named = self.cacert.is_some() || self.cert.is_some();
         let systemd = || self.cert.as_ref().and_then(|_| systemd_credential(SYSTEMD_CLIENT_KEY));
@@ -134,7 +133,7 @@ impl AccessFlags {
         })
     }
 
-    /// User and password, where a user is named.
+    /// User and password, if `--user` is set.
     pub fn credentials(&self) -> Result<Option<Credentials>> {
         let Some(user) = self.user.clone() else { return Ok(None) };
         let systemd = systemd_credential(SYSTEMD_PASSWORD);
@@ -146,7 +145,7 @@ impl AccessFlags {
                 (None, Err(_), None) => {
                     return Err(AgentError::configuration(
                         format!("user \"{user}\" has no password"),
-                        "Give --password-file, QUORATE_BACKUP_PASSWORD or the systemd credential \
+                        "Set --password-file, QUORATE_BACKUP_PASSWORD or the systemd credential \
                      \"password\".",
                     ));
                 }
@@ -155,7 +154,6 @@ impl AccessFlags {
     }
 }
 
-/// The snapshot store.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
 pub struct StoreFlags {
@@ -179,7 +177,6 @@ pub struct OptionalStoreFlags {
 }
 
 impl StoreFlags {
-    /// The keys of encrypted backups.
     pub fn keys(&self) -> Result<Keys> {
         self.s3.keys()
     }
@@ -202,19 +199,18 @@ impl StoreFlags {
         files
     }
 
-    /// Opens the store, or all of them as one.
+    /// Opens the store. Several stores are combined into a `MultiStore`.
     pub async fn open(&self) -> Result<Arc<dyn SnapshotStore>> {
         self.s3.open(&self.store).await
     }
 }
 
 impl OptionalStoreFlags {
-    /// The keys of encrypted backups.
     pub fn keys(&self) -> Result<Keys> {
         self.s3.keys()
     }
 
-    /// Opens the store, where one is named.
+    /// Opens the store, if one is configured.
     pub async fn open(&self) -> Result<Option<Arc<dyn SnapshotStore>>> {
         match self.store.as_slice() {
             [] => Ok(None),
@@ -339,7 +335,7 @@ impl S3Flags {
         {
             return Err(AgentError::configuration(
                 format!("S3 endpoint \"{endpoint}\" is not a URL"),
-                "Give --s3-endpoint http://host:port or https://host.",
+                "Use --s3-endpoint http://host:port or https://host.",
             ));
         }
         let id_file = self.s3_access_key_id_file.clone();
@@ -360,7 +356,6 @@ impl S3Flags {
     }
 }
 
-/// How a backup is taken.
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Backup")]
 pub struct TakeFlags {
@@ -383,7 +378,7 @@ pub struct TakeFlags {
 }
 
 impl TakeFlags {
-    /// The dead man's switch, where there is one.
+    /// The heartbeat URL, if one is configured.
     pub fn heartbeat(&self) -> Result<Option<Heartbeat>> {
         let variable = std::env::var("QUORATE_BACKUP_HEARTBEAT_URL").ok();
         let url = match (&self.heartbeat_url_file, variable.filter(|url| !url.trim().is_empty())) {

@@ -124,7 +124,7 @@ impl ImportCommand {
         if taken_at > Timestamp::now() && catalogue.is_in_future(taken_at) {
             return Err(AgentError::configuration(
                 format!("the date of {} is in the future: {taken_at}", file.display()),
-                "Give the time at which the snapshot was taken with --taken-at.",
+                "Specify the time at which the snapshot was taken with --taken-at.",
             ));
         }
         let manifest = store_import(store, catalogue, snapshot, options, spool.path()).await?;

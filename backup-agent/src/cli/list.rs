@@ -20,7 +20,6 @@ use crate::resolve::Window;
 /// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.
 const KEY_WIDTH: usize = 62;
 
-/// Flags of `list`.
 #[derive(Args, Debug)]
 pub struct ListCommand {
     #[command(flatten)]
@@ -37,12 +36,12 @@ struct Listing<'a> {
     unfinished: Vec<&'a str>,
     /// Clusters of recoveries that were undone.
     undone: Vec<&'a str>,
-    /// Revisions that can be restored one by one.
+    /// The ranges available for point-in-time restore.
     recorded: Vec<&'a Window>,
     timelines: &'a [TimelineSummary],
     pinned: Vec<&'a BackupId>,
     key_losses: &'a [KeyLoss],
-    /// What each store has, where there are several.
+    /// Each store's summary, if there are several.
     stores: Vec<Holding>,
 }
 
@@ -97,7 +96,7 @@ impl ListCommand {
     }
 }
 
-/// The clusters among those listed that `recover --undo` has given up. Their backups may well be the newest.
+/// The listed clusters that `recover --undo` has rolled back. Their backups may be the newest.
 fn undone<'a>(backups: &[&Manifest], catalogue: &'a Catalogue) -> Vec<&'a str> {
     let is_listed = |id: &&str| backups.iter().any(|backup| backup.cluster_id == *id);
     catalogue.timelines().filter(|it| catalogue.is_undone(it)).filter(is_listed).collect()

@@ -4,11 +4,10 @@ use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use serde::Serialize;
 
-/// Prints a JSON document.
 pub fn json(value: &impl Serialize) {
     match serde_json::to_string_pretty(value) {
         Ok(text) => println!("{text}"),
-        // All printed types are plain data; a failure here is a fault of this program, and is shown as one.
+        // Only a bug can cause this: all printed types are plain data.
         Err(error) => eprintln!("error: result cannot be printed as JSON: {error}"),
     }
 }
@@ -18,7 +17,7 @@ pub fn table<const N: usize>(header: [&str; N], rows: &[[String; N]]) {
     print!("{}", table_text(header, rows));
 }
 
-/// The same as text.
+/// Formats a table as a string.
 pub fn table_text<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> String {
     let mut widths = header.map(|title| title.chars().count());
     for row in rows {
@@ -37,7 +36,7 @@ pub fn table_text<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> St
     text
 }
 
-/// Bytes for people: `20.5 KiB`.
+/// Formats a size, such as `20.5 KiB`.
 pub fn bytes(size: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
     let mut unit = 0;
@@ -58,16 +57,14 @@ pub fn time(at: Timestamp) -> String {
 mod tests {
     use super::*;
 
-    /// Columns are as wide as their widest cell, and lines have no trailing blanks.
     #[test]
     fn aligns_columns() {
         let rows = [["a".into(), "bbbb".into()], ["cccc".into(), "d".into()]];
         assert_eq!(table_text(["X", "Y"], &rows), "X     Y\na     bbbb\ncccc  d\n");
     }
 
-    /// Sizes read well at every magnitude.
     #[test]
-    fn sizes_for_people() {
+    fn formats_sizes() {
         assert_eq!(bytes(512), "512 B");
         assert_eq!(bytes(20_992), "20.5 KiB");
         assert_eq!(bytes(3 << 30), "3.0 GiB");

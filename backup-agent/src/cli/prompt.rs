@@ -4,12 +4,12 @@ use std::io::{BufRead, IsTerminal, Write};
 
 use crate::error::{AgentError, Result};
 
-/// True when somebody can be asked.
+/// True if standard input and standard error are terminals.
 pub fn is_interactive() -> bool {
     std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
 }
 
-/// Asks for a line; an empty answer takes the default, where there is one.
+/// Reads one line. An empty answer selects the default, if any.
 ///
 /// # Errors
 /// [`AgentError::Cancelled`] at the end of the input.
@@ -17,7 +17,7 @@ pub fn ask(question: &str, default: Option<&str>) -> Result<String> {
     let shown = default.map(|default| format!(" [{default}]")).unwrap_or_default();
     loop {
         eprint!("{question}{shown}: ");
-        // A prompt that cannot be shown shows up as an answer that does not come.
+        // A failed flush only hides the prompt.
         let _ = std::io::stderr().flush();
         let mut line = String::new();
         match std::io::stdin().lock().read_line(&mut line) {

@@ -16,7 +16,6 @@ use crate::policy::Decision;
 use crate::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
 use crate::store::{PinsAcrossStores, Place, places};
 
-/// Flags of `prune`.
 #[derive(Args, Debug)]
 pub struct PruneCommand {
     #[command(flatten)]
@@ -36,7 +35,7 @@ pub struct PruneCommand {
 
 #[derive(Serialize)]
 struct Outcome {
-    /// Which one, where there are several.
+    /// Set only if there are several stores.
     #[serde(skip_serializing_if = "Option::is_none")]
     store: Option<String>,
     dry_run: bool,

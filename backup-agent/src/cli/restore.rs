@@ -100,7 +100,7 @@ impl TargetFlags {
         if bump_revision.is_some() != self.mark_compacted {
             return Err(AgentError::configuration(
                 "--mark-compacted and a --bump-revision above 0 must be used together",
-                "Give both, or neither.",
+                "Pass both flags, or neither.",
             ));
         }
         let initial_cluster = parse_initial_cluster(&self.initial_cluster)?;
@@ -164,7 +164,7 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialUrls> {
     InitialCluster::parse(text).map_err(|error| {
         AgentError::configuration(
             format!("--initial-cluster: {error}"),
-            "Give name=http://host:2380 for every member, separated by commas.",
+            "Specify name=http://host:2380 for every member, separated by commas.",
         )
     })
 }

@@ -24,7 +24,6 @@ use crate::system::secret::systemd_credentials;
 /// The flag that shows the settings instead of running.
 pub const PRINT_CONFIG: &str = "--print-config";
 
-/// Flags of `run`.
 #[derive(Args, Debug)]
 pub struct RunCommand {
     #[command(flatten)]
@@ -163,7 +162,7 @@ fn signal_error(error: std::io::Error) -> AgentError {
 
 fn positive(duration: SignedDuration) -> Result<Duration> {
     Duration::try_from(duration)
-        .map_err(|error| AgentError::configuration(error.to_string(), "Give a positive duration."))
+        .map_err(|error| AgentError::configuration(error.to_string(), "Use a positive duration."))
 }
 
 /// A token that SIGTERM or SIGINT cancels.

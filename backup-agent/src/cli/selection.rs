@@ -66,8 +66,8 @@ impl StateFlags {
 pub async fn required_store(flags: &OptionalStoreFlags) -> Result<Arc<dyn SnapshotStore>> {
     flags.open().await?.ok_or_else(|| {
         AgentError::configuration(
-            "no store was named",
-            "Give --store or QUORATE_BACKUP_STORE, or name a snapshot file with --from-file.",
+            "no store was specified",
+            "Set --store or QUORATE_BACKUP_STORE, or pass a snapshot file with --from-file.",
         )
     })
 }

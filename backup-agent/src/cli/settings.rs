@@ -16,9 +16,8 @@ use super::flags::StoreFlags;
 use super::variables::{canonical, is_replaced_global};
 use crate::error::{AgentError, Result};
 
-/// The variable that names the file where no flag does.
 const VARIABLE: &str = "QUORATE_BACKUP_CONFIG";
-/// What the variables of settings begin with.
+/// The prefix of all environment variables.
 const PREFIX: &str = "QUORATE_BACKUP_";
 
 /// One setting: the flag's name, and its values as a command line would have them.
@@ -154,7 +153,7 @@ fn flatten(prefix: &str, table: Table, settings: &mut Vec<Setting>) -> Result<()
     Ok(())
 }
 
-/// The name of a setting, where an argument is one.
+/// The config key of an argument, if it has one.
 fn setting_name(arg: &Arg) -> Option<&str> {
     let variable = arg.get_env()?.to_str()?;
     (variable.starts_with(PREFIX) && variable != VARIABLE).then(|| arg.get_long())?
@@ -178,7 +177,7 @@ fn apply(command: Command, settings: &[Setting]) -> Command {
             .map(|(_, values)| values.iter().map(|it| canonical(&arg, it)).collect::<Vec<_>>())
             .filter(|values| values.iter().any(|value| !value.trim().is_empty()));
         match found {
-            // clap keeps defaults for as long as the program runs.
+            // clap needs `'static` defaults.
             Some(values) => {
                 arg.default_values(values.into_iter().map(|value| &*value.leak())).required(false)
             }
@@ -193,7 +192,7 @@ fn apply(command: Command, settings: &[Setting]) -> Command {
 /// Secrets that have no flag, because other users of the host can see command lines.
 const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", "QUORATE_BACKUP_HEARTBEAT_URL"];
 
-/// What names the public keys of encryption: a variable, a flag or a line of the settings file.
+/// The variable and the flag that set the encryption recipients.
 const ENCRYPTION: &str = "QUORATE_BACKUP_ENCRYPT_TO";
 const ENCRYPTION_FLAG: &str = "encrypt-to";
 
@@ -306,9 +305,9 @@ mod tests {
         read(&path)
     }
 
-    /// One file in every form in which people, Windows and editors save it gives the same settings.
+    /// CRLF, a BOM and UTF-16 do not change the settings.
     #[test]
-    fn files_are_read_as_people_save_them() {
+    fn config_files_are_read_in_any_encoding() {
         let text = "# a comment\nStore = \"file:///b\"\nkeep_last = 3\n[keep]\ndaily = 7\n";
         let expected = settings(text.as_bytes()).expect("settings");
         assert_eq!(expected.len(), 3);
@@ -328,9 +327,9 @@ mod tests {
         }
     }
 
-    /// What cannot be meant is refused with the place or the key.
+    /// The error names the line or the key.
     #[test]
-    fn nonsense_is_refused() {
+    fn invalid_config_files_are_rejected() {
         for (text, told) in [
             ("store = ", "line 1"),
             ("store = 2026-06-01", "datetime"),

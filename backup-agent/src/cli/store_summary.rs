@@ -11,21 +11,19 @@ use crate::catalogue::Catalogue;
 use crate::error::AgentError;
 use crate::store::{SnapshotStore, places};
 
-/// One store's part.
 #[derive(Clone, Debug, Serialize)]
 pub struct Holding {
     /// The store, without secrets.
     pub store: String,
-    /// Its backups.
     pub n_backups: usize,
-    /// Start of its newest backup that counts.
+    /// Start of its newest valid backup.
     pub newest_at: Option<Timestamp>,
     /// Why it could not be read.
     pub error: Option<String>,
 }
 
 impl Holding {
-    /// Whether it has a backup that is young enough.
+    /// Whether its newest backup is at most `max_age` old.
     pub fn is_young(&self, max_age: SignedDuration) -> bool {
         self.newest_at.is_some_and(|at| Timestamp::now().duration_since(at) <= max_age)
     }
@@ -43,7 +41,7 @@ impl fmt::Display for Holding {
     }
 }
 
-/// Asks every store; nothing to tell where there is only one.
+/// Summarizes each store. Returns nothing if there is only one.
 pub async fn holdings(store: &Arc<dyn SnapshotStore>, cluster_id: Option<&str>) -> Vec<Holding> {
     let places = places(store);
     let mut all = Vec::new();

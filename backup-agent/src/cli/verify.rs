@@ -18,7 +18,6 @@ use crate::resolve::find_backup;
 use crate::snapshot::{fetch, verify_against};
 use crate::system::spool::Spool;
 
-/// Flags of `verify`.
 #[derive(Args, Debug)]
 pub struct VerifyCommand {
     /// Backup id, or `latest`

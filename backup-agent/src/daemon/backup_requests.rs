@@ -39,7 +39,7 @@ impl BackupRequests {
         let _ = self.open.subscribe().wait_for(|open| open.to_resume || open.fresh).await;
     }
 
-    /// A backup that fails is retried on the scheduler's own terms, so starting one settles all requests.
+    /// The scheduler retries failed backups itself, so starting a backup clears all requests.
     pub fn backup_started(&self) {
         self.open.send_replace(Open::default());
     }

@@ -159,7 +159,7 @@ impl Daemon {
     /// A failed drill is reported and retried after the next backup.
     async fn prove(&mut self, manifest: &Manifest) {
         let Some(options) = &self.options.drill else { return };
-        self.manager.status("proving a restore");
+        self.manager.status("running a restore drill");
         let deadline = self.options.deadline;
         let drill = Box::pin(prove_when_due(options, &self.connections, manifest));
         let timed_out = AgentError::Server { what: format!("not finished within {deadline:?}") };

@@ -1,23 +1,19 @@
-//! Waits for a time on a clock that people and time servers set meanwhile.
+//! Waits for a wall-clock time, although the clock may be adjusted meanwhile.
 
 use std::time::{Duration, Instant};
 
 use jiff::{SignedDuration, Timestamp};
 use tokio_util::sync::CancellationToken;
 
-/// Longest sleep without a look at the clock, which may be set or stand still (suspend) meanwhile.
+/// The clock is checked at least this often, because it may be adjusted or the host suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(20);
-/// A clock that goes back by more was wrong before, and with it every time that was worked out by it.
+/// A larger backward jump means that the clock was wrong, and so is every time computed from it.
 const SET_BACK_MIN: SignedDuration = SignedDuration::from_mins(1);
 
-/// Why a wait is over.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Woken {
-    /// The time has come.
     Due,
-    /// The clock was set back.
     SetBack,
-    /// The agent was told to stop.
     Stopped,
 }
 
@@ -51,9 +47,9 @@ fn is_set_back(then: Timestamp, passed: Duration, now: Timestamp) -> bool {
 mod tests {
     use super::*;
 
-    /// Small corrections and a clock that is put right forwards change nothing that was worked out.
+    /// Small corrections and forward jumps are ignored.
     #[test]
-    fn a_clock_that_was_set_back_is_seen() {
+    fn a_backward_clock_jump_is_detected() {
         let then: Timestamp = "2026-06-01T12:00:00Z".parse().expect("a time");
         let is_back = |seconds: i64| {
             is_set_back(then, Duration::from_secs(20), then + SignedDuration::from_secs(seconds))

@@ -1,5 +1,4 @@
-//! Writes recorded changes to every store at once. One in trouble holds up no other, and is given what it lacks when it takes
-//! something again.
+//! Writes deltas to all stores concurrently. A failing store does not block the others, and catches up when it recovers.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -15,22 +14,20 @@ use crate::store::{Place, SnapshotStore, places};
 
 /// Once one store has the changes, the others get this long.
 const OTHERS_WAIT: Duration = Duration::from_secs(5);
-/// So many objects are remembered for a store that lacks them. Past that the next full backup closes its gap.
+/// The maximum backlog of objects per store. Beyond it, the next full backup closes the gap.
 const LACKING_MAX: usize = 10_000;
 
-/// So many of them are copied behind each write: the newest changes do not wait for all of them.
+/// The maximum number of backlog objects copied after each write, so that new deltas are not delayed.
 const CATCH_UP_MAX: usize = 50;
 
-/// See the file's header.
 pub struct DeltaWriter {
     all: Arc<dyn SnapshotStore>,
     places: Vec<Place>,
-    /// What each place lacks, oldest first.
+    /// Each store's backlog, oldest first.
     lacking: Vec<VecDeque<String>>,
 }
 
 impl DeltaWriter {
-    /// Prepares to write to every place of a store.
     pub fn new(all: Arc<dyn SnapshotStore>) -> Self {
         let places = places(&all);
         Self { all, lacking: vec![VecDeque::new(); places.len()], places }
@@ -45,10 +42,10 @@ impl DeltaWriter {
         self.write(name, bytes, false).await.map(drop)
     }
 
-    /// Writes an object; says what is wrong with stores that do not have it.
+    /// Writes an object, and returns the errors of the stores that did not accept it.
     ///
     /// # Errors
-    /// No store has taken it.
+    /// No store accepted it.
     pub async fn put(&mut self, name: &str, bytes: &Bytes) -> Result<Option<String>> {
         self.write(name, bytes, true).await
     }
@@ -92,7 +89,7 @@ impl DeltaWriter {
         }
     }
 
-    /// What no store has is written again by the caller.
+    /// If no store has the object, the caller retries the write instead.
     fn note_lack(&mut self, at: usize, name: &str, has_one: bool) {
         let lacking = &mut self.lacking[at];
         if has_one && lacking.len() < LACKING_MAX {
@@ -100,11 +97,11 @@ impl DeltaWriter {
         }
     }
 
-    /// Copies some of what a store lacks from another one, until something fails.
+    /// Copies part of a store's backlog from another store. Stops at the first failed write.
     async fn catch_up(&mut self, at: usize) {
         for _ in 0..CATCH_UP_MAX {
             let Some(name) = self.lacking[at].front() else { return };
-            // Joined with others or pruned meanwhile, which happens only behind a newer full backup.
+            // An unreadable object was merged or pruned, which happens only after a newer full backup.
             if let Ok(bytes) = self.all.get_bytes(name, DELTA_SIZE_MAX).await
                 && self.places[at].store.put_bytes(name, bytes).await.is_err()
             {
@@ -120,9 +117,9 @@ mod tests {
     use super::*;
     use crate::store::{DirectoryStore, MultiStore};
 
-    /// A store that takes nothing stops no other, and has everything once it takes something again.
+    /// A failing store does not block the other, and catches up when it recovers.
     #[tokio::test]
-    async fn a_store_in_trouble_catches_up() {
+    async fn a_failing_store_catches_up() {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let at = |name: &str| folder.path().join(name);
         let place = |name: &str| {
@@ -131,7 +128,7 @@ mod tests {
         };
         let both = MultiStore::new(vec![place("bad"), place("good")], 2);
         let mut writer = DeltaWriter::new(Arc::new(both));
-        // A file where the folder should be.
+        // A file where the directory should be.
         std::fs::write(at("bad"), "").expect("written");
         for name in ["c/1", "c/2"] {
             let trouble =

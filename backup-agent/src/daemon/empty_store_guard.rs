@@ -9,14 +9,14 @@ use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::format::manifest::Manifest;
 use crate::store::{SnapshotStore, places};
 
-/// The stores that have had a backup since the agent was started, by their number.
+/// The stores that have had a backup since the agent started, by index.
 #[derive(Debug, Default)]
 pub(super) struct Filled(BTreeMap<usize, Held>);
 
-/// What one of them is known to have held, as names of manifests.
+/// The manifests that a store is known to have held.
 #[derive(Debug)]
 struct Held {
-    /// Asked for first, since a whole list may be long.
+    /// Checked first, because a full listing may be slow.
     newest: String,
     /// Manifests written to the bare mount point during an unmount. They do not show that the disk is back.
     strays: BTreeSet<String>,
@@ -33,7 +33,7 @@ impl Held {
 }
 
 impl Filled {
-    /// Notes who has this backup.
+    /// Records which stores have this backup.
     pub(super) async fn note(&mut self, store: &Arc<dyn SnapshotStore>, backup: &Manifest) {
         let object = backup.id.manifest_object(&backup.cluster_id);
         for (number, place) in places(store).iter().enumerate() {
@@ -50,10 +50,10 @@ impl Filled {
         }
     }
 
-    /// Names the stores that are empty now.
+    /// Reports the stores that have become empty.
     ///
     /// # Errors
-    /// So many are that too few are left for a good run.
+    /// Too few stores are left for a successful backup.
     pub(super) async fn check(&self, store: &Arc<dyn SnapshotStore>) -> Result<Option<String>> {
         let (places, mut emptied) = (places(store), Vec::new());
         for (number, held) in &self.0 {

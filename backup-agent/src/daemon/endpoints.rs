@@ -18,12 +18,12 @@ use crate::format::timeline_name::number;
 
 const STALE_AFTER: SignedDuration = SignedDuration::from_mins(1);
 
-/// Serves the pages until the agent ends.
+/// Serves the endpoints until the agent exits.
 pub async fn serve(address: SocketAddr, status: watch::Receiver<Status>) -> Result<()> {
     let listener = TcpListener::bind(address).await.map_err(|error| {
         AgentError::configuration(
             format!("cannot listen on {address}: {error}"),
-            "Give --metrics-address with a free port of this machine.",
+            "Set --metrics-address to a free port on this host.",
         )
     })?;
     let pages = Router::new()
@@ -72,11 +72,11 @@ fn figures(status: &Status) -> [Figure; 20] {
     [
         (
             "last_success_timestamp_seconds",
-            "Start of the newest backup that counts.",
+            "Start of the newest valid backup.",
             time(status.last_success_at),
         ),
         ("next_run_timestamp_seconds", "When the next run is due.", time(status.next_run_at)),
-        ("running", "1 while a backup is taken.", flag(status.state == DaemonState::Running)),
+        ("running", "1 while a backup is running.", flag(status.state == DaemonState::Running)),
         ("failing", "1 while the last run has failed.", flag(status.is_failing())),
         ("failures", "Failed runs since the last success.", Some(f64::from(status.n_failures))),
         (
@@ -86,7 +86,7 @@ fn figures(status: &Status) -> [Figure; 20] {
         ),
         (
             "corrupt_members",
-            "Members whose data most others contradict.",
+            "Members whose data differs from the majority.",
             Some(status.corrupt_members.len() as f64),
         ),
         (
@@ -101,12 +101,12 @@ fn figures(status: &Status) -> [Figure; 20] {
         ),
         (
             "heartbeat_failing",
-            "1 while the heartbeat URL is not reached.",
+            "1 while the heartbeat URL is unreachable.",
             flag(status.last_heartbeat_error.is_some()),
         ),
         (
             "recorded_timestamp_seconds",
-            "Up to when all changes are stored (--delta-every).",
+            "Time up to which all changes are stored (--delta-every).",
             time(status.recorded_at),
         ),
         (
@@ -116,7 +116,7 @@ fn figures(status: &Status) -> [Figure; 20] {
         ),
         (
             "recording_failing",
-            "1 while no store takes changes.",
+            "1 while no store accepts deltas.",
             flag(status.recording_error.is_some()),
         ),
         (
@@ -205,9 +205,8 @@ mod tests {
         assert!(problem(&updated(1)).is_none() && problem(&updated(61)).is_some());
     }
 
-    /// What has not happened yet has no figure; what has, has its own.
     #[test]
-    fn figures_follow_the_status() {
+    fn metrics_follow_the_status() {
         let mut status = Status { n_failures: 2, ..Status::default() };
         let text = |status: &Status| String::from_utf8(metrics_text(status)).expect("text");
         assert!(text(&status).contains("quorate_backup_failures 2\n"));

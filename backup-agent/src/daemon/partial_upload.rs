@@ -22,7 +22,7 @@ impl Daemon {
         self.half_stored = newest.cloned().or(self.half_stored.take());
     }
 
-    /// The backup to complete: until the schedule wants a newer one.
+    /// The partially stored backup, unless the next backup is already due.
     pub(super) fn to_complete(&self) -> Option<&Manifest> {
         let backup = self.half_stored.as_ref()?;
         let next =
@@ -30,7 +30,7 @@ impl Daemon {
         (next > Timestamp::now()).then_some(backup)
     }
 
-    /// Copies it to every store that lacks it.
+    /// Copies the backup to every store that lacks it.
     pub(super) async fn complete(&self, backup: &Manifest) -> Result<Manifest> {
         let object = backup.id.manifest_object(&backup.cluster_id);
         let (mut having, mut lacking) = (Vec::new(), Vec::new());
@@ -44,7 +44,7 @@ impl Daemon {
         }
         let Some(from) = having.first() else {
             return Err(failed.unwrap_or_else(|| AgentError::NotFound {
-                what: format!("backup {} is gone", backup.id),
+                what: format!("backup {} no longer exists", backup.id),
             }));
         };
         let spool = Spool::open(&self.connections.take.spool_dir)?;

@@ -1,4 +1,4 @@
-//! Retention as the scheduled agent does it: after each backup, for its own cluster, in every store.
+//! Applies retention after each scheduled backup, to the agent's own cluster, in every store.
 
 use jiff::Timestamp;
 
@@ -45,7 +45,7 @@ impl Daemon {
             }
             Some(error) => {
                 tracing::error!(%error, "prune failed");
-                let error = format!("the backup is stored, old ones are not deleted: {error}");
+                let error = format!("the backup is stored, but pruning failed: {error}");
                 self.status.update(|status| {
                     status.last_error = Some(error.clone());
                     status.last_prune_error = Some(error);
@@ -97,8 +97,8 @@ async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue,
     }
 }
 
-/// This cluster and those that it was made from. Equal addresses prove nothing, because another site may use them too. So only what
-/// `recover` and `restore` have noted counts.
+/// This cluster and those it was recovered from. Only what `recover` and `restore` recorded counts, because another site may use the same
+/// addresses.
 fn own_clusters<'a>(catalogue: &'a Catalogue, timeline: &'a str) -> Vec<&'a str> {
     let mut own = vec![cluster_of(timeline)];
     let mut open: Vec<_> = replaced_by(catalogue, timeline).into_iter().map(cluster_of).collect();

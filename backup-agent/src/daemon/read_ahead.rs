@@ -1,5 +1,5 @@
-//! Reads a watch beside the writing, so that every change has the time at which it came, also while no store takes anything. What waits
-//! here is bounded: past that the watch is not read, and the cluster keeps the history.
+//! Reads a watch in the background, so that each change is timestamped on arrival even while the stores are down. The queue is bounded:
+//! when it is full, reading pauses and the cluster's history is the buffer.
 
 use std::sync::Arc;
 
@@ -10,29 +10,25 @@ use quorate_client::{ClientError, Watcher};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-/// Messages that may wait.
+/// Queue limit, in messages.
 const WAITING_MAX: usize = 4096;
-/// Their size together, in KiB: as much as a delta may have.
+/// Queue limit, in KiB. It equals the maximum size of a delta.
 const ROOM_KIB: u32 = 16 << 10;
 
-/// What a watch has told.
 pub struct Seen {
-    /// When.
     pub at: Timestamp,
-    /// Its message; an error is the last.
+    /// An error is always the last message.
     pub message: Result<WatchResponse, ClientError>,
-    /// Its part of the room.
+    /// This message's share of `ROOM_KIB`.
     _room: OwnedSemaphorePermit,
 }
 
-/// A watch that is read until this is dropped.
 pub struct ReadAhead {
     queue: mpsc::Receiver<Seen>,
     _reader: JoinSet<()>,
 }
 
 impl ReadAhead {
-    /// Begins to read.
     pub fn of(watcher: Watcher) -> Self {
         let (sender, queue) = mpsc::channel(WAITING_MAX);
         let mut reader = JoinSet::new();
@@ -40,7 +36,7 @@ impl ReadAhead {
         Self { queue, _reader: reader }
     }
 
-    /// What came next; `None` at the watch's end.
+    /// Returns `None` when the watch has ended.
     pub async fn next(&mut self) -> Option<Seen> {
         self.queue.recv().await
     }
@@ -52,7 +48,7 @@ async fn read(mut watcher: Watcher, queue: mpsc::Sender<Seen>) {
         let at = Timestamp::now();
         let n_bytes = message.as_ref().map_or(0, Message::encoded_len);
         let n_kib = u32::try_from(n_bytes / 1024).unwrap_or(ROOM_KIB).clamp(1, ROOM_KIB);
-        // It is never closed.
+        // The semaphore is never closed.
         let Ok(part) = Arc::clone(&room).acquire_many_owned(n_kib).await else { return };
         let is_last = message.is_err();
         if queue.send(Seen { at, message, _room: part }).await.is_err() || is_last {

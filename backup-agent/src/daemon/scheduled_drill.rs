@@ -13,12 +13,10 @@ use crate::policy::{Due, Jitter, Schedule, next_due};
 use crate::restore::drill::drill;
 use crate::system::spool::Spool;
 
-/// When and how to drill.
 #[derive(Clone, Debug)]
 pub struct DrillOptions {
-    /// When one is due.
     pub schedule: Schedule,
-    /// The server that boots.
+    /// The server binary to boot.
     pub binary: PathBuf,
 }
 

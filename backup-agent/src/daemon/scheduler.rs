@@ -1,5 +1,5 @@
-//! The loop of the scheduled agent. Runs never overlap; a missed run is caught up once; a failed one is tried again
-//! with growing pauses; after every backup that counts, retention prunes.
+//! The scheduler loop. Runs never overlap, a missed run is caught up once, and a failed run is retried with exponential backoff. Retention
+//! is applied after every valid backup.
 
 use std::future::Future;
 use std::path::PathBuf;
@@ -36,16 +36,14 @@ const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);
 /// Longest pause after a failure.
 const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(15);
 
-/// What the agent is told.
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
-    /// When to run.
     pub schedule: Schedule,
     /// This agent's delay after the schedule.
     pub jitter: Jitter,
     /// What to keep; an empty policy prunes nothing.
     pub retention: RetentionPolicy,
-    /// Limit of one run.
+    /// Timeout of one run.
     pub deadline: Duration,
     /// How long a running backup may continue after a stop signal.
     pub grace: Duration,
@@ -53,7 +51,7 @@ pub struct DaemonOptions {
     pub delta_every: Option<Duration>,
     /// The drill schedule. `None` disables drills.
     pub drill: Option<DrillOptions>,
-    /// Stop after this many runs (for tests and for a oneshot unit); never where absent.
+    /// Stop after this many runs, for tests and oneshot units.
     pub runs_max: Option<u32>,
     /// How late a backup may start before the agent reports a problem.
     pub overdue_after: Duration,
@@ -91,9 +89,9 @@ pub struct Daemon {
     pub(super) has_started: bool,
     /// Stores that have had a backup.
     pub(super) filled: Filled,
-    /// A backup that too few places have.
+    /// A backup that reached too few stores.
     pub(super) half_stored: Option<Manifest>,
-    /// How the last run failed, for an agent that ends with it.
+    /// The last run's error, which becomes the exit status with `--runs`.
     pub(super) last_failure: Option<AgentError>,
     pub(super) requests: BackupRequests,
     pub(super) pins: PinsAcrossStores,
@@ -284,7 +282,7 @@ impl Daemon {
         }
     }
 
-    /// When the next run is due; not later than now when one was missed or a failed one is to be tried again.
+    /// When the next run is due, taking missed runs and retries into account.
     async fn due(&mut self, now: Timestamp) -> Result<Timestamp> {
         if self.retry == Retry::AfterPause {
             return Ok(now + retry_pause(self.status.status().n_failures));
@@ -366,16 +364,15 @@ pub(super) async fn with_grace<T>(
 mod tests {
     use super::*;
 
-    /// Pauses grow from one minute to a quarter of an hour and stay there.
     #[test]
-    fn pauses_grow_and_stop_growing() {
+    fn retry_backoff_doubles_up_to_a_limit() {
         let pauses: Vec<_> = [1, 2, 3, 5, 50].map(|n| retry_pause(n).as_secs()).to_vec();
         assert_eq!(pauses, [60, 120, 240, 900, 900]);
     }
 
-    /// A run that ends within the grace counts; one that does not is given up.
+    /// A run that exceeds the grace period is cancelled.
     #[tokio::test(start_paused = true)]
-    async fn a_run_is_finished_within_the_grace() {
+    async fn a_run_may_finish_within_the_grace_period() {
         let stop = CancellationToken::new();
         stop.cancel();
         let run = |seconds| async move {

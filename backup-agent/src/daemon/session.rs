@@ -64,7 +64,7 @@ fn broken(error: impl Display) -> Interruption {
     Interruption::Broken(error.to_string())
 }
 
-/// What outlasts a session.
+/// State that is kept across sessions.
 pub struct SessionState {
     pub backups: watch::Receiver<Option<Arc<Manifest>>>,
     pub has_confirmed: bool,
@@ -186,7 +186,7 @@ impl<'a> Session<'a> {
     async fn receive(&mut self, seen: Option<Seen>) -> Result<(), Interruption> {
         let Some(Seen { at, message, .. }) = seen else { return Err(broken("the watch ended")) };
         let message = message.map_err(broken)?;
-        // The client has reconnected without a proof.
+        // The client reconnected by itself, so continuity has not been verified.
         if message.created {
             return Err(broken("the watch was interrupted"));
         }

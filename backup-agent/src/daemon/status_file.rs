@@ -9,7 +9,6 @@ use tokio::sync::watch;
 
 use crate::system::durable::write_whole;
 
-/// What the agent is doing.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DaemonState {
@@ -20,7 +19,6 @@ pub enum DaemonState {
     Running,
     /// The last run failed; the next try is at `next_run_at`.
     Failing,
-    /// Stopped.
     Stopped,
 }
 
@@ -60,23 +58,19 @@ pub(super) struct Report {
     pub(super) key_loss: Option<String>,
 }
 
-/// Facts of the newest backup that counts.
+/// The newest valid backup.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct LastBackup {
-    /// Its revision.
     pub revision: i64,
     /// Size of the snapshot, in bytes.
     pub size_bytes: u64,
     /// Size in the store, in bytes.
     pub stored_bytes: u64,
-    /// How long it took.
     pub seconds: f64,
 }
 
-/// The file's content.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 pub struct Status {
-    /// What the agent is doing.
     pub state: DaemonState,
     pub role: Role,
     /// False whenever there is a `problem`.
@@ -97,27 +91,26 @@ pub struct Status {
     /// An unacknowledged key loss, and what to do about it.
     pub key_loss: Option<String>,
     pub last_notification_error: Option<String>,
-    /// Its process id.
     pub pid: u32,
-    /// The newest backup that counts.
+    /// The newest valid backup.
     pub last_backup_id: Option<String>,
-    /// More about it, once this agent has taken it.
+    /// Details of that backup, if this agent took it.
     pub last_backup: Option<LastBackup>,
-    /// Start of the newest backup that counts.
+    /// Start of the newest valid backup.
     pub last_success_at: Option<Timestamp>,
-    /// Text of the last failure since then.
+    /// The last error since that backup.
     pub last_error: Option<String>,
     /// The error, while pruning is failing.
     pub last_prune_error: Option<String>,
     /// Endpoints whose data differs from the majority.
     pub corrupt_members: Vec<String>,
-    /// Failures since then.
+    /// Failures since the last success.
     pub n_failures: u32,
     /// When a backup was last restored, booted and compared.
     pub last_proved_at: Option<Timestamp>,
     /// Why the last drill failed.
     pub last_drill_error: Option<String>,
-    /// Why the heartbeat URL was not reached after the last good run.
+    /// The error of the last heartbeat request.
     pub last_heartbeat_error: Option<String>,
     /// Backups stored since the agent was started.
     pub n_stored: u64,
@@ -125,9 +118,9 @@ pub struct Status {
     pub n_failed: u64,
     /// With `--delta-every`: the last revision whose changes are stored.
     pub recorded_revision: Option<i64>,
-    /// Up to when nothing is missing in them.
+    /// The time up to which the deltas are complete.
     pub recorded_at: Option<Timestamp>,
-    /// Why no store takes changes, as long as that is so.
+    /// The error, while no store accepts deltas.
     pub recording_error: Option<String>,
     /// Stores that lack the newest changes, and why.
     pub recording_lacks: Option<String>,
@@ -177,19 +170,18 @@ impl Status {
 pub struct StatusFile {
     path: Option<PathBuf>,
     published: watch::Sender<Status>,
-    /// Held while the file is written, so that the newest status is the last to be.
+    /// Held while the file is written, so that an older status cannot overwrite a newer one.
     writing: Arc<Mutex<()>>,
 }
 
 impl StatusFile {
-    /// Prepares the file; nothing is written yet.
+    /// Nothing is written until the first update.
     pub fn new(path: Option<PathBuf>) -> Self {
         let mut status = Status { pid: std::process::id(), ..Status::default() };
         status.judge();
         Self { path, published: watch::Sender::new(status), writing: Arc::default() }
     }
 
-    /// Follows the status.
     pub fn subscribe(&self) -> watch::Receiver<Status> {
         self.published.subscribe()
     }
@@ -199,7 +191,7 @@ impl StatusFile {
         self.apply(change, true);
     }
 
-    /// The same for a caller that polls, and must not cause a disk write each time.
+    /// Like `update`, but skips the disk write if nothing changed. For callers that poll.
     pub fn update_if_changed(&self, change: impl FnOnce(&mut Status)) {
         self.apply(change, false);
     }
@@ -217,11 +209,10 @@ impl StatusFile {
         let Some(path) = &self.path else { return };
         let bytes = serde_json::to_vec_pretty(&self.status()).expect("a status is plain data");
         if let Err(error) = write_whole(path, &bytes) {
-            tracing::warn!(path = %path.display(), %error, "status file not written");
+            tracing::warn!(path = %path.display(), %error, "cannot write the status file");
         }
     }
 
-    /// The status as it is now.
     pub fn status(&self) -> Status {
         self.published.borrow().clone()
     }

@@ -34,7 +34,7 @@ impl Daemon {
         let store = reloader.current().store.describe();
         tracing::info!(schedule = %options.schedule.expression(), %store, "agent started");
         if let Err(error) = manager.ready("waiting") {
-            tracing::warn!(%error, "service manager not told");
+            tracing::warn!(%error, "cannot notify the service manager");
         }
         let (notifications, delivery) = Notifications::start(reloader.subscribe(), status.clone());
         let (mut helpers, mut election) = (JoinSet::new(), JoinSet::new());

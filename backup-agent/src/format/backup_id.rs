@@ -1,4 +1,4 @@
-//! Names of backups and of their objects. Ids sort by time; a random end keeps two agents from colliding.
+//! Backup IDs and object names. IDs sort by time, and a random suffix prevents collisions between agents.
 
 use std::fmt;
 use std::str::FromStr;
@@ -26,7 +26,6 @@ impl BackupId {
         Self(format!("{time}-{revision}-{random:08x}"))
     }
 
-    /// The id as text.
     pub fn as_str(&self) -> &str {
         &self.0
     }
@@ -42,12 +41,10 @@ impl BackupId {
         TimeZone::UTC.to_timestamp(time).ok()
     }
 
-    /// Name of the snapshot object.
     pub fn snapshot_object(&self, timeline: &str) -> String {
         format!("{timeline}/{self}{SNAPSHOT_SUFFIX}")
     }
 
-    /// Name of the manifest object.
     pub fn manifest_object(&self, timeline: &str) -> String {
         format!("{timeline}/{self}{MANIFEST_SUFFIX}")
     }
@@ -98,18 +95,18 @@ impl FromStr for BackupId {
     }
 }
 
-/// What an object's name says it is.
+/// The kind of an object, according to its name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ObjectKind {
     /// The manifest of a backup.
     Manifest(BackupId),
     /// The snapshot of a backup, or its included files.
     Snapshot(BackupId),
-    /// Nothing of ours.
+    /// Not written by the agent.
     Foreign,
 }
 
-/// Reads an object's name.
+/// Parses an object name.
 pub fn object_kind(name: &str) -> ObjectKind {
     let file = name.rsplit('/').next().unwrap_or(name);
     let file = file.strip_suffix(ENCRYPTED_SUFFIX).unwrap_or(file);
@@ -126,9 +123,8 @@ pub fn object_kind(name: &str) -> ObjectKind {
 mod tests {
     use super::*;
 
-    /// Object names lead back to the id, and foreign files are left alone.
     #[test]
-    fn names_lead_back() {
+    fn object_names_parse_back_to_the_id() {
         let at = "2026-11-21T08:58:57.5Z".parse().expect("a timestamp");
         let id = BackupId::new(at, 1234, 0x0123_abcd);
         assert_eq!(id.as_str(), "20261121T085857Z-1234-0123abcd");

@@ -18,7 +18,7 @@ use crate::format::packing::ENCRYPTED_SUFFIX;
 use crate::system::file_hash::hex;
 
 const SUFFIX: &str = ".delta.zst";
-/// What the name of several in one object ends with.
+/// The name suffix of a merged object.
 const JOINED_SUFFIX: &str = ".joined";
 const ZSTD_LEVEL: i32 = 3;
 /// Largest object read, in bytes.
@@ -26,18 +26,16 @@ pub const DELTA_SIZE_MAX: u64 = 256 << 20;
 /// Digits of the content's hash in the name.
 const HASH_DIGITS: usize = 16;
 
-/// What a delta's name says.
+/// The fields encoded in a delta's name.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct DeltaName {
-    /// Its changes begin behind this revision.
+    /// The revision before its first change.
     pub after: i64,
     /// The last revision in it.
     pub last: i64,
-    /// When that was seen, or nothing newer was there yet.
+    /// The time up to which `last` is known to have been the newest revision.
     pub until: Timestamp,
-    /// The object's name.
     pub object: String,
-    /// Its size in bytes.
     pub size: u64,
 }
 
@@ -48,16 +46,15 @@ struct Joined {
     parts: Vec<Bytes>,
 }
 
-/// The content.
 #[derive(Clone, PartialEq, Message)]
 pub struct Delta {
-    /// Revision behind which the changes begin.
+    /// The revision before the first change.
     #[prost(int64, tag = "1")]
     pub after: i64,
     /// The changes, in order.
     #[prost(message, repeated, tag = "2")]
     pub batches: Vec<Batch>,
-    /// Leases that keys in it belong to.
+    /// The leases that its keys are attached to.
     #[prost(message, repeated, tag = "3")]
     pub leases: Vec<LeaseFacts>,
     /// The fingerprints of the revisions up to `after`, which tie the delta to its history.
@@ -65,10 +62,10 @@ pub struct Delta {
     pub previous: Vec<Fingerprint>,
 }
 
-/// Changes that came together.
+/// Changes that arrived together.
 #[derive(Clone, PartialEq, Message)]
 pub struct Batch {
-    /// When they came, in milliseconds since 1970.
+    /// Arrival time, in Unix milliseconds.
     #[prost(int64, tag = "1")]
     pub at_ms: i64,
     /// The changes, in order.
@@ -82,7 +79,6 @@ pub struct Batch {
 /// A lease as it was granted.
 #[derive(Clone, Copy, PartialEq, Message)]
 pub struct LeaseFacts {
-    /// Its id.
     #[prost(int64, tag = "1")]
     pub id: i64,
     /// Its time to live, in seconds.
@@ -91,13 +87,11 @@ pub struct LeaseFacts {
 }
 
 impl Batch {
-    /// Revision of the last change.
     pub fn last(&self) -> i64 {
         self.events.last().map_or(0, revision)
     }
 }
 
-/// Revision of a change.
 pub fn revision(event: &Event) -> i64 {
     event.kv.as_ref().map_or(0, |kv| kv.mod_revision)
 }
@@ -112,7 +106,6 @@ pub fn ceil_millis(at: Timestamp) -> i64 {
 }
 
 impl Delta {
-    /// The last revision in it.
     pub fn last(&self) -> i64 {
         self.batches.last().map_or(self.after, Batch::last)
     }
@@ -147,7 +140,7 @@ impl Delta {
     /// Reads one part of an object, see [`parts_of`].
     ///
     /// # Errors
-    /// It is damaged, or no key fits.
+    /// The part is damaged, or no key can decrypt it.
     pub fn decode(name: &DeltaName, part: &[u8], keys: &Keys) -> Result<Self> {
         let damaged = || AgentError::damaged(format!("delta {} is damaged", name.object));
         let input: Box<dyn Read> = match name.is_encrypted() {
@@ -175,7 +168,7 @@ pub fn parts_of(name: &DeltaName, bytes: &Bytes) -> Result<Vec<Bytes>> {
     }
 }
 
-/// Name and bytes of one object for the parts of several, which are of one cluster, in order and without a gap.
+/// Merges deltas of one timeline, which must be in order and without a gap. Returns the new object's name and bytes.
 pub fn join(names: &[DeltaName], parts: Vec<Bytes>) -> (DeltaName, Vec<u8>) {
     let bytes = Joined { parts }.encode_to_vec();
     let after = names.iter().map(|name| name.after).min().unwrap_or_default();
@@ -206,7 +199,7 @@ impl DeltaName {
         Self { after, last, until, object, size: bytes.len() as u64 }
     }
 
-    /// Reads an object's name; `None` where it is no delta.
+    /// Parses an object name. `None` if it is not a delta.
     pub fn parse(object: &str, size: u64) -> Option<Self> {
         let (cluster, file) = object.split_once("/deltas/")?;
         let file = file.strip_suffix(JOINED_SUFFIX).unwrap_or(file);
@@ -225,13 +218,12 @@ impl DeltaName {
         })
     }
 
-    /// True where a key is needed to read it.
+    /// True if a key is needed to read it.
     pub fn is_encrypted(&self) -> bool {
         let name = self.object.strip_suffix(JOINED_SUFFIX).unwrap_or(&self.object);
         name.ends_with(ENCRYPTED_SUFFIX)
     }
 
-    /// Whose it is.
     pub fn timeline(&self) -> &str {
         self.object.split('/').next().unwrap_or_default()
     }
@@ -251,9 +243,8 @@ mod tests {
         Batch { at_ms: 5, events: revisions.iter().map(event).collect(), is_late: false }
     }
 
-    /// What was written reads back, the name says what is in it, and a changed byte is detected.
     #[test]
-    fn holds_what_it_says() {
+    fn a_delta_round_trips_and_detects_corruption() {
         let batches = vec![batch(&[8, 8, 9]), batch(&[10])];
         let delta = Delta { after: 7, batches, ..Delta::default() };
         let until = "2026-06-01T00:00:00Z".parse().expect("a time");
@@ -267,9 +258,8 @@ mod tests {
         assert_eq!(DeltaName::parse("c1/x.snapshot.db", 0), None);
     }
 
-    /// Joined ones, and joined ones joined again, give their parts back; the name covers all of them.
     #[test]
-    fn joined_parts_come_back() {
+    fn merged_deltas_split_into_their_parts() {
         let (mut names, mut parts, keys) = (Vec::new(), Vec::new(), Keys::default());
         let until = "2026-06-01T00:00:00Z".parse().expect("a time");
         for after in [7, 8, 9] {

@@ -13,10 +13,10 @@ use crate::system::secret::read_text;
 /// A public key: `age1…`, or `age1pq1…`.
 #[derive(Clone)]
 pub enum Recipient {
-    /// As `age-keygen` makes them.
+    /// From `age-keygen`.
     #[expect(deprecated, reason = "people have such keys, and their backups stay readable")]
     Classic(age::x25519::Recipient),
-    /// As `age-keygen -pq` makes them.
+    /// From `age-keygen -pq`.
     PostQuantum(Box<age::pq::Recipient>),
     /// A private key that was passed by mistake. [`Keys::new`] rejects it, because clap's error would print it.
     Secret,
@@ -68,7 +68,7 @@ impl FromStr for Recipient {
         }
         Err(AgentError::configuration(
             format!("\"{text}\" is not an age recipient"),
-            "Give the public key that `age-keygen -o key.txt` shows: age1…",
+            "Use the public key that `age-keygen -o key.txt` prints: age1…",
         ))
     }
 }
@@ -79,14 +79,14 @@ impl Keys {
         if recipients.iter().any(|recipient| matches!(recipient, Recipient::Secret)) {
             return Err(AgentError::configuration(
                 "--encrypt-to: this is a secret key, which reads backups",
-                "Give the public key that belongs to it: `age-keygen -y FILE` shows it.",
+                "Use the matching public key: `age-keygen -y FILE` prints it.",
             ));
         }
         let identities = identity_file.map_or_else(|| Ok(Vec::new()), read_identities)?;
         Ok(Self { recipients, identities: Arc::new(identities) })
     }
 
-    /// True where backups are to be encrypted.
+    /// True if new backups are encrypted.
     pub fn encrypts(&self) -> bool {
         !self.recipients.is_empty()
     }
@@ -101,12 +101,12 @@ impl Keys {
         self.recipients.iter().filter_map(name).collect()
     }
 
-    /// True where encrypted backups can be tried.
+    /// True if any private key is available.
     pub fn decrypts(&self) -> bool {
         !self.identities.is_empty()
     }
 
-    /// Encrypts what is written into it; has to be finished.
+    /// Returns an encrypting writer. The caller must call `finish` on it.
     pub fn encrypt<W: Write>(&self, output: W) -> io::Result<StreamWriter<W>> {
         let recipients = self.recipients.iter().filter_map(|recipient| match recipient {
             Recipient::Classic(recipient) => Some(recipient as &dyn age::Recipient),
@@ -116,13 +116,12 @@ impl Keys {
         age::Encryptor::with_recipients(recipients).map_err(io::Error::other)?.wrap_output(output)
     }
 
-    /// Reads what was encrypted; `name` is for the error.
+    /// Returns a decrypting reader. `name` is used in errors.
     ///
     /// # Errors
-    /// No key was given, or none fits.
+    /// No private key was given, or none matches.
     pub fn decrypt<'a, R: Read + 'a>(&self, input: R, name: &str) -> Result<Box<dyn Read + 'a>> {
-        let hint =
-            "Give --identity-file with the file that `age-keygen` has made for the recipient.";
+        let hint = "Set --identity-file to the file with the recipient's private key, as written by `age-keygen`.";
         if !self.decrypts() {
             return Err(AgentError::refused(format!("{name} is encrypted"), hint));
         }
@@ -153,7 +152,7 @@ fn read_identities(path: &Path) -> Result<Vec<Identity>> {
     identities.filter(|identities| !identities.is_empty()).ok_or_else(|| {
         AgentError::configuration(
             format!("{} contains no age identity", path.display()),
-            "Give the file that `age-keygen -o key.txt` has made.",
+            "Use the file written by `age-keygen -o key.txt`.",
         )
     })
 }

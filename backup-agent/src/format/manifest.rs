@@ -18,7 +18,7 @@ use crate::system::file_hash::hex;
 
 /// Marks the file as ours.
 const FORMAT: &str = "quorate-backup-manifest";
-/// Newest format version that this program reads. Version 2 knows snapshots that are stored packed.
+/// The newest format version that this release reads. Version 2 adds compressed and encrypted snapshots.
 const FORMAT_VERSION: u32 = 2;
 /// Largest manifest accepted, in bytes; a real one has about 2 KiB.
 pub const MANIFEST_SIZE_MAX: u64 = 1 << 20;
@@ -26,15 +26,12 @@ pub const MANIFEST_SIZE_MAX: u64 = 1 << 20;
 /// Facts about one backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// Backup id.
     pub id: BackupId,
     /// The timeline: the cluster id in hexadecimal, followed by `.N` from the second timeline on.
     pub cluster_id: String,
-    /// Who gave the snapshot.
     pub source: Source,
-    /// The snapshot file.
     pub snapshot: SnapshotFacts,
-    /// What the other members said of the same revision.
+    /// The result of the cross-check with other members.
     pub proof: Proof,
     /// The cluster's members at that time.
     pub members: Vec<MemberFacts>,
@@ -42,7 +39,7 @@ pub struct Manifest {
     pub alarms: Vec<String>,
     /// Start of the run.
     pub started_at: Timestamp,
-    /// When the snapshot was in the store, read back.
+    /// When the upload and the read-back finished.
     pub finished_at: Timestamp,
     /// Version of the program that wrote this.
     pub tool_version: String,
@@ -64,7 +61,6 @@ pub struct Source {
     pub endpoint: String,
     /// Member id, hexadecimal.
     pub member_id: String,
-    /// Member name.
     pub member_name: String,
     /// True when that member led the cluster.
     pub is_leader: bool,
@@ -74,7 +70,7 @@ pub struct Source {
     pub cluster_version: String,
     /// Storage version, for example `3.7.0`; empty before 3.6.
     pub storage_version: String,
-    /// Entries of the cluster's log that its leader had applied by then; absent where it was not asked.
+    /// The leader's applied index at that time, if it was queried.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied_index: Option<u64>,
 }
@@ -84,7 +80,7 @@ pub struct Source {
 pub struct SnapshotFacts {
     /// Object name, relative to the store.
     pub object: String,
-    /// The object itself, where it is not the file as it is.
+    /// Present if the object is compressed or encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub stored: Option<StoredFacts>,
     /// File size in bytes, digest included.
@@ -105,19 +101,17 @@ pub struct SnapshotFacts {
     pub hash_kv: u32,
 }
 
-/// An object that holds the snapshot file packed.
+/// A compressed or encrypted snapshot object.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredFacts {
-    /// Its size in bytes.
     pub size_bytes: u64,
-    /// Its SHA-256.
     pub sha256: String,
     /// How the file was packed.
     pub compression: Compression,
-    /// How it was encrypted then, `age`; absent where it was not.
+    /// `age`, or absent if the object is not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub encryption: Option<String>,
-    /// The public keys it was encrypted to; empty where it was not, or by releases that did not write them down.
+    /// The public keys it was encrypted to. Empty if it is not encrypted, or an older release wrote it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub recipients: Vec<String>,
 }
@@ -151,12 +145,12 @@ pub enum Verdict {
     Confirmed,
     /// No other member could be compared: there is none, none answered, or all had compacted further.
     Unconfirmed,
-    /// At least as many members have another hash at the same revision as have this one. Such a backup does not count.
+    /// At least as many members disagree with the hash as agree. The backup is not valid.
     Disputed,
 }
 
 impl Verdict {
-    /// The member that gave the snapshot has a vote too.
+    /// The source member has a vote too.
     pub fn of(answers: &[HashAnswer]) -> Self {
         let n_with = |outcome| answers.iter().filter(|answer| answer.outcome == outcome).count();
         let (n_equal, n_different) = (n_with(HashOutcome::Equal), n_with(HashOutcome::Different));
@@ -171,13 +165,11 @@ impl Verdict {
 /// What one member answered.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HashAnswer {
-    /// Endpoint asked.
     pub endpoint: String,
     /// Member id, hexadecimal.
     pub member_id: String,
-    /// Comparison.
     pub outcome: HashOutcome,
-    /// Hash it gave.
+    /// The member's HashKV.
     pub hash: Option<u32>,
     /// Compact revision its hash is for.
     pub compact_revision: Option<i64>,
@@ -204,11 +196,8 @@ pub struct MemberFacts {
     pub id: String,
     /// Name; empty for one that never started.
     pub name: String,
-    /// Peer URLs.
     pub peer_urls: Vec<String>,
-    /// Client URLs.
     pub client_urls: Vec<String>,
-    /// True for a learner.
     pub is_learner: bool,
 }
 
@@ -230,7 +219,7 @@ struct EnvelopeIn<'a> {
 }
 
 impl Manifest {
-    /// True when this backup counts for retention and as `latest`: nothing contradicts it.
+    /// True unless the backup is disputed. Only such backups count for retention and as `latest`.
     pub fn is_counted(&self) -> bool {
         self.proof.verdict != Verdict::Disputed
     }
@@ -268,7 +257,7 @@ impl Manifest {
         let inner = serde_json::value::to_raw_value(self).expect("a manifest is plain data");
         let envelope = EnvelopeOut {
             format: FORMAT,
-            // What an older program can read, it may.
+            // Use the oldest version that can describe the backup, so that older releases can read it.
             format_version: if self.snapshot.stored.is_some() { 2 } else { 1 },
             sha256: hex(&Sha256::digest(inner.get())),
             manifest: &inner,
@@ -281,7 +270,7 @@ impl Manifest {
     /// Reads stored bytes. `name` is the object's, for the error text.
     ///
     /// # Errors
-    /// [`AgentError::Integrity`] for a foreign, newer, changed or cut manifest.
+    /// [`AgentError::Integrity`] for a foreign, newer, modified or truncated manifest.
     pub fn decode(name: &str, bytes: &[u8]) -> Result<Self> {
         let damaged = |what: String| AgentError::damaged(format!("manifest {name} {what}"));
         let envelope: EnvelopeIn<'_> = serde_json::from_slice(bytes)
@@ -389,14 +378,12 @@ pub(crate) mod tests {
         assert_eq!([of(0, 1, 0), of(0, 2, 0), of(1, 2, 1)], [Verdict::Disputed; 3]);
     }
 
-    /// What was written is read back equal.
     #[test]
     fn round_trip() {
         let manifest = sample(ID);
         assert_eq!(Manifest::decode("m", &manifest.encode()).expect("reads"), manifest);
     }
 
-    /// Any changed byte is noticed, wherever it is.
     #[test]
     fn every_changed_byte_is_refused() {
         let good = sample(ID).encode();
@@ -410,7 +397,6 @@ pub(crate) mod tests {
         assert!(Manifest::decode("m", &good[..good.len() / 2]).is_err(), "a cut manifest");
     }
 
-    /// A manifest of a newer format says which program to use.
     #[test]
     fn a_newer_format_is_refused() {
         let text = String::from_utf8(sample(ID).encode()).expect("text");

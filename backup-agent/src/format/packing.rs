@@ -14,7 +14,7 @@ use crate::system::durable::create_private_file;
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
-/// zstd's own default: half the size of typical keys at the speed of a disk.
+/// zstd's default. It halves typical data at disk speed.
 const ZSTD_LEVEL: i32 = 3;
 const BUFFER_BYTES: usize = 1 << 20;
 /// What the name of an encrypted object ends with.
@@ -46,14 +46,13 @@ impl Compression {
 /// How a file is packed: compressed, then encrypted.
 #[derive(Clone, Debug, Default)]
 pub struct Packing {
-    /// See [`Compression`].
     pub compression: Compression,
-    /// To whom it is encrypted.
+    /// The encryption recipients.
     pub keys: Keys,
 }
 
 impl Packing {
-    /// True where the object is the file itself.
+    /// True if the object is neither compressed nor encrypted.
     pub fn is_plain(&self) -> bool {
         self.compression == Compression::None && !self.keys.encrypts()
     }
@@ -65,7 +64,7 @@ impl Packing {
     }
 }
 
-/// Packs `source` into a new file and says what became of it.
+/// Packs `source` into a new file, and returns its size and hash.
 pub fn pack(source: &Path, target: &Path, packing: &Packing) -> Result<StoredFacts> {
     let (input, n_bytes) = open(source)?;
     let progress = Progress::bytes("packing", n_bytes);
@@ -103,10 +102,10 @@ fn compress<W: Write>(mut input: impl Read, mut output: W, how: Compression) -> 
     }
 }
 
-/// Restores what [`pack`] has made into a new file.
+/// Reverses [`pack`], into a new file.
 ///
 /// # Errors
-/// [`AgentError::Integrity`] where `source` is damaged, [`AgentError::Refused`] where no key fits.
+/// [`AgentError::Integrity`] if `source` is damaged, [`AgentError::Refused`] if no key matches.
 pub fn unpack(source: &Path, target: &Path, facts: &StoredFacts, keys: &Keys) -> Result<()> {
     let (input, n_bytes) = open(source)?;
     let progress = Progress::bytes("unpacking", n_bytes);
@@ -176,9 +175,9 @@ impl<W: Write> Write for Hashing<W> {
 mod tests {
     use super::*;
 
-    /// What was packed comes back to the byte, in every way of packing; a cut file is told, and a missing key asked for.
+    /// Every packing round-trips. A truncated file and a missing key are errors.
     #[test]
-    fn comes_back_whole_or_not_at_all() {
+    fn packing_round_trips_or_fails() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = |name: &str| directory.path().join(name);
         let bytes: Vec<u8> = (0..3_000_000_u32).map(|n| (n / 7 % 251) as u8).collect();

@@ -224,7 +224,7 @@ impl World {
         Ok(())
     }
 
-    /// Follows `take::pipeline`.
+    /// Follows `backup::pipeline`.
     async fn take(&mut self, agent: usize, data: &Data, has_quorum: bool) -> Result<Manifest> {
         let started_at = self.clock(agent);
         let catalogue = self.catalogue(agent).await?;

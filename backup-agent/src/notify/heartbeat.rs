@@ -23,7 +23,7 @@ impl Heartbeat {
 mod tests {
     use super::*;
 
-    /// What cannot be called is refused, and no text shows the secret in it.
+    /// Invalid URLs are rejected, and no message contains the secret.
     #[test]
     fn the_url_is_never_shown() {
         for url in ["ftp://host/s3cret", "s3cret", "https://", "https://me:s3cret@host/"] {

@@ -35,7 +35,7 @@ impl Webhook {
         let wrong = |what: &str| {
             AgentError::configuration(
                 format!("the {purpose} URL {what}"),
-                "Give the complete URL, for example https://host/path.",
+                "Use the complete URL, for example https://host/path.",
             )
         };
         let parsed: Uri = url.parse().map_err(|_| wrong("is not a valid URL"))?;

@@ -2,7 +2,7 @@
 
 use jiff::SignedDuration;
 
-/// Reads `90s`, `36h`, `7d 12h`; a day has 24 hours.
+/// Parses `90s`, `36h` or `7d 12h`. A day has 24 hours.
 pub fn parse_duration(text: &str) -> Result<SignedDuration, String> {
     let span: jiff::Span = text.parse().map_err(|error: jiff::Error| error.to_string())?;
     let duration = span
@@ -15,9 +15,8 @@ pub fn parse_duration(text: &str) -> Result<SignedDuration, String> {
 mod tests {
     use super::*;
 
-    /// Durations read as people write them.
     #[test]
-    fn reads_durations() {
+    fn parses_durations() {
         let hours = |text: &str| parse_duration(text).map(|duration| duration.as_hours());
         assert_eq!(hours("36h"), Ok(36));
         assert_eq!(hours("7d 12h"), Ok(180));

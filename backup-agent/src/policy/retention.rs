@@ -1,8 +1,8 @@
 //! Which backups to keep: a pure function of (policy, history, now). It deletes nothing and reads no clock.
 //!
-//! Rules, in the order of their weight:
-//! 1. Clusters are judged apart, so that one cluster's backups cannot push out another's.
-//! 2. Only *counted* backups (finished, proven) fill a rule's slots. The newest counted one is never deleted.
+//! Rules, in order of precedence:
+//! 1. Clusters are evaluated separately, so that one cluster's backups cannot push out another's.
+//! 2. Only valid (`is_counted`) backups fill a rule's slots. The newest valid backup is never deleted.
 //! 3. A backup dated in the future is kept and fills no slot: a wrong clock must not delete good backups.
 //! 4. A disputed backup is evidence: it is kept until [`RetentionPolicy::keep_disputed_days`] have passed.
 //! 5. Every decision carries its reasons, so that a dry run explains itself.
@@ -33,12 +33,12 @@ pub struct RetentionPolicy {
     pub keep_within: Option<SignedDuration>,
     /// Days a disputed backup is kept as evidence.
     pub keep_disputed_days: u32,
-    /// How long recorded changes are kept; for ever where absent.
+    /// How long deltas are kept. `None` keeps them forever.
     pub keep_deltas: Option<SignedDuration>,
 }
 
 impl RetentionPolicy {
-    /// True when no rule would keep anything but the very newest: the usual sign of a forgotten flag.
+    /// True if no keep rule is set, which usually means a forgotten flag.
     pub fn is_empty(&self) -> bool {
         let Self { keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly, .. } = self;
         let n = [keep_last, keep_hourly, keep_daily, keep_weekly, keep_monthly];
@@ -46,20 +46,18 @@ impl RetentionPolicy {
     }
 }
 
-/// What retention needs to know of one backup.
+/// The facts about a backup that retention needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct KeptBackup {
-    /// Backup id.
     pub id: String,
     /// Its timeline.
     pub cluster_id: String,
     /// Backups of one series share the slots of each rule.
     pub series: String,
-    /// When it was started.
     pub taken_at: Timestamp,
     /// False if other members contradicted the backup.
     pub is_counted: bool,
-    /// True for the newest counted one of its cluster by revision, whatever its date says.
+    /// True for the cluster's valid backup with the highest revision, whatever its date.
     pub is_newest: bool,
 }
 
@@ -79,21 +77,21 @@ pub enum Reason {
     Monthly(String),
     /// Younger than `keep_within`.
     Within,
-    /// Recorded changes begin with it.
+    /// The base of a chain of deltas.
     Recorded,
     /// Pinned by an operator.
     Pinned,
     /// One of the last backups before the cluster lost most of its keys.
     KeyLoss,
-    /// The newest counted backup of its cluster, which no rule can delete.
+    /// The cluster's newest valid backup, which is never deleted.
     Newest,
     /// Dated in the future.
     Future,
     /// Disputed, and kept as evidence.
     Evidence,
-    /// No rule wants it.
+    /// No rule keeps it.
     Unwanted,
-    /// Disputed, and older than evidence is kept.
+    /// Disputed, and older than `keep_disputed_days`.
     DisputedExpired,
 }
 
@@ -118,25 +116,23 @@ impl fmt::Display for Reason {
     }
 }
 
-/// The verdict on one backup.
+/// Whether to keep one backup, and why.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Decision {
-    /// Backup id.
     pub id: String,
     /// Cluster id, hexadecimal.
     pub cluster_id: String,
-    /// When it was started.
     pub taken_at: Timestamp,
-    /// False when it is to be deleted.
+    /// False if the backup is to be deleted.
     pub keep: bool,
-    /// At least one.
+    /// Never empty.
     pub reasons: Vec<Reason>,
 }
 
 /// Decides on every backup, newest first within each cluster.
 ///
 /// # Errors
-/// An empty policy is refused: it would delete everything but the newest.
+/// The policy is empty, so it would delete everything but the newest backup.
 pub fn plan_retention(
     policy: &RetentionPolicy,
     history: &[KeptBackup],
@@ -145,7 +141,7 @@ pub fn plan_retention(
     if policy.is_empty() {
         return Err(AgentError::refused(
             "no keep rule was given",
-            "Give at least one of --keep-last, --keep-hourly, --keep-daily, --keep-weekly, \
+            "Specify at least one of --keep-last, --keep-hourly, --keep-daily, --keep-weekly, \
              --keep-monthly, --keep-within.",
         ));
     }
@@ -161,7 +157,7 @@ pub fn plan_retention(
     Ok(decisions)
 }
 
-/// Judges one cluster's backups, given newest first.
+/// Decides on one cluster's backups, given newest first.
 fn decide_cluster(
     policy: &RetentionPolicy,
     backups: &[&KeptBackup],
@@ -208,7 +204,7 @@ fn is_older(taken_at: Timestamp, now: Timestamp, days: u32) -> bool {
     now.duration_since(taken_at) > SignedDuration::from_hours(i64::from(days) * 24)
 }
 
-/// So many backups behind a gap show that it was one.
+/// Once this many backups follow a gap, the gap is accepted as real and not a clock jump.
 const BEHIND_GAP: usize = 3;
 
 /// The reference time for ages, given backup times, newest first. Normally it is now. After a gap longer than the age limit it is the
@@ -230,7 +226,7 @@ pub fn counted_from(
 
 /// The slots each rule still has, filled newest first.
 struct Slots {
-    /// What is younger stays.
+    /// Backups from this time on are kept.
     within: Option<Timestamp>,
     last_left: u32,
     calendar: [CalendarRule; 4],
@@ -257,7 +253,7 @@ impl Slots {
         Self { within, last_left: policy.keep_last, calendar }
     }
 
-    /// Offers the next older backup to every rule and notes the ones that want it.
+    /// Offers the next older backup to every rule, and records the rules that keep it.
     fn claim(&mut self, taken_at: Timestamp, reasons: &mut Vec<Reason>) {
         if self.last_left > 0 {
             self.last_left -= 1;

@@ -19,7 +19,6 @@ fn hourly_history(n: i64, newest: Timestamp) -> Vec<KeptBackup> {
     (0..n).map(|i| backup("c", newest - SignedDuration::from_hours(i), true)).collect()
 }
 
-/// Three hourly and two daily slots keep the newest of three hours and of two days.
 #[test]
 fn keeps_the_newest_of_each_period() {
     let now = at("2026-11-21T12:30:00Z");
@@ -39,7 +38,6 @@ fn keeps_the_newest_of_each_period() {
     assert_eq!(plan[0].reasons.len(), 2, "{:?}", plan[0].reasons);
 }
 
-/// Without any rule nothing is decided: a forgotten flag must not delete backups.
 #[test]
 fn an_empty_policy_is_refused() {
     let error = plan_retention(&RetentionPolicy::default(), &[], at("2026-11-21T12:00:00Z"))
@@ -47,9 +45,8 @@ fn an_empty_policy_is_refused() {
     assert_eq!(error.exit_code(), 7);
 }
 
-/// One cluster's many backups do not push out the other's only one.
 #[test]
-fn clusters_are_judged_apart() {
+fn retention_is_per_cluster() {
     let now = at("2026-11-21T12:30:00Z");
     let mut history = hourly_history(10, at("2026-11-21T12:00:00Z"));
     history.push(backup("other", at("2020-01-01T00:00:00Z"), true));
@@ -59,7 +56,7 @@ fn clusters_are_judged_apart() {
     assert_eq!(plan.iter().filter(|d| d.cluster_id == "c" && d.keep).count(), 2);
 }
 
-/// Disputed backups fill no slot, stay as evidence for a while, then go.
+/// Disputed backups fill no slot, and are deleted after `keep_disputed_days`.
 #[test]
 fn disputed_backups_are_evidence_only() {
     let now = at("2026-11-21T12:30:00Z");
@@ -75,7 +72,7 @@ fn disputed_backups_are_evidence_only() {
     assert!(!plan[2].keep);
 }
 
-/// A backup that was taken by a clock that was behind holds the newest revision, and stays.
+/// The host's clock was behind, so the backup with the highest revision has an old date.
 #[test]
 fn the_highest_revision_stays_whatever_its_date() {
     let now = at("2026-11-21T12:30:00Z");
@@ -120,8 +117,8 @@ fn any_policy() -> impl Strategy<Value = RetentionPolicy> {
 }
 
 proptest! {
-    /// Whatever the history: each backup gets one verdict with a reason; the newest counted one of every cluster
-    /// stays; nothing from the future is deleted; a second run deletes nothing more.
+    /// For any history: every decision has a reason, each cluster's newest valid backup is kept, no future-dated backup is deleted, and a
+    /// second run deletes nothing.
     #[test]
     fn plans_are_safe(history in any_history(), policy in any_policy()) {
         prop_assume!(!policy.is_empty());
@@ -148,7 +145,6 @@ proptest! {
         prop_assert!(again.iter().all(|d| d.keep), "a second run must delete nothing");
     }
 
-    /// Asking for more never deletes more.
     #[test]
     fn a_larger_policy_keeps_a_superset(history in any_history(), policy in any_policy()) {
         prop_assume!(!policy.is_empty());

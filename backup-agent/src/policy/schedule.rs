@@ -1,8 +1,7 @@
 //! The cron schedule: what an expression means in a time zone, and whether a run is due. It reads no clock.
 //!
-//! Daylight saving follows `croner`: a time the clock skips runs at the first moment after the gap, a time the
-//! clock repeats runs once, and a wildcard runs in real, even steps. Missed runs count as one: however many were
-//! missed, [`next_due`] asks for a single catch-up.
+//! Daylight saving follows `croner`: a skipped time runs right after the gap, a repeated time runs once, and a wildcard runs at even
+//! intervals of real time. However many runs were missed, [`next_due`] requests a single catch-up.
 
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::time::Duration;
@@ -80,19 +79,19 @@ impl Schedule {
             name => TimeZone::get(name).map_err(|error| {
                 AgentError::configuration(
                     format!("time zone \"{name}\" is not known: {error}"),
-                    "Give an IANA name such as Europe/Berlin, UTC, or local.",
+                    "Use an IANA name such as Europe/Berlin, UTC, or local.",
                 )
             })?,
         };
         let times = parse_times(&text.trim().to_lowercase()).map_err(|error| {
             AgentError::configuration(
                 format!("schedule \"{expression}\" is not a cron expression: {error}"),
-                "Give five fields (minute hour day month weekday), six with seconds first, \
+                "Use five fields (minute hour day month weekday), six with seconds first, \
                  a name such as @hourly, or an interval such as \"@every 90m\".",
             )
         })?;
         let schedule = Self { times, expression: expression.to_owned(), zone };
-        // An expression such as "0 0 30 2 *" parses, and never comes.
+        // An expression such as "0 0 30 2 *" parses, but never matches.
         schedule.next_after(Timestamp::UNIX_EPOCH + SignedDuration::from_hours(24 * 365 * 50))?;
         Ok(schedule)
     }
@@ -112,7 +111,7 @@ impl Schedule {
         next.map_err(|error| {
             AgentError::configuration(
                 format!("schedule \"{}\" has no next run: {error}", self.expression),
-                "Give an expression that names a date which exists.",
+                "Use an expression that matches an existing date.",
             )
         })
     }
@@ -128,7 +127,6 @@ impl Schedule {
         Ok(next + Duration::from_millis(delay))
     }
 
-    /// The expression as it was given.
     pub fn expression(&self) -> &str {
         &self.expression
     }
@@ -140,7 +138,7 @@ impl Schedule {
 pub struct Jitter(Duration);
 
 impl Jitter {
-    /// Derives the delay, in `0..max`, from who asks (host, cluster, store).
+    /// Derives a delay in `0..max` from the agent's identity (host, cluster, store).
     pub fn stable(max: Duration, who: &str) -> Self {
         let Ok(millis) = u64::try_from(max.as_millis()) else { return Self(max) };
         if millis == 0 {
@@ -151,27 +149,26 @@ impl Jitter {
         Self(Duration::from_millis(hasher.finish() % millis))
     }
 
-    /// The delay.
     pub fn delay(self) -> Duration {
         self.0
     }
 }
 
-/// Answer of [`next_due`].
+/// The result of [`next_due`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Due {
-    /// The store holds no counted backup yet: run once, now, rather than leave the cluster without one.
+    /// The store has no valid backup yet: run now.
     First,
     /// A run was missed (the agent was down, or busy): run once, now.
     CatchUp {
-        /// The newest run time that was missed at least.
+        /// The first scheduled time that was missed.
         missed_at: Timestamp,
     },
-    /// Nothing was missed: run then.
+    /// Nothing was missed: run at this time.
     At(Timestamp),
 }
 
-/// Says when to run, given the start of the last successful run, if there is one.
+/// Returns when to run, given the start of the last successful run, if any.
 ///
 /// Ignore a last run in the future (the clock was set back), and schedule from `now`.
 pub fn next_due(

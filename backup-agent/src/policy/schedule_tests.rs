@@ -22,7 +22,6 @@ fn runs(expression: &str, zone: &str, from: &str, n: usize) -> Vec<String> {
     seen
 }
 
-/// Five fields start at the minute, six at the second; names work.
 #[test]
 fn accepts_five_six_fields_and_names() {
     assert_eq!(runs("*/5 * * * *", "UTC", "2026-11-21T08:58:57Z", 1), ["2026-11-21T09:00:00Z"]);
@@ -31,9 +30,8 @@ fn accepts_five_six_fields_and_names() {
     assert_eq!(runs("0 4 * * 7", "UTC", "2026-11-21T08:58:57Z", 1), ["2026-11-22T04:00:00Z"]);
 }
 
-/// What is no expression, names no zone, or never comes is refused with a hint.
 #[test]
-fn refuses_what_can_never_run() {
+fn rejects_invalid_and_impossible_schedules() {
     for (expression, zone) in
         [("every day", "UTC"), ("* * *", "UTC"), ("0 0 30 2 *", "UTC"), ("@daily", "Mars/Olympus")]
     {
@@ -92,11 +90,10 @@ fn missed_runs_are_caught_up_once() {
     );
     assert_eq!(due(Some("2026-11-21T08:00:01Z")), Due::At(at("2026-11-21T09:00:00Z")));
     assert_eq!(due(None), Due::First);
-    // The clock was set back: the last success lies in the future and says nothing.
+    // The clock was set back, so the last success is in the future and is ignored.
     assert_eq!(due(Some("2027-01-01T00:00:00Z")), Due::At(at("2026-11-21T09:00:00Z")));
 }
 
-/// Jitter is the same for the same agent, below its maximum, and not the same for all.
 #[test]
 fn jitter_is_stable_and_bounded() {
     let max = Duration::from_secs(60);
@@ -142,7 +139,7 @@ fn a_jitter_longer_than_the_period_drops_no_run() {
 }
 
 proptest! {
-    /// The next run is always ahead, and asking from just before it gives the same run.
+    /// The next run is always in the future, and is the same when computed one second before it.
     #[test]
     fn next_run_is_ahead_and_stable(
         seconds in 1_400_000_000i64..2_000_000_000,

@@ -26,14 +26,11 @@ pub struct Comparison {
 /// A directory that cannot be read.
 #[derive(Clone, Debug, Serialize)]
 pub struct Unreadable {
-    /// The directory.
     pub path: PathBuf,
-    /// Why.
     pub reason: String,
 }
 
 impl Comparison {
-    /// Compares.
     pub fn of(mut sources: Vec<Source>, unreadable: Vec<Unreadable>) -> Self {
         let is_sound = |source: &&Source| source.trust.is_sound();
         // For equal logs, prefer an undamaged one, then the first on the command line.
@@ -75,13 +72,13 @@ impl Comparison {
         Self { sources, reason, unreadable }
     }
 
-    /// The highest revision that is known of, or may be.
+    /// The highest revision that any usable source may have.
     fn highest(&self) -> i64 {
         let sound = self.sources.iter().filter(|source| source.trust.is_sound());
         sound.map(|source| source.revision_max).max().unwrap_or_default()
     }
 
-    /// The highest revision that other sources may have beyond what `chosen` holds; 0 where none has any.
+    /// The highest revision that other sources may have beyond `chosen`, or 0.
     pub fn beyond(&self, chosen: &Source) -> i64 {
         let others = self.sources.iter().filter(|other| {
             // A log that is not more up to date has no additional committed entries.
@@ -111,7 +108,7 @@ fn revisions(n: i64) -> String {
     if n == 1 { "up to 1 revision".to_owned() } else { format!("up to {n} revisions") }
 }
 
-/// How long ago, for people.
+/// Formats the time since `at`.
 pub fn age(at: Timestamp, now: Timestamp) -> String {
     duration(now.duration_since(at).as_secs().max(0))
 }
@@ -153,9 +150,9 @@ mod tests {
         compared.sources.iter().map(ToString::to_string).collect()
     }
 
-    /// Two survivors of five: the later term wins over the longer log, which a new leader has never had to keep.
+    /// With two survivors of five, the later term wins over the longer log, whose extra entries were never committed.
     #[test]
-    fn the_log_that_ends_last_holds_all() {
+    fn the_later_term_wins_over_the_longer_log() {
         let long = survivor("long", (3, 900), (850, 880), Trust::Read);
         let late = survivor("late", (4, 870), (840, 860), Trust::Read);
         let stored = backup("b", 855, Trust::Confirmed);
@@ -167,15 +164,14 @@ mod tests {
             compared.loss(&compared.sources[2], now()),
             "the last 1 h 0 min, up to 25 revisions"
         );
-        // Beyond the longer log there is what the later one has.
+        // The log with the later term may have entries that the longer log lacks.
         assert_eq!(compared.beyond(&long), 860);
         assert_eq!(compared.beyond(&late), 855);
     }
 
-    /// A survivor that was off for a week is no match for what was recorded meanwhile; with nothing but a store its newest
-    /// state is taken; what members contradict is the last resort.
+    /// Newer deltas beat a stale survivor, and a disputed backup is the last resort.
     #[test]
-    fn the_store_wins_where_it_reaches_further() {
+    fn the_store_wins_if_it_has_a_higher_revision() {
         let old = survivor("old", (2, 100), (90, 95), Trust::Read);
         let recorded = Source {
             origin: Origin::Recorded { id: "b".into(), revision: 400 },
@@ -191,9 +187,8 @@ mod tests {
         assert_eq!(order(&[doubtful, old])[0], "old (old)");
     }
 
-    /// Of two logs with the same last entry, the undamaged one is chosen.
     #[test]
-    fn a_whole_log_is_better_than_a_cut_one() {
+    fn an_intact_log_wins_over_a_truncated_one() {
         let cut = survivor("cut", (2, 100), (95, 95), Trust::Cut);
         let whole = survivor("whole", (2, 100), (90, 95), Trust::Read);
         assert_eq!(order(&[cut, whole])[0], "whole (whole)");

@@ -56,7 +56,7 @@ pub async fn undo(workspace: &Workspace, journal: &mut Journal) -> Result<()> {
     if !running.is_empty() {
         return Err(AgentError::refused(
             format!(
-                "{} still runs: what was written since the recovery would be lost",
+                "{} is still running: writes made since the recovery would be lost",
                 running.join(", ")
             ),
             "To keep those writes, take a backup with `backup now` first. Then stop all members and run --undo again.",

@@ -25,36 +25,31 @@ pub const STOP_PATIENCE: Duration = Duration::from_secs(2);
 /// Longest key shown.
 const KEY_SHOWN_MAX: usize = 60;
 
-/// What is there to recover from.
+/// The contents of the recovery source.
 #[derive(Clone, Debug, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Inventory {
-    /// A survivor's data directory.
     Survivor(Box<SurvivorFacts>),
-    /// A backup.
     Backup(Box<BackupFacts>),
 }
 
-/// Whose data directory it is.
+/// The server that wrote a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, serde::Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerKind {
-    /// etcd's.
     Etcd,
-    /// Quorate's.
     Quorate,
 }
 
 /// What a survivor's data directory holds.
 #[derive(Clone, Debug, Serialize)]
 pub struct SurvivorFacts {
-    /// Whose data directory it is.
     pub server: ServerKind,
     /// Cluster id, hexadecimal.
     pub cluster_id: String,
     /// Member id, hexadecimal.
     pub member_id: String,
-    /// Members as the database knows them.
+    /// Members according to the database and the WAL.
     pub members: Vec<MemberFacts>,
     /// Newest revision in the database, before the log is replayed.
     pub database_revision: Option<i64>,
@@ -66,13 +61,13 @@ pub struct SurvivorFacts {
     pub last_index: u64,
     /// Entries after the commit index, up to the display limit.
     pub tail: Vec<TailEntry>,
-    /// Bytes that the database takes.
+    /// Size of the database.
     pub size_bytes: u64,
     /// Term of the last entry.
     pub last_term: u64,
     /// Upper bound of the unapplied entries that create a revision.
     pub n_writes: u64,
-    /// When the log was written to last.
+    /// When the WAL was last modified.
     pub written_at: Option<Timestamp>,
     /// Members that a CORRUPT alarm names, hexadecimal.
     pub corrupt_members: Vec<String>,
@@ -94,7 +89,6 @@ pub struct TailEntry {
 /// What is known of a backup.
 #[derive(Clone, Debug, Serialize)]
 pub struct BackupFacts {
-    /// Its manifest.
     pub manifest: Manifest,
     /// The deltas that are restored on top of it.
     pub recorded: Option<RecordedFacts>,
@@ -102,29 +96,28 @@ pub struct BackupFacts {
     pub age_seconds: i64,
 }
 
-/// Changes behind a backup.
+/// The deltas after a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub struct RecordedFacts {
-    /// The last revision.
+    /// The last revision in the deltas.
     pub revision: i64,
-    /// When it was the last.
+    /// The time up to which the deltas are complete.
     pub until: Timestamp,
 }
 
 impl BackupFacts {
-    /// The revision that comes back.
+    /// The revision that will be restored.
     pub fn revision(&self) -> i64 {
         self.recorded.map_or(self.manifest.snapshot.revision, |recorded| recorded.revision)
     }
 
-    /// The time that it goes back to.
+    /// The point in time that will be restored.
     pub fn as_of(&self) -> Timestamp {
         self.recorded.map_or(self.manifest.started_at, |recorded| recorded.until)
     }
 }
 
 impl Inventory {
-    /// Cluster id, hexadecimal.
     pub fn cluster_id(&self) -> &str {
         match self {
             Self::Survivor(survivor) => &survivor.cluster_id,
@@ -132,7 +125,6 @@ impl Inventory {
         }
     }
 
-    /// The old cluster's members.
     pub fn members(&self) -> &[MemberFacts] {
         match self {
             Self::Survivor(survivor) => &survivor.members,
@@ -140,7 +132,7 @@ impl Inventory {
         }
     }
 
-    /// Bytes that the restored database will take.
+    /// Size of the restored database.
     pub fn size_bytes(&self) -> u64 {
         match self {
             Self::Survivor(survivor) => survivor.size_bytes,
@@ -148,7 +140,7 @@ impl Inventory {
         }
     }
 
-    /// The highest revision that may come back.
+    /// The highest revision that may be restored.
     pub fn revision_max(&self) -> i64 {
         match self {
             Self::Survivor(survivor) => {
@@ -174,7 +166,7 @@ impl Inventory {
         }
     }
 
-    /// The member the data is of.
+    /// The member that the data came from.
     pub fn source_member(&self) -> Option<&MemberFacts> {
         let id = match self {
             Self::Survivor(survivor) => &survivor.member_id,
@@ -233,7 +225,7 @@ pub fn survivor_error(root: &Path, error: StoppedError) -> AgentError {
 fn damaged_member(what: String) -> AgentError {
     AgentError::Integrity {
         what,
-        hint: "This data directory is damaged. Name another survivor's with --from-data-dir, or take the newest backup: \
+        hint: "This data directory is damaged. Pass another survivor's with --from-data-dir, or use the newest backup: \
                --store and --from-backup latest."
             .into(),
     }
@@ -274,7 +266,7 @@ fn facts(open: &OpenMember) -> quorate_etcd_files::Result<SurvivorFacts> {
     })
 }
 
-/// Entries that are not in the database and may make a revision: a condition or an error may keep one from it.
+/// Counts the unapplied entries that may create a revision. It is an upper bound, because a compare or the request may fail.
 fn count_writes(survivor: &Survivor) -> quorate_etcd_files::Result<u64> {
     let mut n_writes = 0;
     for entry in survivor.pending(TailPolicy::KeepTail) {
@@ -290,7 +282,7 @@ fn count_writes(survivor: &Survivor) -> quorate_etcd_files::Result<u64> {
     Ok(n_writes)
 }
 
-/// The youngest file of a log.
+/// The modification time of the newest WAL segment.
 fn written_at(wal: &Path) -> Option<Timestamp> {
     let times = std::fs::read_dir(wal).ok()?.flatten().filter_map(|entry| {
         let is_segment = entry.path().extension().is_some_and(|extension| extension == "wal");
@@ -323,11 +315,11 @@ fn has_nospace_alarm(survivor: &Survivor) -> quorate_etcd_files::Result<bool> {
     Ok(!members.is_empty())
 }
 
-/// What an entry would do, in words.
+/// Describes what an entry would do.
 fn describe(entry: &raftpb::Entry) -> TailEntry {
     let index = entry.index();
     if entry.r#type() != raftpb::EntryType::EntryNormal {
-        return TailEntry { index, what: "change the members".into() };
+        return TailEntry { index, what: "change the membership".into() };
     }
     let data = entry.data.clone().unwrap_or_default();
     if data.is_empty() {
@@ -355,7 +347,7 @@ fn describe_request(request: &InternalRaftRequest) -> String {
         // Users' keys lie below `/1`.
         let path = v2.path.strip_prefix(b"/1").unwrap_or(&v2.path);
         return match v2.method.as_str() {
-            "SYNC" => "let keys of the v2 API expire".into(),
+            "SYNC" => "expire v2 API keys".into(),
             method => format!("{method} {} in the v2 API", key(path)),
         };
     }

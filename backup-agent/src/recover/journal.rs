@@ -16,17 +16,15 @@ use crate::system::durable::sync_parent;
 
 const FORMAT_VERSION: u32 = 1;
 
-/// How far a step is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Progress {
     /// The action was started, and its outcome is unknown.
     Begun,
-    /// Its act is done and its check passed.
+    /// The action is complete and verified.
     Checked,
     /// The step failed without a lasting effect.
     Failed,
-    /// It was undone.
     Undone,
 }
 
@@ -37,24 +35,20 @@ enum Line {
     Event { at: Timestamp, step: String, progress: Progress, detail: String },
 }
 
-/// What the journal tells of a step.
+/// A step's state according to the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepRecord {
-    /// Its id.
     pub id: String,
-    /// Its last event.
     pub progress: Progress,
-    /// When its last try was begun.
+    /// When the last attempt started.
     pub begun_at: Timestamp,
-    /// When its last event was.
+    /// When the last event was recorded.
     pub ended_at: Timestamp,
-    /// How often it was begun.
     pub n_tries: u32,
-    /// What the last event says.
+    /// The last event's message.
     pub detail: String,
 }
 
-/// An open journal.
 #[derive(Debug)]
 pub struct Journal {
     path: PathBuf,
@@ -66,10 +60,10 @@ pub struct Journal {
 }
 
 impl Journal {
-    /// Begins a journal, or opens the one that is there for the same request.
+    /// Creates a journal, or opens the existing one for the same request.
     ///
     /// # Errors
-    /// [`AgentError::Refused`] when the journal there belongs to another request.
+    /// [`AgentError::Refused`] if the existing journal belongs to another request.
     pub fn open(path: &Path, request: &RecoverRequest) -> Result<Self> {
         if path.exists() {
             match Self::read(path)? {
@@ -158,7 +152,7 @@ impl Journal {
         }
     }
 
-    /// The last header counts.
+    /// When the journal is read, the last header wins.
     fn append_header(&mut self) -> Result<()> {
         let (at, request) = (self.begun_at, Box::new(self.request.clone()));
         self.append(&Line::Header { format_version: FORMAT_VERSION, at, request })
@@ -172,7 +166,7 @@ impl Journal {
         })
     }
 
-    /// `None` where it says nothing yet.
+    /// Returns `None` if the journal is empty.
     fn read(path: &Path) -> Result<Option<Self>> {
         let file = OpenOptions::new().read(true).append(true).open(path);
         let file = file.map_err(AgentError::io("open", path))?;
@@ -198,7 +192,7 @@ impl Journal {
                     note(&mut steps, &step, progress, at, &detail);
                 }
                 // Truncated or damaged. The step is repeated, or found to be complete.
-                Err(error) => tracing::warn!(%error, "a line of the journal cannot be read"),
+                Err(error) => tracing::warn!(%error, "skipping an unreadable journal line"),
             }
         }
         if request.is_none() && !steps.is_empty() {
@@ -208,39 +202,35 @@ impl Journal {
         Ok(request.map(|(request, begun_at)| Self { path, file, request, begun_at, steps }))
     }
 
-    /// What was asked for.
     pub fn request(&self) -> &RecoverRequest {
         &self.request
     }
 
-    /// How far a step is; `None` when it was not begun.
+    /// `None` if the step has not started.
     pub fn progress(&self, step: &str) -> Option<Progress> {
         self.record(step).map(|record| record.progress)
     }
 
-    /// Whether every step was undone.
     pub fn is_undone(&self) -> bool {
         !self.steps.is_empty() && self.steps.iter().all(|step| step.progress == Progress::Undone)
     }
 
-    /// Whether every one of the steps is done.
     pub fn is_finished(&self, has_store: bool) -> bool {
         let steps = build(&self.request, has_store);
         let mut ids = steps.iter().map(|step| step.describe(&self.request).id);
         ids.all(|id| self.progress(&id) == Some(Progress::Checked))
     }
 
-    /// What is known of a step; `None` when it was not begun.
+    /// `None` if the step has not started.
     pub fn record(&self, step: &str) -> Option<&StepRecord> {
         self.steps.iter().find(|record| record.id == step)
     }
 
-    /// When the recovery was begun.
     pub fn begun_at(&self) -> Timestamp {
         self.begun_at
     }
 
-    /// Writes an event; it is on disk when this returns.
+    /// Appends an event and syncs it.
     pub fn note(&mut self, step: &str, progress: Progress, detail: &str) -> Result<()> {
         let at = Timestamp::now();
         self.append(&Line::Event {
@@ -314,10 +304,8 @@ mod tests {
         }
     }
 
-    /// A journal that is opened again knows what was done, even when its last line was cut short; one of another
-    /// request is refused.
     #[test]
-    fn goes_on_where_it_stopped() {
+    fn a_journal_resumes_after_a_torn_write() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let path = directory.path().join("journal");
         std::fs::write(&path, "\n{\"line\":\"head").expect("a recovery that was killed at once");

@@ -12,7 +12,7 @@ use rustix::process::{Pid, WaitOptions, waitpid};
 use crate::error::{AgentError, Result};
 use crate::restore::loopback_server::log_tail;
 
-/// The processes.
+/// The processes that start hooks left running.
 #[derive(Debug, Default)]
 pub struct LeftRunning {
     alive: Vec<Left>,
@@ -35,7 +35,7 @@ impl LeftRunning {
         }
     }
 
-    /// Looks for processes that the hook of this member has left.
+    /// Finds the processes that this member's hook left running.
     pub fn look(&mut self, member: &str) {
         for pid in children() {
             let log = log_of(pid);
@@ -86,14 +86,14 @@ fn children() -> Vec<Pid> {
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let is_child = |pid: &i32| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // The name before it, in brackets, may hold anything.
+        // The process name, in parentheses, may contain any character.
         let behind_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
         behind_name.split_whitespace().nth(1) == Some(own.as_str())
     };
     pids.filter(is_child).filter_map(Pid::from_raw).collect()
 }
 
-/// The file that a process prints its errors to.
+/// The file that a process's stderr is redirected to.
 fn log_of(pid: Pid) -> Option<PathBuf> {
     let path = fs::read_link(format!("/proc/{}/fd/2", pid.as_raw_nonzero())).ok()?;
     (path != Path::new("/dev/null") && path.is_file()).then_some(path)

@@ -8,35 +8,31 @@ use super::request::{RecoverRequest, SourceRequest, Tail};
 use super::steps::build;
 use crate::format::manifest::Manifest;
 
-/// One step, as it is shown.
+/// One step, as shown to the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct PlannedStep {
-    /// Id, as the journal names it.
     pub id: String,
-    /// What it does.
+    /// What the step does.
     pub title: String,
     /// What is checked after it.
     pub check: String,
-    /// The commands it equals.
+    /// The equivalent manual commands.
     pub equivalent: Vec<String>,
-    /// How it is taken back.
+    /// How the step is rolled back.
     pub undo: String,
 }
 
-/// The whole plan.
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {
     /// What was found.
     pub found: Vec<String>,
     /// What would be lost, and what clients will notice.
     pub losses: Vec<String>,
-    /// The steps, in order.
     pub steps: Vec<PlannedStep>,
     /// What the operator does afterwards.
     pub afterwards: Vec<String>,
 }
 
-/// Makes the plan.
 pub fn make_plan(request: &RecoverRequest, inventory: &Inventory, has_store: bool) -> Plan {
     let steps = build(request, has_store);
     Plan {
@@ -60,7 +56,7 @@ fn found(inventory: &Inventory) -> Vec<String> {
                 ..
             } = &**survivor;
             let name = inventory.source_member().map_or("", |member| member.name.as_str());
-            lines.push(format!("survivor {name} (member {member_id}), its process is down"));
+            lines.push(format!("survivor {name} (member {member_id}), not running"));
             if let (Some(revision), Some(n_pending)) = (database_revision, n_pending) {
                 lines.push(format!(
                     "database up to revision {revision}, {n_pending} log entries not yet applied"
@@ -229,12 +225,12 @@ fn afterwards(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
     lines
 }
 
-/// A time to the second, in UTC.
+/// Formats a time in UTC, to the second.
 pub(super) fn time(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
 }
 
-/// Seconds for people: `3 h 20 min`.
+/// Formats seconds, such as `3 h 20 min`.
 pub(super) fn duration(seconds: i64) -> String {
     let (days, hours) = (seconds / 86_400, seconds / 3_600 % 24);
     let (minutes, seconds) = (seconds / 60 % 60, seconds % 60);

@@ -16,46 +16,40 @@ use crate::error::Result;
 use crate::snapshot::file_error;
 use crate::system::durable::write_whole;
 
-/// Its file, beside the journal.
+/// The report's file name in the work directory.
 const FILE: &str = "report.txt";
-/// Steps after which the cluster takes writes, and has all its members.
+/// The steps after which the cluster accepts writes, and has all its members.
 const FIRST_WRITE: &str = "start-first";
 const ALL_MEMBERS: &str = "confirm";
 
-/// The report.
 #[derive(Clone, Debug, Serialize)]
 pub struct RecoveryReport {
-    /// Where the data came from.
     pub source: String,
-    /// The last revision that came back.
+    /// The last recovered revision.
     pub revision: i64,
-    /// What was lost; nothing where it is empty.
+    /// Empty if nothing was lost.
     pub lost: Vec<String>,
-    /// Seconds from the beginning of the recovery until the cluster took writes.
+    /// Seconds from the start of the recovery until the cluster accepted writes.
     pub first_write_seconds: Option<f64>,
     /// Seconds until all members served.
     pub all_members_seconds: Option<f64>,
-    /// The steps in order.
     pub steps: Vec<StepReport>,
-    /// What whoever runs clients has to do.
+    /// Actions for the owners of client applications.
     pub clients: Vec<String>,
 }
 
-/// One step.
 #[derive(Clone, Debug, Serialize)]
 pub struct StepReport {
-    /// What it did.
     pub title: String,
-    /// How long its last try took, in seconds.
+    /// Duration of the last attempt.
     pub seconds: f64,
-    /// How often it was begun.
     pub n_tries: u32,
-    /// What its check found.
+    /// The result of the step's check.
     pub found: String,
 }
 
 impl RecoveryReport {
-    /// Makes the report of a recovery whose steps are done.
+    /// Builds the report of a finished recovery.
     pub fn make(workspace: &Workspace, journal: &Journal) -> Result<Self> {
         let file = SnapshotFile::open(&workspace.snapshot()).and_then(|file| file.database());
         let revision = file.and_then(|database| current_revision(&database)).map_err(file_error)?;
@@ -80,7 +74,7 @@ impl RecoveryReport {
         })
     }
 
-    /// Writes it beside the journal.
+    /// Writes the report next to the journal.
     pub fn write(&self, workspace: &Workspace) -> Result<PathBuf> {
         let path = workspace.directory.join(FILE);
         write_whole(&path, self.to_string().as_bytes())?;
@@ -107,7 +101,7 @@ fn source(request: &RecoverRequest) -> String {
     }
 }
 
-/// What did not come back, as far as anybody can know.
+/// Describes the known and possible data loss.
 fn lost(request: &RecoverRequest, inventory: &Inventory, revision: i64) -> Vec<String> {
     let next = revision + 1;
     let survivor = match inventory {
@@ -151,8 +145,8 @@ fn clients(request: &RecoverRequest, revision: i64) -> Vec<String> {
     let mut lines = Vec::new();
     match request.bump_revision {
         Some(amount) => lines.push(format!(
-            "The revision was bumped by {amount}, so watches and caches resync automatically. Restart what remembers \
-             revisions in files of its own."
+            "The revision was bumped by {amount}, so watches and caches resync automatically. Restart clients that store \
+             revisions on disk."
         )),
         None if is_from_backup => lines.push(format!(
             "Restart every client that watches or caches: the revision has gone back to {revision}."

@@ -13,22 +13,19 @@ use crate::format::manifest::Manifest;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SourceRequest {
-    /// The data directory of a member whose process is down.
+    /// The data directory of a stopped member.
     DataDir {
-        /// The directory; never written to.
+        /// Never modified.
         path: PathBuf,
-        /// Its log, where that is elsewhere.
+        /// The WAL directory, if it is separate.
         wal_dir: Option<PathBuf>,
-        /// Whose it is.
         server: ServerKind,
         /// What to do with entries not known to be committed.
         tail: Tail,
     },
     /// A backup in the store.
     Backup {
-        /// Backup id.
         id: String,
-        /// Its cluster.
         cluster_id: String,
         /// Also restore its deltas, up to this revision.
         #[serde(default)]
@@ -56,16 +53,14 @@ pub enum Tail {
 /// A member of the new cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberTarget {
-    /// Its name.
     pub name: String,
-    /// Its peer URLs.
     pub peer_urls: Vec<String>,
-    /// Where its clients reach it; needed for every step that talks to it.
+    /// Required by every step that connects to the member.
     pub client_url: Option<String>,
 }
 
 impl MemberTarget {
-    /// Compares in any order.
+    /// Ignores the order.
     pub fn has_peer_urls(&self, urls: &[String]) -> bool {
         self.peer_urls.len() == urls.len() && urls.iter().all(|url| self.peer_urls.contains(url))
     }
@@ -87,35 +82,33 @@ impl MemberTarget {
     }
 }
 
-/// A recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecoverRequest {
-    /// Where the data comes from.
     pub source: SourceRequest,
     /// The first member is restored, and the others join it.
     pub members: Vec<MemberTarget>,
     /// Members that an earlier run planned and may have added as learners.
     #[serde(default)]
     pub dropped: Vec<MemberTarget>,
-    /// Data directory to make for the first member; absent or empty.
+    /// The first member's new data directory. Must not exist, or be empty.
     pub data_dir: PathBuf,
-    /// Seed of the new ids.
+    /// The cluster token, from which the new IDs are derived.
     pub token: String,
     /// Raise the revision by this much and mark everything before as compacted.
     pub bump_revision: Option<u64>,
-    /// Quota that the members need, in bytes, where the default is too small for the data.
+    /// The backend quota in bytes, if the default is too small for the data.
     #[serde(default)]
     pub quota_bytes: Option<u64>,
     /// The highest revision that another source may have beyond this one; 0 for none.
     #[serde(default)]
     pub known_revision: i64,
-    /// Server that the start lines name.
+    /// The server binary in the printed start commands.
     pub server_binary: PathBuf,
     /// Shell command that starts a member; without one the operator starts it and the recovery waits.
     pub start_hook: Option<String>,
     /// Seconds to wait for a member to start, or to catch up.
     pub wait_seconds: u64,
-    /// Do not look whether the other members are off: the operator has made sure.
+    /// Skip probing the old members, because the operator has confirmed that they are stopped.
     pub is_fenced: bool,
     /// Term and index with which the survivor's log ended when it was first read.
     #[serde(default)]
@@ -136,7 +129,7 @@ impl RecoverRequest {
         &self.members[1..]
     }
 
-    /// Peer URLs of the first member alone: the cluster that is restored.
+    /// The initial cluster of the restore, which has only the first member.
     pub fn first_cluster(&self) -> InitialUrls {
         InitialUrls::from([(self.first().name.clone(), self.first().peer_urls.clone())])
     }
@@ -150,7 +143,7 @@ impl RecoverRequest {
         pairs.collect::<Vec<_>>().join(",")
     }
 
-    /// True when every member can be talked to, so that the recovery can go on to the end.
+    /// True if every member has a client URL, so that the recovery can run to completion.
     pub fn is_online(&self) -> bool {
         self.members.iter().all(|member| member.client_url.is_some())
     }

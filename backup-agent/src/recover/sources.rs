@@ -12,34 +12,31 @@ use crate::format::manifest::{Manifest, Verdict};
 use crate::format::timeline_name::selector;
 use crate::resolve::{Target, resolve, windows};
 
-/// Where it is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
     /// A survivor's data directory.
     DataDir {
-        /// The directory.
         path: PathBuf,
-        /// Its log, where that is elsewhere.
+        /// The WAL directory, if it is separate.
         wal_dir: Option<PathBuf>,
     },
-    /// A backup as it is.
     Backup {
-        /// Its id.
         id: String,
     },
-    /// A backup with the changes that were recorded behind it.
+    /// A backup and its deltas.
     Recorded {
-        /// The backup's id.
         id: String,
-        /// The last revision of the changes.
+        /// The last revision in the deltas.
         revision: i64,
     },
-    /// A snapshot file.
-    File { path: PathBuf, manifest: Box<Manifest> },
+    File {
+        path: PathBuf,
+        manifest: Box<Manifest>,
+    },
 }
 
-/// How much is known for its content.
+/// How well a source's content has been verified.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Trust {
@@ -47,11 +44,11 @@ pub enum Trust {
     Proved,
     /// Other members had the same content.
     Confirmed,
-    /// Nobody could compare.
+    /// No other member was available for a cross-check.
     Unconfirmed,
     /// The database and the WAL are readable and contiguous.
     Read,
-    /// Its disk has lost the end of its log. What is left is sound.
+    /// The disk lost the end of the WAL. The rest is intact.
     Cut,
     /// Other members had other content, or a CORRUPT alarm names the member.
     Contradicted,
@@ -66,22 +63,20 @@ impl Trust {
     }
 }
 
-/// One place.
+/// A candidate source for the recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct Source {
-    /// Where it is.
     pub origin: Origin,
     /// Cluster id, hexadecimal.
     pub cluster_id: String,
-    /// Name of the member it is of.
+    /// Name of the member that the data came from.
     pub member: String,
-    /// The revision that it has for certain.
+    /// Lower bound of its revision.
     pub revision: i64,
     /// Upper bound of its revision, because not every log entry creates one.
     pub revision_max: i64,
-    /// When its last change was made, or it was taken.
+    /// The time of its last change, or of the backup.
     pub as_of: Option<Timestamp>,
-    /// How much is known for its content.
     pub trust: Trust,
     /// Term and index of the last entry of a survivor's log.
     pub log_end: Option<(u64, u64)>,
@@ -113,7 +108,6 @@ impl fmt::Display for Source {
 }
 
 impl Source {
-    /// A survivor's data directory.
     pub fn survivor(path: &Path, wal_dir: Option<&Path>, facts: &SurvivorFacts) -> Self {
         let member = facts.members.iter().find(|member| member.id == facts.member_id);
         let revision = facts.database_revision.unwrap_or_default();
@@ -145,7 +139,7 @@ impl Source {
             member: backup.source.member_name.clone(),
             revision: backup.snapshot.revision,
             revision_max: backup.snapshot.revision,
-            // A date in the future says nothing.
+            // A date in the future is unreliable.
             as_of: (!catalogue.is_in_future(backup.started_at)).then_some(backup.started_at),
             trust,
             log_end: None,
@@ -153,7 +147,7 @@ impl Source {
     }
 }
 
-/// What a store has of a timeline: every backup, and the newest with the changes recorded after it.
+/// A timeline's sources: every backup, and the newest one with its deltas.
 pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
     let backups = catalogue.of_timeline(Some(timeline));
     let mut sources: Vec<_> = backups.map(|backup| Source::backup(catalogue, backup)).collect();
@@ -172,7 +166,7 @@ pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
     sources
 }
 
-/// Until when a timeline's recording is complete, if it ends with this revision.
+/// The time up to which a timeline's deltas are complete, if they end at this revision.
 pub fn recorded_at(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Timestamp> {
     let window = windows(catalogue, timeline).into_iter().find(|window| window.to == revision);
     let delta = catalogue.deltas_of(timeline).find(|delta| delta.last >= revision);

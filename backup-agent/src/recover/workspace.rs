@@ -23,30 +23,25 @@ use crate::timeline::timeline_of_survivor;
 /// Name of the journal in the work directory.
 pub const JOURNAL: &str = "journal.jsonl";
 
-/// How members are talked to.
+/// TLS settings and credentials for connecting to members.
 #[derive(Clone, Debug, Default)]
 pub struct Access {
-    /// TLS files.
     pub tls: Option<Tls>,
-    /// Credentials, where auth is on.
+    /// Needed if auth is enabled.
     pub credentials: Option<Credentials>,
 }
 
 /// Everything a step may use.
 pub struct Workspace {
-    /// What is asked for.
     pub request: RecoverRequest,
-    /// What there is to recover from.
     pub inventory: Inventory,
-    /// Directory of the journal and of everything made on the way.
+    /// Holds the journal and intermediate files.
     pub directory: PathBuf,
-    /// The store, where one was named.
     pub store: Option<Arc<dyn SnapshotStore>>,
     /// Keys of encrypted backups.
     pub keys: Keys,
-    /// How members are talked to.
     pub access: Access,
-    /// Tells the operator something while a step runs.
+    /// Prints a progress message.
     pub say: fn(&str),
     /// Members that start hooks have started on this machine.
     pub left_running: Mutex<LeftRunning>,
@@ -57,11 +52,10 @@ pub struct Workspace {
 /// Cached results, so that large files are read only once during an outage.
 #[derive(Debug, Default)]
 pub struct Seen {
-    /// The snapshot's content.
     pub snapshot: OnceCell<SnapshotContent>,
-    /// The backup that it was stored as.
+    /// The backup that the snapshot was stored as.
     pub kept: OnceCell<BackupId>,
-    /// The data directory that was made of it, and compared with it.
+    /// The data directory that was restored from the snapshot and verified.
     pub restored: OnceCell<RestoredMember>,
 }
 
@@ -77,12 +71,11 @@ impl Workspace {
         Ok(timeline_of_survivor(catalogue, cluster_id, &history)?.unwrap_or(cluster_id).to_owned())
     }
 
-    /// The snapshot everything is restored from.
     pub fn snapshot(&self) -> PathBuf {
         self.directory.join("snapshot.db")
     }
 
-    /// What the snapshot holds.
+    /// The snapshot's verified content. The file is read only once.
     pub async fn content(&self) -> Result<&SnapshotContent> {
         let read = || async {
             let path = self.snapshot();
@@ -91,17 +84,15 @@ impl Workspace {
         self.seen.snapshot.get_or_try_init(read).await
     }
 
-    /// The journal.
     pub fn journal(&self) -> PathBuf {
         self.directory.join(JOURNAL)
     }
 
-    /// Begins to wait for a member.
+    /// Starts a wait that is limited to `wait_seconds`.
     pub fn waiting(&self, what: String) -> Waiting {
         Waiting::new(what, Duration::from_secs(self.request.wait_seconds), self.say)
     }
 
-    /// Members that start hooks have started on this machine.
     pub fn left_running(&self) -> MutexGuard<'_, LeftRunning> {
         self.left_running.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -111,7 +102,7 @@ impl Workspace {
         let Some(url) = &member.client_url else {
             return Err(AgentError::refused(
                 format!("the client URL of {} is not known", member.name),
-                "Give --client-urls name=url for every member.",
+                "Pass --client-urls name=url for every member.",
             ));
         };
         let mut config = Config::new([url.as_str()]);

@@ -74,7 +74,7 @@ impl From<Refusal> for AgentError {
             Refusal::ImportsUnordered => {
                 return Self::refused(
                     "cannot choose an imported file: their dates are not exact, and they may come from different clusters or histories",
-                    format!("Name a backup by its ID. To see the IDs, run `{list}`."),
+                    format!("Select a backup by its ID. To see the IDs, run `{list}`."),
                 );
             }
             Refusal::EmptyStore => ("the store has no backups".to_owned(), None),

@@ -20,25 +20,22 @@ pub const QUOTA_DEFAULT: u64 = 2 << 30;
 /// The maximum quota that etcd recommends.
 const QUOTA_USUAL: u64 = 8 << 30;
 
-/// The quota that a member needs for a database of this size, in bytes; `None` where the default leaves room for a quarter
-/// more. A database that fills its quota takes no writes.
+/// The quota, in bytes, for a database of this size. `None` if the default leaves 25% headroom. A database at its quota rejects writes.
 pub fn quota_for(size_bytes: u64) -> Option<u64> {
     let is_tight = size_bytes + size_bytes / 4 > QUOTA_DEFAULT;
     is_tight.then(|| (size_bytes * 3 / 2).next_multiple_of(1 << 30).max(QUOTA_USUAL))
 }
 
-/// What to restore into.
 #[derive(Clone, Debug)]
 pub struct Target {
-    /// The data directory; absent or empty.
+    /// Must not exist, or be empty.
     pub data_dir: PathBuf,
-    /// The log's directory where it is not `member/wal`; absent.
+    /// The WAL directory, if it is not `member/wal`. Must not exist.
     pub wal_dir: Option<PathBuf>,
-    /// Name of this member.
     pub name: String,
     /// All members the new cluster begins with, with their peer URLs.
     pub initial_cluster: InitialUrls,
-    /// Seed of the ids.
+    /// The cluster token, from which the IDs are derived.
     pub token: String,
     /// Peer URLs of this member.
     pub peer_urls: Vec<String>,
@@ -46,23 +43,19 @@ pub struct Target {
     pub bump_revision: Option<u64>,
 }
 
-/// What a restore made.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestoredMember {
     /// Cluster id, hexadecimal.
     pub cluster_id: String,
     /// Member id, hexadecimal.
     pub member_id: String,
-    /// Revision the member starts with.
     pub revision: i64,
-    /// Live keys.
     pub total_keys: u64,
     /// HashKV of the data directory; equal to the snapshot's unless the revision was raised.
     pub hash_kv: u32,
 }
 
-/// The token a restore uses unless another is given: new for the cluster, and the same for every member that restores
-/// the same snapshot.
+/// The default cluster token. It differs from the old cluster's, and is the same on every member that restores this snapshot.
 pub fn token_for(snapshot_name: &str) -> String {
     format!("restore-{snapshot_name}")
 }
@@ -74,7 +67,7 @@ pub fn bind_to_state(token: &str, content: &SnapshotContent, bump_revision: Opti
     format!("{token}/{revision}-{hash_kv}-{status_hash}-{}", bump_revision.unwrap_or_default())
 }
 
-/// Makes the data directory from a verified snapshot file and compares the two.
+/// Creates the data directory from a verified snapshot file and compares the two.
 pub async fn restore(
     snapshot: &Path,
     content: &SnapshotContent,
@@ -149,7 +142,7 @@ fn compare(
 }
 
 fn check_room(snapshot: &Path, data_dir: &Path) -> Result<()> {
-    /// The first segment of the log is preallocated (64 MB), and etcd makes a second one at its start.
+    /// The first WAL segment is preallocated (64 MB), and etcd creates a second one at startup.
     const LOG_BYTES: u64 = 128_000_000;
     let size = std::fs::metadata(snapshot).map_err(AgentError::io("read", snapshot))?.len();
     let existing = data_dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
@@ -178,7 +171,7 @@ fn restore_error(error: FileError) -> AgentError {
 mod tests {
     use super::*;
 
-    /// Small databases need no flag; a large one gets half as much again, and never less than the usual quota.
+    /// A large database gets 50% headroom, and at least `QUOTA_USUAL`.
     #[test]
     fn large_databases_need_a_quota() {
         assert_eq!(quota_for(1 << 30), None);

@@ -18,21 +18,19 @@ use crate::snapshot::{SnapshotContent, fetch, verify_against};
 use crate::store::SnapshotStore;
 
 const NAME: &str = "drill";
-/// Only a name for the ids: the server listens on free loopback ports.
+/// Only used to derive the IDs. The server listens on free loopback ports.
 const PEER_URL: &str = "http://127.0.0.1:2380";
 
-/// What a drill found.
 #[derive(Clone, Debug, Serialize)]
 pub struct DrillReport {
     /// Backup ID, or the path of the snapshot file.
     pub id: String,
-    /// Version of the server that booted.
     pub server_version: String,
     /// Revision the server came up with.
     pub revision: i64,
-    /// HashKV the server computed at that revision; `None` where the backup has auth on and no credentials were given.
+    /// HashKV as the server computed it. `None` if auth is enabled and no credentials were given, or the compact revision differs.
     pub hash_kv: Option<u32>,
-    /// Seconds from the download to a server that serves.
+    /// Seconds from the start of the download until the server was ready.
     pub seconds: f64,
 }
 
@@ -102,7 +100,7 @@ async fn boot(
     Ok(report)
 }
 
-/// Where the server's log is, for the error text.
+/// The server's log file, for error messages.
 pub fn log_file(directory: &Path) -> PathBuf {
     directory.join("server.log")
 }
@@ -118,7 +116,7 @@ async fn compare(
     let revision = status.header.unwrap_or_default().revision;
     if revision != wanted {
         return Err(AgentError::damaged(format!(
-            "the server came up with revision {revision}, the manifest says {wanted}"
+            "the server started at revision {revision}, but the manifest says {wanted}"
         )));
     }
     let report = |hash_kv| DrillReport {
@@ -131,7 +129,7 @@ async fn compare(
     let answer = match server.client().await?.maintenance().hash_kv(wanted).await {
         Ok(answer) => answer,
         Err(error) if is_auth_error(&error) => {
-            tracing::warn!("auth is on in this backup: give --user to compare HashKV too");
+            tracing::warn!("auth is enabled in this backup: pass --user to compare HashKV too");
             return Ok(report(None));
         }
         Err(error) => {

@@ -25,24 +25,20 @@ const PORT_TRIES: u32 = 4;
 /// Lines of the server's log shown with an error.
 const LOG_LINES: usize = 8;
 
-/// How to start a server.
 #[derive(Clone, Debug)]
 pub struct LoopbackOptions {
     /// `etcd` or `quorate-server`.
     pub binary: PathBuf,
-    /// Data directory to run on.
     pub data_dir: PathBuf,
-    /// Member name.
     pub name: String,
-    /// Drop all other members: the data directory becomes that of a cluster of one.
+    /// Passes `--force-new-cluster`, which removes all other members.
     pub is_force_new_cluster: bool,
     /// Where the server's output goes.
     pub log_file: PathBuf,
-    /// Credentials for calls, where the cluster asks for them.
+    /// Needed if auth is enabled.
     pub credentials: Option<Credentials>,
 }
 
-/// A running server.
 #[derive(Debug)]
 pub struct LoopbackServer {
     child: Child,
@@ -108,7 +104,6 @@ impl LoopbackServer {
         })
     }
 
-    /// A client of this server.
     pub async fn client(&self) -> Result<Client> {
         let mut config = Config::new([self.client_url.as_str()]);
         config.credentials = self.credentials.clone();
@@ -116,12 +111,11 @@ impl LoopbackServer {
         connected.map_err(|error| AgentError::Cluster { what: error.to_string() })
     }
 
-    /// The server's status.
     pub async fn status(&self) -> Result<pb::StatusResponse> {
         let status = self.client().await?.maintenance().status().await;
         status.map_err(|error| match is_auth_error(&error) {
             true => auth_refused(&self.client_url, &error),
-            false => self.failed(&format!("gives no status: {error}")),
+            false => self.failed(&format!("did not return its status: {error}")),
         })
     }
 
@@ -149,18 +143,18 @@ impl LoopbackServer {
         Err(self.failed(&format!("has not become ready within {START_TIMEOUT:?}")))
     }
 
-    /// True when the server answers a linearizable read of its own.
+    /// True if the server can serve a linearizable read.
     async fn is_healthy(&self, config: &Config) -> bool {
         let answer = http_get(config, &self.client_url, "/health", HEALTH_TIMEOUT).await;
         answer.is_ok_and(|answer| answer.status == 200)
     }
 
-    /// Stops the server cleanly, so that its database is whole on disk.
+    /// Stops the server cleanly, so that its database is complete on disk.
     pub async fn stop(mut self) -> Result<()> {
         if let Some(pid) = self.child.id().and_then(|id| i32::try_from(id).ok())
             && let Some(pid) = rustix::process::Pid::from_raw(pid)
         {
-            // A process that is gone already has stopped, which is what is wanted.
+            // Fails only if the process has already exited.
             let _ = rustix::process::kill_process(pid, rustix::process::Signal::TERM);
         }
         match tokio::time::timeout(STOP_TIMEOUT, self.child.wait()).await {
@@ -175,7 +169,7 @@ impl LoopbackServer {
 
     async fn kill(&mut self) {
         if let Err(error) = self.child.kill().await {
-            tracing::debug!(%error, "server not killed");
+            tracing::debug!(%error, "cannot kill the server");
         }
     }
 
@@ -183,7 +177,7 @@ impl LoopbackServer {
     fn failed(&self, what: &str) -> AgentError {
         AgentError::Server {
             what: format!(
-                "the server {what}; it has logged:\n{}",
+                "the server {what}; its log ends with:\n{}",
                 match log_tail(&self.log_file) {
                     tail if tail.is_empty() => "nothing".to_owned(),
                     tail => tail,
@@ -193,17 +187,17 @@ impl LoopbackServer {
     }
 }
 
-/// True when the server wants to know who asks.
+/// True if the server requires credentials, or denies permission.
 pub fn is_auth_error(error: &ClientError) -> bool {
     matches!(error.code(), Code::PermissionDenied | Code::Unauthenticated)
         || error.etcd() == Some(EtcdError::UserNameIsEmpty)
 }
 
-/// The error for a server that wants to know who asks.
+/// The error for a server that requires credentials.
 pub fn auth_refused(who: &str, error: &ClientError) -> AgentError {
     AgentError::refused(
-        format!("{who} has auth on: {error}"),
-        "Give --user and --password-file of a user with the root role.",
+        format!("{who} has auth enabled: {error}"),
+        "Pass --user and --password-file for a user with the root role.",
     )
 }
 
@@ -223,7 +217,7 @@ pub fn log_tail(path: &Path) -> String {
     reason.into_iter().chain(lines[first..].iter().copied()).collect::<Vec<_>>().join("\n")
 }
 
-/// Two ports nobody listens on.
+/// Finds two unused ports.
 fn free_ports() -> Result<[u16; 2]> {
     let bind = || TcpListener::bind((Ipv4Addr::LOCALHOST, 0));
     let port = |listener: &TcpListener| listener.local_addr().map(|address| address.port());

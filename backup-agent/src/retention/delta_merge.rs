@@ -6,7 +6,7 @@ use crate::error::Result;
 use crate::format::delta::{DeltaName, join};
 use crate::store::SnapshotStore;
 
-/// As many small ones are left alone.
+/// Merging starts only above this many small deltas.
 const SMALL_MAX: usize = 60;
 /// Largest joined object, in bytes.
 const JOINED_MAX: u64 = 16 << 20;
@@ -82,9 +82,9 @@ mod tests {
         DeltaName { after, last, until: Timestamp::UNIX_EPOCH, object, size }
     }
 
-    /// Neither over a gap nor over a change of encryption, nor beyond the size; few are left alone, and so are large ones.
+    /// Merging stops at a gap, a change of encryption and the size limit. Large deltas are left alone.
     #[test]
-    fn runs_are_joined() {
+    fn only_contiguous_small_deltas_are_merged() {
         let mut names: Vec<_> = (0..100).map(|n| name(n * 10, n * 10 + 10, 1_000, "")).collect();
         let shape = |names: &[DeltaName]| -> Vec<usize> {
             groups(names.to_vec()).iter().map(Vec::len).collect()
@@ -97,7 +97,7 @@ mod tests {
         assert_eq!(shape(&names), [40, 20, 38]);
         names[60].size = JOINED_MAX;
         assert_eq!(shape(&names), [40, 20, 38]);
-        // Another agent has recorded the same, cut elsewhere.
+        // Another agent recorded the same revisions, with different boundaries.
         names.truncate(60);
         names.extend((0..39).map(|n| name(n * 10 + 5, n * 10 + 15, 1_000, "")));
         assert_eq!(shape(&names), [79, 20]);

@@ -21,18 +21,17 @@ pub struct PrunePlan {
     pub decisions: Vec<Decision>,
     /// Objects of interrupted runs to delete.
     pub abandoned: Vec<String>,
-    /// Recorded changes that are too old.
+    /// Expired deltas.
     pub deltas: Vec<String>,
     #[serde(skip)]
     unfinished_before: Option<Timestamp>,
 }
 
-/// A backup that is to go, and that its store keeps.
+/// An expired backup that Object Lock still protects.
 #[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct Locked {
-    /// Its id.
     pub id: String,
-    /// Until when.
+    /// When the lock expires.
     pub until: Timestamp,
 }
 
@@ -151,8 +150,7 @@ fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Kept
     KeptRanges { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
 }
 
-/// Carries a plan out, and leaves a note in the store of each cluster where that fails, or works again, so that `check`
-/// tells it anywhere.
+/// Executes a plan, and records in the store when pruning starts or stops failing, so that `check` can report it from any host.
 pub async fn prune(
     plan: &PrunePlan,
     catalogue: &Catalogue,
@@ -185,8 +183,7 @@ async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool>
     Ok(false)
 }
 
-/// Carries a plan out. The manifest goes first, so that a prune cut short leaves an unfinished snapshot, never a
-/// manifest that promises one.
+/// Deletes each manifest first, so that an interrupted prune never leaves a manifest without its snapshot.
 async fn execute(
     plan: &PrunePlan,
     catalogue: &Catalogue,
@@ -229,7 +226,7 @@ async fn execute(
         store.delete(name).await?;
     }
     if let Some(before) = plan.unfinished_before {
-        // Not every store can list unfinished uploads; a lifecycle rule of the bucket does it there.
+        // Not every store can list unfinished uploads. Those need a bucket lifecycle rule.
         match store.sweep_unfinished(before).await {
             Ok(n_swept) => pruned.n_abandoned += n_swept,
             Err(error) => tracing::debug!(%error, "cannot clean up unfinished uploads"),

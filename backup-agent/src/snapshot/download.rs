@@ -25,7 +25,7 @@ pub async fn fetch(
             Ok(()) => return Ok(()),
             Err(error) => {
                 let store = place.store.describe();
-                tracing::warn!(%store, %error, "backup not read, asking the next store");
+                tracing::warn!(%store, %error, "cannot read the backup, trying the next store");
             }
         }
     }

@@ -40,7 +40,7 @@ pub struct SnapshotContent {
 /// Reads and checks a snapshot file, on a blocking thread.
 ///
 /// # Errors
-/// [`AgentError::Integrity`] for a missing or wrong digest, a damaged page, a row that is none.
+/// [`AgentError::Integrity`] for a missing or wrong digest, a damaged page or a malformed row.
 pub async fn inspect(path: &Path) -> Result<SnapshotContent> {
     let path = path.to_owned();
     let inspected = tokio::task::spawn_blocking(move || inspect_blocking(&path));
@@ -151,9 +151,9 @@ pub(crate) fn file_error(error: FileError) -> AgentError {
 mod tests {
     use super::*;
 
-    /// A file that is sound, but not what its manifest says, is refused by the first figure that differs.
+    /// The error names the first value that differs from the manifest.
     #[test]
-    fn a_sound_file_of_another_moment_is_refused() {
+    fn an_intact_file_that_differs_from_its_manifest_is_rejected() {
         let content = SnapshotContent {
             revision: 7,
             compact_revision: 3,

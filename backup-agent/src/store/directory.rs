@@ -22,12 +22,10 @@ use crate::system::durable::{PART_SUFFIX, create_private_file};
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
-/// Bytes copied at a time.
 const CHUNK_BYTES: usize = 1 << 20;
 /// A timeline's directory that cannot be read is listed as one object with this suffix. Skipping it would hide that the timeline exists.
 const UNREADABLE_SUFFIX: &str = "/.unreadable";
 
-/// A store in a directory.
 #[derive(Clone, Debug)]
 pub struct DirectoryStore {
     root: PathBuf,
@@ -35,7 +33,7 @@ pub struct DirectoryStore {
 }
 
 impl DirectoryStore {
-    /// Names the directory; it is created by the first upload.
+    /// The directory is created by the first upload.
     pub fn new(root: impl Into<PathBuf>) -> Self {
         Self { root: root.into(), timeout: STORE_TIMEOUT }
     }
@@ -78,7 +76,7 @@ impl DirectoryStore {
                     seen = moved.load(Ordering::Relaxed);
                 }
                 Err(_) => {
-                    let what = format!("the disk has not answered for {:?}", self.timeout);
+                    let what = format!("the disk has not responded for {:?}", self.timeout);
                     return Err(AgentError::Store {
                         store: self.describe(),
                         what,
@@ -127,7 +125,7 @@ impl SnapshotStore for DirectoryStore {
                 match copy((&mut input, &source), (output, part), moved)? {
                     copied if copied == size => Ok(()),
                     copied => Err(AgentError::damaged(format!(
-                        "{} has {copied} bytes where {size} were verified",
+                        "{} has {copied} bytes, but {size} were verified",
                         source.display()
                     ))),
                 }
@@ -250,7 +248,7 @@ pub fn unreadable_directory(name: &str) -> Option<&str> {
     name.strip_suffix(UNREADABLE_SUFFIX)
 }
 
-/// Other directories, such as `lost+found`, are none of the agent's business.
+/// Other directories, such as `lost+found`, are ignored.
 fn is_in_timeline(name: &str) -> bool {
     let cluster_id = name.split(['/', '.']).next().unwrap_or_default();
     u64::from_str_radix(cluster_id, 16).is_ok()
@@ -272,7 +270,7 @@ fn object(name: String, path: &Path, metadata: &fs::Metadata) -> Result<StoredOb
     Ok(StoredObject { name, size: metadata.len(), modified, sha256: None })
 }
 
-/// Visits every file and every unreadable subdirectory below `directory`; a directory that is not there holds none. Links are not followed.
+/// Visits every file and every unreadable subdirectory below `directory`. A missing directory is empty. Symlinks are not followed.
 fn walk(directory: &Path, visit: &mut dyn FnMut(&Path, &fs::Metadata) -> Result<()>) -> Result<()> {
     let entries = match fs::read_dir(directory) {
         Ok(entries) => entries,

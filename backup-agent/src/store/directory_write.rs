@@ -73,7 +73,7 @@ fn create_directories(path: &Path, owner: Option<Owner>) -> Result<()> {
 /// Some network file systems forbid `chown`. That must not fail a backup.
 fn warn_unless_changed(changed: std::io::Result<()>, path: &Path) {
     if let Err(error) = changed {
-        tracing::warn!(path = %path.display(), %error, "cannot give the file to the store's owner");
+        tracing::warn!(path = %path.display(), %error, "cannot chown the file to the store's owner");
     }
 }
 

@@ -11,18 +11,12 @@ use super::s3_lock::ObjectLock;
 use super::snapshot_store::SnapshotStore;
 use crate::error::{AgentError, Result};
 
-/// A parsed store URL.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreLocation {
     /// `file:///path`: a directory.
     Directory(PathBuf),
     /// `s3://bucket/prefix`: a bucket and the prefix of all names in it (without slashes at its ends, may be empty).
-    S3 {
-        /// Bucket name.
-        bucket: String,
-        /// Prefix.
-        prefix: String,
-    },
+    S3 { bucket: String, prefix: String },
 }
 
 impl FromStr for StoreLocation {
@@ -32,7 +26,7 @@ impl FromStr for StoreLocation {
         let wrong = |what: String| {
             AgentError::configuration(
                 what,
-                "Give --store file:///absolute/path or --store s3://bucket/prefix.",
+                "Use --store file:///absolute/path or --store s3://bucket/prefix.",
             )
         };
         if let Some(path) = text.strip_prefix("file://") {
@@ -45,7 +39,7 @@ impl FromStr for StoreLocation {
         if let Some(rest) = text.strip_prefix("s3://") {
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
             if bucket.is_empty() {
-                return Err(wrong(format!("store \"{text}\" names no bucket")));
+                return Err(wrong(format!("store \"{text}\" has no bucket name")));
             }
             let prefix = prefix.trim_matches('/').to_owned();
             return Ok(Self::S3 { bucket: bucket.to_owned(), prefix });
@@ -66,14 +60,14 @@ impl std::fmt::Display for StoreLocation {
 /// Default timeout for a store that does not respond.
 pub const STORE_TIMEOUT: Duration = Duration::from_secs(60);
 
-/// Options of an S3 store. What is not given comes from the AWS environment, profile files and instance roles.
+/// Options of an S3 store. Unset options come from the AWS environment, profile files and instance roles.
 #[derive(Clone, Debug)]
 pub struct S3Options {
-    /// Endpoint URL of a compatible store; AWS itself where absent.
+    /// Endpoint URL of an S3-compatible store. Defaults to AWS.
     pub endpoint: Option<String>,
-    /// Region; `us-east-1` where neither this nor the environment names one.
+    /// Falls back to the environment, then to `us-east-1`.
     pub region: Option<String>,
-    /// Bucket in the path instead of the host name; by default with any endpoint of one's own.
+    /// Put the bucket in the path instead of the host name. This is the default with a custom endpoint.
     pub path_style: Option<bool>,
     /// Server-side encryption: `AES256`, `aws:kms`.
     pub sse: Option<String>,
@@ -81,11 +75,11 @@ pub struct S3Options {
     pub sse_kms_key_id: Option<String>,
     /// Checksum the store verifies on upload.
     pub checksum: S3Checksum,
-    /// PEM file of certificate authorities to trust instead of the system's.
+    /// PEM file of CAs to trust instead of the system's.
     pub ca_file: Option<PathBuf>,
     /// Files that hold the access key id and the secret access key, each alone on its first line.
     pub key_files: Option<(PathBuf, PathBuf)>,
-    /// Lock on every backup.
+    /// The Object Lock to set on every backup.
     pub lock: Option<ObjectLock>,
     /// Timeout for a store that does not respond. Uploads get extra time for their body.
     pub timeout: Duration,
@@ -141,7 +135,6 @@ pub async fn open_store(
 mod tests {
     use super::*;
 
-    /// Both forms parse; anything else is a configuration error with a hint.
     #[test]
     fn parses_store_urls() {
         let parse = |text: &str| text.parse::<StoreLocation>();

@@ -16,12 +16,11 @@ use crate::error::{AgentError, Result};
 /// A failed store is tried last for this long, because each request to it may take the full timeout.
 const REST_TIME: Duration = Duration::from_secs(60);
 
-/// See the file's header.
 #[derive(Debug)]
 pub struct MultiStore {
     places: Vec<Place>,
     n_needed: usize,
-    /// When each place has failed last.
+    /// When each store last failed.
     failed_at: Mutex<Vec<Option<Instant>>>,
 }
 
@@ -62,7 +61,7 @@ macro_rules! first {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
                     $self.note_failure(number, &error);
-                    tracing::warn!(store = %$store.describe(), %error, "asking the next store");
+                    tracing::warn!(store = %$store.describe(), %error, "trying the next store");
                     last = Some(error);
                 }
             }
@@ -154,7 +153,7 @@ impl SnapshotStore for MultiStore {
                     }
                 }
                 Err(error) => {
-                    tracing::warn!(store = %store.describe(), %error, "store not listed");
+                    tracing::warn!(store = %store.describe(), %error, "cannot list the store");
                     self.note_failure(number, &error);
                     last = Some(error);
                 }

@@ -31,7 +31,6 @@ use crate::system::progress::Progress;
 const RESUME_PAUSE: Duration = Duration::from_millis(500);
 const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
 
-/// A store in an S3 bucket.
 #[derive(Clone, Debug)]
 pub struct S3Store {
     pub(super) client: Client,
@@ -44,7 +43,6 @@ pub struct S3Store {
     pub(super) hidden: Arc<HiddenVersions>,
 }
 
-/// Where a download goes.
 enum Sink<'a> {
     File(&'a mut tokio::fs::File),
     Hash(&'a mut Sha256),
@@ -74,7 +72,6 @@ impl S3Store {
         })
     }
 
-    /// The store's URL.
     pub(super) fn describe_store(&self) -> String {
         format!("s3://{}/{}", self.bucket, self.prefix)
     }
@@ -92,7 +89,6 @@ impl S3Store {
         Err(AgentError::Store { store: self.describe(), what, retryable: true })
     }
 
-    /// The object's full key.
     pub(super) fn key(&self, name: &str) -> Result<String> {
         check_name(name)?;
         Ok(format!("{}{name}", self.key_prefix()))
@@ -138,7 +134,7 @@ impl S3Store {
                 Err(error)
                     if error.is_retryable() && last_byte_at.elapsed() < self.options.timeout =>
                 {
-                    tracing::warn!(%key, offset, %error, "download broke, resuming");
+                    tracing::warn!(%key, offset, %error, "download interrupted, resuming");
                     tokio::time::sleep(pause).await;
                     pause = (pause * 2).min(RESUME_PAUSE_MAX);
                 }
@@ -147,7 +143,7 @@ impl S3Store {
         }
     }
 
-    /// Appends the object's bytes from `offset` on to `output`; says how many came before the connection broke.
+    /// Appends the object's bytes from `offset` to `output`. Returns the number of bytes read, even if the connection broke.
     async fn download_from(
         &self,
         key: &str,
@@ -201,7 +197,7 @@ impl SnapshotStore for S3Store {
 
     async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()> {
         let key = self.key(name)?;
-        // Notes, the index and recorded changes are replaced again and again.
+        // Only manifests are locked: notes, the index and deltas are overwritten regularly.
         let is_locked = matches!(object_kind(name), ObjectKind::Manifest(_));
         let put = || self.put_object(&key, bytes.clone(), None, is_locked, Precondition::None);
         self.with_accepted_checksum(put).await
@@ -317,7 +313,7 @@ impl SnapshotStore for S3Store {
                 })?;
             for upload in page.uploads() {
                 let (Some(key), Some(id)) = (upload.key(), upload.upload_id()) else { continue };
-                // A bucket may hold uploads of other programs, below our prefix too.
+                // Other applications may upload to this bucket, even below our prefix.
                 let is_ours = key
                     .strip_prefix(&prefix)
                     .is_some_and(|name| object_kind(name) != ObjectKind::Foreign);
@@ -338,8 +334,8 @@ impl SnapshotStore for S3Store {
             if page.is_truncated != Some(true) || page.next_key_marker.is_none() {
                 return Ok(n_swept);
             }
-            // Without the marker of an upload's id, which stores disagree on: the next page begins with the next name, and
-            // ours have one upload each.
+            // No upload ID marker, because stores disagree on its meaning. The next page starts at the next key, and our keys have one
+            // upload each.
             key_marker = page.next_key_marker;
         }
     }

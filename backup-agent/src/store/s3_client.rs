@@ -1,4 +1,4 @@
-//! Builds the S3 client: endpoint, region, credentials, TLS, proxy, timeouts. No object is named here.
+//! Builds the S3 client: endpoint, region, credentials, TLS, proxy and timeouts.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -17,9 +17,9 @@ use crate::error::{AgentError, Result};
 use crate::system::http::{CONNECT_TIMEOUT, connector};
 use crate::system::secret::{first_line, systemd_credential};
 
-/// A body may take as long as it needs at this rate, in bytes a second, before its request counts as stuck.
+/// The minimum throughput, in bytes per second. A slower request times out.
 const SLOWEST_RATE: u64 = 64 << 10;
-/// The SDK's own default of 3 is little for a job that runs once an hour.
+/// The SDK's default of 3 is too low for a job that runs once an hour.
 const ATTEMPTS_MAX: u32 = 6;
 /// The error for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
@@ -39,7 +39,7 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
         .http_client(http_client_fn(move |_, _| connector.clone()))
         .retry_config(RetryConfig::standard().with_max_attempts(ATTEMPTS_MAX))
         .timeout_config(timeouts(options.timeout, 0))
-        // It aborts uploads over slow links; the time limit per attempt does that job.
+        // This protection aborts uploads over slow links. The per-attempt timeout detects stalls instead.
         .stalled_stream_protection(StalledStreamProtectionConfig::disabled());
     if let Some(region) = &options.region {
         loader = loader.region(Region::new(region.clone()));
@@ -49,7 +49,7 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
     }
     let shared = loader.load().await;
     let mut config = aws_sdk_s3::config::Builder::from(&shared)
-        // Many compatible stores reject the checksum headers that newer SDKs add unasked; uploads ask for theirs.
+        // Many compatible stores reject the checksum headers that newer SDKs add by default. Uploads request theirs explicitly.
         .request_checksum_calculation(RequestChecksumCalculation::WhenRequired)
         .response_checksum_validation(ResponseChecksumValidation::WhenRequired)
         .force_path_style(options.path_style.unwrap_or(options.endpoint.is_some()));
@@ -62,8 +62,7 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
     Ok(Client::from_conf(config.build()))
 }
 
-/// Limits of a request that sends `body_bytes`: the whole call, and half of it for one attempt, so that a connection that
-/// died unnoticed is replaced in time.
+/// Timeouts for a request that sends `body_bytes`. One attempt gets half of the total, which leaves time to retry on a dead connection.
 pub fn timeouts(silence_max: Duration, body_bytes: u64) -> TimeoutConfig {
     let body = Duration::from_secs(body_bytes / SLOWEST_RATE);
     TimeoutConfig::builder()
@@ -85,7 +84,7 @@ fn read_keys((id_file, secret_file): &(PathBuf, PathBuf)) -> Result<Credentials>
     Ok(Credentials::new(key(id_file)?, key(secret_file)?, None, None, "quorate-key-files"))
 }
 
-/// The causes of an error, the outermost left out: it only says that something failed.
+/// The error's causes, without the outermost error, which has no detail.
 fn causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| (**error).source());
     let mut told: Vec<String> = causes.map(ToString::to_string).collect();
@@ -106,7 +105,7 @@ where
             let is_busy = (status >= 500 && status != NOT_IMPLEMENTED) || status == 429;
             (format!("{code}: {message} (HTTP {status})"), is_busy && code != ARCHIVED)
         }
-        SdkError::TimeoutError(_) => ("no answer within --store-timeout".to_owned(), true),
+        SdkError::TimeoutError(_) => ("no response within --store-timeout".to_owned(), true),
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),
         _ => (causes(error), false),
     };

@@ -9,7 +9,6 @@ use super::s3::S3Store;
 use super::s3_client::store_error;
 use crate::error::Result;
 
-/// Who may lift a lock.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
 pub enum LockMode {
     /// Credentials with `s3:BypassGovernanceRetention` can remove the lock
@@ -19,17 +18,15 @@ pub enum LockMode {
     Compliance,
 }
 
-/// How long backups are locked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ObjectLock {
-    /// Days from the upload on.
+    /// Counted from the upload.
     pub days: u32,
-    /// Who may lift it.
     pub mode: LockMode,
 }
 
 impl ObjectLock {
-    /// As S3 wants it, for an object that is made now.
+    /// The header values for an object that is uploaded now.
     pub fn header(self) -> (ObjectLockMode, DateTime) {
         let until = Timestamp::now() + SignedDuration::from_hours(i64::from(self.days) * 24);
         let mode = match self.mode {
@@ -41,7 +38,7 @@ impl ObjectLock {
 }
 
 impl S3Store {
-    /// Until when an object is locked, as far as the store tells this key.
+    /// When the object's lock expires, if these credentials may read it.
     pub(super) async fn lock_of(&self, key: &str) -> Result<Option<Timestamp>> {
         if let Some(end) = self.hidden.lock_end_of(key) {
             return Ok((end > Timestamp::now()).then_some(end));

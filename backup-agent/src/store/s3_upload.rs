@@ -30,31 +30,29 @@ use super::snapshot_store::{ObjectFacts, SnapshotStore};
 use crate::error::{AgentError, Result};
 use crate::system::progress::Progress;
 
-/// User metadata that names the object's content.
+/// The user metadata key for the object's SHA-256.
 pub const SHA256_METADATA: &str = "quorate-sha256";
 
 /// Size of a part. With [`PARTS_AT_ONCE`] it bounds the memory of an upload (48 MiB).
 pub const PART_SIZE: u64 = 16 << 20;
-/// Parts in flight.
 const PARTS_AT_ONCE: usize = 3;
 /// S3 allows 10,000 parts; some room is left.
 const PARTS_MAX: u64 = 9_500;
 
-/// One upload of a file.
 pub struct Upload<'a> {
     store: &'a S3Store,
     key: String,
     facts: &'a ObjectFacts,
 }
 
-/// A multipart upload the store has agreed to.
+/// A multipart upload that has been initiated.
 struct Multipart {
     upload_id: String,
     part_size: u64,
 }
 
 impl S3Store {
-    /// Stores a small object by one request.
+    /// Stores a small object in a single request.
     pub(super) async fn put_object(
         &self,
         key: &str,
@@ -110,7 +108,7 @@ impl S3Store {
         }
     }
 
-    /// What the store is to verify an upload by.
+    /// The checksum algorithm that the store verifies uploads with.
     fn checksum(&self) -> Option<ChecksumAlgorithm> {
         match self.options.checksum {
             S3Checksum::Auto if self.refuses_checksums.load(Ordering::Relaxed) => None,
@@ -134,8 +132,8 @@ impl S3Store {
         self.options.sse.as_deref().map(ServerSideEncryption::from)
     }
 
-    /// Settings of a request with a body: time for it, and the checksum that was named. The SDK computes one only when it
-    /// is told that it should wherever it can: it would name the algorithm and send no value, which AWS refuses.
+    /// Sets the timeout and checksum for a request with a body. Without `WhenSupported`, the SDK names the algorithm but sends no value,
+    /// which AWS rejects.
     fn body_config(&self, n_bytes: u64) -> Builder {
         let calculation = match self.checksum() {
             Some(_) => RequestChecksumCalculation::WhenSupported,
@@ -148,18 +146,17 @@ impl S3Store {
 }
 
 impl<'a> Upload<'a> {
-    /// Prepares an upload to `key`.
     pub fn new(store: &'a S3Store, key: String, facts: &'a ObjectFacts) -> Self {
         Self { store, key, facts }
     }
 
-    /// Uploads `source`; on failure nothing visible is left.
+    /// Uploads `source`. A failed upload leaves no visible object.
     pub async fn send(&self, source: &Path) -> Result<()> {
         let file = File::open(source).map_err(AgentError::io("open", source))?;
         let size = file.metadata().map_err(AgentError::io("stat", source))?.len();
         if size != self.facts.size {
             return Err(AgentError::damaged(format!(
-                "{} has {size} bytes where {} were verified",
+                "{} has {size} bytes, but {} were verified",
                 source.display(),
                 self.facts.size
             )));
@@ -200,7 +197,7 @@ impl<'a> Upload<'a> {
             .map_err(|error| store_error(&store.describe(), "begin upload", &error))?;
         let upload_id = answer.upload_id.ok_or_else(|| AgentError::Store {
             store: store.describe(),
-            what: "begin upload: the store gave no upload id".into(),
+            what: "begin upload: the store returned no upload ID".into(),
             retryable: false,
         })?;
         let part_size = PART_SIZE.max(self.facts.size.div_ceil(PARTS_MAX));

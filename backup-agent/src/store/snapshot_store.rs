@@ -22,20 +22,19 @@ pub struct Observed {
     pub etag: Option<String>,
 }
 
-/// One object as the store lists it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoredObject {
     /// Name relative to the store's prefix, `/` between its parts.
     pub name: String,
     /// Size in bytes.
     pub size: u64,
-    /// Last change, as the store's clock says.
+    /// By the store's clock.
     pub modified: Timestamp,
-    /// SHA-256 in hexadecimal, where the store keeps it beside the object.
+    /// SHA-256 in hexadecimal, if the store keeps it as metadata.
     pub sha256: Option<String>,
 }
 
-/// What is known of a file before it is uploaded.
+/// The size and hash of a file to upload.
 #[derive(Clone, Debug)]
 pub struct ObjectFacts {
     /// Size in bytes.
@@ -47,14 +46,13 @@ pub struct ObjectFacts {
 /// One of several stores.
 #[derive(Clone, Debug)]
 pub struct Place {
-    /// The store.
     pub store: Arc<dyn SnapshotStore>,
-    /// Its own keep rules, above the common ones.
+    /// Keep rules that override the common ones.
     pub keep: Option<RetentionPolicy>,
 }
 
 impl Place {
-    /// The rules that hold here.
+    /// The effective retention policy of this store.
     pub fn retention(&self, common: &RetentionPolicy) -> RetentionPolicy {
         let RetentionPolicy { keep_disputed_days, keep_deltas, .. } = *common;
         match &self.keep {
@@ -72,13 +70,13 @@ pub fn places(store: &Arc<dyn SnapshotStore>) -> Vec<Place> {
     }
 }
 
-/// A place that keeps objects by name.
+/// An object store.
 #[async_trait]
 pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
     /// The store as `s3://bucket/prefix` or `file:///path`, without secrets.
     fn describe(&self) -> String;
 
-    /// The places it is made of, where they are several.
+    /// The underlying stores. Empty for a single store.
     fn places(&self) -> &[Place] {
         &[]
     }
@@ -93,18 +91,18 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         false
     }
 
-    /// How many of its places must have a backup.
+    /// How many stores must have a backup for it to succeed.
     fn n_needed(&self) -> usize {
         1
     }
 
-    /// Uploads a file. The object appears whole, or not at all.
+    /// Uploads a file atomically.
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()>;
 
-    /// Uploads a few bytes, in the same way.
+    /// Uploads a small object atomically.
     async fn put_bytes(&self, name: &str, bytes: Bytes) -> Result<()>;
 
-    /// Reads a small object; refuses one larger than `size_max` bytes.
+    /// Reads a small object. Fails if it is larger than `size_max` bytes.
     async fn get_bytes(&self, name: &str, size_max: u64) -> Result<Bytes>;
 
     /// Downloads an object into a new file of mode 0600, resuming where a connection broke.
@@ -134,10 +132,10 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         self.put_bytes(name, bytes).await.map(|()| true)
     }
 
-    /// Facts of one object, or `None` where there is none.
+    /// Returns `None` if the object does not exist.
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>>;
 
-    /// All objects, by name.
+    /// Lists all objects, sorted by name.
     async fn list(&self) -> Result<Vec<StoredObject>>;
 
     /// Removes an object. A missing object is not an error.
@@ -152,11 +150,11 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize>;
 }
 
-/// Refuses a name that could leave the store's prefix.
+/// Rejects a name that could escape the store's prefix.
 pub fn check_name(name: &str) -> Result<()> {
     let is_safe = |part: &str| !part.is_empty() && part != "." && part != "..";
     if name.split('/').all(is_safe) && !name.contains('\0') {
         return Ok(());
     }
-    Err(AgentError::damaged(format!("object name {name:?} leaves the store")))
+    Err(AgentError::damaged(format!("object name {name:?} points outside the store")))
 }

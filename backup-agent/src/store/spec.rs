@@ -36,19 +36,17 @@ const OPTIONS: [&str; 17] = [
 /// One store with its own options.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreSpec {
-    /// Where it is.
     pub location: StoreLocation,
     options: Vec<(String, String)>,
 }
 
-/// What one `--store` names.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreList(pub Vec<StoreSpec>);
 
 impl FromStr for StoreList {
     type Err = AgentError;
 
-    /// A comma separates only where another URL follows: paths may hold commas.
+    /// Paths may contain commas, so a comma is a separator only if another URL follows.
     fn from_str(text: &str) -> Result<Self> {
         let (mut specs, mut rest) = (Vec::new(), text.trim());
         loop {
@@ -59,7 +57,7 @@ impl FromStr for StoreList {
             specs.push(rest[..at].trim_end().parse()?);
             rest = rest[at + 1..].trim_start();
         }
-        // Left over where one was taken out of the list.
+        // Allow a trailing comma.
         let last = rest.strip_suffix(',').map_or(rest, str::trim_end);
         specs.push(last.parse()?);
         Ok(Self(specs))
@@ -88,7 +86,7 @@ impl FromStr for StoreSpec {
                 spec.keep()?;
                 Ok(spec)
             }
-            // A question mark in a name.
+            // The question mark is part of the path.
             None => plain(),
         }
     }
@@ -135,7 +133,7 @@ impl StoreSpec {
         Ok(all)
     }
 
-    /// This store's own keep rules, where it has any.
+    /// This store's own keep rules, if any.
     pub fn keep(&self) -> Result<Option<RetentionPolicy>> {
         let mut own = RetentionPolicy::default();
         for (name, value) in &self.options {
@@ -165,9 +163,8 @@ fn parsed<T: FromStr>(name: &str, value: &str) -> Result<T> {
 mod tests {
     use super::*;
 
-    /// Commas and question marks in names stay what they are; options belong to their store.
     #[test]
-    fn stores_are_told_apart() {
+    fn parses_store_lists_with_per_store_options() {
         let list = |text: &str| text.parse::<StoreList>().map(|list| list.0);
         assert_eq!(
             list("file:///a,b?c").expect("one")[0].location,

@@ -11,14 +11,14 @@ use crate::error::{AgentError, Result};
 /// Suffix of a file that is still being written.
 pub const PART_SUFFIX: &str = ".part";
 
-/// The name a file has until it is whole.
+/// The temporary name of a file that is being written.
 pub fn part_path(path: &Path) -> PathBuf {
     let mut name = path.as_os_str().to_owned();
     name.push(PART_SUFFIX);
     name.into()
 }
 
-/// Creates a directory and its parents with mode 0700; one that is there already is left as it is.
+/// Creates a directory and its parents with mode 0700. An existing directory is left unchanged.
 pub fn create_private_dir(path: &Path) -> Result<()> {
     let mut builder = fs::DirBuilder::new();
     builder.recursive(true).owner_only().create(path).map_err(AgentError::io("create", path))
@@ -37,7 +37,7 @@ pub fn create_private_file(path: &Path) -> Result<File> {
     options.open(path).map_err(AgentError::io("create", path))
 }
 
-/// Syncs a finished part file and gives it its name.
+/// Syncs a finished part file and renames it into place.
 pub fn seal_file(part: &Path, path: &Path) -> Result<()> {
     let file = File::open(part).map_err(AgentError::io("open", part))?;
     file.sync_all().map_err(AgentError::io("sync", part))?;
@@ -45,13 +45,13 @@ pub fn seal_file(part: &Path, path: &Path) -> Result<()> {
     sync_parent(path)
 }
 
-/// Writes a whole small file: after this returned it is there, complete, or the old one is.
+/// Writes a small file atomically and durably.
 pub fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
     let part = part_path(path);
     let mut file = create_private_file(&part)?;
     let written = file.write_all(bytes).map_err(AgentError::io("write", &part));
     drop(file);
-    // On a full disk the rest would only be in the way.
+    // Remove the partial file, in case the disk is full.
     written.and_then(|()| seal_file(&part, path)).inspect_err(|_| drop(fs::remove_file(&part)))
 }
 

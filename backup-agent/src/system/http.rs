@@ -15,10 +15,9 @@ use quorate_host::TrustedCas;
 
 use crate::error::{AgentError, Result};
 
-/// Longest wait for a connection.
+/// Timeout of one connection attempt.
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What opens connections and sends requests.
 pub fn connector(ca_file: Option<&Path>) -> Result<SharedHttpConnector> {
     let context = match ca_file {
         Some(path) => tls_context(path)?,
@@ -38,7 +37,7 @@ fn tls_context(ca_file: &Path) -> Result<TlsContext> {
     let unusable = |error: String| {
         AgentError::configuration(
             format!("certificate authorities in {} are not usable: {error}", ca_file.display()),
-            "Give a complete PEM file with at least one certificate.",
+            "Use a complete PEM file with at least one certificate.",
         )
     };
     let text = std::fs::read(ca_file).map_err(AgentError::io("read", ca_file))?;

@@ -12,7 +12,7 @@ const DRAW_EVERY: Duration = Duration::from_millis(200);
 
 static LINES: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
-/// A line that is there until this is dropped.
+/// A progress bar that is shown until it is dropped.
 #[derive(Debug)]
 pub struct Progress(ProgressBar);
 
@@ -22,10 +22,10 @@ impl Progress {
         Self::begin(what, ProgressBar::new(total), BYTES)
     }
 
-    /// Work of which nobody knows how far it is.
+    /// A spinner, for work of unknown length.
     pub fn work(what: &'static str) -> Self {
         let line = Self::begin(what, ProgressBar::new_spinner(), WORK);
-        // It would start a thread to draw nothing.
+        // A hidden bar does not need a ticker thread.
         if !LINES.is_hidden() {
             line.0.enable_steady_tick(DRAW_EVERY);
         }
@@ -36,17 +36,16 @@ impl Progress {
         let style = ProgressStyle::with_template(template).expect("the templates are fixed");
         let bar = LINES.add(bar.with_style(style.progress_chars("##-").tick_chars("|/-\\ ")));
         bar.set_message(what);
-        // Lines are drawn at most 20 times a second: short work would never be seen. After this its first state was.
+        // Bars are drawn at most 20 times a second. Force a draw, so that short work is shown too.
         LINES.suspend(|| ());
         Self(bar)
     }
 
-    /// So many bytes more are done.
     pub fn add(&self, n_bytes: u64) {
         self.0.inc(n_bytes);
     }
 
-    /// The total, where it is known only later.
+    /// Sets a total that was unknown at the start.
     pub fn set_total(&self, total: u64) {
         self.0.set_length(total);
     }
@@ -64,12 +63,12 @@ impl Drop for Progress {
     }
 }
 
-/// Prints a line to standard error, above what is drawn.
+/// Prints a line to standard error, above the progress bars.
 pub fn say(line: &str) {
     LINES.suspend(|| eprintln!("{line}"));
 }
 
-/// Standard error for whoever writes whole lines, such as the log.
+/// A writer for log lines that keeps them apart from the progress bars.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Lines;
 

@@ -22,7 +22,7 @@ pub fn first_line(path: &Path) -> Result<String> {
     Ok(line.to_owned())
 }
 
-/// A file of secrets as text, whatever editor has saved it.
+/// Reads a secret file as text, with or without a BOM, in UTF-8 or UTF-16.
 pub fn read_text(path: &Path) -> Result<String> {
     let bytes = std::fs::read(path).map_err(AgentError::io("read", path))?;
     decode(&bytes).map_err(|error| {
@@ -31,8 +31,7 @@ pub fn read_text(path: &Path) -> Result<String> {
     })
 }
 
-/// The file of a systemd credential. One that holds only blanks is none: that is how a unit says that the file it would
-/// load need not be there.
+/// The file of a systemd credential. A blank one counts as absent: the unit uses it as the default for an optional file.
 pub fn systemd_credential(name: &str) -> Option<PathBuf> {
     let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join(name);
     let bytes = std::fs::read(&path).ok()?;

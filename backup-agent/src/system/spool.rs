@@ -17,7 +17,7 @@ const NEW_LOCK: &str = "new.lock";
 #[derive(Debug)]
 pub struct Spool {
     path: PathBuf,
-    /// Holding the lock tells the next run that this directory is not a left-over.
+    /// The lock tells other runs that this directory is in use.
     _lock: File,
 }
 
@@ -35,7 +35,6 @@ impl Spool {
         Ok(Self { path, _lock: lock })
     }
 
-    /// The directory.
     pub fn path(&self) -> &Path {
         &self.path
     }
@@ -44,12 +43,12 @@ impl Spool {
 impl Drop for Spool {
     fn drop(&mut self) {
         if let Err(error) = fs::remove_dir_all(&self.path) {
-            tracing::warn!(path = %self.path.display(), %error, "spool directory not removed");
+            tracing::warn!(path = %self.path.display(), %error, "cannot remove the spool directory");
         }
     }
 }
 
-/// Removes spool directories nobody holds. A failure only leaves them for the next run.
+/// Removes unlocked spool directories. After a failure, the next run tries again.
 fn sweep(parent: &Path) {
     let Ok(entries) = fs::read_dir(parent) else { return };
     for entry in entries.flatten() {
@@ -72,7 +71,7 @@ mod tests {
 
     /// A live spool is left alone by the next run, a dead one is removed, and a dropped one removes itself.
     #[test]
-    fn sweeps_only_what_is_dead() {
+    fn only_abandoned_spools_are_removed() {
         let parent = tempfile::tempdir().expect("a temporary directory");
         let live = Spool::open(parent.path()).expect("a spool");
         let dead = parent.path().join("quorate-backup-dead");
@@ -87,9 +86,8 @@ mod tests {
         assert!(!path.exists());
     }
 
-    /// Runs that begin at once leave each other alone.
     #[test]
-    fn many_begin_at_once() {
+    fn concurrent_runs_keep_their_spools() {
         let parent = tempfile::tempdir().expect("a temporary directory");
         std::thread::scope(|scope| {
             for _ in 0..8 {

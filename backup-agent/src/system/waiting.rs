@@ -8,14 +8,13 @@ use tokio::time::Instant;
 
 use crate::error::{AgentError, Result};
 
-/// Between two looks.
+/// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
-/// What comes within this time is not told.
+/// A shorter wait prints nothing.
 const QUIET: Duration = Duration::from_secs(2);
-/// How often the same is told again.
+/// How often an unchanged status is repeated.
 const AGAIN: Duration = Duration::from_secs(30);
 
-/// One wait.
 pub struct Waiting {
     what: String,
     say: fn(&str),
@@ -35,7 +34,7 @@ impl Waiting {
     /// Sleeps until the next poll, and prints the status if it has changed.
     ///
     /// # Errors
-    /// [`AgentError::Cluster`] when patience is over.
+    /// [`AgentError::Cluster`] when the timeout expires.
     pub async fn pause(&mut self, stands: &str) -> Result<()> {
         let waited = self.began.elapsed();
         if waited >= self.patience {
@@ -72,10 +71,9 @@ mod tests {
 
     static TOLD: Mutex<Vec<String>> = Mutex::new(Vec::new());
 
-    /// A short wait is silent; a long one says how it stands at first, at every change and now and then, and ends with what
-    /// was seen last.
+    /// A short wait is silent. A long one prints its status on every change and periodically, and its timeout error has the last status.
     #[tokio::test(start_paused = true)]
-    async fn news_is_told_and_patience_ends() {
+    async fn reports_progress_and_times_out() {
         let say = |line: &str| TOLD.lock().expect("the lock").push(line.to_owned());
         let mut waiting = Waiting::new("m2 to start", Duration::from_secs(70), say);
         let error = loop {

@@ -5,8 +5,7 @@ use quorate_backup_agent::format::manifest::Manifest;
 
 use crate::support::{Agent, Cluster, Fault, S3Server, client, key_files, put_many, tool};
 
-/// A backup of a three-member cluster comes from a follower, is confirmed by the other members, verifies, and real
-/// etcdutl reads the same hash and revision from the stored file.
+/// The backup verifies, and etcdutl reads the same hash and revision from the stored file.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_is_taken_from_a_follower_and_confirmed() {
     let cluster = Cluster::start("3.7.4", 3).await;
@@ -44,7 +43,7 @@ async fn a_backup_is_taken_from_a_follower_and_confirmed() {
     assert!(table.contains("confirmed") && table.starts_with("ID"), "{table}");
 }
 
-/// A member that has compacted since the snapshot's member is still comparable, and a compacted store's hash is right.
+/// HashKV is comparable even if another member has compacted further than the source.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_store_is_confirmed_too() {
     let cluster = Cluster::start("3.5.1", 3).await;
@@ -61,14 +60,14 @@ async fn a_compacted_store_is_confirmed_too() {
     assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
 }
 
-/// The same into S3, large enough for several parts, with the keys from files and from the environment.
+/// A multipart upload, with credentials from files and from the environment.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_large_backup_goes_to_s3_in_parts() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
     let server = S3Server::start().await;
     let agent = Agent::with_s3(&server, "prod/etcd");
-    // What repeats itself would be stored in one part.
+    // Compressed, the repetitive data would fit into one part.
     let take =
         agent.clone().with("--endpoints", &cluster.endpoints()).with("--compression", "none");
 
@@ -88,7 +87,7 @@ async fn a_large_backup_goes_to_s3_in_parts() {
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 1);
 }
 
-/// An object that was changed in the store is detected by `verify`, whichever byte it is; a missing one by `list`.
+/// `verify` detects any modified byte, and `list` detects a missing object.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_corrupted_object_is_detected() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -115,7 +114,7 @@ async fn a_corrupted_object_is_detected() {
     agent.run(&["verify", "latest"]).await.fails(4);
 }
 
-/// An upload that is refused half-way leaves nothing that counts, and the next run is whole.
+/// An upload that is rejected halfway leaves no valid backup, and the next run succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupted_upload_does_not_count() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -182,7 +181,7 @@ async fn prune_explains_then_deletes() {
     agent.run(&["prune"]).await.fails(7);
 }
 
-/// Wrong words end with a code and a hint, before anything is done.
+/// Invalid arguments fail with an exit code and a hint, before anything is done.
 #[tokio::test(flavor = "multi_thread")]
 async fn bad_input_fails_with_a_hint() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -203,8 +202,8 @@ async fn bad_input_fails_with_a_hint() {
     agent.run(&["run", "--schedule", "whenever"]).await.fails(2);
 }
 
-/// One corrupt member of three, with a byte flipped in its database: whichever member gives the snapshot, what two of them hold
-/// is what counts, and the third is named.
+/// One member of three has a flipped byte in its database. Whichever member is the source, the majority's data is backed up and the corrupt
+/// member is reported.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_corrupt_member_does_not_stop_backups() {
     let mut cluster = Cluster::start("3.7.4", 3).await;
@@ -228,7 +227,7 @@ async fn one_corrupt_member_does_not_stop_backups() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let store = Agent::with_directory(directory.path());
     let corrupt_url = cluster.members[corrupt].client_url.clone();
-    // Equal followers are taken in the order in which they are named: each of the two is first once.
+    // Equal followers are tried in endpoint order, so put each of the two first once.
     let mut urls: Vec<_> = cluster.members.iter().map(|member| member.client_url.clone()).collect();
     for _ in 0..2 {
         let agent = store.clone().with("--endpoints", &urls.join(","));
@@ -242,7 +241,6 @@ async fn one_corrupt_member_does_not_stop_backups() {
     store.run(&["check"]).await.ok();
 }
 
-/// A snapshot that was cut in the store is damaged, and no backup.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_snapshot_is_damaged() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -258,7 +256,7 @@ async fn a_truncated_snapshot_is_damaged() {
     store.run(&["check"]).await.fails(4);
 }
 
-/// An agent that is to run once ends as its run did.
+/// With `--runs 1`, the agent's exit code is that of the run.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_single_run_fails() {
     let directory = tempfile::tempdir().expect("a temporary directory");
@@ -266,7 +264,7 @@ async fn a_failed_single_run_fails() {
     agent.run(&["run", "--runs", "1", "--endpoints", "http://127.0.0.1:1"]).await.fails(5);
 }
 
-/// What is encrypted to a public key is read by the secret one alone: by every command, recorded changes included.
+/// Every command needs the private key to read encrypted backups and deltas.
 #[tokio::test(flavor = "multi_thread")]
 async fn encrypted_backups_need_their_key() {
     use age::secrecy::ExposeSecret;
@@ -287,7 +285,7 @@ async fn encrypted_backups_need_their_key() {
     let bytes = std::fs::read(folder.path().join("store").join(object)).expect("the object");
     assert!(!bytes.windows(11).any(|window| window == b"secret-name"));
     take.run(&["backup", "now", "--verify", "full"]).await.ok();
-    // Who has lost one of several keys sees what it read.
+    // An operator who has lost a key can see which backups needed it.
     let listed = store.run(&["list"]).await.ok().stdout;
     let to = format!("encrypted to {}: 2 backups, ", identity.to_public());
     assert!(listed.contains(&to), "{listed}");
@@ -299,8 +297,7 @@ async fn encrypted_backups_need_their_key() {
     reader.run(&["restore", "latest", "--data-dir", data_dir.to_str().expect("text")]).await.ok();
 }
 
-/// A backup dated a year ahead, by a clock that was wrong: it is named, it is not the latest, and neither `check` nor `prune` takes
-/// it for what it says.
+/// A backup dated a year ahead is reported and is not `latest`. Neither `check` nor `prune` trusts its date.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_from_the_future_hides_no_other() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -330,7 +327,7 @@ async fn a_backup_from_the_future_hides_no_other() {
     );
 }
 
-/// Gives a backup another date, as an agent with a wrong clock would have; says its new id.
+/// Changes a backup's date, as a wrong clock would, and returns its new ID.
 fn redate(store: &std::path::Path, backup: &serde_json::Value, date: jiff::Timestamp) -> String {
     let text = |value: &serde_json::Value| value.as_str().expect("text").to_owned();
     let (folder, id) = (store.join(text(&backup["cluster_id"])), text(&backup["id"]));

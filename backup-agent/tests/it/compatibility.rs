@@ -14,7 +14,7 @@ fn unpack_store(release: &Path) -> tempfile::TempDir {
     folder
 }
 
-/// Every backup in every release's store is whole, and the newest becomes a data directory.
+/// Every backup of every release verifies, and the newest one restores.
 #[tokio::test(flavor = "multi_thread")]
 async fn stores_of_every_release_restore() {
     let releases = testbed::repository().join("testing/released");

@@ -1,5 +1,4 @@
-//! The disaster drill: random clusters lose their quorum under load, the agent is killed in the middle of bringing them back, and
-//! nothing that was acknowledged is missing.
+//! Random clusters lose quorum under load, and the agent is killed during the recovery. No acknowledged write may be lost.
 //!
 //! `QUORATE_DISASTER_ROUNDS` sets the number of rounds for each server (1 otherwise), `QUORATE_DISASTER_SEED` repeats one.
 
@@ -18,7 +17,7 @@ use crate::support::{Agent, Hook, QUORATE, get_all, server_binary, text};
 
 const PASSWORD: &str = "a word for tests";
 const N_WRITERS: usize = 4;
-/// Logs are purged after a few entries: the beginning of the cluster is gone from all of them.
+/// Purges the WAL after a few entries, so that no member has the start of the log.
 const PURGE: [&str; 2] = ["--snapshot-count=100", "--max-wals=1"];
 
 fn number(name: &str) -> Option<u64> {
@@ -49,13 +48,13 @@ impl Disaster {
         }
     }
 
-    /// Members that are lost before the load begins: so many that whatever is acknowledged is on one of the survivors.
+    /// Members that are lost before the load starts, so that every acknowledged write reaches a survivor.
     fn n_lost_first(&self) -> usize {
         self.n_members.div_ceil(2) - self.n_survivors
     }
 }
 
-/// How everybody is let in.
+/// The cluster's TLS and auth settings.
 struct Access {
     pki: Pki,
     pair: Pair,
@@ -110,7 +109,7 @@ async fn put(client: &Client, key: &str) -> bool {
     client.kv().put(pb::PutRequest { key, value, ..Default::default() }).await.is_ok()
 }
 
-/// Writes new keys until told to stop; gives those that were acknowledged.
+/// Writes new keys until stopped, and returns the acknowledged ones.
 async fn write_until(stop: Arc<AtomicBool>, client: Client, writer: usize) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for index in 0.. {
@@ -134,8 +133,7 @@ async fn leader(cluster: &testbed::Cluster, access: &Access) -> usize {
     panic!("no leader");
 }
 
-/// The hash of the same revision of every member that takes our token, once it has come so far. Until it is started again, etcd
-/// 3.5.1 takes none where it has joined.
+/// HashKV at one revision, from every member that accepts our token. etcd 3.5.1 rejects tokens after joining, until it is restarted.
 async fn hashes(urls: &[String], access: &Access, revision: i64) -> Vec<u32> {
     let mut hashes = Vec::new();
     for url in urls {
@@ -223,7 +221,7 @@ async fn round(version: &str, seed: u64) {
     }
     let recovered = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().stdout;
     let recovered: serde_json::Value = serde_json::from_str(&recovered).expect("JSON");
-    // From the first run on, its kills included.
+    // Measured from the first run, including the kills.
     let seconds = |name: &str| recovered["report"][name].as_f64().expect("a time");
 
     let back = access.connect(&urls.join(","), access.has_auth).await;
@@ -268,8 +266,8 @@ async fn no_acknowledged_write_of_an_old_etcd_is_lost() {
     rounds("3.4.23").await;
 }
 
-/// Of the release that takes no password on members that have joined.
+/// This release accepts no passwords on members that have just joined.
 #[tokio::test(flavor = "multi_thread")]
-async fn no_acknowledged_write_of_a_forgetful_etcd_is_lost() {
+async fn no_acknowledged_write_of_etcd_with_the_join_auth_bug_is_lost() {
     rounds("3.5.1").await;
 }

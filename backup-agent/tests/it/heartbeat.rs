@@ -12,7 +12,7 @@ use crate::support::{Agent, Cluster, StrictS3};
 
 const SECRET: &str = "d0a0e5c1-secret-path";
 
-/// A monitor that answers with this status line, or never; gives its address and the paths that were called.
+/// A monitor that responds with this status line, or never. Returns its address and the requested paths.
 async fn monitor(answer: Option<&'static str>) -> (String, Arc<Mutex<Vec<String>>>) {
     let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
     let url = format!("http://{}", listener.local_addr().expect("an address"));
@@ -39,7 +39,7 @@ async fn monitor(answer: Option<&'static str>) -> (String, Arc<Mutex<Vec<String>
     (url, calls)
 }
 
-/// Every good run is told, no failed one, and the URL stands nowhere.
+/// Also checks that the URL appears in no output.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_successful_backups_send_a_heartbeat() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -61,7 +61,7 @@ async fn only_successful_backups_send_a_heartbeat() {
     assert_eq!(*calls.lock().expect("the lock"), [line.clone(), line.clone(), line]);
 }
 
-/// A monitor that is silent, and one that refuses, are told in the status; the backup is there, and the run ends in time.
+/// A timeout and an HTTP error both appear in the status. The backup is stored, and the run ends in time.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unresponsive_monitor_does_not_fail_the_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -88,14 +88,14 @@ async fn an_unresponsive_monitor_does_not_fail_the_backup() {
     }
 }
 
-/// Over https the certificate is checked by the system's authorities.
+/// The certificate is verified against the system's CAs.
 #[tokio::test(flavor = "multi_thread")]
-async fn https_is_checked() {
+async fn the_https_certificate_is_verified() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     let pki = Pki::new(folder.path()).expect("an authority");
     let pair = pki.issue(&Leaf { file: "monitor", ..Leaf::default() }).expect("a certificate");
-    // An S3 server's page for probes answers like any other.
+    // The S3 server's health endpoint serves as the monitor.
     let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
     let take = Agent::with_directory(&folder.path().join("store"))
         .with("--endpoints", &cluster.endpoints())

@@ -10,7 +10,7 @@ use crate::support::{Agent, Cluster, StrictS3, client, put_many, text};
 
 const N_BACKUPS: u32 = 10_000;
 
-/// Copies the one backup in a folder until there are ten thousand, an hour apart.
+/// Copies the directory's only backup until there are ten thousand, an hour apart.
 fn multiply(store: &Path) {
     let cluster =
         std::fs::read_dir(store).expect("a store").next().expect("one").expect("a folder");

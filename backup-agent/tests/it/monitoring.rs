@@ -1,4 +1,4 @@
-//! `packaging/monitoring` under a real Prometheus, which reads a member of Quorate, one of etcd, the agent and the machine.
+//! `packaging/monitoring` under a real Prometheus that scrapes a Quorate member, an etcd member, the agent and the host.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -10,14 +10,14 @@ use testbed::{Client, Cluster, Pki, Plan, Process, prometheus, repository};
 
 use crate::support::{QUORATE, free_ports, server_binary};
 
-/// What the metrics of the members, of the agent and of the machines begin with.
+/// The metric name prefixes of the members, the agent and the hosts.
 const PREFIXES: [&str; 3] = ["etcd_", "quorate_", "node_"];
 
 fn shipped(name: &str) -> PathBuf {
     repository().join("packaging/monitoring").join(name)
 }
 
-/// Prometheus' own checker finds nothing wrong, and each alert comes when it should.
+/// promtool accepts the rules, and each alert fires when it should.
 #[test]
 fn rules_pass_their_tests() {
     for (verb, file) in [
@@ -32,7 +32,7 @@ fn rules_pass_their_tests() {
     }
 }
 
-/// A Prometheus, and everything that it reads.
+/// A Prometheus server and its scrape targets.
 struct Stage {
     url: String,
     _parts: (Vec<Cluster>, Vec<Process>, tempfile::TempDir),
@@ -109,7 +109,7 @@ impl Stage {
         serde_json::from_slice(&answer.stdout).unwrap_or_default()
     }
 
-    /// Asks until there is something; an error of the expression itself ends the test.
+    /// Polls until the query returns a result. An invalid expression fails the test.
     fn wait_for(&self, expression: &str, deadline: Instant) {
         loop {
             let answer = self.ask("query", expression);
@@ -123,7 +123,7 @@ impl Stage {
     }
 }
 
-/// The shipped one with our targets, and faster.
+/// The shipped configuration, with our targets and shorter intervals.
 fn configuration(targets: &[String]) -> String {
     let text = fs::read_to_string(shipped("prometheus.yaml")).expect("a configuration");
     let mut targets = targets.iter();
@@ -136,7 +136,7 @@ fn configuration(targets: &[String]) -> String {
     format!("global: {{scrape_interval: 1s, evaluation_interval: 1s}}\n{lines}")
 }
 
-/// The metrics that an expression names, each with its selection.
+/// The metric selectors in an expression.
 fn selections(expression: &str) -> Vec<String> {
     let is_part = |c: char| c.is_ascii_alphanumeric() || c == '_';
     let mut found = Vec::new();
@@ -153,7 +153,7 @@ fn selections(expression: &str) -> Vec<String> {
     found
 }
 
-/// Rules without an error, and a heading for each runbook.
+/// Every rule evaluates without an error, and every runbook link has a heading.
 fn check_rules(stage: &Stage, deadline: Instant) {
     let answer = stage.ask("rules", "");
     let groups = answer["data"]["groups"].as_array().expect("groups");
@@ -173,21 +173,21 @@ fn check_rules(stage: &Stage, deadline: Instant) {
     }
 }
 
-/// How a heading is linked to.
+/// The Markdown anchor of a heading.
 fn anchor(heading: &str) -> String {
     let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
     words.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
 }
 
-/// Every field of the dashboard is one that Grafana knows, with a value that it takes.
+/// Every dashboard field and value is valid for Grafana.
 #[test]
-fn grafana_takes_the_dashboard() {
+fn the_dashboard_is_valid_for_grafana() {
     let output = Client::Grafana.command().arg(shipped("dashboard.json")).output();
     let output = output.expect("the program starts");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
 
-/// No alert is silent for want of its metric, and the dashboard has no empty panel; with etcd only what is Quorate's own is.
+/// Every alert and dashboard panel finds its metrics. On etcd, only the Quorate-specific ones are empty.
 #[test]
 fn every_expression_finds_its_metrics() {
     let stage = Stage::start();

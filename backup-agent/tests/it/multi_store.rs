@@ -2,8 +2,8 @@
 
 use crate::support::{Agent, Cluster, StrictS3, Trouble, TroubledS3};
 
-/// Every store gets every backup; one in trouble does not stop a run that needs fewer; `copy` brings it up to date; whichever is
-/// left, or whole, restores; each keeps by its own rules.
+/// Every store gets every backup, and a failing store does not fail a run that needs fewer. `copy` catches it up, any intact copy restores,
+/// and each store has its own retention.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_store_does_not_block_the_others() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -34,7 +34,7 @@ async fn a_failing_store_does_not_block_the_others() {
     both.run(&["copy"]).await.ok();
     assert_eq!(list(&near).await, list(&far).await);
 
-    // The near copy of the newest is damaged without a trace in the list: the far one is taken.
+    // The first store's copy is damaged in a way that the listing does not show, so the second store's is used.
     let newest = list(&near).await.pop().expect("a backup");
     let object = std::fs::read_dir(folder.path().join("near")).expect("a store");
     let cluster_folder = object.map(|entry| entry.expect("an entry").path()).next().expect("one");

@@ -1,11 +1,11 @@
-//! Object Lock, against a server that has it: with versions, as AWS, and without.
+//! Object Lock, with versioning (as on AWS) and without.
 
 use aws_sdk_s3::types::ObjectLockMode;
 
 use crate::support::{Agent, BUCKET, Cluster, StrictS3, client, put_many};
 
-/// Snapshot and manifest are locked when they are made, in one piece or in parts, and notes are not. `prune` leaves them and says
-/// until when; their versions cannot be deleted.
+/// Snapshots and manifests are locked at upload, including multipart uploads. Notes are not. `prune` keeps locked backups and reports when
+/// their locks expire, and their versions cannot be deleted.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_are_locked_for_their_days() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -50,7 +50,7 @@ async fn backups_are_locked_for_their_days() {
     }
 }
 
-/// A bucket that was not made for it refuses, and the hint says how it is made.
+/// The hint explains how to create a suitable bucket.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_bucket_without_object_lock_is_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;

@@ -14,8 +14,8 @@ async fn n_backups(store: &Agent, cluster_id: &str) -> usize {
     backups.filter(|backup| backup["cluster_id"] == cluster_id).count()
 }
 
-/// A recovery that failed for its hook goes on with another one. Once it is finished, the same command on a cluster that has died again
-/// would go back to before it, and is refused.
+/// A recovery whose hook failed resumes with another hook. After a second disaster, the same command would restore stale data, and is
+/// rejected.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_finished_recovery_is_not_reused_for_a_second_disaster() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
@@ -41,7 +41,7 @@ async fn a_finished_recovery_is_not_reused_for_a_second_disaster() {
     assert!(!second.stdout.contains("Recovered"), "{}", second.stdout);
 }
 
-/// Another site may have the same addresses: its backups ended before ours began, and stay all the same.
+/// Another site may use the same addresses. Its backups are kept, even if they ended before ours began.
 #[tokio::test(flavor = "multi_thread")]
 async fn other_sites_keep_their_backups() {
     let mut cluster = Cluster::start_with(QUORATE, 1, &["--initial-cluster-token=elsewhere"]).await;
@@ -60,9 +60,9 @@ async fn other_sites_keep_their_backups() {
     assert_eq!(n_backups(&store, &theirs).await, 3);
 }
 
-/// A store that was full and is empty is a disk that is not mounted: nothing is written into its folder, and the agent fails aloud.
+/// A store that has become empty is treated as an unmounted disk: the agent writes nothing to it and reports a failure.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_unmounted_disk_is_seen() {
+async fn an_unmounted_disk_is_detected() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     let (disk, status) = (folder.path().join("disk"), folder.path().join("status.json"));
@@ -80,9 +80,9 @@ async fn an_unmounted_disk_is_seen() {
     }
 }
 
-/// What `verify` has found damaged is neither the newest nor the one that retention keeps, until somebody has put it right.
+/// A backup that `verify` found damaged does not count for `latest` or retention until it is repaired.
 #[tokio::test(flavor = "multi_thread")]
-async fn damage_that_was_seen_is_remembered() {
+async fn a_damaged_backup_is_quarantined() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     let store = Agent::with_directory(&folder.path().join("store"));
@@ -114,9 +114,9 @@ async fn damage_that_was_seen_is_remembered() {
     restore.run(&["restore", "latest"]).await.ok();
 }
 
-/// As long as changes are kept, every moment of theirs can be restored, however few backups the rules keep.
+/// Every point in time within `--keep-deltas` can be restored, however few backups the keep rules retain.
 #[tokio::test(flavor = "multi_thread")]
-async fn recorded_changes_keep_the_backup_that_they_begin_with() {
+async fn retention_keeps_the_base_backup_of_deltas() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
     let store = Agent::with_directory(&folder.path().join("store"));

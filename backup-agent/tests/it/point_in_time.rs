@@ -1,5 +1,5 @@
-//! `--delta-every`, and `restore` to any revision and time, compared key by key with a model of what was written, and by its
-//! HashKV with what the cluster itself says of that revision: that covers history and leases too.
+//! `--delta-every` and point-in-time restore. Each result is compared key by key with a model, and by HashKV with the cluster, which also
+//! covers history and leases.
 //!
 //! `QUORATE_MOMENTS_SEED` repeats a run.
 
@@ -19,13 +19,13 @@ use rand::{Rng, SeedableRng};
 
 use crate::support::{Agent, Cluster, QUORATE, Running, client};
 
-/// Revisions restored, and as many times.
+/// How many revisions, and how many times, are restored.
 const MOMENTS: usize = 50;
 
 /// Writes while the agent records.
 const WRITES: usize = 200;
 
-/// The agent has seen a change after this long, on a machine that is busy with other tests too.
+/// The longest time until the agent sees a change, even on a busy host.
 const SEEN_AFTER: Duration = Duration::from_secs(2);
 
 /// All keys as of one revision.
@@ -34,7 +34,7 @@ type Keys = BTreeMap<Vec<u8>, KeyValue>;
 /// What the cluster must hold, as of each revision.
 struct Model {
     revisions: BTreeMap<i64, Keys>,
-    /// When each was asked for, and when the answer was there.
+    /// The request time, response time and revision of each write.
     written: Vec<(Timestamp, Timestamp, i64)>,
 }
 
@@ -88,7 +88,7 @@ impl Model {
         let began = Timestamp::now();
         let answer = client.kv().txn(pb::TxnRequest { success, ..Default::default() }).await;
         let now = answer.expect("a transaction").header.expect("a header").revision;
-        // What changes nothing makes no revision.
+        // A no-op creates no revision.
         if keys != self.revisions[&self.last()] {
             assert_eq!(now, revision);
             self.revisions.insert(revision, keys);
@@ -123,7 +123,7 @@ pub fn keys_in(data_dir: &Path) -> Keys {
     keys
 }
 
-/// Records random changes, then restores random moments. What is not recorded is refused with what is.
+/// Records random changes, then restores random points in time. An unrecorded target is rejected with the available range.
 async fn any_moment_comes_back(version: &str) {
     let seed = std::env::var("QUORATE_MOMENTS_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(rand::random::<u64>);

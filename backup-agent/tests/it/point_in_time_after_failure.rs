@@ -12,7 +12,7 @@ use crate::support::{
 const PASSWORD: &str = "a word for tests";
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Waits for a backup of the cluster that has taken the place of the first.
+/// Waits for a backup of the cluster that replaced the first one.
 async fn wait_for_second_cluster(store: &Agent) {
     let deadline = Instant::now() + PATIENCE;
     loop {
@@ -27,8 +27,8 @@ async fn wait_for_second_cluster(store: &Agent) {
     }
 }
 
-/// A running agent goes over to the cluster that a recovery puts in the place of the old one, with a password too: its old token is of
-/// a longer log, which the new members would have it wait for.
+/// A running agent switches to the recovered cluster, even with password auth. Its old token has a higher Raft index, which the new members
+/// would wait for.
 async fn an_agent_follows_a_recovery(version: &str) {
     let mut cluster = Cluster::start(version, 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 300, 10).await;
@@ -88,8 +88,7 @@ async fn an_agent_follows_a_recovery_of_quorate() {
     an_agent_follows_a_recovery(QUORATE).await;
 }
 
-/// One of two stores takes nothing, and the newest backup is damaged: every revision comes back all the same, and `check` names the
-/// store.
+/// One of two stores rejects writes, and the newest backup is damaged. Every revision still restores, and `check` reports the store.
 #[tokio::test(flavor = "multi_thread")]
 async fn every_revision_restores_despite_a_failing_store() {
     let cluster = Cluster::start(QUORATE, 1).await;

@@ -17,7 +17,7 @@ fn deltas(store: &Path) -> Vec<String> {
     files.map(|file| file.file_name().into_string().expect("text")).collect()
 }
 
-/// A hundred small encrypted objects become one, made by an agent without the secret key; every revision in them comes back.
+/// An agent without the private key merges a hundred small encrypted deltas, and every revision in them restores.
 #[tokio::test(flavor = "multi_thread")]
 async fn encrypted_deltas_are_merged_without_a_key() {
     let cluster = Cluster::start(QUORATE, 1).await;
@@ -62,8 +62,8 @@ async fn encrypted_deltas_are_merged_without_a_key() {
     }
 }
 
-/// While no agent ran, the history went on and was compacted: a new backup is taken at once, recording goes on behind it, and a
-/// revision of the gap is refused with what there is.
+/// The cluster was written to and compacted while no agent ran. The agent takes a backup at once and resumes recording. A revision in the
+/// gap is rejected with the available ranges.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compacted_gap_needs_a_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -107,7 +107,7 @@ async fn a_compacted_gap_needs_a_backup() {
     );
 }
 
-/// A watch tells nothing of users: when they change a backup is taken, and whatever is restored behind it has them.
+/// A watch does not report user changes, so they trigger a full backup, and later restores include them.
 #[tokio::test(flavor = "multi_thread")]
 async fn changed_users_are_backed_up() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -117,7 +117,7 @@ async fn changed_users_are_backed_up() {
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let recorder = Running::recorder(&take, "200ms");
     store.wait_for_backups(1).await;
-    // What records has looked at the users before they change.
+    // Let the recorder read the auth revision before it changes.
     store.wait_recorded(put_many(&member, "before", 1, 10).await).await;
     member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
     store.wait_for_backups(2).await;
@@ -133,7 +133,7 @@ async fn changed_users_are_backed_up() {
     assert_eq!(users, ["anna"]);
 }
 
-/// A store that is away for a while costs no moment: the changes that come meanwhile have the times at which they came.
+/// Changes during a store outage keep their arrival times.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_during_a_store_outage_keep_their_times() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -146,7 +146,7 @@ async fn changes_during_a_store_outage_keep_their_times() {
     store.wait_for_backups(1).await;
     store.wait_recorded(put_many(&member, "before", 3, 10).await).await;
 
-    // A file in its place: nothing can be written there.
+    // Replace the directory with a file, so that every write fails.
     std::fs::rename(&root, &away).expect("moved");
     std::fs::write(&root, "").expect("written");
     let mut moments = Vec::new();

@@ -2,8 +2,8 @@
 
 use crate::support::{Agent, Cluster, StrictS3, client, put_many};
 
-/// Backup, verification, copy and restore show how far they are, with rate and time left, and clean up after themselves; without a
-/// terminal there are plain lines only.
+/// Backup, verify, copy and restore show progress with throughput and ETA, and clear it afterwards. Without a terminal they print only
+/// plain lines.
 #[tokio::test(flavor = "multi_thread")]
 async fn progress_bars_appear_only_on_a_terminal() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -20,7 +20,7 @@ async fn progress_bars_appear_only_on_a_terminal() {
     assert!(shown.contains("MiB/s, ") && shown.contains(" left)"), "{shown}");
     let shown = agent.on_terminal(&["verify", "latest"], &[]).await.ok().stdout;
     assert!(shown.contains("downloading ["), "{shown}");
-    // What was drawn is gone: the last line is the result alone.
+    // The progress bar is cleared, so the last line has only the result.
     let last = shown.trim_end().rsplit(['\r', '\n']).next().expect("a line");
     assert!(last.contains(" is intact: ") && !last.contains("checking"), "{last:?}");
     let data_dir = folder.path().join("data");

@@ -47,17 +47,16 @@ async fn write_until(stop: Arc<AtomicBool>, endpoint: String) -> Vec<(String, i6
     acknowledged
 }
 
-/// Three members, one dies, then under load the leader, then the survivor is stopped too: `recover` brings three members
-/// back with every acknowledged write, confirms that they agree, and never wrote to the survivor's directory. Run again
-/// it finds all done.
+/// Of three members, one dies, then the leader dies under load, and then the survivor is stopped. `recover` restores three consistent
+/// members with every acknowledged write, without modifying the survivor's directory. A second run has nothing to do.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_survivor_of_etcd_brings_back_every_acknowledged_write() {
+async fn one_etcd_survivor_recovers_every_acknowledged_write() {
     survivor_brings_back_every_acknowledged_write("3.7.4", 3).await;
 }
 
 /// The same with a Quorate cluster, brought back as a cluster of one.
 #[tokio::test(flavor = "multi_thread")]
-async fn one_survivor_of_quorate_brings_back_every_acknowledged_write() {
+async fn one_quorate_survivor_recovers_every_acknowledged_write() {
     survivor_brings_back_every_acknowledged_write(QUORATE, 3).await;
 }
 
@@ -104,7 +103,7 @@ async fn survivor_brings_back_every_acknowledged_write(version: &str, n_back: us
     assert!(plan.contains("etcdutl snapshot restore"), "{plan}");
     assert_eq!(plan.matches("member promote").count(), n_back - 1, "{plan}");
     assert!(!work.path().join("work").exists(), "a dry run does nothing");
-    // Without a terminal nobody can be asked, so nothing is done without --yes.
+    // Without a terminal there is no prompt, so --yes is required.
     agent.run(&["recover"]).await.fails(7);
 
     let ran = agent.run(&["recover", "--yes", "--output", "json"]).await.ok();
@@ -128,13 +127,13 @@ async fn survivor_brings_back_every_acknowledged_write(version: &str, n_back: us
     let store = Agent::with_s3(&server, "rescue");
     let listed = store.run(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 2, "{listed}");
-    // They are of two clusters, and the one that lives is judged.
+    // They belong to two clusters, and the live one is checked.
     store.run(&["check"]).await.ok();
     let again = agent.run(&["recover", "--yes"]).await.ok();
     assert_eq!(again.stderr.matches("already done").count(), done, "{}", again.stderr);
 }
 
-/// A member that still answers stops the recovery before anything is done; a running survivor does so as well.
+/// A member that still responds, or a running survivor, stops the recovery before anything is changed.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_live_member_stops_the_recovery() {
     let mut cluster = Cluster::start("3.7.4", 3).await;
@@ -155,10 +154,9 @@ async fn a_live_member_stops_the_recovery() {
     assert!(!work.path().join("new").exists());
 }
 
-/// From a backup: the revision is raised so that caches start anew; a start that fails is taken up again where it
-/// stopped; `--undo` puts the new directory aside and touches nothing else.
+/// The revision is bumped so that caches resync, a failed start can be resumed, and `--undo` only moves the new directory aside.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_backup_brings_a_cluster_back_and_can_be_resumed_and_undone() {
+async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     let mut cluster = Cluster::start("3.5.1", 1).await;
     let revision = put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
     let server = S3Server::start().await;
@@ -181,7 +179,7 @@ async fn a_backup_brings_a_cluster_back_and_can_be_resumed_and_undone() {
         .with("--start-hook", &hook.command())
         .with("--wait", "30");
     let ran = agent.run(&["recover", "--yes"]).await.fails(8);
-    assert!(ran.stderr.contains("start hook of m1 ended with"), "{}", ran.stderr);
+    assert!(ran.stderr.contains("start hook of m1 failed with"), "{}", ran.stderr);
     hook.write(&works);
     let ran = agent.run(&["recover", "--yes"]).await.ok();
     assert!(ran.stderr.contains("already done"), "{}", ran.stderr);
@@ -190,9 +188,9 @@ async fn a_backup_brings_a_cluster_back_and_can_be_resumed_and_undone() {
     assert_eq!((pairs.len(), now), (20, revision + 1_000_000_000));
 
     let refused = agent.run(&["recover", "--yes", "--undo"]).await.fails(7);
-    assert!(refused.stderr.contains("still runs"), "{}", refused.stderr);
+    assert!(refused.stderr.contains("is still running"), "{}", refused.stderr);
     drop(hook);
-    // What it was begun with is in its journal: its place is enough.
+    // The journal has the original flags, so --work-dir is enough.
     let place = work.path().join("work");
     store.clone().with("--work-dir", text(&place)).run(&["recover", "--yes", "--undo"]).await.ok();
     assert!(!data_dir.exists());

@@ -11,7 +11,7 @@ use crate::support::{
 
 const PASSWORD: &str = "a word for tests";
 
-/// Values of a megabyte: enough for a second file of the log.
+/// Enough 1 MB values to fill more than one WAL segment.
 const N_LARGE: usize = 100;
 
 /// A recovery of the member `m1` into `work`.
@@ -25,9 +25,9 @@ fn recovery(version: &str, cluster: &Cluster, work: &Path, hook: &Hook) -> Agent
         .with("--wait", "60")
 }
 
-/// A busy cluster has long purged the beginning of its log, and with it the entries that made the members.
+/// A busy cluster has purged the start of its WAL, including the entries that added the members.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_purged_log_is_enough() {
+async fn recovers_from_a_purged_wal() {
     let purge = ["--snapshot-count=10", "--snapshot-catchup-entries=5", "--max-wals=1"];
     let mut cluster = Cluster::start_with(QUORATE, 3, &purge).await;
     let revision = put_many(&client(&cluster.endpoints()).await, "k", N_LARGE, 1_000_000).await;
@@ -43,21 +43,20 @@ async fn a_purged_log_is_enough() {
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
     agent.run(&["recover", "--yes"]).await.ok();
     let recovered = client(&cluster.members[0].client_url).await;
-    // So many megabytes in one answer take a while.
+    // A response of this size takes a while.
     let (pairs, now) = get_all(&recovered.with_timeout(None)).await;
     assert_eq!((pairs.len(), now), (N_LARGE, revision + 1_000_000_000));
     assert_eq!(recovered.cluster().member_list().await.expect("a list").members.len(), 3);
 }
 
-/// With authentication on and passwords only, all members come back: a learner takes no login, and nobody waits for it to.
+/// With password auth, all members are recovered. A learner cannot authenticate clients, so the recovery must not wait for that.
 #[tokio::test(flavor = "multi_thread")]
-async fn passwords_are_enough_for_quorate() {
+async fn recovers_quorate_with_password_auth() {
     passwords_are_enough(QUORATE).await;
 }
 
-/// The same for etcd.
 #[tokio::test(flavor = "multi_thread")]
-async fn passwords_are_enough_for_etcd() {
+async fn recovers_etcd_with_password_auth() {
     passwords_are_enough("3.7.4").await;
 }
 
@@ -75,7 +74,7 @@ async fn passwords_are_enough(version: &str) {
         .with("--user", "root")
         .with("--password-file", text(&password));
 
-    // A wrong password can never become right: told at once.
+    // A wrong password is reported at once, without retries.
     std::fs::write(&password, "wrong\n").expect("written");
     let began = Instant::now();
     let ran = agent.run(&["recover", "--yes"]).await.fails(7);
@@ -93,7 +92,7 @@ async fn passwords_are_enough(version: &str) {
     assert_eq!(members.iter().filter(|member| !member.is_learner).count(), 3);
 }
 
-/// A member that dies at its start is told at once, with the end of its log.
+/// The error includes the end of the member's log.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_crash_at_startup_is_reported_immediately() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
@@ -105,7 +104,7 @@ async fn a_crash_at_startup_is_reported_immediately() {
     let hook = Hook::new(QUORATE);
     let works = std::fs::read_to_string(hook.script()).expect("the script");
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
-    // Where it prints can be read only while it lives, and a busy machine looks a moment after the hook has ended.
+    // The log path can be read only while the process is alive, and a busy host checks some time after the hook exits.
     let binary = server_binary(QUORATE).display().to_string();
     let dies_late = works.replace(&binary, &format!(r#"sh -c 'sleep 0.5; exec "$@"' sh {binary}"#));
     // First the member that is restored, then one that joins it.
@@ -125,14 +124,13 @@ async fn a_crash_at_startup_is_reported_immediately() {
     agent.run(&["recover", "--yes"]).await.ok();
 }
 
-/// A survivor whose log ends before what its database had applied: that is told before anything is done, and what is there
-/// comes back.
+/// The survivor's WAL ends before its database's applied index. The plan reports that, and the remaining data is recovered.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_truncated_log_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
     put_many(&member, "k", 50, 10).await;
-    // Stopped in order: all is in the database.
+    // After a clean shutdown, the database has every write.
     tokio::time::sleep(Duration::from_millis(500)).await;
     cluster.kill(0);
     cut_log(&cluster.members[0].data_dir);
@@ -145,8 +143,8 @@ async fn a_truncated_log_is_reported() {
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 50);
 }
 
-/// A quota that the data fill takes no writes: told at once, not found out by the first client. A quota that is named stands in the
-/// start lines and is handed to the hook.
+/// A quota that is too small is reported at once, before a client hits it. A given quota appears in the start commands and is passed to the
+/// hook.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_insufficient_quota_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
@@ -164,7 +162,7 @@ async fn an_insufficient_quota_is_reported() {
     assert!(ran.stderr.contains("larger --quota-backend-bytes"), "{}", ran.stderr);
 }
 
-/// A database larger than a server's default quota: the start lines carry what it needs, and the cluster takes writes at once.
+/// For a database above the default quota, the start commands set a larger one, and the cluster accepts writes at once.
 #[tokio::test(flavor = "multi_thread")]
 #[ignore = "writes ten gigabytes"]
 async fn a_large_database_gets_its_quota() {
@@ -191,7 +189,7 @@ async fn a_large_database_gets_its_quota() {
     put_many(&client(&cluster.endpoints()).await, "after", 3, 1_000_000).await;
 }
 
-/// Zeros the sectors in the second half of what was written of the log, as a disk does that lies about syncs.
+/// Zeroes the second half of the written WAL, like a disk that ignores fsync.
 fn cut_log(data_dir: &Path) {
     let path = data_dir.join("member/wal/0000000000000000-0000000000000000.wal");
     let mut bytes = std::fs::read(&path).expect("a log");

@@ -4,18 +4,18 @@ use std::path::Path;
 
 use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, text};
 
-/// What all of them say: the first member's directory, and where the new one goes.
+/// The flags that all these tests share: the source and target directories.
 fn recovery(cluster: &Cluster, folder: &Path, name: &str) -> Agent {
     let client_urls = cluster.members.iter().map(|it| format!("{}={}", it.name, it.client_url));
     Agent::default()
-        // As many name it: where the files are.
+        // Operators often pass the `member` subdirectory.
         .with("--from-data-dir", text(&cluster.members[0].data_dir.join("member")))
         .with("--client-urls", &client_urls.collect::<Vec<_>>().join(","))
         .with("--data-dir", text(&folder.join(name)))
         .with("--work-dir", text(&folder.join(format!("{name}-work"))))
 }
 
-/// The directory of the first disaster is not what the second one is recovered from, whatever the work directory knows of it.
+/// The first recovery's source is rejected for the second, with or without the old work directory.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_source_of_an_earlier_recovery_is_rejected() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
@@ -35,12 +35,12 @@ async fn the_source_of_an_earlier_recovery_is_rejected() {
     let second = recovery(&cluster, folder.path(), "second").with("--start-hook", &hook.command());
     let refused = second.clone().with("--store", &store).run(&["recover", "--yes"]).await.fails(7);
     assert!(refused.stderr.contains("--from-backup latest --cluster-id"), "{}", refused.stderr);
-    // Somebody may want the old state.
+    // The operator can still choose the old state.
     second.run(&["recover", "--yes"]).await.ok();
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 3);
 }
 
-/// Between two runs the old member was up, with a quorum: what it has acknowledged is not dropped without a word.
+/// The old member ran with a quorum between two runs. Its acknowledged writes must not be dropped silently.
 #[tokio::test(flavor = "multi_thread")]
 async fn writes_between_two_runs_are_not_dropped() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
@@ -64,9 +64,9 @@ async fn writes_between_two_runs_are_not_dropped() {
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 3);
 }
 
-/// A machine that comes back starts its old member by itself, before its turn.
+/// A rebooted host starts its old member before the recovery adds it.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_old_member_is_not_taken_for_a_new_one() {
+async fn an_old_member_is_not_mistaken_for_a_new_one() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
     for index in 0..3 {
@@ -80,7 +80,7 @@ async fn an_old_member_is_not_taken_for_a_new_one() {
         .with("--start-hook", &only_first)
         .with("--wait", "60");
     let command = tokio::spawn(async move { agent.run(&["recover", "--yes"]).await });
-    // The first one serves: the old ones may come.
+    // Once the first member serves, start the old ones.
     let first = client(&cluster.members[0].client_url).await;
     while first.maintenance().status().await.is_err() && !command.is_finished() {
         tokio::time::sleep(std::time::Duration::from_millis(100)).await;

@@ -1,4 +1,4 @@
-//! `recover` with many places to recover from: several survivors, learners, backups, recorded changes, nothing but a store.
+//! `recover` with several sources: survivors, learners, backups, deltas, or only a store.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -10,7 +10,7 @@ use crate::support::{
     text,
 };
 
-/// A recovery into `work`, of which it is not said yet where its data come from.
+/// A recovery into `work`, without a source.
 fn recovery(store: Agent, work: &Path, hook: &Hook) -> Agent {
     store
         .with("--data-dir", text(&work.join("new")))
@@ -25,10 +25,10 @@ async fn n_keys(client: &Client, prefix: &str) -> usize {
     pairs.keys().filter(|key| key.starts_with(prefix.as_bytes())).count()
 }
 
-/// Two survivors of five: the one that was off for a while is named first, and the other one is taken. Whoever sits at a terminal
-/// sees why, and may say otherwise. The report tells what may be lost, and how long each step took.
+/// Of two survivors of five, the stale one is listed first and the other is chosen. On a terminal, the operator sees why and can override
+/// it. The report shows the possible data loss and the step durations.
 #[tokio::test(flavor = "multi_thread")]
-async fn of_two_survivors_the_better_one_is_taken() {
+async fn the_more_up_to_date_survivor_is_chosen() {
     let mut cluster = Cluster::start(QUORATE, 5).await;
     let writer = client(&cluster.members[0].client_url).await;
     put_many(&writer, "early", 20, 10).await;
@@ -40,7 +40,7 @@ async fn of_two_survivors_the_better_one_is_taken() {
     cluster.kill(behind);
     let writer = client(&cluster.members[leader].client_url).await;
     let revision = put_many(&writer, "late", 30, 10).await;
-    // What the last two acknowledged may lack the fifth member: all four have it after a moment.
+    // Give the last writes time to reach all four running members.
     tokio::time::sleep(Duration::from_millis(500)).await;
     (0..5).for_each(|index| cluster.kill(index));
 
@@ -50,7 +50,7 @@ async fn of_two_survivors_the_better_one_is_taken() {
         .with("--from-data-dir", text(&behind.data_dir))
         .with("--from-data-dir", text(&ahead.data_dir));
 
-    // At a terminal the person decides, for the plan alone here.
+    // On a terminal the operator chooses. This is only a dry run.
     let shown = agent.on_terminal(&["recover", "--dry-run"], &["2"]).await.ok().stdout;
     assert!(shown.contains("Recommended: 1, it has the most up-to-date log"), "{shown}");
     assert!(shown.contains("download backup"), "the second is the backup: {shown}");
@@ -60,7 +60,7 @@ async fn of_two_survivors_the_better_one_is_taken() {
     let sources = done["sources"]["sources"].as_array().expect("sources");
     assert_eq!(sources.len(), 3, "{done}");
     assert_eq!(sources[0]["origin"]["data_dir"]["path"], text(&ahead.data_dir));
-    // What the other three may have had in their last moments nobody can know.
+    // The last writes of the other three members are unknown.
     let lost = done["report"]["lost"].as_array().expect("losses");
     assert!(lost.len() == 1 && lost[0].to_string().contains("only the other members"), "{done}");
     assert_eq!(done["report"]["revision"], revision);
@@ -79,8 +79,8 @@ async fn of_two_survivors_the_better_one_is_taken() {
     assert_eq!(back.cluster().member_list().await.expect("a list").members.len(), 5);
 }
 
-/// A script names the one directory that is left, and the store has more: that is taken. Whoever names an older backup gets it, and is
-/// told what may be lost.
+/// The store has more data than the given directory, so it is chosen. An explicitly chosen older backup is used, with a warning about the
+/// data loss.
 #[tokio::test(flavor = "multi_thread")]
 async fn choosing_an_older_source_shows_the_data_loss() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
@@ -120,14 +120,14 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
     let lost = "from revision 7 on: all that";
     assert!(report.contains(lost), "{report}");
-    // Taken up again, it tells the same.
+    // A resumed run reports the same.
     let again = agent.run(&["recover", "--yes"]).await.ok().stdout;
     assert!(again.contains(lost), "{again}");
 }
 
-/// With nothing but the store the recorded changes come back too, up to the last; the report says from where on all is lost.
+/// With only the store, all deltas are recovered, and the report shows the first lost revision.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_store_alone_brings_recorded_changes_back() {
+async fn recovery_from_the_store_includes_deltas() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let writer = client(&cluster.endpoints()).await;
     put_many(&writer, "early", 5, 10).await;
@@ -155,9 +155,9 @@ async fn the_store_alone_brings_recorded_changes_back() {
     assert!(again.stderr.contains("already done"), "{}", again.stderr);
 }
 
-/// Only the learner has survived: its data come back, and it gets a vote.
+/// Only the learner survives. Its data is recovered, and it becomes a voter.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_learner_is_a_survivor_too() {
+async fn recovers_from_a_learner() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let writer = client(&cluster.endpoints()).await;
     let [client_port, peer_port] = free_ports();

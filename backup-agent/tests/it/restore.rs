@@ -1,4 +1,4 @@
-//! `restore` and `drill`: what was backed up boots again, in real etcd, the same to the byte.
+//! `restore` and `drill`: a backup boots in real etcd with identical data.
 
 use quorate_client::proto::etcdserverpb as pb;
 
@@ -7,7 +7,7 @@ use crate::support::{Agent, Cluster, QUORATE, S3Server, client, get_all, put_man
 /// A restored directory boots real etcd with the same keys, mod revisions, revision and leases; the old member ids are
 /// not in it; the drill agrees.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_restored_directory_boots_the_same() {
+async fn a_restored_directory_boots_with_the_same_data() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let live = client(&cluster.endpoints()).await;
     put_many(&live, "k", 30, 50).await;
@@ -32,7 +32,7 @@ async fn a_restored_directory_boots_the_same() {
     let restored = restore.run(&["restore", "latest", "--output", "json"]).await.ok().json();
     assert_ne!(restored["cluster_id"], manifest["cluster_id"]);
     assert_eq!(restored["hash_kv"], manifest["snapshot"]["hash_kv"]);
-    // A directory that holds something is not touched.
+    // A non-empty directory is not modified.
     let again = restore.run(&["restore", "latest"]).await.fails(7);
     assert!(again.stderr.contains("not empty"), "{}", again.stderr);
 
@@ -53,10 +53,9 @@ async fn a_restored_directory_boots_the_same() {
     assert_eq!(report["server_version"], "3.7.4");
 }
 
-/// A bumped restore starts above every revision a client may have seen, and an old watch is told that its history is
-/// compacted.
+/// A bumped restore starts above every revision that a client may have seen, and an old watch fails as compacted.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_bumped_restore_is_above_and_compacted() {
+async fn a_bumped_restore_raises_and_compacts_the_revision() {
     let cluster = Cluster::start("3.5.1", 1).await;
     let revision = put_many(&client(&cluster.endpoints()).await, "k", 5, 5).await;
     let directory = tempfile::tempdir().expect("a temporary directory");

@@ -42,7 +42,7 @@ pub async fn take_back(cluster: &mut Cluster, snapshot: &Path) {
     cluster.restart(0).await;
 }
 
-/// The keys of what `restore` makes with these arguments, as one word each.
+/// The keys that `restore` produces with these arguments.
 pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<String> {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let data_dir = folder.path().join("restored");
@@ -54,7 +54,8 @@ pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<S
     pairs.iter().map(|(key, (value, _))| format!("{}={}", word(key), word(value))).collect()
 }
 
-/// `latest` is of the cluster as it is now, though an undone backup has a higher revision; a time before brings the undone state.
+/// `latest` is the current timeline, even though a rolled-back backup has a higher revision. An earlier time restores the rolled-back
+/// state.
 async fn the_undone_stays_undone(version: &str) {
     let mut cluster = Cluster::start(version, 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -73,7 +74,7 @@ async fn the_undone_stays_undone(version: &str) {
     let taken = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
     assert_eq!(taken["cluster_id"], format!("{}.2", first["cluster_id"].as_str().expect("an id")));
     assert_eq!(restored(&store, version, &["latest"]).await, ["new=yes", "state=good"]);
-    // One more goes on with the same history.
+    // The next backup continues the same timeline.
     let again = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
     assert_eq!(again["cluster_id"], taken["cluster_id"]);
     let undone = first["id"].as_str().expect("an id");
@@ -81,16 +82,16 @@ async fn the_undone_stays_undone(version: &str) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_undone_stays_undone_on_quorate() {
+async fn rolled_back_writes_do_not_return_on_quorate() {
     the_undone_stays_undone(QUORATE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn the_undone_stays_undone_on_etcd() {
+async fn rolled_back_writes_do_not_return_on_etcd() {
     the_undone_stays_undone("3.7.4").await;
 }
 
-/// Changes recorded before and after are never mixed: by an agent that runs all the time, and by one that was away.
+/// Deltas from before and after a rollback are never mixed, whether or not the agent was running during it.
 async fn recorded_changes_are_not_mixed(version: &str, is_away: bool) {
     let mut cluster = Cluster::start(version, 1).await;
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -141,7 +142,7 @@ async fn a_restarted_recorder_detects_a_rollback() {
     recorded_changes_are_not_mixed(QUORATE, true).await;
 }
 
-/// etcd 3.5 drops the deletions of the revision up to which it compacts: an agent that goes on right there would miss them.
+/// etcd 3.5 omits the deletions at the compact revision, so an agent that resumed exactly there would miss them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_key_stays_deleted() {
     let cluster = Cluster::start("3.5.1", 1).await;
@@ -172,7 +173,7 @@ async fn a_deleted_key_stays_deleted() {
     assert_eq!(restored(&store, "3.5.1", &["--revision", &last.to_string()]).await, ["b=1", "c=1"]);
 }
 
-/// An agent prunes by its own rules, and only its own cluster. `copy` brings the recorded changes along.
+/// An agent prunes only its own cluster, by its own rules. `copy` includes deltas.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_share_a_store() {
     let folder = tempfile::tempdir().expect("a temporary directory");

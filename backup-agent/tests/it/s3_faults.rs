@@ -10,8 +10,7 @@ use crate::support::{
     Agent, BUCKET, Cluster, StrictS3, Trouble, TroubledS3, client, key_files, put_many,
 };
 
-/// A server that checks what AWS checks takes small and large backups with the default settings and with every kind of
-/// checksum, and gives back what was sent.
+/// A server as strict as AWS accepts small and large backups with every checksum mode, and returns them intact.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_strict_store_accepts_all_uploads() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -22,7 +21,7 @@ async fn a_strict_store_accepts_all_uploads() {
     put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
     take.run(&["backup", "now"]).await.ok();
     agent.run(&["verify", "latest"]).await.ok();
-    // Uncompressed it goes in parts.
+    // Without compression, this is a multipart upload.
     let take = take.with("--compression", "none");
     for checksum in ["auto", "crc32c", "sha256", "none"] {
         take.clone().with("--s3-checksum", checksum).run(&["backup", "now"]).await.ok();
@@ -31,8 +30,7 @@ async fn a_strict_store_accepts_all_uploads() {
     agent.run(&["prune", "--keep-last", "1"]).await.ok();
 }
 
-/// A store that takes connections and says nothing, and one whose answers stop after they have begun, are given up by every
-/// command after the stated time.
+/// Every command times out on a store that never responds, or that stalls in the middle of a response.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unresponsive_store_times_out() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -60,7 +58,7 @@ async fn an_unresponsive_store_times_out() {
     }
 }
 
-/// A download that breaks off again and again is taken up where it was.
+/// A download that is interrupted repeatedly resumes at the same offset.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_broken_download_is_resumed() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -73,10 +71,10 @@ async fn a_broken_download_is_resumed() {
     // Larger than any list or manifest here.
     proxy.set(Trouble::CutAfter(1_000_000));
     let ran = agent.run(&["verify", "latest"]).await.ok();
-    assert!(ran.stderr.matches("download broke, resuming").count() >= 4, "{}", ran.stderr);
+    assert!(ran.stderr.matches("download interrupted, resuming").count() >= 4, "{}", ran.stderr);
 }
 
-/// `HTTPS_PROXY` is used, as every other program on a machine behind a proxy does it.
+/// `HTTPS_PROXY` is honored.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_is_used() {
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -94,8 +92,7 @@ async fn a_proxy_is_used() {
     assert_eq!(proxy.n_tunnels(), n_before);
 }
 
-/// In a bucket without a prefix only the agent's own unfinished uploads are ended, and all of them, however many pages they
-/// fill.
+/// In a bucket without a prefix, all of the agent's unfinished uploads are aborted, across pages, and no others.
 #[tokio::test(flavor = "multi_thread")]
 async fn only_our_unfinished_uploads_are_aborted() {
     const N_FOREIGN: usize = 1_010;
@@ -105,7 +102,7 @@ async fn only_our_unfinished_uploads_are_aborted() {
         let request = other.create_multipart_upload().bucket(BUCKET).key(key);
         async move { request.send().await.map(|_| ()) }
     };
-    // Uploads are listed by name: ours stand behind a page of others.
+    // Uploads are listed by key, so ours come after a full page of others.
     for first in (0..N_FOREIGN).step_by(50) {
         let keys = (first..N_FOREIGN.min(first + 50)).map(|n| format!("a-video-{n:04}.mp4"));
         try_join_all(keys.map(&begin)).await.expect("begun");
@@ -129,7 +126,7 @@ async fn only_our_unfinished_uploads_are_aborted() {
     assert!(left.uploads().len() >= 1_000);
 }
 
-/// A store that knows no checksum headers is found out by the first upload. Who insists on one is told the flag.
+/// The first upload detects that the store rejects checksum headers. With an explicit checksum, the error suggests the flag.
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_checksum_support_is_detected() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -146,7 +143,7 @@ async fn missing_checksum_support_is_detected() {
     assert!(ran.stderr.contains("hint: ") && ran.stderr.contains("--s3-checksum none"));
 }
 
-/// A key that may not delete: the backup is stored, and both the status file and `check` tell that old ones stay.
+/// Without delete permission the backup is stored, and both the status file and `check` report that pruning fails.
 #[tokio::test(flavor = "multi_thread")]
 async fn denied_deletions_are_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;

@@ -1,4 +1,4 @@
-//! The S3 store by itself: every call, an overloaded server, wrong keys.
+//! The S3 store in isolation: every operation, an overloaded server and wrong credentials.
 
 use quorate_backup_agent::store::{S3Checksum, S3Options, S3Store, SnapshotStore};
 
@@ -15,8 +15,7 @@ async fn open(server: &S3Server, keys: &tempfile::TempDir, checksum: S3Checksum)
     S3Store::open(BUCKET, "p", &options).await.expect("a store")
 }
 
-/// Small objects are written, listed, read, measured and deleted, with every checksum mode; what is not there is
-/// `None`, and deleting it is no error.
+/// Every operation works in every checksum mode. A missing object is `None`, and deleting it is not an error.
 #[tokio::test(flavor = "multi_thread")]
 async fn small_objects() {
     let server = S3Server::start().await;
@@ -40,7 +39,7 @@ async fn small_objects() {
     }
 }
 
-/// A server that answers 503 now and then is asked again.
+/// The server occasionally responds with 503.
 #[tokio::test(flavor = "multi_thread")]
 async fn requests_to_an_overloaded_server_are_retried() {
     let server = S3Server::start().await;
@@ -53,7 +52,7 @@ async fn requests_to_an_overloaded_server_are_retried() {
     assert_eq!(store.list().await.expect("listed").len(), 3);
 }
 
-/// Wrong keys end in the store's own words and are not retryable.
+/// The error has the store's message and is not retryable.
 #[tokio::test(flavor = "multi_thread")]
 async fn wrong_credentials_are_reported() {
     let server = S3Server::start().await;

@@ -4,8 +4,8 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Agent, Cluster, QUORATE, free_ports, server_binary};
 
-/// An empty store gets its first backup at once; further ones follow the schedule; retention prunes; SIGTERM ends the
-/// agent with 0 and the status file tells all of it.
+/// An empty store gets a backup at once, and later ones follow the schedule and are pruned. SIGTERM exits with 0. The status file reports
+/// all of it.
 #[tokio::test(flavor = "multi_thread")]
 async fn backups_follow_the_schedule_until_sigterm() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -48,7 +48,7 @@ async fn backups_follow_the_schedule_until_sigterm() {
     assert!((2..=3).contains(&n_left), "retention keeps 2, got {n_left}");
 }
 
-/// A drill that is due follows the backup, is noted in the store for `check`, and shows on the pages.
+/// A due drill runs after the backup, is recorded in the store for `check`, and appears in the metrics.
 #[tokio::test(flavor = "multi_thread")]
 async fn drills_follow_their_schedule() {
     let cluster = Cluster::start(QUORATE, 1).await;

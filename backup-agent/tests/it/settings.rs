@@ -2,7 +2,7 @@
 
 use crate::support::Agent;
 
-/// Flags stand above variables, variables above the file; an unknown key is refused with the one that was meant.
+/// Flags override variables, which override the file. An unknown key is rejected with a suggestion.
 #[tokio::test(flavor = "multi_thread")]
 async fn flags_and_variables_override_the_config_file() {
     let folder = tempfile::tempdir().expect("a temporary directory");
@@ -21,9 +21,9 @@ async fn flags_and_variables_override_the_config_file() {
     assert!(ran.stderr.contains("keep-weekly"), "{}", ran.stderr);
 }
 
-/// `--print-config` shows every setting, and what it printed is a settings file that changes nothing.
+/// `--print-config` shows every setting, and its output is an equivalent config file.
 #[tokio::test(flavor = "multi_thread")]
-async fn the_printed_file_can_be_used() {
+async fn print_config_output_is_a_valid_config_file() {
     let folder = tempfile::tempdir().expect("a temporary directory");
     let config = folder.path().join("backup.toml");
     let printed = Agent::default()
@@ -45,7 +45,7 @@ async fn the_printed_file_can_be_used() {
     assert!(again.contains("keep-daily = 7"), "{again}");
 }
 
-/// Encryption to an empty word is told, wherever it stands: what should have filled it in may have failed. A key above it ends that.
+/// An empty recipient list may come from a failed template, so it is logged, unless a source with higher precedence sets a key.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_recipient_list_logs_a_warning() {
     const TOLD: &str = "is empty: nothing is encrypted";

@@ -10,10 +10,10 @@ fn values(key: &str) -> impl Iterator<Item = &'static str> {
     UNIT.lines().filter_map(move |line| line.strip_prefix(key)?.strip_prefix('='))
 }
 
-/// A file of `LoadCredential` that is missing ends the start, unless `SetCredential` gives a default; `%d` is known from
-/// systemd 251 on only; the runtime directory goes with the unit unless it is preserved.
+/// A missing `LoadCredential` file fails the start unless `SetCredential` gives a default. `%d` needs systemd 251. The runtime directory is
+/// removed with the unit unless it is preserved.
 #[test]
-fn the_unit_starts_everywhere_and_its_status_stays() {
+fn the_unit_is_portable_and_preserves_its_status_file() {
     let ids = |key| -> BTreeSet<_> {
         values(key).filter_map(|value| Some(value.split_once(':')?.0)).collect()
     };
@@ -23,7 +23,7 @@ fn the_unit_starts_everywhere_and_its_status_stays() {
     assert_eq!(values("RuntimeDirectoryPreserve").collect::<Vec<_>>(), ["yes"]);
 }
 
-/// What `SetCredential` puts in place of a missing file is no key: the next source is asked.
+/// The blank default of `SetCredential` is not a key, so the next source is used.
 #[tokio::test(flavor = "multi_thread")]
 async fn blank_credentials_are_ignored() {
     let server = S3Server::start().await;

@@ -3,7 +3,7 @@
 use crate::support::{Agent, text};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn variables_are_read_as_people_write_them() {
+async fn variables_tolerate_quotes_whitespace_and_case() {
     let agent = Agent::default()
         .with_variable("QUORATE_BACKUP_STORE", "\"file:///mnt/my prod#1\"\r")
         .with_variable("QUORATE_BACKUP_COMPRESSION", "ZSTD")

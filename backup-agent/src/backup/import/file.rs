@@ -57,7 +57,7 @@ fn date_of(path: &Path, given: Option<Timestamp>) -> Result<(Timestamp, DateSour
     if !metadata.is_file() {
         return Err(AgentError::configuration(
             format!("{} is not a regular file", path.display()),
-            "Name a snapshot file. To recover from a whole data directory, use --from-data-dir.",
+            "Specify a snapshot file. To recover from a whole data directory, use --from-data-dir.",
         ));
     }
     if let Some(given) = given {

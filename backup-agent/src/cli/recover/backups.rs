@@ -80,7 +80,7 @@ async fn common_timeline<'a>(
         let names: Vec<_> = found.into_iter().map(selector).collect();
         return Err(AgentError::refused(
             format!("the data directories belong to different timelines: {}", names.join(" and ")),
-            "Name one directory at a time with --dry-run to see its timeline. Then name only those of the timeline that you want.",
+            "Pass one directory at a time with --dry-run to see its timeline. Then pass only those of the timeline that you want.",
         ));
     }
     Ok(found.pop_first())

@@ -21,14 +21,12 @@ use crate::resolve::find_backup;
 use crate::store::SnapshotStore;
 use crate::system::spool::Spool;
 
-/// Backups that are shown; there may be thousands, of which the newest matter.
+/// The maximum number of sources shown. A store may have thousands of backups.
 const SHOWN_MAX: usize = 12;
-/// What an empty answer says.
+/// The default answer, which ends the list.
 const NONE: &str = "none";
 
-/// What was chosen.
 pub struct Chosen {
-    /// Where the data comes from.
     pub origin: Origin,
     /// The highest revision that another source may have beyond it; 0 for none.
     pub known_revision: i64,
@@ -56,7 +54,7 @@ impl RecoverCommand {
             if !is_asked {
                 return Err(AgentError::configuration(
                     "no recovery source was specified",
-                    "Give --from-data-dir DIR, --from-backup ID or --from-file FILE.",
+                    "Pass --from-data-dir DIR, --from-backup ID or --from-file FILE.",
                 ));
             }
             self.ask_for_survivors()?;
@@ -92,7 +90,7 @@ impl RecoverCommand {
         Ok((Chosen { origin, known_revision }, Some(compared)))
     }
 
-    /// An earlier run's source. Flags may repeat it; what they name otherwise is refused by the journal.
+    /// The source of an earlier run. Flags may repeat it, and the journal rejects a different one.
     fn begun_with(&mut self, begun: &RecoverRequest) -> Result<Chosen> {
         let given =
             self.from_data_dir.iter().map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
@@ -155,7 +153,7 @@ impl RecoverCommand {
         }
     }
 
-    /// Looks at everything that there is.
+    /// Reads and ranks all available sources.
     async fn compare(&self, store: Option<&dyn SnapshotStore>) -> Result<Comparison> {
         let (mut sources, unreadable) = self.survivors().await?;
         let clusters: Vec<_> = sources.iter().map(|source| source.cluster_id.clone()).collect();
@@ -169,7 +167,7 @@ impl RecoverCommand {
             match self.stored_sources(store, &sources).await {
                 Ok(stored) => sources.extend(stored),
                 Err(error @ AgentError::Refused { .. }) => return Err(error),
-                // A survivor can be recovered from whatever the store's state is.
+                // A store error must not block recovery from a survivor.
                 Err(error) if !clusters.is_empty() => {
                     tracing::warn!(%error, "the store's backups are not compared");
                 }
@@ -185,13 +183,13 @@ impl RecoverCommand {
         Ok(Comparison::of(sources, unreadable))
     }
 
-    /// Reads every directory that was named. One of several may be beyond reading.
+    /// Reads every given data directory. If there are several, unreadable ones are reported and skipped.
     async fn survivors(&self) -> Result<(Vec<Source>, Vec<Unreadable>)> {
         let (dirs, wal_dirs) = (&self.from_data_dir, &self.from_wal_dir);
         if !wal_dirs.is_empty() && wal_dirs.len() != dirs.len() {
             return Err(AgentError::configuration(
                 format!("got {} --from-data-dir but {} --from-wal-dir", dirs.len(), wal_dirs.len()),
-                "Give one for each, in the same order.",
+                "Pass one --from-wal-dir for each --from-data-dir, in the same order.",
             ));
         }
         let (mut sources, mut unreadable, mut corrupt) = (Vec::new(), Vec::new(), Vec::new());
@@ -220,7 +218,7 @@ impl RecoverCommand {
     fn named<'a>(&self, compared: &'a Comparison) -> Result<Option<&'a Source>> {
         let is_stored = |source: &&Source| source.log_end.is_none();
         match &self.from_backup {
-            // What `latest` means is decided where backups are compared; here only survivors are left out.
+            // The sources are already ranked, so `latest` is the first one that is not a survivor.
             Some(Wanted::Latest) => Ok(compared.sources.iter().find(is_stored)),
             Some(Wanted::Id(id)) => {
                 let origin = Origin::Backup { id: id.to_string() };
@@ -255,7 +253,7 @@ impl RecoverCommand {
             Origin::Recorded { id, revision } => (id, Some(*revision)),
         };
         let Some(store) = store else {
-            return Err(AgentError::configuration("no store was named", "Give --store."));
+            return Err(AgentError::configuration("no store was specified", "Pass --store."));
         };
         let catalogue = Catalogue::read(store).await?;
         let manifest = find_backup(&catalogue, None, &Wanted::Id(id.parse()?))?;

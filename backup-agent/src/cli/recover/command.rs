@@ -20,7 +20,6 @@ use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
 use crate::system::progress::say;
 
-/// Flags of `recover`.
 #[derive(Args, Debug)]
 pub struct RecoverCommand {
     /// Recover from the data directory of a stopped member. If repeated or combined with --store, the best source is used
@@ -103,7 +102,7 @@ pub struct RecoverCommand {
 
 #[derive(Serialize)]
 struct Printed<'a> {
-    /// What was compared; absent where an earlier run has decided.
+    /// Absent if an earlier run has already chosen the source.
     sources: Option<&'a Comparison>,
     plan: &'a Plan,
     /// One line per step that was done; absent for a dry run.
@@ -126,7 +125,7 @@ impl RecoverCommand {
         let (chosen, sources) = self.choose(store.as_deref(), begun.as_ref(), output).await?;
         let inventory = self.take_inventory(store.as_deref(), &chosen).await?;
         let request = match begun {
-            // Whatever flags it had: they are in its journal.
+            // Undo uses the request in the journal, whatever the current flags are.
             Some(begun) if self.undo => begun,
             begun => self.request(&chosen, &inventory, begun.as_ref())?,
         };

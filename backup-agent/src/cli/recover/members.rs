@@ -64,7 +64,7 @@ impl RecoverCommand {
         if !peer_urls.contains_key(first) {
             return Err(AgentError::configuration(
                 format!("member \"{first}\" is not in the new cluster"),
-                "Give --name with one of the names in --initial-cluster.",
+                "Set --name to one of the names in --initial-cluster.",
             ));
         }
         Ok(first.clone())

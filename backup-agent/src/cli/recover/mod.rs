@@ -1,4 +1,4 @@
-//! `recover` on the command line: its flags and the way through it, the choice of a source, the request made of both.
+//! The `recover` command: parses its flags, chooses a source and builds the request.
 
 mod backups;
 mod choose;

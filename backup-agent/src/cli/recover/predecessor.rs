@@ -10,7 +10,7 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::recover::{RecoverRequest, Source, SourceRequest};
 
-/// Refuses the directories from which the recovery in this work directory has brought the cluster back.
+/// Rejects the directory that the finished recovery in this work directory used as its source.
 pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Result<()> {
     let SourceRequest::DataDir { path, .. } = &earlier.source else { return Ok(()) };
     for one in named {
@@ -22,7 +22,7 @@ pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Resul
                     path.display()
                 ),
                 format!(
-                    "Specify a member's most recent data directory: for {} that is {made}. To return to the old state anyway, give \
+                    "Specify a member's most recent data directory: for {} that is {made}. To return to the old state anyway, use \
                      another --work-dir.",
                     earlier.first().name
                 ),
@@ -32,8 +32,8 @@ pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Resul
     Ok(())
 }
 
-/// Refuses survivors of a cluster whose place another one has taken, where the store has backups of that one. A cluster that went on
-/// beside its copy has written to its log since the copy's first backup.
+/// Rejects survivors of a cluster that has been replaced, if the store has backups of its successor. A cluster whose WAL is newer than the
+/// successor's first backup was copied, not replaced.
 pub(super) fn refuse_replaced(
     catalogue: &Catalogue,
     timeline: &str,
@@ -50,7 +50,7 @@ pub(super) fn refuse_replaced(
                     "cluster {heir} has replaced the cluster of {newest}, which lacks all writes since then"
                 ),
                 format!(
-                    "Name the directory of a member of the new cluster, or take its newest backup, of {at}: --from-backup latest \
+                    "Use the data directory of a member of the new cluster, or its newest backup, from {at}: --from-backup latest \
                      --cluster-id {heir}. To return to the old state anyway, omit --store."
                 ),
             ));

@@ -11,7 +11,7 @@ use crate::format::timeline_name::is_of;
 use crate::recover::{JOURNAL, Journal, RecoverRequest, SourceRequest};
 
 impl RecoverCommand {
-    /// The recovery to go on with, if there is one.
+    /// The recovery to resume, if any.
     pub(super) async fn begun(&self, has_store: bool) -> Result<Option<RecoverRequest>> {
         let Ok(journal) = Journal::load(&self.work_dir.join(JOURNAL)) else { return Ok(None) };
         let request = journal.request().clone();

@@ -17,7 +17,7 @@ use crate::system::mount_point::is_vacant_volume;
 const BUMP: u64 = 1_000_000_000;
 
 impl RecoverCommand {
-    /// What is asked for. A run that goes on with an earlier one asks for the same.
+    /// Builds the request. A resumed run defaults to the earlier run's values.
     pub(super) fn request(
         &self,
         chosen: &Chosen,
@@ -39,7 +39,7 @@ impl RecoverCommand {
             dropped: begun.map(|begun| dropped(begun, &members)).unwrap_or_default(),
             members,
             data_dir,
-            // The same for every run with this work directory, so that a resumed run asks for the same.
+            // A resumed run must reuse the token, or its cluster ID would change.
             token: self.initial_cluster_token.clone().unwrap_or_else(|| match begun {
                 Some(begun) => begun.token.clone(),
                 None => token_for(&format!("{:016x}", rand::random::<u64>())),
@@ -84,12 +84,12 @@ impl RecoverCommand {
                 until_revision: backup.recorded.map(|recorded| recorded.revision),
             },
             (_, Inventory::Survivor(_)) => {
-                return Err(AgentError::configuration("no source", "Give --from-data-dir."));
+                return Err(AgentError::configuration("no source", "Pass --from-data-dir."));
             }
         })
     }
 
-    /// The data directory to make for the first member: absent or empty, unless an earlier run has made it.
+    /// The first member's data directory. It must be absent or empty, unless an earlier run created it.
     fn new_data_dir(&self, first: &str, begun: Option<&RecoverRequest>) -> Result<PathBuf> {
         let data_dir = match (&self.data_dir, begun) {
             (Some(path), _) => absolute(path)?,
@@ -120,14 +120,14 @@ impl RecoverCommand {
                         data_dir.display(),
                         source.display()
                     ),
-                    "Give --data-dir with a path outside the survivor's directory.",
+                    "Set --data-dir to a path outside the survivor's directory.",
                 ));
             }
         }
         Ok(data_dir)
     }
 
-    /// A resumed run keeps what it began with: the survivor may have grown.
+    /// A resumed run keeps its original quota, even if the survivor has grown.
     fn quota_bytes(&self, inventory: &Inventory, begun: Option<&RecoverRequest>) -> Option<u64> {
         let needed =
             begun.map_or_else(|| quota_for(inventory.size_bytes()), |begun| begun.quota_bytes);
@@ -141,7 +141,7 @@ fn dropped(begun: &RecoverRequest, members: &[MemberTarget]) -> Vec<MemberTarget
     earlier.filter(|old| !members.iter().any(|new| new.is_same_member(old))).cloned().collect()
 }
 
-/// True where a data directory cannot be made.
+/// True if a data directory cannot be created at this path.
 fn is_occupied(path: &Path) -> bool {
     if has_only_unfinished(path) || is_vacant_volume(path) {
         return false;
@@ -152,7 +152,7 @@ fn is_occupied(path: &Path) -> bool {
     }
 }
 
-/// A path that means the same wherever the recovery is taken up again.
+/// Paths in the journal are absolute, because the recovery may be resumed from another directory.
 pub(super) fn absolute(path: &Path) -> Result<PathBuf> {
     std::path::absolute(path).map_err(AgentError::io("name", path))
 }

@@ -20,10 +20,8 @@ use crate::recover::workspace::Workspace;
 use crate::resolve::{find_backup, select_timeline};
 use crate::snapshot::{SnapshotContent, file_error};
 
-/// Stores what was rescued.
 pub struct KeepRescued;
 
-/// Backs the recovered cluster up.
 pub struct FreshBackup;
 
 #[async_trait]
@@ -138,8 +136,8 @@ fn not_needed(error: AgentError) -> AgentError {
     }
 }
 
-/// What a survivor had when a backup was taken must be what the backup holds: its disk may have changed since. They can be compared where
-/// nothing was compacted between.
+/// Checks that the survivor's data at the backup's revision matches the backup, to detect disk corruption. This is only possible if there
+/// was no compaction in between.
 fn compare_with(backup: &Manifest, rescued: &Path, content: &SnapshotContent) -> Result<()> {
     let stored = &backup.snapshot;
     if stored.revision > content.revision || stored.compact_revision != content.compact_revision {
@@ -152,7 +150,7 @@ fn compare_with(backup: &Manifest, rescued: &Path, content: &SnapshotContent) ->
     }
     Err(AgentError::Integrity {
         what: format!(
-            "the survivor has other data at revision {} than backup {}: HashKV {} and {}",
+            "the survivor has different data at revision {} than backup {}: HashKV {} and {}",
             stored.revision, backup.id, hash.hash, stored.hash_kv
         ),
         hint: "Either the survivor's disk has changed its data, or the cluster was restored or recreated after that backup. To use the \

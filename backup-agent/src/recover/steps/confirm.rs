@@ -12,7 +12,6 @@ use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
 use crate::restore::loopback_server::is_auth_error;
 
-/// See the file's header.
 pub struct Confirm;
 
 #[async_trait]
@@ -70,12 +69,12 @@ impl Step for Confirm {
                     deaf.push(member.name.as_str());
                 }
                 Err(error) if is_auth_error(&error) => {
-                    return Ok(format!("{n_voters} members serve; give --user to compare HashKV"));
+                    return Ok(format!("{n_voters} members serve; pass --user to compare HashKV"));
                 }
                 Err(error) => return Err(failed(format!("HashKV of {}: {error}", member.name))),
             }
         }
-        // The first member was started with its data, and knows the tokens it gives.
+        // The first member started with the restored data, so it should accept its own tokens.
         let Some(&(_, hash, compact)) = hashes.first() else {
             return Err(failed("no member accepts the auth token that it issued".into()));
         };

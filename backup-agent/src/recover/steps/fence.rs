@@ -12,10 +12,9 @@ use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
 
-/// Longest wait for one connection.
+/// Timeout of one connection attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// See the file's header.
 pub struct Fence;
 
 #[async_trait]
@@ -60,8 +59,8 @@ impl Step for Fence {
             "A majority responds: the cluster is not lost. Repair the failed members instead: remove each, \
              then add it again as a learner."
         } else {
-            "Stop them, or wait: if enough members come back there is nothing to recover. Where the ports are \
-             somebody else's, say --others-are-off."
+            "Stop them, or wait: if enough members come back there is nothing to recover. If the ports belong to \
+             another service, pass --others-are-off."
         };
         Err(AgentError::refused(
             format!("old members are still running: {}", names.join(", ")),
@@ -70,7 +69,7 @@ impl Step for Fence {
     }
 }
 
-/// True when something listens behind a URL.
+/// True if the URL's port accepts connections.
 async fn answers(url: &str) -> bool {
     let Some((scheme, rest)) = url.split_once("://") else { return false };
     if scheme.starts_with("unix") {

@@ -15,7 +15,6 @@ use crate::snapshot::compare;
 use crate::system::durable::seal_file;
 use crate::system::spool::Spool;
 
-/// See the file's header.
 pub struct FetchBackup;
 
 #[async_trait]
@@ -40,7 +39,7 @@ impl Step for FetchBackup {
     async fn act(&self, workspace: &Workspace) -> Result<()> {
         let (Some(store), Inventory::Backup(backup)) = (&workspace.store, &workspace.inventory)
         else {
-            return Err(AgentError::refused("no store was named", "Give --store."));
+            return Err(AgentError::refused("no store was specified", "Pass --store."));
         };
         let (store, base) = (store.as_ref(), &backup.manifest);
         // By revision, an older backup can stand in for a damaged one and still give the state that the operator has confirmed.

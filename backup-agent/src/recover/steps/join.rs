@@ -18,9 +18,8 @@ use crate::recover::plan::PlannedStep;
 use crate::recover::request::{MemberTarget, RecoverRequest};
 use crate::recover::workspace::Workspace;
 
-/// See the file's header.
 pub struct Join {
-    /// Which member, counted from 0; never the first.
+    /// Index into the request's members. Never 0.
     pub index: usize,
 }
 
@@ -81,10 +80,12 @@ impl Step for Join {
         Ok(format!("member {:x} is a voter and has applied {applied} entries", voter.id))
     }
 
-    /// The cluster is off by now, and nobody joins it again.
+    /// The cluster is already stopped, so there is no membership to change.
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
         let name = &workspace.request.members[self.index].name;
-        Ok(format!("{name} is off; move its data directory away before it joins another cluster"))
+        Ok(format!(
+            "{name} is stopped; move its data directory away before it joins another cluster"
+        ))
     }
 }
 
@@ -121,7 +122,7 @@ async fn promote(
             Err(error) => error,
         };
         let Some(there) = find(client, member).await? else {
-            return Err(cluster_error(member, "not promoted", &"somebody has removed it"));
+            return Err(cluster_error(member, "not promoted", &"it was removed from the cluster"));
         };
         if !there.is_learner {
             return Ok(());
@@ -136,7 +137,7 @@ async fn promote(
                 refuse_old_data(workspace, member).await?;
                 format!("it has not connected yet from {}", member.peer_urls.join(", "))
             }
-            _ => format!("it runs; {error}"),
+            _ => format!("it is running; {error}"),
         };
         waiting.pause(&stands).await?;
     }

@@ -14,7 +14,6 @@ use crate::recover::workspace::Workspace;
 use crate::system::durable::free_bytes;
 use crate::system::progress::Progress;
 
-/// See the file's header.
 pub struct Rescue;
 
 #[async_trait]
@@ -107,7 +106,7 @@ impl Step for Rescue {
     }
 }
 
-/// The state as a file, and the snapshot made of it.
+/// Needs space for two copies: the replayed database and the snapshot.
 fn check_room(workspace: &Workspace) -> Result<()> {
     let needed = 2 * workspace.inventory.size_bytes() + (16 << 20);
     let free = free_bytes(&workspace.directory)?;
@@ -119,6 +118,6 @@ fn check_room(workspace: &Workspace) -> Result<()> {
             "{} has {free} bytes free, the rescue needs {needed}",
             workspace.directory.display()
         ),
-        "Free space there, or name another directory with --work-dir.",
+        "Free space there, or choose another directory with --work-dir.",
     ))
 }

@@ -21,7 +21,6 @@ use crate::snapshot::{file_error, inspect_database};
 use crate::store::SnapshotStore;
 use crate::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 
-/// See the file's header.
 pub struct RestoreFirst;
 
 #[async_trait]
@@ -86,7 +85,7 @@ impl Step for RestoreFirst {
         }
         let data_dir = DataDir::new(&workspace.request.data_dir, None);
         if !data_dir.database().exists() {
-            // Made by an earlier run: Quorate turns the database into one of its own at the first start.
+            // An earlier run created it, and Quorate converts the database at its first start.
             return Ok("a server is already using it".into());
         }
         let restored = inspect_database(&data_dir.database()).await?;
@@ -118,7 +117,10 @@ impl Step for RestoreFirst {
             (path.clone(), aside)
         };
         std::fs::rename(&moved, &aside).map_err(AgentError::io("rename", &moved))?;
-        Ok(format!("renamed to {}; what was written since is in it", aside.to_string_lossy()))
+        Ok(format!(
+            "renamed to {}; it contains any writes made since the recovery",
+            aside.to_string_lossy()
+        ))
     }
 }
 
@@ -156,7 +158,7 @@ async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
     }
 }
 
-/// The id of the cluster that this recovery makes.
+/// The ID of the cluster that this recovery creates.
 pub(super) fn cluster_id(request: &RecoverRequest) -> Result<u64> {
     let cluster = InitialCluster::new(&request.first_cluster(), &request.token);
     Ok(cluster.map_err(file_error)?.cluster_id)

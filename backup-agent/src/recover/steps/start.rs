@@ -20,10 +20,9 @@ use crate::recover::urls::listen_urls;
 use crate::recover::workspace::Workspace;
 use crate::restore::loopback_server::{auth_refused, is_auth_error};
 
-/// Longest run of a start hook.
+/// Timeout of a start hook.
 const HOOK_TIMEOUT: Duration = Duration::from_secs(300);
 
-/// See the file's header.
 pub struct StartFirst;
 
 #[async_trait]
@@ -49,14 +48,11 @@ impl Step for StartFirst {
         let revision = status.header.unwrap_or_default().revision;
         let content = workspace.content().await?;
         let wanted = content.revision + bump(&workspace.request);
-        // A store without any key begins with revision 1, which a bump passes over.
+        // An empty store starts at revision 1, which a bump does not count.
         let is_empty = content.total_keys == 0 && revision + 1 == wanted;
         if revision < wanted && !is_empty {
             return Err(AgentError::refused(
-                format!(
-                    "{} runs with revision {revision}, it was restored to {wanted}",
-                    first.name
-                ),
+                format!("{} is at revision {revision}, but was restored to {wanted}", first.name),
                 "It was started on another data directory. Stop it, start it on the directory from the previous step, and run this \
                  again.",
             ));
@@ -84,11 +80,11 @@ impl Step for StartFirst {
         let first = workspace.request.first();
         if status(workspace, first).await.is_ok() {
             return Err(AgentError::refused(
-                format!("{} still runs", first.name),
+                format!("{} is still running", first.name),
                 "Stop it, then run --undo again.",
             ));
         }
-        Ok(format!("{} is off", first.name))
+        Ok(format!("{} is stopped", first.name))
     }
 }
 
@@ -161,7 +157,7 @@ pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
     };
     match ended {
         Ok(Ok(status)) if status.success() => Ok(()),
-        Ok(Ok(status)) => Err(failed(format!("ended with {status}"))),
+        Ok(Ok(status)) => Err(failed(format!("failed with {status}"))),
         Ok(Err(error)) => Err(failed(format!("cannot be run: {error}"))),
         Err(_) => Err(failed(format!("did not finish within {HOOK_TIMEOUT:?}"))),
     }
@@ -213,7 +209,7 @@ async fn who_runs(workspace: &Workspace, member: &MemberTarget) -> Result<Runs> 
     })
 }
 
-/// True when a server of the new cluster answers there.
+/// True if a server of the new cluster responds at the member's address.
 pub async fn is_running(workspace: &Workspace, member: &MemberTarget) -> Result<bool> {
     Ok(who_runs(workspace, member).await? == Runs::New)
 }
@@ -230,8 +226,7 @@ fn is_of_old_cluster(workspace: &Workspace, status: &StatusResponse) -> bool {
     old.is_some() && status.header.map(|header| header.cluster_id) == old
 }
 
-/// A machine that comes back starts its old member by itself. With another one it has a quorum, and takes writes from whoever knows its
-/// address.
+/// A rebooted host may start its old member automatically. Old members could then form a quorum and accept writes.
 pub async fn refuse_old_data(workspace: &Workspace, member: &MemberTarget) -> Result<()> {
     match who_runs(workspace, member).await? {
         Runs::Old => Err(old_data(workspace, member)),
@@ -252,7 +247,6 @@ fn old_data(workspace: &Workspace, member: &MemberTarget) -> AgentError {
     )
 }
 
-/// A member's status.
 pub async fn status(workspace: &Workspace, member: &MemberTarget) -> Result<StatusResponse> {
     let status = workspace.client(member).await?.maintenance().status().await;
     status.map_err(|error| match is_auth_error(&error) || is_wrong_password(&error) {
@@ -265,7 +259,7 @@ fn is_wrong_password(error: &ClientError) -> bool {
     error.etcd() == Some(EtcdError::AuthFailed)
 }
 
-/// Waits until a member's status is as wanted; `to` reads after the member's name.
+/// Waits until a member's status satisfies `wanted`. `to` completes the message "waiting for NAME to ...".
 pub async fn wait_for(
     workspace: &Workspace,
     member: &MemberTarget,
@@ -282,7 +276,7 @@ pub async fn wait_for(
             Ok(status) => {
                 let header = status.header.unwrap_or_default();
                 format!(
-                    "member {:x} answers, with revision {} and {} applied entries",
+                    "member {:x} responds with revision {} and {} applied entries",
                     header.member_id, header.revision, status.raft_applied_index
                 )
             }

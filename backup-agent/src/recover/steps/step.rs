@@ -11,9 +11,8 @@ use crate::recover::workspace::Workspace;
 /// One step: an action, its check and its rollback. The action must be safe to repeat after a crash.
 #[async_trait]
 pub trait Step: Send + Sync {
-    /// How it is shown, and its id.
+    /// The step's ID and its description in the plan.
     fn describe(&self, request: &RecoverRequest) -> PlannedStep;
-    /// Does it.
     async fn act(&self, workspace: &Workspace) -> Result<()>;
     /// Verifies the action and returns what it found.
     async fn check(&self, workspace: &Workspace) -> Result<String>;

@@ -1,4 +1,4 @@
-//! The agent's own program, run to its end.
+//! Runs the agent's binary to completion.
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
@@ -6,14 +6,14 @@ use std::time::{Duration, Instant};
 
 use super::s3::{BUCKET, S3Server, credentials};
 
-/// How the program is called.
+/// Arguments and environment for the binary.
 #[derive(Clone, Default)]
 pub struct Agent {
     arguments: Vec<String>,
     environment: Vec<(String, String)>,
 }
 
-/// What a run left.
+/// The exit code and output of a run.
 pub struct Ran {
     pub code: i32,
     pub stdout: String,
@@ -34,7 +34,7 @@ impl Agent {
         agent
     }
 
-    /// The environment alone: a test names its stores itself.
+    /// Keeps only the environment, for tests that pass their own stores.
     pub fn without_store(mut self) -> Self {
         self.arguments.clear();
         self
@@ -56,7 +56,7 @@ impl Agent {
         self
     }
 
-    /// Waits until the store has so many backups.
+    /// Waits until the store has `n` backups.
     pub async fn wait_for_backups(&self, n: usize) {
         let deadline = Instant::now() + Duration::from_secs(40);
         loop {
@@ -91,7 +91,7 @@ impl Agent {
 const COLUMNS: u32 = 200;
 
 impl Agent {
-    /// Runs the program on a terminal on which somebody types these lines. What it shows is in `stdout`.
+    /// Runs the binary on a terminal and types these lines. The terminal's output is in `stdout`.
     pub async fn on_terminal(&self, arguments: &[&str], typed: &[&str]) -> Ran {
         let command = self.command(arguments);
         let words = std::iter::once(command.get_program()).chain(command.get_args());
@@ -106,7 +106,7 @@ impl Agent {
         let typed = typed.iter().map(|line| format!("{line}\n")).collect::<String>();
         let mut keyboard = running.stdin.take().expect("an input");
         keyboard.write_all(typed.as_bytes()).expect("typed");
-        // Its end would end the program's input: it stays open until the program is done.
+        // Keep standard input open until the process exits, or it would read EOF.
         let output = tokio::task::spawn_blocking(move || running.wait_with_output());
         let output = output.await.expect("a task").expect("script ends");
         drop(keyboard);

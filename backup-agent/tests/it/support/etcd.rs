@@ -9,7 +9,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use tempfile::TempDir;
 
-/// Names our own server where a version of etcd could stand.
+/// Selects quorate-server in place of an etcd version.
 pub const QUORATE: &str = "quorate";
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
@@ -82,12 +82,12 @@ impl Cluster {
         cluster
     }
 
-    /// Starts a member again that was killed.
+    /// Restarts a killed member.
     pub async fn restart(&mut self, index: usize) {
         self.restart_all(&[index]).await;
     }
 
-    /// The same for several, which may need each other.
+    /// Restarts several members together, because they may need each other for quorum.
     pub async fn restart_all(&mut self, indexes: &[usize]) {
         for index in indexes {
             self.spawn(*index, &[]);

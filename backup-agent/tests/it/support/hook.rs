@@ -48,7 +48,7 @@ echo $! >> pids
         assert!(started.expect("sh runs").success());
     }
 
-    /// Where the members that were started without a directory of their own have their data.
+    /// The data directory of a member that was started without an explicit one.
     pub fn data_dir(&self, name: &str) -> PathBuf {
         self.directory.path().join(name)
     }
@@ -57,7 +57,7 @@ echo $! >> pids
     pub fn kill_all(&self) {
         let file = self.directory.path().join("pids");
         let pids = std::fs::read_to_string(&file).unwrap_or_default();
-        // Their numbers may be given to others.
+        // The PIDs may be reused.
         let _ = std::fs::remove_file(&file);
         for pid in pids.lines().filter_map(|pid| pid.parse().ok()) {
             let pid = rustix::process::Pid::from_raw(pid).expect("a pid");

@@ -18,7 +18,7 @@ pub use s3::{BUCKET, Fault, S3Server, key_files};
 pub use strict_s3::StrictS3;
 pub use trouble::{Trouble, TroubledS3};
 
-/// A path as a flag takes it.
+/// A path as a command-line argument.
 pub fn text(path: &std::path::Path) -> &str {
     path.to_str().expect("text")
 }

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use super::Agent;
 
-/// Tests share their machine.
+/// Generous, because tests share the host.
 const PATIENCE: Duration = Duration::from_secs(60);
 
-/// Killed where it goes out of scope.
+/// Killed on drop.
 pub struct Running(Child);
 
 impl Running {
@@ -21,7 +21,7 @@ impl Running {
         Self(agent.command(&[&["run"], arguments].concat()).spawn().expect("the agent starts"))
     }
 
-    /// One that takes no backup by itself but the first, and records changes.
+    /// An agent that takes only the first backup and records deltas.
     pub fn recorder(agent: &Agent, every: &str) -> Self {
         Self::start(agent, &["--schedule", "0 0 1 1 *", "--delta-every", every])
     }
@@ -62,7 +62,7 @@ impl Agent {
         self.wait_recorded_of("", last).await;
     }
 
-    /// The same for the cluster whose id ends so.
+    /// The same, for the cluster whose ID ends with `id_end`.
     pub async fn wait_recorded_of(&self, id_end: &str, last: i64) {
         let deadline = Instant::now() + PATIENCE;
         loop {

@@ -17,16 +17,15 @@ use s3s::service::{S3Service, S3ServiceBuilder};
 use tempfile::TempDir;
 use tokio::net::TcpListener;
 
-/// The bucket that is there.
+/// The bucket that the server starts with.
 pub const BUCKET: &str = "backups";
 pub const ACCESS_KEY: &str = "AKIAQUORATETEST";
 pub const SECRET_KEY: &str = "a-secret-for-tests-only";
 
-/// What the server does wrong.
+/// An injected fault.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Fault {
-    /// Nothing.
     None = 0,
     /// Every write after the first part is answered by 403, as when a credential expires.
     WritesRefused = 1,
@@ -105,7 +104,7 @@ async fn serve(listener: TcpListener, service: S3Service, faults: Arc<Faults>) {
                 let (service, faults) = (service.clone(), Arc::clone(&faults));
                 async move {
                     if let Some(status) = fault(&faults, &request) {
-                        // An answer before the body has come would break the connection instead.
+                        // Responding before the body has arrived would break the connection instead.
                         let _ = request.into_body().collect().await;
                         let mut refused = Response::new(Body::empty());
                         *refused.status_mut() = status;

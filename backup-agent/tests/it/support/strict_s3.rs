@@ -1,4 +1,4 @@
-//! `versitygw` on loopback: other people's S3 server, which checks signatures, headers and checksums as AWS does.
+//! `versitygw` on loopback: a third-party S3 server that checks signatures, headers and checksums as AWS does.
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -33,7 +33,7 @@ impl StrictS3 {
         Self::serve(root, certificate, false).await
     }
 
-    /// A server with a bucket that takes locked objects, with versions of them or without.
+    /// A server whose bucket has Object Lock, with or without versioning.
     pub async fn start_with_lock(has_versions: bool) -> Self {
         let root = tempfile::tempdir().expect("a temporary directory");
         let server = Self::serve(root, None, has_versions).await;
@@ -78,12 +78,12 @@ impl StrictS3 {
         self.process.id()
     }
 
-    /// The folder in which the bucket's objects are files.
+    /// The directory that holds the bucket's objects.
     pub fn bucket(&self) -> PathBuf {
         self.root.path().join(BUCKET)
     }
 
-    /// A client of the test's own, for what the agent never does.
+    /// A separate client, for requests that the agent never sends.
     pub fn client(&self) -> aws_sdk_s3::Client {
         let config = aws_sdk_s3::Config::builder()
             .behavior_version(BehaviorVersion::latest())

@@ -1,5 +1,4 @@
-//! A small proxy in front of an S3 server that makes the trouble which networks and stores make. It looks at the head of each
-//! request, and lets one request through per connection so that it sees them all.
+//! A fault-injecting proxy in front of an S3 server. It allows one request per connection, so that it sees the headers of every request.
 
 use std::io;
 use std::net::Ipv4Addr;
@@ -10,23 +9,22 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-/// Longest head of a request or an answer.
+/// Maximum size of request or response headers.
 const HEAD_BYTES_MAX: usize = 64 << 10;
 
-/// What goes wrong.
+/// An injected fault.
 #[derive(Clone, Debug)]
 pub enum Trouble {
-    /// Nothing.
     None,
-    /// Connections are taken, and nothing is ever answered.
+    /// Accepts connections and never responds.
     Hang,
-    /// Answers come with their head and so many bytes of their body, then nothing more.
+    /// Sends the headers and this many bytes of the body, then stalls.
     SilentAfter(u64),
-    /// The same, but the connection ends.
+    /// The same, but closes the connection.
     CutAfter(u64),
     /// Requests with this verb are refused with this status and code.
     Refuse(&'static str, u16, &'static str),
-    /// Requests with a checksum header are refused, in the words of Backblaze B2.
+    /// Rejects requests with a checksum header, with Backblaze B2's error message.
     RefuseChecksums,
     /// Conditional writes are not implemented.
     RefuseConditions,
@@ -48,7 +46,7 @@ pub struct TroubledS3 {
 }
 
 impl TroubledS3 {
-    /// Starts in front of the server at `url`, without trouble.
+    /// Starts in front of the server at `url`, with no fault.
     pub async fn start(url: &str) -> Self {
         let upstream = url.split_once("://").expect("a URL").1.to_owned();
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.expect("a port");
@@ -69,7 +67,7 @@ impl TroubledS3 {
         Self { url, shared }
     }
 
-    /// From now on, make this trouble.
+    /// Injects this fault from now on.
     pub fn set(&self, trouble: Trouble) {
         *self.shared.trouble.lock().expect("the lock") = trouble;
     }
@@ -100,7 +98,7 @@ async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
     }
     if let Some((status, code, message)) = refusal(&trouble, &head) {
         shared.n_refused.fetch_add(1, Ordering::SeqCst);
-        // An answer before the body has come would break the connection instead.
+        // Responding before the body has arrived would break the connection instead.
         let left = content_length(&head).saturating_sub(body.len() as u64);
         tokio::io::copy(&mut (&mut client).take(left), &mut tokio::io::sink()).await?;
         let xml = format!(
