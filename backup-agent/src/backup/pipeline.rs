@@ -57,8 +57,9 @@ pub async fn take(
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
     }
-    let mut last_error =
-        AgentError::Cluster { what: format!("no member may be used: {:?}", selection.excluded) };
+    let mut last_error = AgentError::Cluster {
+        what: format!("no member is eligible as a snapshot source: {:?}", selection.excluded),
+    };
     let mut disputed = None;
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
@@ -197,7 +198,7 @@ async fn finish(
             Ok(()) => n_good += 1,
             Err(error) => {
                 if places.len() > 1 {
-                    tracing::error!(store = %place.describe(), %error, "backup not stored here");
+                    tracing::error!(store = %place.describe(), %error, "cannot upload the backup to this store");
                 }
                 last_error = Some(error);
             }

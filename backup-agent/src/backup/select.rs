@@ -36,7 +36,7 @@ pub fn rank(states: &[MemberState]) -> Selection {
 
 fn exclusion(state: &MemberState) -> Option<&'static str> {
     if state.is_corrupt {
-        return Some("a CORRUPT alarm names it");
+        return Some("it has a CORRUPT alarm");
     }
     state.is_learner.then_some("it is a learner")
 }

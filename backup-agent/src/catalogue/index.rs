@@ -56,7 +56,7 @@ impl Index {
             Ok(index) if index.format_version == FORMAT_VERSION => index,
             Ok(_) => Self::default(),
             Err(error) => {
-                tracing::debug!(%error, "index not used");
+                tracing::debug!(%error, "ignoring the index");
                 Self::default()
             }
         }

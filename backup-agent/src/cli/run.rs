@@ -91,7 +91,7 @@ impl RunCommand {
         let keys = &connections.take.packing.keys;
         if options.drill.is_some() && keys.encrypts() && !keys.decrypts() {
             tracing::error!(
-                "no drill will succeed: backups are encrypted, and --identity-file names no key that reads them"
+                "no drill will succeed: backups are encrypted, and --identity-file has no key to decrypt them"
             );
         }
         crate::backup::included::check_options(&connections.take)?;

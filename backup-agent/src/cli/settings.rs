@@ -250,7 +250,7 @@ fn similar(unknown: &str, known: &[String]) -> String {
 pub fn print_settings(command: &Command, matches: &ArgMatches, file: &[Setting]) -> String {
     let mut text = String::from(
         "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags override them.\n\
-         # Secrets have no place here: name files that hold them.\n",
+         # Do not put secrets here: use the settings that point to files.\n",
     );
     for arg in command.get_arguments() {
         let Some(name) = setting_name(arg) else { continue };

@@ -290,12 +290,12 @@ impl Manifest {
         let sha256 = hex(&Sha256::digest(envelope.manifest.get()));
         if sha256 != envelope.sha256 {
             return Err(damaged(format!(
-                "was changed: its text hashes to {sha256}, it says {}",
+                "was changed: its text hashes to {sha256}, expected {}",
                 envelope.sha256
             )));
         }
         let mut manifest: Self = serde_json::from_str(envelope.manifest.get())
-            .map_err(|error| damaged(format!("lacks facts: {error}")))?;
+            .map_err(|error| damaged(format!("has missing or invalid fields: {error}")))?;
         // Some stored manifests say "disputed" although the majority confirmed the backup.
         if manifest.proof.verdict == Verdict::Disputed {
             manifest.proof.verdict = Verdict::of(&manifest.proof.answers);

@@ -45,7 +45,7 @@ impl Webhook {
         if parsed.authority().is_some_and(|authority| authority.as_str().contains('@')) {
             return Err(wrong("contains credentials, which are not supported"));
         }
-        let host = parsed.host().ok_or_else(|| wrong("names no host"))?.to_owned();
+        let host = parsed.host().ok_or_else(|| wrong("has no host"))?.to_owned();
         Ok(Self { url, host, connector: connector(None)? })
     }
 
@@ -83,7 +83,9 @@ impl Webhook {
         })?;
         match answer.status().as_u16() {
             200..=299 => Ok(()),
-            status @ 300..=399 => Err(format!("answered {status}: give the URL that it leads to")),
+            status @ 300..=399 => {
+                Err(format!("answered {status}: use the URL that it redirects to"))
+            }
             status => Err(format!("answered {status}")),
         }
     }

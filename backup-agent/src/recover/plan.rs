@@ -136,7 +136,7 @@ fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
                     "nothing that this survivor has; the last {n_tail} log entries are kept, although they may never have been acknowledged:"
                 )),
                 Tail::CommittedOnly if n_tail > 0 => lines.push(format!(
-                    "{n_tail} entries at the end of its log, of which the dead leader may have acknowledged some:"
+                    "{n_tail} entries at the end of its log, some of which the old leader may have acknowledged:"
                 )),
                 Tail::Keep | Tail::CommittedOnly => {
                     lines.push("nothing that this survivor has: its whole log is committed".to_owned());

@@ -23,7 +23,7 @@ pub async fn merge_deltas(
             Ok(n) => n_joined += n,
             // One damaged delta must not keep all later ones from being joined.
             Err(error) if error.is_unreadable_object() => {
-                tracing::warn!(%error, "cannot join deltas")
+                tracing::warn!(%error, "cannot merge deltas")
             }
             Err(error) => return Err(error),
         }

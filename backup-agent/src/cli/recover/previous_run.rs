@@ -29,7 +29,7 @@ impl RecoverCommand {
             return Ok(Some(request));
         };
         let (name, began) = (self.work_dir.display(), journal.begun_at());
-        eprintln!("The recovery of {began:.0} in {name} {how}: this is a new one.");
+        eprintln!("The recovery of {began:.0} in {name} {how}: starting a new one.");
         if !self.dry_run {
             let aside = self.aside(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
             std::fs::rename(&self.work_dir, &aside)

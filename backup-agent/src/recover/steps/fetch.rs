@@ -68,7 +68,7 @@ impl Step for FetchBackup {
             Some(recorded) => {
                 if content.revision != recorded.revision {
                     return Err(AgentError::damaged(format!(
-                        "backup and changes end at revision {}, not at {}",
+                        "the backup and its deltas end at revision {}, not at {}",
                         content.revision, recorded.revision
                     )));
                 }
