@@ -27,14 +27,11 @@ use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
 use crate::timeline::{Capture, Evidence, Placement, mark_superseded, place};
 
-/// Options of one backup.
 #[derive(Clone, Debug)]
 pub struct TakeOptions {
-    /// Directory for the local copy while it is verified and uploaded.
     pub spool_dir: PathBuf,
     /// How much to read back after the upload.
     pub read_back: ReadBack,
-    /// How the snapshot is packed.
     pub packing: Packing,
     /// Files and directories to store with the snapshot.
     pub include: Vec<PathBuf>,
@@ -60,8 +57,9 @@ pub async fn take(
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
     }
-    let mut last_error =
-        AgentError::Cluster { what: format!("no member may be used: {:?}", selection.excluded) };
+    let mut last_error = AgentError::Cluster {
+        what: format!("no member is eligible as a snapshot source: {:?}", selection.excluded),
+    };
     let mut disputed = None;
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
@@ -83,7 +81,7 @@ pub async fn take(
     finish(manifest, placement, store, &file, options, spool.path()).await
 }
 
-/// The error of a backup that does not count.
+/// The error for a disputed backup.
 pub fn disputed(manifest: &Manifest) -> AgentError {
     AgentError::Integrity {
         what: format!("backup {} is disputed: it is not known which member is right", manifest.id),
@@ -200,7 +198,7 @@ async fn finish(
             Ok(()) => n_good += 1,
             Err(error) => {
                 if places.len() > 1 {
-                    tracing::error!(store = %place.describe(), %error, "backup not stored here");
+                    tracing::error!(store = %place.describe(), %error, "cannot upload the backup to this store");
                 }
                 last_error = Some(error);
             }
@@ -277,7 +275,7 @@ fn report_proof(manifest: &Manifest) {
     let proof = &manifest.proof;
     match proof.verdict {
         Verdict::Confirmed => {}
-        // A cluster of one has nobody to ask.
+        // A single-node cluster has no other member to ask.
         Verdict::Unconfirmed if manifest.members.len() == 1 => {}
         Verdict::Unconfirmed => tracing::warn!(
             answers = proof.answers.len(),

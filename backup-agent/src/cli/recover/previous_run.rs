@@ -11,7 +11,7 @@ use crate::format::timeline_name::is_of;
 use crate::recover::{JOURNAL, Journal, RecoverRequest, SourceRequest};
 
 impl RecoverCommand {
-    /// The recovery to go on with, if there is one.
+    /// The recovery to resume, if any.
     pub(super) async fn begun(&self, has_store: bool) -> Result<Option<RecoverRequest>> {
         let Ok(journal) = Journal::load(&self.work_dir.join(JOURNAL)) else { return Ok(None) };
         let request = journal.request().clone();
@@ -29,7 +29,7 @@ impl RecoverCommand {
             return Ok(Some(request));
         };
         let (name, began) = (self.work_dir.display(), journal.begun_at());
-        eprintln!("The recovery of {began:.0} in {name} {how}: this is a new one.");
+        eprintln!("The recovery of {began:.0} in {name} {how}: starting a new one.");
         if !self.dry_run {
             let aside = self.aside(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
             std::fs::rename(&self.work_dir, &aside)
