@@ -142,7 +142,7 @@ groups:
         for: 6h
         labels: {severity: warning}
         annotations:
-          summary: Give the agent on {{ $labels.instance }} the right to delete, or take its keep rules out. The store fills up.
+          summary: Grant the agent on {{ $labels.instance }} permission to delete, or remove its retention rules. The store is filling up.
           runbook: docs/backup.md#set-retention
 
       - alert: MemberCorrupt

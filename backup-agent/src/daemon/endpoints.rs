@@ -66,9 +66,8 @@ fn problem(status: &Status) -> Option<&str> {
 /// A metric's name, help text and value, if it has one yet.
 type Figure = (&'static str, &'static str, Option<f64>);
 
-fn figures(status: &Status) -> [Figure; 20] {
+fn figures(status: &Status) -> [Figure; 14] {
     let time = |at: Option<Timestamp>| at.map(|at| at.as_duration().as_secs_f64());
-    let last = status.last_backup.as_ref();
     [
         (
             "last_success_timestamp_seconds",
@@ -124,6 +123,12 @@ fn figures(status: &Status) -> [Figure; 20] {
             "1 while a store lacks the newest changes that another one has.",
             flag(status.recording_lacks.is_some()),
         ),
+    ]
+}
+
+fn backup_figures(status: &Status) -> [Figure; 6] {
+    let last = status.last_backup.as_ref();
+    [
         ("stored_total", "Backups stored since the start.", Some(status.n_stored as f64)),
         ("failed_total", "Runs that failed since the start.", Some(status.n_failed as f64)),
         ("last_revision", "Revision of the newest backup.", last.map(|last| last.revision as f64)),
@@ -181,7 +186,8 @@ fn flag(is_so: bool) -> Option<f64> {
 
 fn metrics_text(status: &Status) -> Vec<u8> {
     let registry = Registry::new();
-    for (name, help, value) in figures(status).into_iter().chain(health_figures(status)) {
+    let all = figures(status).into_iter().chain(backup_figures(status));
+    for (name, help, value) in all.chain(health_figures(status)) {
         let Some(value) = value else { continue };
         let gauge = Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name");
         gauge.set(value);

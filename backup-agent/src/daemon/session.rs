@@ -20,7 +20,7 @@ use super::recorder::Recorder;
 use crate::backup::linearizable_read;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
-use crate::format::checkpoint::{Checkpoint, Confirmed, checkpoint_object};
+use crate::format::checkpoint::{Confirmed, checkpoint_object};
 use crate::format::delta::{Delta, LeaseFacts};
 use crate::format::manifest::Manifest;
 use crate::resolve::restorable_revision;
@@ -255,14 +255,12 @@ impl<'a> Session<'a> {
     }
 
     async fn write_checkpoint(&mut self) -> Result<(), AgentError> {
-        let checkpoint = Checkpoint {
-            tail: self.recording.tail().clone(),
-            confirmed: self.recording.confirmed(),
-            interval: SignedDuration::try_from(self.recorder.every).ok(),
-        };
+        let checkpoint =
+            self.recording.checkpoint(SignedDuration::try_from(self.recorder.every).ok());
         let name = checkpoint_object(self.recording.timeline());
         self.recorder.writer.overwrite(&name, &checkpoint.encode()).await?;
-        self.checkpointed_at = Some(Instant::now());
+        // The first confirmation must not wait for the next periodic checkpoint.
+        self.checkpointed_at = self.recording.confirmed().map(|_| Instant::now());
         Ok(())
     }
 

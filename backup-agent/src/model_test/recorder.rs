@@ -5,7 +5,7 @@ use jiff::SignedDuration;
 use super::oracle::Verdict;
 use super::world::{PlannedPrune, World};
 use crate::error::Result;
-use crate::format::checkpoint::{Checkpoint, Confirmed, checkpoint_object};
+use crate::format::checkpoint::{Confirmed, checkpoint_object};
 use crate::format::encryption::Keys;
 use crate::snapshot::History;
 use crate::store::SnapshotStore;
@@ -149,11 +149,7 @@ impl World {
 
     pub async fn write_checkpoint(&self, agent: usize) -> Result<()> {
         let Some(Session { recording, .. }) = &self.agents[agent].session else { return Ok(()) };
-        let checkpoint = Checkpoint {
-            tail: recording.tail().clone(),
-            confirmed: recording.confirmed(),
-            interval: Some(SignedDuration::from_secs(1)),
-        };
+        let checkpoint = recording.checkpoint(Some(SignedDuration::from_secs(1)));
         self.store.put_bytes(&checkpoint_object(recording.timeline()), checkpoint.encode()).await
     }
 }

@@ -11,7 +11,7 @@ use quorate_proto::mvccpb::event::EventType;
 use super::evidence::{Evidence, KvHash};
 use super::placement::has_lost_most_keys;
 use crate::catalogue::Catalogue;
-use crate::format::checkpoint::Confirmed;
+use crate::format::checkpoint::{Checkpoint, Confirmed};
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
 use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use crate::resolve::{Target, resolve};
@@ -74,6 +74,8 @@ pub struct Recording {
     /// When the watch was last known to be up to date.
     current_at: Option<Timestamp>,
     confirmed: Option<Confirmed>,
+    /// What the previous connection, or another agent, had confirmed.
+    inherited: Option<Confirmed>,
     /// Becomes `confirmed` once `pending` is stored.
     received: Option<Confirmed>,
     keys_at_backup: u64,
@@ -103,6 +105,7 @@ impl Recording {
             late_until: 0,
             current_at: None,
             confirmed: None,
+            inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
             received: None,
             keys_at_backup: plan.base.snapshot.total_keys,
             keys_now: plan.base.snapshot.total_keys,
@@ -125,9 +128,9 @@ impl Recording {
         self.confirmed
     }
 
-    /// The fingerprints to write into the checkpoint.
-    pub fn tail(&self) -> &Tail {
-        if self.is_proved { &self.tail } else { &self.known }
+    pub fn checkpoint(&self, interval: Option<SignedDuration>) -> Checkpoint {
+        let tail = if self.is_proved { &self.tail } else { &self.known };
+        Checkpoint { tail: tail.clone(), confirmed: self.confirmed.or(self.inherited), interval }
     }
 
     /// Starts a connection and discards what the last one left unstored.

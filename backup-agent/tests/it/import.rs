@@ -238,7 +238,7 @@ async fn pins_outlast_retention_and_the_printed_unpin_ends_a_key_loss_alert() {
     shell(directory.path(), &delete);
     take.run(&["backup", "now"]).await.ok();
     let alert = store.run(&["check"]).await.fails(3).stderr;
-    shell(directory.path(), alert.split('`').nth(1).expect("a command"));
+    shell(directory.path(), alert.split('`').nth_back(1).expect("a command"));
     store.run(&["check"]).await.ok();
     assert_eq!(json_of(&store, &["prune", "--keep-last", "1"]).await["done"]["n_backups"], 2);
 }

@@ -37,6 +37,12 @@ async fn recovers_from_a_purged_wal() {
         assert!(Instant::now() < deadline, "the log is not purged");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
+    // The survivor may lag. Once an entry commits without m2, the survivor's log has everything.
+    cluster.kill(1);
+    let survivor = client(&cluster.members[0].client_url).await;
+    while survivor.lease().grant(600, 0).await.is_err() {
+        assert!(Instant::now() < deadline, "no quorum");
+    }
     (0..3).for_each(|index| cluster.kill(index));
     let work = tempfile::tempdir().expect("a temporary directory");
     let hook = Hook::new(QUORATE);

@@ -118,7 +118,7 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let lacks = format!("writes up to revision {revision} that another source may have");
     assert!(plan.contains(&lacks), "{plan}");
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
-    let lost = "from revision 7 on: all that";
+    let lost = "from revision 7 on: all writes after";
     assert!(report.contains(lost), "{report}");
     // A resumed run reports the same.
     let again = agent.run(&["recover", "--yes"]).await.ok().stdout;

@@ -124,7 +124,7 @@ fn oversized_requests_are_rejected() {
         assert!(refused.body.contains("too large"), "{}", refused.body);
     }
     let deep = "/a".repeat(20_000);
-    assert!(ask(url, &format!("PUT {deep} < value=1")).body.contains("more than 256 names"));
+    assert!(ask(url, &format!("PUT {deep} < value=1")).body.contains("more than 256 path segments"));
     assert_eq!(ask(url, &format!("GET {deep}")).status, 404);
     let folded = "/b".repeat(256);
     assert_eq!(ask(url, &format!("PUT {folded} < value=1")).status, 201);
