@@ -26,9 +26,9 @@ pub struct BackupCommand {
 enum When {
     /// Take one backup now
     ///
-    /// Streams a snapshot from the best member, verifies it, cross-checks its hash with the other members, uploads it and reads it
-    /// back. The backup is valid once its manifest is stored. If at least as many members disagree with the snapshot as agree, it is
-    /// stored for investigation only and the exit code is 3.
+    /// Streams a snapshot from one member (preferably an up-to-date follower), verifies it, cross-checks its hash with the other
+    /// members, uploads it and reads it back. The backup is valid once its manifest is stored. If at least as many members disagree
+    /// with the snapshot as agree, it is stored for investigation only and the exit code is 3.
     Now(NowCommand),
 }
 
@@ -42,7 +42,7 @@ struct NowCommand {
     take: TakeFlags,
     #[command(flatten)]
     notify: NotifyFlags,
-    /// Timeout in seconds
+    /// Fail if the backup, including upload and verification, takes longer than this many seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600, help_heading = "Backup")]
     deadline: u64,
 }

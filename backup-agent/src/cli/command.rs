@@ -42,9 +42,13 @@ Exit codes:
   130  stopped by a signal or by the operator
 Any other code is a failure.
 
-Flags marked [env: …] can also be set as QUORATE_BACKUP_<FLAG> or in the --config file.\n\nSecrets are never passed as flags. S3 credentials come from
---s3-access-key-id-file and --s3-secret-access-key-file, from the systemd credentials s3-access-key-id and
-s3-secret-access-key, or from the AWS chain (AWS_ACCESS_KEY_ID …, profile files, instance roles).";
+Flags marked [env: …] can also be set as QUORATE_BACKUP_<FLAG> or in the
+--config file.
+
+Secrets are never passed as flags. S3 credentials come from one of:
+  - --s3-access-key-id-file and --s3-secret-access-key-file
+  - the systemd credentials s3-access-key-id and s3-secret-access-key
+  - the AWS provider chain (environment, profile files, instance roles)";
 
 /// Back up, restore and recover etcd and Quorate clusters
 #[derive(Debug, Parser)]
@@ -84,7 +88,10 @@ enum Command {
     /// List the backups in a store
     #[command(after_help = "Example:\n  quorate-backup-agent list --store s3://backups/etcd")]
     List(ListCommand),
-    /// Fail if the newest backup is too old (for monitoring)
+    /// Fail if backups are too old or unhealthy (for monitoring)
+    ///
+    /// Fails if the newest backup is older than --max-age, a key loss alert is unacknowledged, the recording of changes has stopped
+    /// or is incomplete, or pruning is failing. With --max-drill-age, it also fails if there is no recent successful drill.
     #[command(
         after_help = "Example:\n  quorate-backup-agent check --max-age 2h --store s3://backups/etcd"
     )]

@@ -18,7 +18,7 @@ use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
 pub struct DrillCommand {
-    /// Backup id, or `latest`
+    /// Backup ID, or `latest`
     #[arg(value_name = "ID", default_value = "latest")]
     id: Wanted,
     /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)

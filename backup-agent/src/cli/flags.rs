@@ -35,14 +35,14 @@ pub enum Output {
     /// Human-readable text
     #[default]
     Table,
-    /// One JSON document on standard output.
+    /// One JSON document on standard output
     Json,
 }
 
 /// How log lines are printed (to standard error).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum)]
 pub enum LogFormat {
-    /// Text.
+    /// Human-readable text, one line per event
     #[default]
     Text,
     /// One JSON object per line
@@ -267,7 +267,7 @@ struct S3Flags {
     /// KMS key, with --s3-sse aws:kms
     #[arg(long, env = "QUORATE_BACKUP_S3_SSE_KMS_KEY_ID", requires = "s3_sse")]
     s3_sse_kms_key_id: Option<String>,
-    /// Upload checksum; auto uses crc32c and falls back to none if the store rejects it
+    /// Checksum sent with each upload
     #[arg(long, env = "QUORATE_BACKUP_S3_CHECKSUM", value_enum, default_value_t)]
     s3_checksum: S3Checksum,
     /// Protect each backup from deletion for this many days. The bucket must have S3 Object Lock enabled
@@ -278,13 +278,13 @@ struct S3Flags {
         value_parser = clap::value_parser!(u32).range(1..=36_500)
     )]
     object_lock_days: Option<u32>,
-    /// Object Lock mode: governance locks can be bypassed with a special permission, compliance locks cannot
+    /// Object Lock mode, with --object-lock-days
     #[arg(long, env = "QUORATE_BACKUP_OBJECT_LOCK_MODE", value_enum, default_value_t)]
     object_lock_mode: LockMode,
     /// CA bundle (PEM) to trust instead of the system's
     #[arg(long, env = "QUORATE_BACKUP_S3_CACERT")]
     s3_cacert: Option<PathBuf>,
-    /// File whose first line is the access key id
+    /// File whose first line is the access key ID
     #[arg(
         long,
         env = "QUORATE_BACKUP_S3_ACCESS_KEY_ID_FILE",
@@ -362,7 +362,7 @@ pub struct TakeFlags {
     /// Directory for the temporary copy of the snapshot
     #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
     pub spool_dir: PathBuf,
-    /// How the snapshot is checked after the upload: full downloads and hashes it, head only compares its size and metadata
+    /// How the snapshot is checked after the upload
     #[arg(long, env = "QUORATE_BACKUP_VERIFY", value_enum, default_value_t)]
     pub verify: ReadBack,
     /// File with a heartbeat URL to call after each successful backup [default: QUORATE_BACKUP_HEARTBEAT_URL, or the systemd

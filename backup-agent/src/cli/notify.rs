@@ -21,10 +21,10 @@ pub struct NotifyFlags {
     /// are posted to it as JSON. Default: the systemd credential "notify-url"
     #[arg(long, env = "QUORATE_BACKUP_NOTIFY_URL_FILE", value_name = "FILE")]
     pub notify_url_file: Option<PathBuf>,
-    /// Shell command to run on a failure, a failed drill, a new timeline or a key loss. The facts are in QUORATE_NOTIFY_* variables
+    /// Shell command to run on a failure, a failed drill, a new timeline or a key loss. Event details are passed in QUORATE_NOTIFY_* variables
     #[arg(long, env = "QUORATE_BACKUP_ON_FAILURE", value_name = "COMMAND")]
     on_failure: Option<String>,
-    /// Shell command to run after each good backup and on recovery from a failure. The facts are in QUORATE_NOTIFY_* variables
+    /// Shell command to run after each successful backup and on recovery from a failure. Event details are passed in QUORATE_NOTIFY_* variables
     #[arg(long, env = "QUORATE_BACKUP_ON_SUCCESS", value_name = "COMMAND")]
     on_success: Option<String>,
 }

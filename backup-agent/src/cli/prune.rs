@@ -124,7 +124,7 @@ fn print_plan(plan: &PrunePlan) {
         ]
     };
     let rows: Vec<_> = plan.decisions.iter().map(row).collect();
-    print::table(["", "ID", "TAKEN", "BECAUSE"], &rows);
+    print::table(["", "ID", "TAKEN", "REASON"], &rows);
     if !plan.deltas.is_empty() {
         println!("delete  {} objects with changes older than --keep-deltas", plan.deltas.len());
     }

@@ -20,7 +20,7 @@ use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
 pub struct VerifyCommand {
-    /// Backup id, or `latest`
+    /// Backup ID, or `latest`
     #[arg(value_name = "ID", required_unless_present = "from_file")]
     id: Option<Wanted>,
     /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)

@@ -26,9 +26,9 @@ const ENCRYPTION: &str = "age";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {
-    /// Nothing: the object is the snapshot file.
+    /// No compression
     None,
-    /// zstd.
+    /// Zstandard compression
     #[default]
     Zstd,
 }

@@ -98,7 +98,7 @@ pub enum Reason {
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Last => f.write_str("one of the last"),
+            Self::Last => f.write_str("within --keep-last"),
             Self::Hourly(hour) => write!(f, "hourly {hour}"),
             Self::Daily(day) => write!(f, "daily {day}"),
             Self::Weekly(week) => write!(f, "weekly {week}"),

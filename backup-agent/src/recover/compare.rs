@@ -57,7 +57,7 @@ impl Comparison {
                 (Some(survivor), "replaying its log recovers everything that this survivor has".to_owned())
             }
             (None, Some(stored)) => {
-                (Some(stored), "no survivor can be used, and it is the newest in the store".to_owned())
+                (Some(stored), "it has the newest data in the store and no surviving member is usable".to_owned())
             }
             (None, None) => {
                 (sources.first(), "it is the only source, but its data may be damaged".to_owned())
@@ -95,7 +95,7 @@ impl Comparison {
             None => self.highest() - source.revision_max,
         };
         let since = match (source.log_end, source.as_of) {
-            (Some(_), _) if missing <= 0 => return "nothing known".to_owned(),
+            (Some(_), _) if missing <= 0 => return "no known loss".to_owned(),
             (Some(_), _) => return revisions(missing),
             (None, Some(at)) => format!("the last {}", age(at, now)),
             (None, None) => "an unknown time".to_owned(),
@@ -159,7 +159,7 @@ mod tests {
         let sources = [stored, long.clone(), late.clone()];
         assert_eq!(order(&sources), ["late (late)", "long (long)", "backup b"]);
         let compared = Comparison::of(sources.to_vec(), Vec::new());
-        assert_eq!(compared.loss(&late, now()), "nothing known");
+        assert_eq!(compared.loss(&late, now()), "no known loss");
         assert_eq!(
             compared.loss(&compared.sources[2], now()),
             "the last 1 h 0 min, up to 25 revisions"

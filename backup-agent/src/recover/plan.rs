@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::inventory::{BackupFacts, Inventory, SurvivorFacts};
 use super::request::{RecoverRequest, SourceRequest, Tail};
 use super::steps::build;
-use crate::format::manifest::Manifest;
+use crate::format::manifest::{Manifest, Verdict};
 
 /// One step, as shown to the operator.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
@@ -83,7 +83,12 @@ fn found(inventory: &Inventory) -> Vec<String> {
                     duration(*age_seconds)
                 ));
             }
-            lines.push(format!("cross-check at backup time: {:?}", manifest.proof.verdict));
+            let verdict = match manifest.proof.verdict {
+                Verdict::Confirmed => "other members had the same hash",
+                Verdict::Unconfirmed => "no other member could be compared",
+                Verdict::Disputed => "other members had a different hash",
+            };
+            lines.push(format!("cross-check at backup time: {verdict}"));
         }
     }
     if inventory.has_nospace_alarm() {

@@ -88,7 +88,7 @@ impl fmt::Display for Trust {
             Self::Proved => "restored in a drill",
             Self::Confirmed => "confirmed by members",
             Self::Unconfirmed => "unconfirmed",
-            Self::Read => "read, sound",
+            Self::Read => "no damage found",
             Self::Cut => "its disk has lost writes",
             Self::Contradicted => "contradicted by members",
             Self::Damaged => "damaged",

@@ -110,7 +110,7 @@ pub enum S3Checksum {
     Auto,
     /// CRC-32C, which nearly every store supports
     Crc32c,
-    /// SHA-256.
+    /// SHA-256
     Sha256,
     /// No checksum header. Reading the object back still verifies it
     None,

@@ -169,7 +169,7 @@ async fn prune_explains_then_deletes() {
         ids.push(manifest["id"].as_str().expect("an id").to_owned());
     }
     let dry = agent.run(&["prune", "--keep-last", "2", "--dry-run"]).await.ok().stdout;
-    assert!(dry.contains("dry run") && dry.contains("one of the last"), "{dry}");
+    assert!(dry.contains("dry run") && dry.contains("within --keep-last"), "{dry}");
     assert_eq!(dry.lines().filter(|line| line.starts_with("delete")).count(), 1, "{dry}");
 
     let done = agent.run(&["prune", "--keep-last", "2", "--output", "json"]).await.ok().json();

@@ -75,7 +75,7 @@ async fn an_unmounted_disk_is_detected() {
     std::fs::create_dir(&disk).expect("what is left of it");
     let deadline = Instant::now() + PATIENCE;
     while !std::fs::read_to_string(&status).unwrap_or_default().contains("is its disk mounted?") {
-        assert!(Instant::now() < deadline, "it is never told");
+        assert!(Instant::now() < deadline, "the status file never reports the missing disk");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

@@ -52,7 +52,10 @@ async fn the_more_up_to_date_survivor_is_chosen() {
 
     // On a terminal the operator chooses. This is only a dry run.
     let shown = agent.on_terminal(&["recover", "--dry-run"], &["2"]).await.ok().stdout;
-    assert!(shown.contains("Recommended: 1, it has the most up-to-date log"), "{shown}");
+    assert!(
+        shown.contains("Recommended: source 1, because it has the most up-to-date log"),
+        "{shown}"
+    );
     assert!(shown.contains("download backup"), "the second is the backup: {shown}");
     assert!(shown.contains("confirmed by members"), "{shown}");
 

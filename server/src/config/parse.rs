@@ -127,7 +127,9 @@ fn serve_command() -> Command {
         .about("A replicated key-value store that is a drop-in replacement for etcd v3.7.4")
         .after_help(
             "Every flag can also be set as an environment variable: --data-dir is ETCD_DATA_DIR.\n\
-             To create a data directory from a snapshot, run `quorate-server restore FILE`.",
+             To create a data directory from a snapshot, run `quorate-server restore FILE`.\n\n\
+             Example (a single-node cluster):\n  \
+             quorate-server --name m1 --data-dir /var/lib/quorate/data",
         )
         .disable_version_flag(true)
         .args_override_self(true)

@@ -11,7 +11,9 @@ async fn until_served<T, F: Future<Output = Result<T, tonic::Status>>>(call: imp
     loop {
         match call().await {
             Ok(answer) => return answer,
-            Err(status) if start.elapsed() > TIMEOUT => panic!("not served any more: {status}"),
+            Err(status) if start.elapsed() > TIMEOUT => {
+                panic!("requests are no longer served: {status}")
+            }
             Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
         }
     }

@@ -30,7 +30,7 @@ async fn the_minority_fails_requests_and_the_majority_continues() {
         let (leader, term) = query::leader(&all.urls, Duration::from_secs(20)).await;
         let lonely = if is_leader { leader } else { (leader + 1) % 3 };
         put(&all.urls[leader], "canary", "before").await;
-        query::until("the canary everywhere", Duration::from_secs(10), async || {
+        query::until("the canary key on every member", Duration::from_secs(10), async || {
             let found = query::get(&all.urls[lonely], "canary", true, REFUSED_WITHIN).await.ok()?;
             (found.as_deref() == Some("before")).then_some(())
         })

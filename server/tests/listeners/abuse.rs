@@ -286,7 +286,7 @@ fn half_open_connections_do_not_block_other_clients() {
     }
     etcdctl(Version::V3_7_4, &flags, "put a b").good();
     // All but the newest have been closed, and those time out soon.
-    until("the half-open ones are gone", || {
+    until("the half-open connections are closed", || {
         held.retain_mut(|stream| {
             stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
             let end = stream.read(&mut [0; 64]);

@@ -145,7 +145,7 @@ fn certificate_names_are_checked_as_in_etcd() {
         println!("{case}: {is_accepted}");
     }
     let differ: Vec<_> = their.iter().filter(|(case, is)| our[*case] != **is).collect();
-    assert!(differ.is_empty(), "etcd says {differ:#?}");
+    assert!(differ.is_empty(), "etcd differs: {differ:#?}");
     for (case, is_accepted) in [
         ("client with a name: the name", true),
         ("client with a name: a wildcard over it", true),

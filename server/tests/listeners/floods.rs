@@ -109,14 +109,16 @@ async fn grpc_requests_that_never_end() {
         calls.push((response, stream));
     }
     let refused = || metric(port, "quorate_requests_refused_total{reason=\"full\"}");
-    until("most are refused", || refused() > 500);
+    until("most requests are rejected", || refused() > 500);
     assert!(metric(port, "quorate_request_bytes_in_flight") <= BUDGET as u64);
     assert_eq!(call(port, PUT, &put("small", 10)).await.0, "0");
     until_good(port, PUT, &put("large", 1_400_000)).await;
     assert!(metric(port, "quorate_requests_refused_total{reason=\"stalled\"}") > 0);
     is_small(&mut member, "unfinished gRPC requests");
     drop(held);
-    until("nothing is held", || metric(port, "quorate_request_bytes_in_flight") == 0);
+    until("no request bytes are in flight", || {
+        metric(port, "quorate_request_bytes_in_flight") == 0
+    });
 }
 
 /// RPCs that send only headers count too, because a stream uses memory before its first byte.
@@ -131,7 +133,7 @@ async fn rpcs_without_a_message() {
         held.push(open(&client, PUT, &[]).await);
     }
     let refused = || metric(port, "quorate_requests_refused_total{reason=\"full\"}");
-    until("the last are refused", || refused() > 3000);
+    until("the remaining requests are rejected", || refused() > 3000);
     until_good(port, PUT, &put("small", 10)).await;
     is_small(&mut member, "calls without a request");
 }
@@ -170,7 +172,9 @@ fn json_that_never_ends() {
     // Which requests are rejected depends on timing: those that found the budget full, or those that were evicted.
     until("a request is rejected", || posts.iter().any(is_refused));
     drop(posts);
-    until("nothing is held", || metric(port, "quorate_request_bytes_in_flight") == 0);
+    until("no request bytes are in flight", || {
+        metric(port, "quorate_request_bytes_in_flight") == 0
+    });
     let sockets: Vec<_> = (0..30)
         .map(|_| {
             let mut socket = connect();
@@ -189,7 +193,9 @@ fn json_that_never_ends() {
         .collect();
     is_small(&mut member, "unfinished websocket messages");
     drop(sockets);
-    until("nothing is held", || metric(port, "quorate_request_bytes_in_flight") == 0);
+    until("no request bytes are in flight", || {
+        metric(port, "quorate_request_bytes_in_flight") == 0
+    });
 }
 
 /// Clients request 5 MB 200 times, through reads, streams and writes, and read nothing. Memory stays bounded, and a client that
@@ -233,7 +239,9 @@ async fn unread_responses() {
     }
     // The previous values of a delete count too, and reach a client that reads them.
     assert!(until_good(port, "/etcdserverpb.KV/DeleteRange", &delete).await > 400_000);
-    until("nothing is held", || metric(port, "quorate_answer_bytes_in_flight") == 0);
+    until("no response bytes are in flight", || {
+        metric(port, "quorate_answer_bytes_in_flight") == 0
+    });
 }
 
 fn watch_from(start_revision: i64) -> WatchRequest {

@@ -95,7 +95,7 @@ fn peers_with_bad_certificates_stay_outside() {
             cluster.members[2].process.add_argument(&flag);
         }
         cluster.members[2].process.start().unwrap();
-        until(&format!("somebody refuses it: {reason}"), || {
+        until(&format!("a member rejects the certificate: {reason}"), || {
             cluster.members[..2].iter().any(|member| {
                 member.process.log_text().lines().any(|line| {
                     line.contains("rejected connection on peer endpoint") && line.contains(reason)

@@ -45,7 +45,7 @@ fn authorities_change_without_a_failed_call() {
         (fs::read_to_string(&server).unwrap(), server.with_extension("key"));
     replace(&server, "this is no certificate\n");
     put(&old_client).good();
-    until("the bad file is complained about", || {
+    until("the invalid file is reported", || {
         let told = "TLS files have changed and cannot be used";
         cluster.members.iter().all(|m| m.process.log_text().contains(told))
     });
@@ -62,7 +62,7 @@ fn authorities_change_without_a_failed_call() {
 
     // 4. Remove the old CA. No request has failed so far.
     let calls = traffic.stop();
-    assert!(calls > 20, "only {calls} calls were made meanwhile");
+    assert!(calls > 20, "only {calls} requests were made during the rotation");
     let traffic = Traffic::start(&cluster.client_urls(), &both, &new_client);
     replace(&ca, &new_ca);
     put(&new_client).good();

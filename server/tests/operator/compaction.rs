@@ -69,7 +69,7 @@ async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
     let watched = clusters.iter().map(|(kind, cluster)| async move {
         let caller = Caller::to(&cluster.client_urls()[0]).await;
         for (age, since) in watch_periodic(kind, &caller).await {
-            assert!(age >= RETENTION - RETENTION / 10, "{kind}: {age:?} is too young");
+            assert!(age >= RETENTION - RETENTION / 10, "{kind}: {age:?} is too recent");
             assert!(since >= RETENTION / 2, "{kind}: compacted again after {since:?}");
         }
     });

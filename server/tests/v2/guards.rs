@@ -58,12 +58,15 @@ fn with_authentication_only_root_passes() {
     );
     let root = Some("root:secret");
     assert_eq!(by(root, "GET /a").status, 200);
-    assert!(by(root, "PUT /a < value=3").body.contains("\"value\":\"1\""), "nobody has changed it");
+    assert!(
+        by(root, "PUT /a < value=3").body.contains("\"value\":\"1\""),
+        "rejected requests must not change the value"
+    );
     // An anonymous stream opened before authentication was enabled does not get the event.
     assert_eq!(stream.rest(), "");
     assert_eq!(by(root, "PUT /t?ttl=1 < value=x").status, 201);
     std::thread::sleep(std::time::Duration::from_secs(2));
-    assert_eq!(by(root, "GET /t").status, 404, "keys end whoever is root");
+    assert_eq!(by(root, "GET /t").status, 404, "keys must expire with authentication enabled");
 }
 
 /// A v2 entry stops a member that does not support it, so all members are asked before the first one.
@@ -124,7 +127,9 @@ fn oversized_requests_are_rejected() {
         assert!(refused.body.contains("too large"), "{}", refused.body);
     }
     let deep = "/a".repeat(20_000);
-    assert!(ask(url, &format!("PUT {deep} < value=1")).body.contains("more than 256 path segments"));
+    assert!(
+        ask(url, &format!("PUT {deep} < value=1")).body.contains("more than 256 path segments")
+    );
     assert_eq!(ask(url, &format!("GET {deep}")).status, 404);
     let folded = "/b".repeat(256);
     assert_eq!(ask(url, &format!("PUT {folded} < value=1")).status, 201);

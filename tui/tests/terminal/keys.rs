@@ -165,7 +165,7 @@ fn a_value_is_edited() {
     let left = std::fs::read_dir(home.path()).expect("the temporary directory");
     let is_ours = |name: &str| name.starts_with("quorate-edit-");
     let left = left.flatten().filter(|file| is_ours(&file.file_name().to_string_lossy()));
-    assert_eq!(left.count(), 0, "no value stays in a file");
+    assert_eq!(left.count(), 0, "temporary edit files must be removed");
 }
 
 /// For a key that was deleted twice, the latest value is restored, however briefly it existed. If its lease has

@@ -281,7 +281,7 @@ fn is_begun_with(begun: &RecoverRequest, wanted: &BackupId) -> bool {
 
 fn ask_which(compared: &Comparison) -> Result<&Source> {
     loop {
-        let answer = ask("Which one? A number, or a backup's id", Some("1"))?;
+        let answer = ask("Which one? A number, or a backup ID", Some("1"))?;
         let number = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
         let by_id =
             |source: &&Source| matches!(&source.origin, Origin::Backup { id } if *id == answer);
@@ -323,6 +323,6 @@ fn comparison_text(compared: &Comparison) -> String {
     for Unreadable { path, reason } in &compared.unreadable {
         text.push_str(&format!("cannot be used: {}: {reason}\n", path.display()));
     }
-    text.push_str(&format!("Recommended: 1, {}.\n", compared.reason));
+    text.push_str(&format!("Recommended: source 1, because {}.\n", compared.reason));
     text
 }

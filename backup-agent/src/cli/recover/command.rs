@@ -22,7 +22,7 @@ use crate::system::progress::say;
 
 #[derive(Args, Debug)]
 pub struct RecoverCommand {
-    /// Recover from the data directory of a stopped member. If repeated or combined with --store, the best source is used
+    /// Recover from the data directory of a stopped member. If repeated or combined with --store, the undamaged source with the newest data is preferred
     #[arg(long, conflicts_with = "from_backup", value_name = "DIR", help_heading = "Source")]
     pub(super) from_data_dir: Vec<PathBuf>,
     /// Separate WAL directory; give one for each --from-data-dir

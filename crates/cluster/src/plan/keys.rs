@@ -51,7 +51,7 @@ pub(super) fn put(
     ];
     let undo = match read_at {
         0 => "Delete the key.",
-        _ => "Put the previous value back. It stays in the history until the next compaction.",
+        _ => "Restore the previous value. It stays in the history until the next compaction.",
     };
     let plan =
         single_step_plan(cluster, step, checks, &["Watchers see the change immediately."], undo);
@@ -115,7 +115,7 @@ pub(super) fn delete(
         steps,
         effects,
         undo: match reach {
-            Reach::One => "Put the previous value back. It stays in the history until the next compaction.",
+            Reach::One => "Restore the previous value. It stays in the history until the next compaction.",
             Reach::Prefix => {
                 "`quoratectl put-back FILE` restores the saved keys, except those that were recreated since."
             }

@@ -53,7 +53,7 @@ pub(super) fn replace(
             "the old member is still running: it is safer to add the new one first (member-add), then remove the old one"
         }
     };
-    checks.push(Check::new("old member is down", found, !lives, Verdict::Warns));
+    checks.push(Check::new("replacement stops no running member", found, !lives, Verdict::Warns));
     let others = cluster.members.iter().filter(|other| other.id != id);
     let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
     let found = taken

@@ -126,7 +126,7 @@ fn clear_unfinished(data_dir: &DataDir) -> Result<()> {
     let database = File::open(building.join("snap").join("db"));
     if database.is_ok_and(|file| file.try_lock().is_err()) {
         let root = data_dir.root().display();
-        return Err(Error::Refused(format!("another restore into {root} is at work")));
+        return Err(Error::Refused(format!("another restore into {root} is in progress")));
     }
     fs::remove_dir_all(&building).map_err(Error::io("remove", &building))
 }
@@ -324,7 +324,7 @@ mod tests {
         let database = File::create(snap.join("db")).unwrap();
         database.lock().unwrap();
         let refused = check_target(&data_dir).unwrap_err().to_string();
-        assert!(refused.contains("is at work"), "{refused}");
+        assert!(refused.contains("is in progress"), "{refused}");
         drop(database);
         check_target(&data_dir).unwrap();
         assert!(!snap.exists());

@@ -58,7 +58,7 @@ impl Hole {
     pub fn error(&self) -> Error {
         let what = format!(
             "the record is unreadable and was not torn by a crash: the intact record at offset {} \
-             was written after it had been synced. Acknowledged writes from here on are lost on \
+             was written after the unreadable record had been synced. Acknowledged writes from here on are lost on \
              this disk",
             self.proof
         );

@@ -67,7 +67,10 @@ async fn check(extra: &[&str]) {
     cluster.stop().unwrap();
     let log = cluster.members[0].process.log.clone();
     let text = std::fs::read_to_string(&log).unwrap();
-    assert!(text.contains("/etcdserverpb.Auth/Authenticate"), "the log is not talkative:\n{text}");
+    assert!(
+        text.contains("/etcdserverpb.Auth/Authenticate"),
+        "the log does not list requests:\n{text}"
+    );
     for secret in passwords.iter().copied().chain(tokens.iter().map(String::as_str)) {
         assert!(!text.contains(secret), "{secret} in the log:\n{text}");
     }

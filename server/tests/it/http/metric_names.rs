@@ -70,7 +70,9 @@ fn names_types_labels_and_buckets_are_etcds() {
     for (name, kind) in &etcd.kinds {
         match (is_absent(&absent, name), ours.kinds.get(name)) {
             (true, None) => {}
-            (true, Some(_)) => differences.push(format!("{name} is there, against the paper")),
+            (true, Some(_)) => {
+                differences.push(format!("{name} is exported but documented as absent"))
+            }
             (false, None) => differences.push(format!("{name} is missing")),
             (false, Some(our)) if our != kind => {
                 differences.push(format!("{name}:\n  etcd {kind:?}\n  ours {our:?}"));
@@ -102,7 +104,7 @@ fn a_fresh_member_shows_the_reference_list() {
         let (name, kind) = line.split_once(' ').unwrap();
         let found = scrape.kinds.get(name).map(|kind| kind.kind.as_str());
         if is_absent(&absent, name) {
-            assert_eq!(found, None, "{name} is there, against the paper");
+            assert_eq!(found, None, "{name} is exported but documented as absent");
         } else {
             assert_eq!(found, Some(kind), "{name}");
             n += 1;
