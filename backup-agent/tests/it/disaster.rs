@@ -225,7 +225,7 @@ async fn round(version: &str, seed: u64) {
     let seconds = |name: &str| recovered["report"][name].as_f64().expect("a time");
 
     let back = access.connect(&urls.join(","), access.has_auth).await;
-    assert!(put(&back, "after it").await, "seed {seed}: no write is taken");
+    assert!(put(&back, "after it").await, "seed {seed}: no write succeeds");
     let (pairs, revision) = get_all(&back).await;
     let missing: Vec<_> =
         acknowledged.iter().filter(|key| !pairs.contains_key(key.as_bytes())).collect();

@@ -72,7 +72,7 @@ async fn an_unmounted_disk_is_detected() {
         Running::start(&agent, &["--schedule", "*/2 * * * * *", "--status-file", text(&status)]);
     store.wait_for_backups(1).await;
     std::fs::rename(&disk, folder.path().join("taken-off")).expect("renamed");
-    std::fs::create_dir(&disk).expect("what is left of it");
+    std::fs::create_dir(&disk).expect("empty mount point");
     let deadline = Instant::now() + PATIENCE;
     while !std::fs::read_to_string(&status).unwrap_or_default().contains("is its disk mounted?") {
         assert!(Instant::now() < deadline, "the status file never reports the missing disk");

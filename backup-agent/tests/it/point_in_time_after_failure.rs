@@ -22,7 +22,7 @@ async fn wait_for_second_cluster(store: &Agent) {
         if clusters.len() == 2 {
             return;
         }
-        assert!(Instant::now() < deadline, "a backup of the new cluster is wanted: {listed}");
+        assert!(Instant::now() < deadline, "expected a backup of the new cluster: {listed}");
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
 }

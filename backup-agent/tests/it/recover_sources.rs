@@ -186,7 +186,7 @@ async fn recovers_from_a_learner() {
         if status.header.is_some_and(|header| header.revision == last) {
             break;
         }
-        assert!(Instant::now() < deadline, "the learner has not got revision {last}");
+        assert!(Instant::now() < deadline, "the learner has not reached revision {last}");
         tokio::time::sleep(Duration::from_millis(50)).await;
     }
     cluster.kill(0);

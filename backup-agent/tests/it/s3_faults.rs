@@ -137,7 +137,7 @@ async fn missing_checksum_support_is_detected() {
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
     let ran = take.run(&["backup", "now"]).await.ok();
     assert!(ran.stderr.contains("--s3-checksum none"), "{}", ran.stderr);
-    assert_eq!(proxy.n_refused(), 1, "asked once, then known");
+    assert_eq!(proxy.n_refused(), 1, "the result must be cached");
     agent.run(&["verify", "latest"]).await.ok();
     let ran = take.with("--s3-checksum", "crc32c").run(&["backup", "now"]).await.fails(6);
     assert!(ran.stderr.contains("hint: ") && ran.stderr.contains("--s3-checksum none"));

@@ -195,7 +195,7 @@ impl Server {
             if String::from_utf8_lossy(&output.stdout).contains(sign) {
                 return;
             }
-            assert!(Instant::now() < deadline, "the server decides no version");
+            assert!(Instant::now() < deadline, "no cluster version was set");
             std::thread::sleep(Duration::from_millis(20));
         }
     }

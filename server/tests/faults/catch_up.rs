@@ -46,7 +46,7 @@ async fn shutdown_interrupts_a_snapshot_install() {
     let data_dir = process.log.with_extension("");
     let snap = std::fs::read_dir(data_dir.join("member/snap"));
     let mut names = snap.unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
-    assert_eq!(names.find(|name| name.starts_with("tmp")), None, "the image is left");
+    assert_eq!(names.find(|name| name.starts_with("tmp")), None, "snapshot file left behind");
     fixture.start_again(&[behind]);
     assert!(query::members_agree(&fixture.urls).await > TXNS as i64);
 }

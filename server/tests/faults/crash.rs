@@ -48,7 +48,7 @@ async fn acknowledged_writes_survive_kills() {
     let snapshots = snapshots.map(|member| std::fs::read_to_string(&member.process.log).unwrap());
     let snapshots: usize = snapshots.map(|log| log.matches("applying snapshot").count()).sum();
     println!("{snapshots} snapshots were sent to restarted members");
-    assert!(snapshots > 0, "the short log was to make snapshots needed");
+    assert!(snapshots > 0, "the short log should have forced a snapshot");
 }
 
 /// Picks the leader half of the time, and otherwise one, two or all members.

@@ -118,7 +118,7 @@ async fn nospace_recovers_automatically() {
             break status;
         }
         n += 1;
-        assert!(n < 1000, "the quota does not hold");
+        assert!(n < 1000, "the quota is not enforced");
     };
     assert_eq!(status.message(), "etcdserver: mvcc: database space exceeded");
     assert_eq!(caller.alarms().await.len(), 1);

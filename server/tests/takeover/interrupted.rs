@@ -33,7 +33,7 @@ async fn a_killed_migration_can_be_restarted() {
         }
         assert!(lone.data.join("member/snap/db").is_file());
     }
-    assert!(killed > 0, "none was killed in the middle");
+    assert!(killed > 0, "no migration was interrupted");
     let _running = lone.start(Path::new(SERVER));
     assert_eq!(lone.state().await, state);
     assert!(lone.moved() && !lone.data.join("member.takeover").exists());

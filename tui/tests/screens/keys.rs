@@ -368,7 +368,7 @@ fn a_value_is_exported_whole() {
     let found =
         KeyValue { key: b"/a".to_vec(), value: value.clone(), version: 1, ..KeyValue::default() };
     let reply = Ok(Reply::Value(Found::Value(found)));
-    update(&mut app, Message::Answer { ticket: ticket.expect("it is read"), reply });
+    update(&mut app, Message::Answer { ticket: ticket.expect("readable"), reply });
     let written = press_action(&mut app, Action::Export);
     let is_whole =
         |effect: &Effect| matches!(effect, Effect::Write { content, .. } if *content == value);

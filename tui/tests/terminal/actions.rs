@@ -107,7 +107,7 @@ fn writes_are_allowed_again() {
             }
             false
         });
-        assert!(is_full, "the quota is never full");
+        assert!(is_full, "the quota was never reached");
         let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
         terminal.wait_for("NOSPACE");

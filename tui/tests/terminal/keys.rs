@@ -240,7 +240,7 @@ fn break_off(is_killed: bool) {
     terminal.wait_for("1 of 1 alive");
     // Hold the port so that no other test gets it, because the cluster will connect to it.
     let peer = TcpListener::bind("127.0.0.1:0").expect("a port");
-    let peer_url = format!("http://{}", peer.local_addr().expect("it is bound"));
+    let peer_url = format!("http://{}", peer.local_addr().expect("bound port"));
     terminal.type_line(&format!(":member-add n2 {peer_url}"));
     terminal.wait_for("y confirm");
     terminal.press("y");

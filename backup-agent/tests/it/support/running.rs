@@ -73,7 +73,7 @@ impl Agent {
             if own.any(|stretch| stretch["to"].as_i64() >= Some(last)) {
                 return;
             }
-            assert!(Instant::now() < deadline, "revision {last} of {id_end:?} is wanted: {listed}");
+            assert!(Instant::now() < deadline, "expected revision {last} of {id_end:?}: {listed}");
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }

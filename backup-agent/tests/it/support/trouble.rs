@@ -111,7 +111,7 @@ async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
         return client.write_all(answer.as_bytes()).await;
     }
     let mut server = TcpStream::connect(&shared.upstream).await?;
-    let first_line = head.find("\r\n").expect("a head has lines") + 2;
+    let first_line = head.find("\r\n").expect("header lines") + 2;
     head.insert_str(first_line, "Connection: close\r\n");
     server.write_all(head.as_bytes()).await?;
     server.write_all(&body).await?;

@@ -31,7 +31,7 @@ async fn everyday_requests(endpoints: &[String], times: usize) -> Result<(), Cli
                 tokio::time::sleep(Duration::from_millis(50)).await;
             }
         };
-        let seen = async { watch.next().await.expect("it goes on").map(|_| ()) };
+        let seen = async { watch.next().await.expect("continues").map(|_| ()) };
         let both = async {
             tokio::select! { seen = seen => seen, failed = change => failed }
         };

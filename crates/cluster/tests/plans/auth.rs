@@ -49,6 +49,6 @@ async fn users_and_roles() {
         done(&root, &Act::Account { change }).await;
         assert!(mara.kv().get("app/x").await.is_err());
         done(&root, &Act::Account { change: C::DisableLogin }).await;
-        client.kv().get("app/x").await.expect("no login is needed");
+        client.kv().get("app/x").await.expect("no auth is needed");
     }
 }

@@ -51,7 +51,7 @@ async fn member_is_added_and_removed() {
         let act = Act::AddMember { name: "n4".into(), peer_urls };
         run_with_start(&mut cluster, &client, &server, &act).await;
         let snapshot = settled(&client).await;
-        let new = snapshot.members.iter().find(|member| member.name == "n4").expect("it is there");
+        let new = snapshot.members.iter().find(|member| member.name == "n4").expect("must exist");
         assert!(!new.is_learner);
         done(&client, &Act::Remove { member: new.id }).await;
         assert_eq!(look(&client).await.members.len(), 3);
@@ -78,7 +78,7 @@ async fn a_dead_member_is_replaced() {
         assert_eq!(record.steps.len(), 5);
         let snapshot = look(&client).await;
         assert!(snapshot.member(gone).is_none(), "{snapshot:#?}");
-        let new = snapshot.members.iter().find(|member| member.name == "n4").expect("it is there");
+        let new = snapshot.members.iter().find(|member| member.name == "n4").expect("must exist");
         assert!(!new.is_learner);
         let own = client.at(new.endpoint.as_deref().expect("it answers")).expect("an endpoint");
         assert_eq!(own.kv().get("kept").await.expect("a read").kvs[0].value[..], b"value"[..]);
