@@ -118,13 +118,7 @@ impl<'a> Operator<'a> {
                 self.note_backups().await?;
             }
             Op::Record { .. } => self.record().await?,
-            Op::Stop { .. } => {
-                self.pause(false);
-                if let Some(mut daemon) = self.daemon.take() {
-                    signal(daemon.process.id(), Signal::TERM);
-                    daemon.process.wait().expect("the agent exits");
-                }
-            }
+            Op::Stop { .. } => self.stop(),
             Op::Kill { .. } => self.was_killed |= self.daemon.take().is_some(),
             Op::Pause { .. } => self.pause(true),
             Op::Save => {
@@ -148,6 +142,14 @@ impl<'a> Operator<'a> {
             Op::RaftEntries(_) | Op::Partition | Op::ClockJump { .. } | Op::Heal => {}
         }
         Ok(())
+    }
+
+    fn stop(&mut self) {
+        self.pause(false);
+        if let Some(mut daemon) = self.daemon.take() {
+            signal(daemon.process.id(), Signal::TERM);
+            daemon.process.wait().expect("the agent exits");
+        }
     }
 
     fn pause(&mut self, is_paused: bool) {
@@ -258,6 +260,10 @@ impl<'a> Operator<'a> {
             Harm::Delete => std::fs::remove_file(&file),
         };
         self.oracle.damaged(name);
+        // A running agent takes a store without any manifest for an unmounted disk, and asks to be restarted.
+        if self.catalogue().await.backups.is_empty() {
+            self.stop();
+        }
         done.map_err(|error| error.to_string())
     }
 
