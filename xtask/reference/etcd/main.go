@@ -1,4 +1,4 @@
-// Program etcd is real etcd 3.7.4's server, for the tests that compare Quorate with it.
+// Command etcd is the upstream etcd 3.7.4 server. Tests compare Quorate against it.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Program etcdctl is real etcd 3.7.4's client, the one that must not notice it talks to Quorate.
+// Command etcdctl is the upstream etcd 3.7.4 CLI. It must behave the same against Quorate as against etcd.
 package main
 
 import "go.etcd.io/etcd/etcdctl/v3/ctlv3"

@@ -1,4 +1,4 @@
-// Program etcdutl is real etcd 3.7.4's offline tool: it judges the files that Quorate writes.
+// Command etcdutl is the upstream etcd 3.7.4 offline tool. Tests use it to validate the files that Quorate writes.
 package main
 
 import (
