@@ -76,9 +76,9 @@ const WITH_PAIRS: [&str; 6] = [
 
 /// Generates the `stored` module: the KV service with each key-value pair as raw bytes.
 fn compile_stored(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn std::error::Error>> {
-    let folder = format!("{}/stored", std::env::var("OUT_DIR")?);
-    std::fs::create_dir_all(&folder)?;
-    let mut build = tonic_prost_build::configure().out_dir(folder).build_client(false).bytes(".");
+    let dir = format!("{}/stored", std::env::var("OUT_DIR")?);
+    std::fs::create_dir_all(&dir)?;
+    let mut build = tonic_prost_build::configure().out_dir(dir).build_client(false).bytes(".");
     descriptors.file.retain(|file| file.name() == "rpc.proto");
     for file in &mut descriptors.file {
         file.source_code_info = None;
@@ -105,6 +105,6 @@ fn write_descriptors(mut descriptors: FileDescriptorSet) -> Result<(), Box<dyn s
     for file in &mut descriptors.file {
         file.source_code_info = None;
     }
-    let folder = std::env::var("OUT_DIR")?;
-    Ok(std::fs::write(format!("{folder}/descriptors.bin"), descriptors.encode_to_vec())?)
+    let dir = std::env::var("OUT_DIR")?;
+    Ok(std::fs::write(format!("{dir}/descriptors.bin"), descriptors.encode_to_vec())?)
 }

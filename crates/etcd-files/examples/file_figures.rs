@@ -72,15 +72,15 @@ fn rows(image: &mut Sink<'_>, n: u64) -> io::Result<()> {
 fn main() {
     let mut arguments = std::env::args().skip(1);
     let mib: u64 = arguments.next().map_or(1024, |mib| mib.parse().unwrap());
-    let folder = arguments.next().map_or_else(std::env::temp_dir, PathBuf::from);
-    let copy = arguments.next().map_or_else(|| folder.clone(), PathBuf::from);
-    let [folder, copy] = [(folder, "db"), (copy, "copy")].map(|(folder, what)| {
-        let folder = folder.join(format!("file-figures-{}-{what}", std::process::id()));
-        fs::create_dir(&folder).unwrap();
-        folder
+    let dir = arguments.next().map_or_else(std::env::temp_dir, PathBuf::from);
+    let copy = arguments.next().map_or_else(|| dir.clone(), PathBuf::from);
+    let [dir, copy] = [(dir, "db"), (copy, "copy")].map(|(dir, what)| {
+        let dir = dir.join(format!("file-figures-{}-{what}", std::process::id()));
+        fs::create_dir(&dir).unwrap();
+        dir
     });
-    plain(&folder.join("plain"), mib << 20);
-    let path = folder.join("db");
+    plain(&dir.join("plain"), mib << 20);
+    let path = dir.join("db");
     let n = (mib << 20) * 1000 / FILE_BYTES / (VALUE_BYTES as u64 + 71);
     measured("write", mib << 20, || {
         let file = File::create(&path).unwrap();
@@ -95,7 +95,7 @@ fn main() {
     });
     let bytes = fs::metadata(&path).unwrap().len();
     read(&path, bytes, &copy.join("db"));
-    fs::remove_dir_all(&folder).unwrap();
+    fs::remove_dir_all(&dir).unwrap();
     fs::remove_dir_all(&copy).unwrap();
 }
 

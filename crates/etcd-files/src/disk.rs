@@ -155,8 +155,8 @@ mod tests {
     /// Holes are excluded from the data ranges, including one at the end.
     #[test]
     fn data_ranges_exclude_holes() {
-        let folder = tempfile::tempdir().unwrap();
-        let file = OsDisk.create(&folder.path().join("f")).unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
+        let file = OsDisk.create(&temp_dir.path().join("f")).unwrap();
         assert_eq!(file.data_ranges().unwrap(), []);
         file.set_len(10 << 20).unwrap();
         file.write_all_at(&[1; 4096], 1 << 20).unwrap();

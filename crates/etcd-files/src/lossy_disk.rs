@@ -258,12 +258,12 @@ fn join(to: &Path, rest: &Path) -> PathBuf {
 impl NameChange {
     /// Whether syncing `directory` makes the change durable.
     fn is_in(&self, directory: &Path) -> bool {
-        let lies_in = |path: &Path| path.parent() == Some(directory);
+        let is_in_dir = |path: &Path| path.parent() == Some(directory);
         match self {
             NameChange::Link(path, _)
             | NameChange::Unlink(path)
-            | NameChange::MakeDirectory(path) => lies_in(path),
-            NameChange::Rename(from, to) => lies_in(from) || lies_in(to),
+            | NameChange::MakeDirectory(path) => is_in_dir(path),
+            NameChange::Rename(from, to) => is_in_dir(from) || is_in_dir(to),
         }
     }
 }
@@ -336,14 +336,14 @@ impl Coin {
 }
 
 impl LossyFile {
-    fn with<T>(&self, act: impl FnOnce(&mut State, u64) -> io::Result<T>) -> io::Result<T> {
+    fn with<T>(&self, operation: impl FnOnce(&mut State, u64) -> io::Result<T>) -> io::Result<T> {
         let mut state = lock(&self.state);
         if state.epoch != self.epoch {
             return Err(io::Error::other("the power was lost since this file was opened"));
         }
         // Unlinked files live on while they are open.
         state.files.entry(self.inode).or_default();
-        act(&mut state, self.inode)
+        operation(&mut state, self.inode)
     }
 }
 
@@ -512,7 +512,7 @@ mod tests {
 
     /// Synced bytes survive, later ones do not, and open handles become invalid.
     #[test]
-    fn loses_what_was_not_synced() {
+    fn loses_unsynced_writes() {
         let path = Path::new("/a");
         let (disk, file) = disk_with_file(path);
         file.write_all_at(b"kept", 0).unwrap();

@@ -200,7 +200,7 @@ mod tests {
 
     /// A plaintext password from 3.4 is hashed deterministically. An existing hash is unchanged.
     #[test]
-    fn clear_passwords_are_hashed_alike() {
+    fn plaintext_passwords_are_hashed_consistently() {
         use quorate_proto::etcdserverpb::AuthUserAddRequest;
         let with = |hashed: &str| {
             let add = AuthUserAddRequest {

@@ -136,8 +136,8 @@ pub fn v2_members(json: &[u8]) -> Option<(Vec<Member>, BTreeSet<u64>)> {
     let children = |node: &'_ Value| node["Children"].as_object().cloned();
     let by_id = children(&private["members"]).unwrap_or_else(|| empty.clone());
     let mut members = Vec::with_capacity(by_id.len());
-    for (id, folder) in &by_id {
-        let text = |name: &str| folder["Children"][name]["Value"].as_str();
+    for (id, dir_node) in &by_id {
+        let text = |name: &str| dir_node["Children"][name]["Value"].as_str();
         let mut member: Member =
             serde_json::from_str(&without_id(text("raftAttributes")?)?).ok()?;
         // A member that has never started has published nothing.
@@ -163,7 +163,7 @@ fn without_id(attributes: &str) -> Option<String> {
 
 /// The minimal v2 store that etcd accepts for these members, as JSON.
 pub fn v2_store(members: &[Member], index: u64) -> Vec<u8> {
-    let folder = |path: &str, children: Map<String, Value>| node(path, "", Some(children));
+    let dir_node = |path: &str, children: Map<String, Value>| node(path, "", Some(children));
     let mut by_id = Map::new();
     for member in members {
         let id = member_key(member.id);
@@ -174,15 +174,15 @@ pub fn v2_store(members: &[Member], index: u64) -> Vec<u8> {
             raft["isLearner"] = json!(true);
         }
         let raft = node(&attributes, &raft.to_string(), None);
-        by_id.insert(id, folder(&path, Map::from_iter([("raftAttributes".to_owned(), raft)])));
+        by_id.insert(id, dir_node(&path, Map::from_iter([("raftAttributes".to_owned(), raft)])));
     }
-    let members = Map::from_iter([("members".to_owned(), folder("/0/members", by_id))]);
+    let members = Map::from_iter([("members".to_owned(), dir_node("/0/members", by_id))]);
     let root = Map::from_iter([
-        ("0".to_owned(), folder("/0", members)),
-        ("1".to_owned(), folder("/1", Map::new())),
+        ("0".to_owned(), dir_node("/0", members)),
+        ("1".to_owned(), dir_node("/1", Map::new())),
     ]);
     let store = json!({
-        "Root": folder("/", root),
+        "Root": dir_node("/", root),
         "WatcherHub": {
             "EventHistory": {
                 "Queue": {

@@ -46,18 +46,18 @@ fn offset(error: &Error, length: usize) -> u64 {
 
 /// A single-segment log in a temporary directory.
 struct Log {
-    _folder: tempfile::TempDir,
+    _temp_dir: tempfile::TempDir,
     dir: PathBuf,
     segment: PathBuf,
 }
 
 impl Log {
     fn new() -> Log {
-        let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-        let dir = folder.path().join("wal");
+        let temp_dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+        let dir = temp_dir.path().join("wal");
         std::fs::create_dir(&dir).unwrap();
         let segment = dir.join("0000000000000000-0000000000000000.wal");
-        Log { _folder: folder, dir, segment }
+        Log { _temp_dir: temp_dir, dir, segment }
     }
 
     fn read(&self, bytes: &[u8]) -> Result<(Replay, bool), Error> {
@@ -137,8 +137,8 @@ fn a_truncated_log_is_a_prefix() {
 /// Any flipped bit in an image, its digest or a `.snap` file is detected.
 #[test]
 fn digests_cover_every_bit() {
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-    let path = folder.path().join("file");
+    let temp_dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let path = temp_dir.path().join("file");
     let bytes = corpus("trailer", "3.5.1");
     for at in (0..bytes.len()).step_by(37).chain(bytes.len() - 32..bytes.len()) {
         std::fs::write(&path, with_bit_flipped(&bytes, at, at % 8)).unwrap();
@@ -185,8 +185,8 @@ fn digests_cover_every_bit() {
 /// while only the digest protects keys and values. A truncated database is rejected.
 #[test]
 fn structural_corruption_of_a_database_is_found() {
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-    let path = folder.path().join("db");
+    let temp_dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let path = temp_dir.path().join("db");
     for version in VERSIONS {
         let bytes = corpus("bbolt", version);
         let mut found = 0;

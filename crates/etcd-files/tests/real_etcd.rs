@@ -157,7 +157,7 @@ const NEVER_FLUSH: [&str; 4] =
 /// Every acknowledged put is read from the log, live and after a kill, before it reaches the
 /// database.
 #[test]
-fn the_log_of_etcd_is_read() {
+fn a_log_written_by_etcd_is_read() {
     for version in VERSIONS {
         let temp = tempfile::tempdir().unwrap();
         let data = temp.path().join("data");
@@ -338,7 +338,7 @@ fn restore_matches_etcdutl() {
 
 /// etcd boots from a bootstrap log alone, without a database.
 #[test]
-fn etcd_boots_a_fresh_log_of_ours() {
+fn etcd_boots_from_a_log_we_created() {
     for version in VERSIONS {
         let temp = tempfile::tempdir().unwrap();
         let data = DataDir::new(&temp.path().join("data"), None);
@@ -362,7 +362,7 @@ fn bad_snapshots_are_rejected() {
     let temp = tempfile::tempdir().unwrap();
     let snapshot = snapshot_of(NEWEST, temp.path());
     let target = temp.path().join("target");
-    let refusal = |path: &Path, options: &RestoreOptions| {
+    let restore_error = |path: &Path, options: &RestoreOptions| {
         let error = restore(path, options).unwrap_err();
         assert!(!target.exists(), "left behind after: {error}");
         error
@@ -371,23 +371,23 @@ fn bad_snapshots_are_rejected() {
     let other = temp.path().join("other");
 
     std::fs::write(&other, &bytes[..bytes.len() - 32]).unwrap();
-    let error = refusal(&other, &options(&target));
+    let error = restore_error(&other, &options(&target));
     let text = error.to_string();
     assert!(text.starts_with("snapshot missing hash but --skip-hash-check=false, "), "{text}");
 
     let mut flipped = bytes.clone();
     flipped[20_000] ^= 1;
     std::fs::write(&other, &flipped).unwrap();
-    let error = refusal(&other, &options(&target)).to_string();
+    let error = restore_error(&other, &options(&target)).to_string();
     assert!(error.starts_with("expected sha256 ["), "{error}");
 
     std::fs::write(&other, &bytes[..40_960]).unwrap();
     let skipping = RestoreOptions { skip_hash_check: true, ..options(&target) };
-    assert!(refusal(&other, &skipping).is_damaged());
+    assert!(restore_error(&other, &skipping).is_damaged());
 
     let unnamed = RestoreOptions { name: "x".to_owned(), ..options(&target) };
     assert_eq!(
-        refusal(&snapshot, &unnamed).to_string(),
+        restore_error(&snapshot, &unnamed).to_string(),
         "couldn't find local name \"x\" in the initial cluster configuration"
     );
     std::fs::create_dir(&target).unwrap();

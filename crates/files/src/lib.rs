@@ -82,10 +82,10 @@ mod tests {
 
     #[test]
     fn positioned_writes_are_read_back() {
-        let folder = tempfile::tempdir().unwrap();
+        let temp_dir = tempfile::tempdir().unwrap();
         let mut options = std::fs::OpenOptions::new();
         options.read(true).write(true).create_new(true).owner_only();
-        let file = options.open(folder.path().join("f")).unwrap();
+        let file = options.open(temp_dir.path().join("f")).unwrap();
         assert_eq!(data_ranges(&file).unwrap(), []);
         write_all_at(&file, b"there", 1 << 20).unwrap();
         let mut found = [0; 5];
@@ -107,8 +107,8 @@ mod tests {
     #[test]
     fn only_the_owner_has_access() {
         use std::os::unix::fs::PermissionsExt;
-        let folder = tempfile::tempdir().unwrap();
-        let inner = folder.path().join("inner");
+        let temp_dir = tempfile::tempdir().unwrap();
+        let inner = temp_dir.path().join("inner");
         std::fs::DirBuilder::new().owner_only().create(&inner).unwrap();
         let path = inner.join("f");
         let file = File::create(&path).unwrap();

@@ -80,14 +80,14 @@ pub struct ServerTrust {
 }
 
 impl ServerTrust {
-    /// Fails if `authorities` is empty.
+    /// Fails if `trusted_cas` is empty.
     pub fn verifying(
-        authorities: TrustedCas,
+        trusted_cas: TrustedCas,
         provider: Arc<CryptoProvider>,
     ) -> Result<ServerTrust, VerifierBuilderError> {
-        let roots = Arc::clone(&authorities.roots);
+        let roots = Arc::clone(&trusted_cas.roots);
         let builder = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(&provider));
-        Ok(ServerTrust { provider, verifier: Some((builder.build()?, authorities)) })
+        Ok(ServerTrust { provider, verifier: Some((builder.build()?, trusted_cas)) })
     }
 
     /// Accepts any certificate. The server must still prove that it holds the certificate's key.
@@ -109,10 +109,10 @@ impl ServerCertVerifier for ServerTrust {
         ocsp_response: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let Some((chain, authorities)) = &self.verifier else {
+        let Some((chain, trusted_cas)) = &self.verifier else {
             return Ok(ServerCertVerified::assertion());
         };
-        match authorities.verify_if_listed(end_entity, now, false) {
+        match trusted_cas.verify_if_listed(end_entity, now, false) {
             Some(outcome) => {
                 outcome.map_err(Error::InvalidCertificate)?;
                 verify_server_name(&ParsedCertificate::try_from(end_entity)?, server_name)?;

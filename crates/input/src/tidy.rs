@@ -4,7 +4,7 @@ use std::fmt;
 
 /// What was stripped from a value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Slip {
+pub enum Stripped {
     /// The file has Windows line endings.
     CarriageReturn,
     /// Spaces, tabs, line endings, or a byte-order mark.
@@ -13,23 +13,23 @@ pub enum Slip {
     Quotes,
 }
 
-impl fmt::Display for Slip {
+impl fmt::Display for Stripped {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
-            Slip::CarriageReturn => {
+            Stripped::CarriageReturn => {
                 "a carriage return at its end (a file with Windows line endings?)"
             }
-            Slip::Space => "spaces around it",
-            Slip::Quotes => "quotes around it",
+            Stripped::Space => "spaces around it",
+            Stripped::Quotes => "quotes around it",
         })
     }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Tidied<'a> {
+pub struct Trimmed<'a> {
     pub value: &'a str,
     /// If several things were stripped, the one most useful to report.
-    pub slip: Option<Slip>,
+    pub slip: Option<Stripped>,
 }
 
 fn is_padding(c: char) -> bool {
@@ -37,7 +37,7 @@ fn is_padding(c: char) -> bool {
 }
 
 /// Strips surrounding whitespace and one pair of enclosing quotes.
-pub fn tidy(text: &str) -> Tidied<'_> {
+pub fn tidy(text: &str) -> Trimmed<'_> {
     let bare = text.trim_matches(is_padding);
     let unquoted = ['"', '\''].into_iter().find_map(|quote| {
         let inside = bare.strip_prefix(quote)?.strip_suffix(quote)?;
@@ -45,12 +45,12 @@ pub fn tidy(text: &str) -> Tidied<'_> {
         (!inside.contains(quote)).then(|| inside.trim_matches(is_padding))
     });
     let slip = match () {
-        () if text.ends_with(['\r', '\n']) && text.contains('\r') => Some(Slip::CarriageReturn),
-        () if unquoted.is_some() => Some(Slip::Quotes),
-        () if bare.len() < text.len() => Some(Slip::Space),
+        () if text.ends_with(['\r', '\n']) && text.contains('\r') => Some(Stripped::CarriageReturn),
+        () if unquoted.is_some() => Some(Stripped::Quotes),
+        () if bare.len() < text.len() => Some(Stripped::Space),
         () => None,
     };
-    Tidied { value: unquoted.unwrap_or(bare), slip }
+    Trimmed { value: unquoted.unwrap_or(bare), slip }
 }
 
 /// Splits at commas, tidies each item and skips empty ones.
@@ -66,16 +66,16 @@ mod tests {
     fn padding_and_quotes_are_stripped_and_reported() {
         for (text, value, slip) in [
             ("/data", "/data", None),
-            ("/data\r", "/data", Some(Slip::CarriageReturn)),
-            ("'/data'\r\n", "/data", Some(Slip::CarriageReturn)),
-            (" /my data ", "/my data", Some(Slip::Space)),
-            ("\"/data\"", "/data", Some(Slip::Quotes)),
-            ("\u{feff}x", "x", Some(Slip::Space)),
+            ("/data\r", "/data", Some(Stripped::CarriageReturn)),
+            ("'/data'\r\n", "/data", Some(Stripped::CarriageReturn)),
+            (" /my data ", "/my data", Some(Stripped::Space)),
+            ("\"/data\"", "/data", Some(Stripped::Quotes)),
+            ("\u{feff}x", "x", Some(Stripped::Space)),
             ("it's", "it's", None),
             ("\"", "\"", None),
             ("", "", None),
         ] {
-            assert_eq!(tidy(text), Tidied { value, slip }, "{text:?}");
+            assert_eq!(tidy(text), Trimmed { value, slip }, "{text:?}");
         }
     }
 

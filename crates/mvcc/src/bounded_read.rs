@@ -75,7 +75,7 @@ impl Store {
     ) -> BoundedRead<T> {
         let meter = Meter::default();
         let outcome = self.read_metered(Some(&meter), read);
-        self.conclude(&meter, outcome)
+        self.classify_outcome(&meter, outcome)
     }
 
     /// Like [`Store::read_bounded`], but returns `None` instead of waiting for the disk.
@@ -85,10 +85,10 @@ impl Store {
     ) -> Option<BoundedRead<T>> {
         let meter = Meter::default();
         let outcome = quorate_storage::nonblocking(|| self.read_metered(Some(&meter), read))?;
-        Some(self.conclude(&meter, outcome))
+        Some(self.classify_outcome(&meter, outcome))
     }
 
-    fn conclude<T>(&self, meter: &Meter, outcome: Result<T, MvccError>) -> BoundedRead<T> {
+    fn classify_outcome<T>(&self, meter: &Meter, outcome: Result<T, MvccError>) -> BoundedRead<T> {
         if meter.is_exceeded.get() {
             return BoundedRead::TooLarge;
         }

@@ -106,14 +106,14 @@ fn sort_rows(rows: &Rows, unread: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccEr
 fn claim_revisions(rows: &Rows, unread: &Mutex<i64>) -> Result<Option<(Revision, i64)>, MvccError> {
     let mut unread = unread.lock();
     let from = Revision { main: *unread, sub: 0 };
-    let mut stretch = None;
+    let mut claimed = None;
     rows.scan(from, REVISION_MAX, |row, _, _| {
         // Never move backwards, even if a damaged page returns an older row.
         let to =
             row.revision.main.max(from.main).saturating_add(REVISIONS_PER_CLAIM).min(REVISION_MAX);
         *unread = to + 1;
-        stretch = Some((from, to));
+        claimed = Some((from, to));
         ControlFlow::Break(())
     })?;
-    Ok(stretch)
+    Ok(claimed)
 }

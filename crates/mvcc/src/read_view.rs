@@ -51,7 +51,7 @@ pub(super) enum Counting {
 
 /// What [`ReadView::candidates`] must collect.
 #[derive(Clone, Copy, Debug)]
-struct Wanted {
+struct FetchPlan {
     /// Pairs to list.
     fetch: usize,
     /// Whether to copy the keys. Not needed if the rows will be read, because they contain the keys.
@@ -81,7 +81,7 @@ impl<'a> ReadView<'a> {
         ReadView { meter, ..self }
     }
 
-    /// The writer's view of its own unpublished state.
+    /// The writer's view, which includes its unpublished changes.
     pub(super) fn unpublished(
         store: &'a Store,
         current: i64,
@@ -97,7 +97,7 @@ impl<'a> ReadView<'a> {
     }
 
     /// Whether a compaction beyond the view's revision may be removing rows that the view needs.
-    pub(super) fn is_overtaken(&self) -> bool {
+    pub(super) fn is_stale(&self) -> bool {
         self.pending.is_none() && self.store.compact_revision() > self.current
     }
 
@@ -177,8 +177,9 @@ impl<'a> ReadView<'a> {
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
         let fetch = fetch_limit(limit, sort, is_filtered);
         let needs_facts = only_keys || is_filtered || sort.is_some();
-        let wanted = Wanted { fetch, with_keys: only_keys, with_facts: needs_facts, counting };
-        let (mut candidates, count) = self.candidates(range, at, wanted);
+        let fetch_plan =
+            FetchPlan { fetch, with_keys: only_keys, with_facts: needs_facts, counting };
+        let (mut candidates, count) = self.candidates(range, at, fetch_plan);
         candidates.retain(|candidate| passes_filters(request, &candidate.found));
         if let Some(sort) = sort.filter(|_| !needs_values) {
             sort.apply(&mut candidates, |candidate, target| match target {
@@ -211,28 +212,33 @@ impl<'a> ReadView<'a> {
     }
 
     /// Lists the wanted pairs in the range, and counts its keys.
-    fn candidates(&self, range: &KeyRange, at: i64, wanted: Wanted) -> (Vec<Candidate>, i64) {
+    fn candidates(
+        &self,
+        range: &KeyRange,
+        at: i64,
+        fetch_plan: FetchPlan,
+    ) -> (Vec<Candidate>, i64) {
         let mut candidates = Vec::new();
         let mut count = 0;
         self.store.index.walk_while(range, |key, history| {
             if !self.meter.is_none_or(Meter::admit_key) {
                 return ControlFlow::Break(());
             }
-            if candidates.len() >= wanted.fetch {
-                if wanted.counting == Counting::Listed {
+            if candidates.len() >= fetch_plan.fetch {
+                if fetch_plan.counting == Counting::Listed {
                     return ControlFlow::Break(());
                 }
                 count += i64::from(history.row_at(at).is_some());
                 return ControlFlow::Continue(());
             }
-            let found = if wanted.with_facts {
+            let found = if fetch_plan.with_facts {
                 history.get(at)
             } else {
                 history.row_at(at).map(|modified| Found { modified, created: 0, version: 0 })
             };
             if let Some(found) = found {
                 count += 1;
-                let key = match wanted.with_keys {
+                let key = match fetch_plan.with_keys {
                     true => key.to_vec().into(),
                     false => Bytes::new(),
                 };

@@ -103,7 +103,7 @@ impl Store {
                 // The underlying rows may already belong to a different state.
                 return Err(EtcdError::Stopped.into());
             }
-            if !view.is_overtaken() {
+            if !view.is_stale() {
                 return outcome;
             }
         }

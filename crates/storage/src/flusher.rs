@@ -183,9 +183,9 @@ impl Shared {
 
     pub(super) fn publish_durable(&self, mark: Option<AppliedMark>) {
         self.durable.send_if_modified(|known| {
-            let is_news = *known != mark;
+            let has_changed = *known != mark;
             *known = mark;
-            is_news
+            has_changed
         });
     }
 }

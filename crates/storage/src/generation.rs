@@ -379,8 +379,9 @@ pub(super) fn catch_panic<T>(
 ) -> Result<T, EngineError> {
     catch_unwind(AssertUnwindSafe(open)).unwrap_or_else(|panic| {
         let owned = panic.downcast_ref::<String>().map(String::as_str);
-        let said = owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
-        Err(EngineError::Corrupt(format!("the engine panicked: {said}")))
+        let panic_message =
+            owned.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("no message");
+        Err(EngineError::Corrupt(format!("the engine panicked: {panic_message}")))
     })
 }
 

@@ -48,7 +48,7 @@ mod tests {
 
     /// No value wastes many pages or is split into many pieces.
     #[test]
-    fn little_room_is_wasted() {
+    fn space_overhead_is_small() {
         for value in (1..2_000_000).step_by(997) {
             let needed = (PAGE_OVERHEAD + 17 + value).div_ceil(PAGE);
             let (pages, pieces) = layout(17, value);
@@ -63,7 +63,7 @@ mod tests {
 
     /// Small values are not split, even if the key is long.
     #[test]
-    fn small_values_are_whole() {
+    fn small_values_are_not_split() {
         for value in [0, 1, 4_000, 8_000] {
             assert_eq!(next_piece(17, value, value), value);
         }

@@ -103,11 +103,11 @@ impl Disk for OverlayDisk {
 #[derive(Debug)]
 struct OverlayFile {
     below: Option<Arc<dyn File>>,
-    above: Mutex<Above>,
+    above: Mutex<OverlayState>,
 }
 
 #[derive(Debug, Default)]
-struct Above {
+struct OverlayState {
     blocks: BTreeMap<u64, Vec<u8>>,
     length: u64,
     /// How much of the underlying file is still valid. The overlay may have been truncated and then extended again.
@@ -117,14 +117,14 @@ struct Above {
 impl OverlayFile {
     fn over(below: Option<Arc<dyn File>>) -> io::Result<OverlayFile> {
         let length = below.as_ref().map_or(Ok(0), |file| file.len())?;
-        let above = Above { blocks: BTreeMap::new(), length, below_length: length };
+        let above = OverlayState { blocks: BTreeMap::new(), length, below_length: length };
         Ok(OverlayFile { below, above: Mutex::new(above) })
     }
 
     /// Fills `buffer` from the underlying file, with zeros past its valid length.
-    fn read_below(&self, above: &Above, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let n_there = above.below_length.saturating_sub(offset).min(buffer.len() as u64) as usize;
-        let (there, behind) = buffer.split_at_mut(n_there);
+    fn read_below(&self, above: &OverlayState, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let n_present = above.below_length.saturating_sub(offset).min(buffer.len() as u64) as usize;
+        let (there, behind) = buffer.split_at_mut(n_present);
         behind.fill(0);
         match &self.below {
             Some(file) if !there.is_empty() => file.read_exact_at(there, offset),
@@ -221,7 +221,7 @@ mod tests {
 
     /// Changes made through the overlay can be read back, and the underlying file is not modified.
     #[test]
-    fn nothing_reaches_the_file_below() {
+    fn writes_never_reach_the_underlying_file() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("file");
         let before: Vec<u8> = (0..20_000_u32).map(|n| n as u8).collect();

@@ -43,23 +43,23 @@ impl Drop for Scanning {
 pub(crate) struct ReadAhead {
     file: Arc<dyn File>,
     /// Identifies the current contents. Unique across all files.
-    edition: AtomicU64,
+    epoch: AtomicU64,
 }
 
 impl ReadAhead {
     pub(crate) fn new(file: Arc<dyn File>) -> ReadAhead {
-        ReadAhead { file, edition: AtomicU64::new(new_edition()) }
+        ReadAhead { file, epoch: AtomicU64::new(next_epoch()) }
     }
 
-    /// Starts a new edition after a write, which also invalidates data read during the write. A failed write counts
+    /// Starts a new epoch after a write, which also invalidates data read during the write. A failed write counts
     /// too, because it may be partial.
     fn changed(&self, outcome: io::Result<()>) -> io::Result<()> {
-        self.edition.store(new_edition(), Ordering::SeqCst);
+        self.epoch.store(next_epoch(), Ordering::SeqCst);
         outcome
     }
 }
 
-fn new_edition() -> u64 {
+fn next_epoch() -> u64 {
     static NEXT: AtomicU64 = AtomicU64::new(1);
     NEXT.fetch_add(1, Ordering::Relaxed)
 }
@@ -99,7 +99,7 @@ impl File for ReadAhead {
 /// What a scan has read ahead.
 #[derive(Default)]
 struct Window {
-    edition: u64,
+    epoch: u64,
     start: u64,
     bytes: Vec<u8>,
     /// Where the last read ended.
@@ -111,10 +111,10 @@ struct Window {
 impl Window {
     /// Returns the bytes if they are already in the window, or if reading ahead is worthwhile now.
     fn read(&mut self, from: &ReadAhead, offset: u64, len: usize) -> Option<&[u8]> {
-        let edition = from.edition.load(Ordering::SeqCst);
-        if edition != self.edition {
+        let epoch = from.epoch.load(Ordering::SeqCst);
+        if epoch != self.epoch {
             self.forget();
-            self.edition = edition;
+            self.epoch = epoch;
         }
         self.streak = if offset == self.next { self.streak.saturating_add(len) } else { len };
         self.next = offset.checked_add(len as u64)?;
@@ -208,7 +208,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_read_ahead_is_never_stale() {
+    fn read_ahead_data_is_never_stale() {
         let ((file, _), (other, _)) = (pages(0..100), pages(100..200));
         let _scanning = Scanning::begin();
         let up_to_20 = || (0..20).for_each(|number| assert_eq!(page(&file, number), Some(number)));

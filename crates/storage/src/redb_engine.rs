@@ -351,17 +351,17 @@ struct RedbView {
 impl RedbView {
     fn begin(database: &Arc<Database>) -> Result<Self, EngineError> {
         let transaction = database.begin_read().map_err(other)?;
-        let if_there = |table| match transaction.open_table(table) {
+        let open_if_exists = |table| match transaction.open_table(table) {
             Ok(rows) => Ok(Some(rows)),
             Err(redb::TableError::TableDoesNotExist(_)) => Ok(None),
             Err(error) => Err(table_error(error)),
         };
         let open = |keyspace: Keyspace| match keyspace.is_optional() {
-            true => if_there(table(keyspace)),
+            true => open_if_exists(table(keyspace)),
             false => transaction.open_table(table(keyspace)).map(Some).map_err(table_error),
         };
         let tables = Keyspace::ALL.into_iter().map(open).collect::<Result<_, _>>()?;
-        let pieces = if_there(PIECES)?;
+        let pieces = open_if_exists(PIECES)?;
         Ok(RedbView { tables, pieces, _database: database.clone() })
     }
 
@@ -613,7 +613,7 @@ mod tests {
 
     /// A redb file from another program is not accepted as a Quorate state.
     #[test]
-    fn foreign_file_is_refused() {
+    fn foreign_file_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         drop(Database::create(&path).unwrap());
@@ -623,7 +623,7 @@ mod tests {
 
     /// The version rises when data appears that older releases would ignore, and never falls.
     #[test]
-    fn the_version_tells_what_is_inside() {
+    fn format_version_reflects_the_contents() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         let engine = RedbEngine::create(&OsDisk, &path, OPTIONS).unwrap();
@@ -675,7 +675,7 @@ mod tests {
 
     /// A state from a newer version is reported as such, not as damaged.
     #[test]
-    fn newer_format_is_refused() {
+    fn newer_format_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         let engine = RedbEngine::create(&OsDisk, &path, OPTIONS).unwrap();

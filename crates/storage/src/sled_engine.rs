@@ -480,7 +480,7 @@ mod tests {
 
     /// A snapshot that a crash left unfinished does not prevent the next open.
     #[test]
-    fn unfinished_snapshot_is_no_damage() {
+    fn unfinished_snapshot_is_not_corruption() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         drop(SledEngine::create(&path, OPTIONS).unwrap());
@@ -490,7 +490,7 @@ mod tests {
 
     /// A sled database from another program is not accepted as a Quorate state.
     #[test]
-    fn foreign_database_is_refused() {
+    fn foreign_database_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
         drop(sled::Config::new().path(&path).flush_every_ms(None).open().unwrap());

@@ -49,12 +49,12 @@ pub struct StoppedMember {
 pub struct OpenMember {
     survivor: Survivor,
     owner: Owner,
-    hold: Hold,
+    held: HeldState,
 }
 
 /// The lock that keeps the server out, and any staged files. Both are released on drop.
 #[derive(Debug)]
-enum Hold {
+enum HeldState {
     Etcd(#[expect(dead_code, reason = "held, not read")] FileLock),
     Quorate(Stage),
 }
@@ -62,7 +62,7 @@ enum Hold {
 struct Stage {
     backend: Arc<Backend>,
     // Declared after the backend, so that its files are removed last.
-    _folder: tempfile::TempDir,
+    _temp_dir: tempfile::TempDir,
 }
 
 impl std::fmt::Debug for Stage {
@@ -196,14 +196,15 @@ impl StoppedMember {
         let Owner::Quorate(engine) = owner else {
             let claim = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
             let survivor = Survivor::open(&self.data_dir)?;
-            return Ok(OpenMember { survivor, owner, hold: Hold::Etcd(claim) });
+            return Ok(OpenMember { survivor, owner, held: HeldState::Etcd(claim) });
         };
-        let folder = tempfile::Builder::new().prefix("quorate-export-").tempdir_in(&self.scratch);
-        let folder = folder.map_err(StoppedError::Room)?;
+        let export_dir =
+            tempfile::Builder::new().prefix("quorate-export-").tempdir_in(&self.scratch);
+        let export_dir = export_dir.map_err(StoppedError::Room)?;
         let backend = match engine {
             // sled bypasses the `Disk` interface and writes on open, so work on a copy.
             EngineKind::Sled => {
-                let copy = folder.path().join(STATE);
+                let copy = export_dir.path().join(STATE);
                 let _member = self.open_state_lock()?;
                 copy_tree(&self.state(), &copy).map_err(StoppedError::Room)?;
                 self.open_state(&copy, engine, Arc::new(OsDisk))?
@@ -212,7 +213,7 @@ impl StoppedMember {
                 self.open_state(&self.state(), engine, Arc::new(OverlayDisk::default()))?
             }
         };
-        let stage = DataDir::new(folder.path(), Some(&self.data_dir.wal()));
+        let stage = DataDir::new(export_dir.path(), Some(&self.data_dir.wal()));
         let view = backend.view()?;
         let view = if extent == Extent::Outline { Outline::of(view)? } else { view };
         fs::DirBuilder::new()
@@ -222,8 +223,8 @@ impl StoppedMember {
             .and_then(|()| Image::new(view)?.write(&mut File::create_new(stage.database())?))
             .map_err(StoppedError::Room)?;
         let survivor = Survivor::open(&stage)?;
-        let hold = Hold::Quorate(Stage { backend, _folder: folder });
-        Ok(OpenMember { survivor, owner, hold })
+        let held = HeldState::Quorate(Stage { backend, _temp_dir: export_dir });
+        Ok(OpenMember { survivor, owner, held })
     }
 
     /// Opens a state exclusively.
@@ -234,16 +235,19 @@ impl StoppedMember {
         disk: Arc<dyn Disk>,
     ) -> Result<Arc<Backend>, StoppedError> {
         let options = BackendOptions { engine, disk, ..BackendOptions::default() };
-        self.when_free(|| Backend::open(path, options.clone()))
+        self.retry_while_locked(|| Backend::open(path, options.clone()))
     }
 
     /// Locks the state, so that no server starts while its files are copied.
     fn open_state_lock(&self) -> Result<Option<File>, StoppedError> {
         let options = BackendOptions::default();
-        self.when_free(|| super::generation::claim(&self.state(), &options))
+        self.retry_while_locked(|| super::generation::claim(&self.state(), &options))
     }
 
-    fn when_free<T>(&self, open: impl Fn() -> Result<T, StorageError>) -> Result<T, StoppedError> {
+    fn retry_while_locked<T>(
+        &self,
+        open: impl Fn() -> Result<T, StorageError>,
+    ) -> Result<T, StoppedError> {
         let deadline = self.lock_timeout.map(|lock_timeout| Instant::now() + lock_timeout);
         loop {
             match open() {
@@ -267,9 +271,9 @@ impl OpenMember {
 
     /// Bytes in use in the database.
     pub fn size_bytes(&self) -> u64 {
-        match &self.hold {
-            Hold::Etcd(_) => self.survivor.database().size(),
-            Hold::Quorate(stage) => stage.backend.sizes().in_use_bytes,
+        match &self.held {
+            HeldState::Etcd(_) => self.survivor.database().size(),
+            HeldState::Quorate(stage) => stage.backend.sizes().in_use_bytes,
         }
     }
 
@@ -303,13 +307,13 @@ impl Outline {
     /// newest row is found by binary search.
     fn of(view: Arc<dyn View>) -> Result<Arc<dyn View>, StorageError> {
         let has_rows_from = |revision: u64| -> Result<bool, StorageError> {
-            let mut is_there = false;
+            let mut has_any_row = false;
             let mut visit = |_: &[u8], _: &[u8]| {
-                is_there = true;
+                has_any_row = true;
                 ControlFlow::Break(())
             };
             view.scan(Keyspace::Key, &revision.to_be_bytes(), None, &mut visit)?;
-            Ok(is_there)
+            Ok(has_any_row)
         };
         let (mut newest, mut beyond) = (0, 1 << 63);
         while beyond - newest > 1 {

@@ -21,8 +21,8 @@ pub struct LogPlace {
 }
 
 impl LogPlace {
-    /// Whether `other` was written to the same log no earlier than `self`: at the same or a higher index, or by a later
-    /// leader, which may have truncated the log first.
+    /// Whether `other` was written to the same log no earlier than `self`. That holds if `other` has the same or a
+    /// higher index. It also holds if a later leader wrote `other`, because that leader may have truncated the log.
     pub fn is_reached_by(&self, other: &LogPlace) -> bool {
         let leader = |place: &LogPlace| match self.leader_member_id {
             0 => (place.term, 0),

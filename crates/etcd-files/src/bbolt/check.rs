@@ -51,7 +51,7 @@ impl Database {
 }
 
 /// A page still to be walked, with the range that its keys must be in.
-struct Todo {
+struct PendingPage {
     root: Root,
     depth: usize,
     low: Option<Bytes>,
@@ -104,7 +104,7 @@ impl Walk<'_> {
     }
 
     fn tree(&mut self, root: Root, has_buckets: bool) -> Result<()> {
-        let mut todo = vec![Todo { root, depth: 0, low: None, high: None }];
+        let mut todo = vec![PendingPage { root, depth: 0, low: None, high: None }];
         while let Some(next) = todo.pop() {
             let page = match &next.root {
                 Root::Inline(page) => page.clone(),
@@ -131,7 +131,7 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn keys(&mut self, page: &Page, todo: &Todo) {
+    fn keys(&mut self, page: &Page, todo: &PendingPage) {
         let mut last: Option<&[u8]> = None;
         for index in 0..page.count {
             let key = page.key_slice(index);
@@ -195,11 +195,11 @@ impl Walk<'_> {
     }
 }
 
-fn children(page: &Page, parent: &Todo, todo: &mut Vec<Todo>) {
+fn children(page: &Page, parent: &PendingPage, todo: &mut Vec<PendingPage>) {
     // Pushed in reverse, so that pages are walked in the order of their keys.
     for index in (0..page.count).rev() {
         let is_last = index + 1 == page.count;
-        todo.push(Todo {
+        todo.push(PendingPage {
             root: Root::Page(page.child(index)),
             depth: parent.depth + 1,
             low: Some(page.key(index)),

@@ -31,11 +31,11 @@ pub fn rewrite<F: Write + Seek>(
     file: F,
     path: &Path,
 ) -> Result<Layout> {
-    rewrite_judged(source, plan, file, path, |_, _, _| Ok(()))
+    rewrite_validated(source, plan, file, path, |_, _, _| Ok(()))
 }
 
 /// Like [`rewrite`], but first validates each copied row with `validate(bucket, key, value)`.
-pub fn rewrite_judged<F: Write + Seek>(
+pub fn rewrite_validated<F: Write + Seek>(
     source: &Database,
     plan: RewritePlan,
     file: F,

@@ -160,7 +160,7 @@ proptest! {
 
     /// Flipped bits never cause a panic or an infinite loop.
     #[test]
-    fn flipped_bits_are_survived(flips in prop::collection::vec((0.0..1.0f64, 0..8u32, any::<bool>()), 1..6)) {
+    fn flipped_bits_do_not_panic(flips in prop::collection::vec((0.0..1.0f64, 0..8u32, any::<bool>()), 1..6)) {
         let mut bytes = image(&BTreeMap::from([
             ("key".to_owned(), numbered(2000, 50)), ("meta".to_owned(), numbered(3, 8))]));
         for (at, bit, in_header) in flips {

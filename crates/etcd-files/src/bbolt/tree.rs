@@ -150,7 +150,7 @@ impl Tree {
 }
 
 /// A branch to write at the end of a level.
-struct Closing {
+struct FinishedPage {
     page: PageBuilder,
     /// Whether this is the only branch left to write on its level.
     is_whole_level: bool,
@@ -158,19 +158,19 @@ struct Closing {
 
 /// The last one or two branches of a level, each with at least two keys unless the level has only
 /// one.
-fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<Closing> {
+fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<FinishedPage> {
     let Some(mut previous) = previous else {
-        return vec![Closing { page: current, is_whole_level: true }];
+        return vec![FinishedPage { page: current, is_whole_level: true }];
     };
     if current.count() >= 2 {
-        let close = |page| Closing { page, is_whole_level: false };
+        let close = |page| FinishedPage { page, is_whole_level: false };
         return vec![close(previous), close(current)];
     }
     if previous.count() == 2 {
         for (mark, key) in current.entries() {
             previous.push(mark, key, &[]);
         }
-        return vec![Closing { page: previous, is_whole_level: true }];
+        return vec![FinishedPage { page: previous, is_whole_level: true }];
     }
     let mut last = PageBuilder::branch();
     if let Some((mark, key)) = previous.pop() {
@@ -180,6 +180,6 @@ fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<Closi
         last.push(mark, key, &[]);
     }
     current = last;
-    let close = |page| Closing { page, is_whole_level: false };
+    let close = |page| FinishedPage { page, is_whole_level: false };
     vec![close(previous), close(current)]
 }

@@ -46,7 +46,7 @@ pub(super) fn replace(path: &Path, plan: RewritePlan) -> Result<Defragmented> {
         // Clean up, but report the original error.
         let _ = fs::remove_file(&building);
     })?;
-    let folder = path.parent().unwrap_or(Path::new("."));
-    quorate_files::sync_folder(folder).map_err(Error::io("sync", folder))?;
+    let dir = path.parent().unwrap_or(Path::new("."));
+    quorate_files::sync_folder(dir).map_err(Error::io("sync", dir))?;
     Ok(Defragmented { before, after })
 }

@@ -40,7 +40,7 @@ impl DataDir {
         let Some(wal) = &self.wal else { return Some(PathBuf::from("wal")) };
         let member = resolve(&self.member());
         // The WAL path may itself be a symlink, either out of `member` or into it.
-        let paths = [resolve_folder(wal), resolve(wal)];
+        let paths = [resolve_parent(wal), resolve(wal)];
         paths.iter().find_map(|wal| wal.strip_prefix(&member).ok()).map(Path::to_owned)
     }
 
@@ -98,7 +98,7 @@ pub fn resolve(path: &Path) -> PathBuf {
 }
 
 /// Like [`resolve`], but does not follow a symlink in the last component.
-fn resolve_folder(path: &Path) -> PathBuf {
+fn resolve_parent(path: &Path) -> PathBuf {
     match (path.parent(), path.file_name()) {
         (Some(parent), Some(name)) => resolve(parent).join(name),
         _ => resolve(path),

@@ -1,7 +1,7 @@
 //! Determines a stopped member's cluster membership as of its consistent index.
 //!
 //! etcd 3.7 reads membership from the database. Up to 3.6, the source of truth is the v2 store in
-//! the newest `.snap` file plus later configuration changes; after a restore by etcdctl 3.4, the
+//! the newest `.snap` file plus later configuration changes. After a restore by etcdctl 3.4, the
 //! database even lists the old cluster's members. Names and client URLs come from the database, or
 //! from the log entries that publish them.
 

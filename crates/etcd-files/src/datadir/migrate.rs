@@ -77,7 +77,7 @@ pub fn migrate(
     if current == target {
         return Ok(Migrated::UpToDate);
     }
-    let outcome = match refusal(current, target, needs) {
+    let outcome = match rejection_reason(current, target, needs) {
         None => Migrated::Changed { from: current },
         Some(why) if is_forced => Migrated::Forced { why },
         Some(why) => return Err(Error::Refused(why)),
@@ -116,7 +116,7 @@ fn detect(database: &Database) -> Result<Schema> {
 }
 
 /// Why the migration is not possible, or `None` if it is.
-fn refusal(current: Schema, target: Schema, needs: Option<Schema>) -> Option<String> {
+fn rejection_reason(current: Schema, target: Schema, needs: Option<Schema>) -> Option<String> {
     if current.major != target.major {
         let why = "changing major storage version is not supported";
         return Some(format!("cannot create migration plan: {why}"));
@@ -180,20 +180,21 @@ mod tests {
     /// Known versions migrate in both directions. Other versions fail with etcd's messages.
     #[test]
     fn plans_match_etcd() {
-        assert_eq!(refusal(schema(7), schema(5), None), None);
-        assert_eq!(refusal(schema(5), schema(7), None), None);
+        assert_eq!(rejection_reason(schema(7), schema(5), None), None);
+        assert_eq!(rejection_reason(schema(5), schema(7), None), None);
         let unknown = "cannot create migration plan: version \"3.8.0\" is not supported".to_owned();
-        assert_eq!(refusal(schema(7), schema(9), None), Some(unknown.clone()));
-        assert_eq!(refusal(schema(8), schema(6), None), Some(unknown));
-        let major = refusal(schema(7), Schema { major: 4, minor: 0 }, None).unwrap_or_default();
+        assert_eq!(rejection_reason(schema(7), schema(9), None), Some(unknown.clone()));
+        assert_eq!(rejection_reason(schema(8), schema(6), None), Some(unknown));
+        let major =
+            rejection_reason(schema(7), Schema { major: 4, minor: 0 }, None).unwrap_or_default();
         assert!(major.ends_with("changing major storage version is not supported"), "{major}");
     }
 
     /// Newer log entries block a downgrade only to releases that cannot read them.
     #[test]
     fn newer_entries_block_a_downgrade() {
-        let barred = refusal(schema(7), schema(5), Some(schema(6))).unwrap_or_default();
-        assert!(barred.starts_with("cannot downgrade storage, WAL contains newer entries"));
-        assert_eq!(refusal(schema(7), schema(6), Some(schema(6))), None);
+        let blocked = rejection_reason(schema(7), schema(5), Some(schema(6))).unwrap_or_default();
+        assert!(blocked.starts_with("cannot downgrade storage, WAL contains newer entries"));
+        assert_eq!(rejection_reason(schema(7), schema(6), Some(schema(6))), None);
     }
 }

@@ -17,7 +17,7 @@ use super::bootstrap::{FIRST_TERM, create_log};
 use super::initial_cluster::{InitialCluster, InitialUrls, check_local_member};
 use super::layout::DataDir;
 use super::release::Release;
-use crate::bbolt::{BucketPlan, Changes, Database, RewritePlan, rewrite_judged};
+use crate::bbolt::{BucketPlan, Changes, Database, RewritePlan, rewrite_validated};
 use crate::disk::OsDisk;
 use crate::error::{Error, Result};
 use crate::rows::{self, Revision, RevisionKey, bucket, member_key, meta};
@@ -146,20 +146,20 @@ pub const UNFINISHED: &str = "member.tmp";
 struct Target {
     data_dir: DataDir,
     building: PathBuf,
-    made_root: bool,
+    created_root: bool,
 }
 
 impl Target {
     fn create(data_dir: &DataDir) -> Result<Target> {
         let building = data_dir.root().join(UNFINISHED);
-        let made_root = !data_dir.root().exists();
+        let created_root = !data_dir.root().exists();
         let snap = building.join("snap");
         fs::DirBuilder::new()
             .recursive(true)
             .owner_only()
             .create(&snap)
             .map_err(Error::io("create", &snap))?;
-        Ok(Target { data_dir: data_dir.clone(), building, made_root })
+        Ok(Target { data_dir: data_dir.clone(), building, created_root })
     }
 
     fn fill(
@@ -200,9 +200,9 @@ impl Target {
         let path = self.building.join("snap").join("db");
         let file = create(&path)?;
         file.lock().map_err(Error::io("lock", &path))?;
-        let judge =
+        let validate_row =
             |bucket: &str, key: &[u8], value: &[u8]| rows::check(source.path(), bucket, key, value);
-        let layout = rewrite_judged(source, plan, &file, &path, judge)?;
+        let layout = rewrite_validated(source, plan, &file, &path, validate_row)?;
         file.sync_all().map_err(Error::io("sync", &path))?;
         Ok((layout.size(), file))
     }
@@ -236,7 +236,7 @@ impl Target {
     /// Cleans up after a failure. Best effort, so that the original error is reported.
     fn discard(&self) {
         let _ = fs::remove_dir_all(&self.building);
-        if self.made_root {
+        if self.created_root {
             let _ = fs::remove_dir(self.data_dir.root());
         }
         if self.data_dir.wal_in_member().is_none() {
@@ -316,10 +316,10 @@ mod tests {
 
     /// A killed restore's remains are removed. A running restore and unrelated files are kept.
     #[test]
-    fn a_broken_off_restore_is_no_obstacle() {
-        let folder = tempfile::tempdir().unwrap();
-        let data_dir = DataDir::new(folder.path(), None);
-        let snap = folder.path().join(UNFINISHED).join("snap");
+    fn an_interrupted_restore_can_be_retried() {
+        let temp_dir = tempfile::tempdir().unwrap();
+        let data_dir = DataDir::new(temp_dir.path(), None);
+        let snap = temp_dir.path().join(UNFINISHED).join("snap");
         fs::create_dir_all(&snap).unwrap();
         let database = File::create(snap.join("db")).unwrap();
         database.lock().unwrap();
@@ -329,7 +329,7 @@ mod tests {
         check_target(&data_dir).unwrap();
         assert!(!snap.exists());
         fs::create_dir_all(&snap).unwrap();
-        File::create(folder.path().join("notes")).unwrap();
+        File::create(temp_dir.path().join("notes")).unwrap();
         let refused = check_target(&data_dir).unwrap_err().to_string();
         assert!(refused.contains("not empty") && snap.exists(), "{refused}");
     }

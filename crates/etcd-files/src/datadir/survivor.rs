@@ -38,7 +38,7 @@ pub struct Survivor {
     consistent_index: u64,
     tail: Tail,
     /// This member was the only voter, so every entry in its log was committed.
-    is_alone: bool,
+    is_sole_voter: bool,
 }
 
 impl Survivor {
@@ -63,11 +63,11 @@ impl Survivor {
         let entries = EntryReader::open(&disk, &wal)?;
         let (database, consistent_index) = newest_database(data_dir, &replay)?;
         let data_dir = data_dir.clone();
-        let is_alone = false;
+        let is_sole_voter = false;
         let mut survivor =
-            Survivor { data_dir, database, replay, entries, consistent_index, tail, is_alone };
+            Survivor { data_dir, database, replay, entries, consistent_index, tail, is_sole_voter };
         survivor.check_no_gap(&wal)?;
-        survivor.is_alone = survivor.is_only_voter();
+        survivor.is_sole_voter = survivor.is_only_voter();
         Ok(survivor)
     }
 
@@ -116,7 +116,7 @@ impl Survivor {
     /// Highest index known to be committed.
     pub fn commit_index(&self) -> u64 {
         let known = self.replay.hard_state.commit().max(self.consistent_index);
-        if self.is_alone { known.max(self.replay.last_index()) } else { known }
+        if self.is_sole_voter { known.max(self.replay.last_index()) } else { known }
     }
 
     /// Number of entries after the commit index.

@@ -16,26 +16,26 @@ use crate::snap;
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 struct Store {
-    root: Folder<Folder<IgnoredAny>>,
+    root: DirNode<DirNode<IgnoredAny>>,
 }
 
 #[derive(Deserialize)]
 #[serde(rename_all = "PascalCase")]
-struct Folder<T> {
+struct DirNode<T> {
     #[serde(default = "Option::default")]
     children: Option<BTreeMap<String, T>>,
 }
 
-impl<T> Default for Folder<T> {
-    fn default() -> Folder<T> {
-        Folder { children: None }
+impl<T> Default for DirNode<T> {
+    fn default() -> DirNode<T> {
+        DirNode { children: None }
     }
 }
 
 fn has_keys(json: &[u8]) -> bool {
     let store: Store = serde_json::from_slice(json).unwrap_or_default();
-    let folders = store.root.children.unwrap_or_default();
-    let keys = folders.get("1").and_then(|folder| folder.children.as_ref());
+    let dirs = store.root.children.unwrap_or_default();
+    let keys = dirs.get("1").and_then(|dir| dir.children.as_ref());
     keys.is_some_and(|keys| !keys.is_empty())
 }
 

@@ -11,7 +11,7 @@ use quorate_proto::{etcdserverpb, leasepb, raftpb};
 
 use super::state::State;
 use super::store::Changes;
-use super::txn::{self, Refusal, check_put};
+use super::txn::{self, Rejection, check_put};
 use super::{auth, permission, v2};
 use crate::decode_request;
 use crate::error::Result;
@@ -28,7 +28,7 @@ pub(super) enum Applied {
     /// The entry was applied, or was a no-op.
     Done,
     /// etcd would have returned this error.
-    Refused(Refusal),
+    Refused(Rejection),
     /// The entry cannot be applied offline. The reason follows "entry 7 cannot be applied: ".
     Impossible(&'static str),
 }
@@ -48,10 +48,10 @@ pub(super) fn apply(state: &mut State<'_>, entry: &raftpb::Entry) -> Result<Appl
     if let Some(v2) = &request.v2 {
         return Ok(v2::apply(state, &request, v2));
     }
-    if let Some(refusal) = permission::check(state, &request) {
-        return Ok(Applied::Refused(refusal));
+    if let Some(rejection) = permission::check(state, &request) {
+        return Ok(Applied::Refused(rejection));
     }
-    let refusal = match request {
+    let rejection = match request {
         InternalRaftRequest { put: Some(put), .. } => apply_put(state, &put)?,
         InternalRaftRequest { delete_range: Some(delete), .. } => {
             if state.has_alarm(AlarmType::Corrupt) {
@@ -86,12 +86,12 @@ pub(super) fn apply(state: &mut State<'_>, entry: &raftpb::Entry) -> Result<Appl
         // Names and addresses of members, reads, and the no-op requests of newer releases.
         _ => None,
     };
-    Ok(refusal.map_or(Applied::Done, Applied::Refused))
+    Ok(rejection.map_or(Applied::Done, Applied::Refused))
 }
 
-fn apply_put(state: &mut State<'_>, put: &PutRequest) -> Result<Option<Refusal>> {
-    if let Some(refusal) = blocking_alarm(state).or_else(|| check_put(state, put)) {
-        return Ok(Some(refusal));
+fn apply_put(state: &mut State<'_>, put: &PutRequest) -> Result<Option<Rejection>> {
+    if let Some(rejection) = blocking_alarm(state).or_else(|| check_put(state, put)) {
+        return Ok(Some(rejection));
     }
     let mut changes = Changes::begin(state);
     changes.put(put)?;
@@ -99,7 +99,7 @@ fn apply_put(state: &mut State<'_>, put: &PutRequest) -> Result<Option<Refusal>>
     Ok(None)
 }
 
-fn apply_txn(state: &mut State<'_>, request: &TxnRequest) -> Result<Option<Refusal>> {
+fn apply_txn(state: &mut State<'_>, request: &TxnRequest) -> Result<Option<Rejection>> {
     if state.has_alarm(AlarmType::Corrupt) {
         return Ok(Some("corrupt cluster"));
     }
@@ -117,7 +117,7 @@ fn has_put(txn: &TxnRequest) -> bool {
     })
 }
 
-fn blocking_alarm(state: &State<'_>) -> Option<Refusal> {
+fn blocking_alarm(state: &State<'_>) -> Option<Rejection> {
     if state.has_alarm(AlarmType::Corrupt) {
         return Some("corrupt cluster");
     }
@@ -125,7 +125,7 @@ fn blocking_alarm(state: &State<'_>) -> Option<Refusal> {
 }
 
 /// Schedules the compaction. The server that starts from the snapshot completes it.
-fn compact(state: &mut State<'_>, request: &CompactionRequest) -> Option<Refusal> {
+fn compact(state: &mut State<'_>, request: &CompactionRequest) -> Option<Rejection> {
     if state.has_alarm(AlarmType::Corrupt) {
         return Some("corrupt cluster");
     }
@@ -141,9 +141,9 @@ fn compact(state: &mut State<'_>, request: &CompactionRequest) -> Option<Refusal
     None
 }
 
-fn grant_lease(state: &mut State<'_>, request: &LeaseGrantRequest) -> Option<Refusal> {
-    if let Some(refusal) = blocking_alarm(state) {
-        return Some(refusal);
+fn grant_lease(state: &mut State<'_>, request: &LeaseGrantRequest) -> Option<Rejection> {
+    if let Some(rejection) = blocking_alarm(state) {
+        return Some(rejection);
     }
     if request.id == 0 {
         return Some("requested lease not found");
@@ -164,7 +164,7 @@ fn put_lease(state: &mut State<'_>, lease: leasepb::Lease) {
     state.leases.insert(lease.id, lease);
 }
 
-fn revoke_lease(state: &mut State<'_>, id: i64) -> Option<Refusal> {
+fn revoke_lease(state: &mut State<'_>, id: i64) -> Option<Rejection> {
     if state.has_alarm(AlarmType::Corrupt) {
         return Some("corrupt cluster");
     }

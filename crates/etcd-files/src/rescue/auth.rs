@@ -23,9 +23,9 @@ const BAD_HASH: Applied = Applied::Refused("password hash is not valid base64");
 
 /// Applies an auth request. Returns `None` for any other request.
 pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest) -> Option<Applied> {
-    let refusal = permission::check_admin(state, request).map(Applied::Refused);
+    let rejection = permission::check_admin(state, request).map(Applied::Refused);
     let authorized = |applied: &dyn Fn(&mut State<'_>) -> Applied, state: &mut State<'_>| {
-        Some(refusal.unwrap_or_else(|| applied(state)))
+        Some(rejection.unwrap_or_else(|| applied(state)))
     };
     let r = request;
     if r.auth_enable.is_some() {

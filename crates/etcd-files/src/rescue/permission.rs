@@ -12,7 +12,7 @@ use quorate_proto::etcdserverpb::{
 };
 
 use super::state::State;
-use super::txn::Refusal;
+use super::txn::Rejection;
 
 pub(super) const ROOT: &str = "root";
 
@@ -26,7 +26,7 @@ pub(super) struct Auth {
 }
 
 /// A permission that an entry requires.
-struct Need {
+struct RequiredAccess {
     key: Bytes,
     range_end: Bytes,
     is_write: bool,
@@ -47,7 +47,7 @@ impl Auth {
         role.map(|role| self.roles.insert(name, role)).is_ok()
     }
 
-    fn may(&self, roles: &[String], need: &Need) -> bool {
+    fn is_permitted(&self, roles: &[String], need: &RequiredAccess) -> bool {
         let roles = roles.iter().filter_map(|role| self.roles.get(role.as_bytes()));
         let permissions = roles.flat_map(|role| &role.key_permission);
         let fitting = permissions.filter(|permission| match permission.perm_type() {
@@ -101,7 +101,7 @@ impl Interval {
 }
 
 /// The error with which etcd would deny the request, if any.
-pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<Refusal> {
+pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<Rejection> {
     let auth = &state.auth;
     if !auth.is_enabled {
         return None;
@@ -130,12 +130,12 @@ pub(super) fn check(state: &State<'_>, request: &InternalRaftRequest) -> Option<
     if roles.iter().any(|role| role == ROOT) {
         return None;
     }
-    let is_allowed = needs.iter().all(|need| auth.may(roles, need));
+    let is_allowed = needs.iter().all(|need| auth.is_permitted(roles, need));
     (!is_allowed).then_some("permission denied")
 }
 
 /// Like [`check`], for requests that require root, such as user and role changes.
-pub(super) fn check_admin(state: &State<'_>, request: &InternalRaftRequest) -> Option<Refusal> {
+pub(super) fn check_admin(state: &State<'_>, request: &InternalRaftRequest) -> Option<Rejection> {
     if !state.auth.is_enabled {
         return None;
     }
@@ -148,7 +148,7 @@ pub(super) fn check_admin(state: &State<'_>, request: &InternalRaftRequest) -> O
     (!is_root).then_some("permission denied")
 }
 
-fn needs(state: &State<'_>, request: &InternalRaftRequest) -> Vec<Need> {
+fn needs(state: &State<'_>, request: &InternalRaftRequest) -> Vec<RequiredAccess> {
     let (mut needs, mut leases) = (Vec::new(), BTreeSet::new());
     if let Some(put) = &request.put {
         of_put(put, &mut needs, &mut leases);
@@ -166,18 +166,20 @@ fn needs(state: &State<'_>, request: &InternalRaftRequest) -> Vec<Need> {
     needs
 }
 
-fn of_put(put: &PutRequest, needs: &mut Vec<Need>, leases: &mut BTreeSet<i64>) {
+fn of_put(put: &PutRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeSet<i64>) {
     leases.insert(put.lease);
-    let need = |is_write| Need { key: put.key.clone(), range_end: Bytes::new(), is_write };
+    let need =
+        |is_write| RequiredAccess { key: put.key.clone(), range_end: Bytes::new(), is_write };
     needs.push(need(true));
     if put.prev_kv {
         needs.push(need(false));
     }
 }
 
-fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<Need>) {
+fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<RequiredAccess>) {
     let (key, range_end) = (&delete.key, &delete.range_end);
-    let need = |is_write| Need { key: key.clone(), range_end: range_end.clone(), is_write };
+    let need =
+        |is_write| RequiredAccess { key: key.clone(), range_end: range_end.clone(), is_write };
     needs.push(need(true));
     if delete.prev_kv {
         needs.push(need(false));
@@ -185,13 +187,13 @@ fn of_delete(delete: &DeleteRangeRequest, needs: &mut Vec<Need>) {
 }
 
 /// Using or revoking a lease requires write permission on all its keys.
-fn of_leases(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<Need>) {
+fn of_leases(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<RequiredAccess>) {
     leases.remove(&0);
     if leases.is_empty() {
         return;
     }
     let attached = state.live.iter().filter(|(_, live)| leases.contains(&live.lease));
-    needs.extend(attached.map(|(key, _)| Need {
+    needs.extend(attached.map(|(key, _)| RequiredAccess {
         key: key.clone(),
         range_end: Bytes::new(),
         is_write: true,
@@ -199,10 +201,10 @@ fn of_leases(state: &State<'_>, mut leases: BTreeSet<i64>, needs: &mut Vec<Need>
 }
 
 /// Requires the permissions of both branches, whichever runs.
-fn of_txn(txn: &TxnRequest, needs: &mut Vec<Need>, leases: &mut BTreeSet<i64>) {
+fn of_txn(txn: &TxnRequest, needs: &mut Vec<RequiredAccess>, leases: &mut BTreeSet<i64>) {
     for compare in &txn.compare {
         let (key, range_end) = (compare.key.clone(), compare.range_end.clone());
-        needs.push(Need { key, range_end, is_write: false });
+        needs.push(RequiredAccess { key, range_end, is_write: false });
     }
     for operation in txn.success.iter().chain(&txn.failure) {
         match &operation.request {
@@ -211,7 +213,7 @@ fn of_txn(txn: &TxnRequest, needs: &mut Vec<Need>, leases: &mut BTreeSet<i64>) {
             Some(Request::RequestTxn(inner)) => of_txn(inner, needs, leases),
             Some(Request::RequestRange(range)) => {
                 let (key, range_end) = (range.key.clone(), range.range_end.clone());
-                needs.push(Need { key, range_end, is_write: false });
+                needs.push(RequiredAccess { key, range_end, is_write: false });
             }
             None => {}
         }
@@ -240,16 +242,24 @@ mod tests {
         let r2 = vec![permission(Type::Readwrite, "c", "e"), permission(Type::Read, "k", "")];
         assert!(auth.add_role(Bytes::from_static(b"r2"), role(r2)));
         let roles = ["r1".to_owned(), "r2".to_owned(), "gone".to_owned()];
-        let may = |is_write, key: &'static str, end: &'static str| {
+        let is_permitted = |is_write, key: &'static str, end: &'static str| {
             let (key, range_end) =
                 (Bytes::from_static(key.as_bytes()), Bytes::from_static(end.as_bytes()));
-            auth.may(&roles, &Need { key, range_end, is_write })
+            auth.is_permitted(&roles, &RequiredAccess { key, range_end, is_write })
         };
-        assert!(may(true, "a", "e"));
-        assert!(may(true, "d", ""));
-        assert!(!may(true, "a", "e\0"));
-        assert!(!may(false, "b", "d"));
-        assert!(may(false, "k", "") && !may(true, "k", "") && !may(false, "k", "l"));
-        assert!(may(true, "y", "\0") && may(false, "x", "zz") && !may(false, "w", "\0"));
+        assert!(is_permitted(true, "a", "e"));
+        assert!(is_permitted(true, "d", ""));
+        assert!(!is_permitted(true, "a", "e\0"));
+        assert!(!is_permitted(false, "b", "d"));
+        assert!(
+            is_permitted(false, "k", "")
+                && !is_permitted(true, "k", "")
+                && !is_permitted(false, "k", "l")
+        );
+        assert!(
+            is_permitted(true, "y", "\0")
+                && is_permitted(false, "x", "zz")
+                && !is_permitted(false, "w", "\0")
+        );
     }
 }

@@ -11,20 +11,20 @@ use super::store::Changes;
 use crate::error::Result;
 
 /// The error with which etcd would reject an entry.
-pub(super) type Refusal = &'static str;
+pub(super) type Rejection = &'static str;
 
 /// Applies a transaction, or returns the error with which etcd would reject it.
-pub(super) fn apply(state: &mut State<'_>, txn: &TxnRequest) -> Result<Option<Refusal>> {
+pub(super) fn apply(state: &mut State<'_>, txn: &TxnRequest) -> Result<Option<Rejection>> {
     let mut chosen = Vec::new();
     choose(state, txn, &mut chosen)?;
     for operation in &chosen {
-        let refusal = match operation {
+        let rejection = match operation {
             Request::RequestPut(put) => check_put(state, put),
             Request::RequestRange(range) => check_range(state, range),
             Request::RequestDeleteRange(_) | Request::RequestTxn(_) => None,
         };
-        if refusal.is_some() {
-            return Ok(refusal);
+        if rejection.is_some() {
+            return Ok(rejection);
         }
     }
     let mut changes = Changes::begin(state);
@@ -122,7 +122,7 @@ fn holds(compare: &Compare, pair: &mvccpb::KeyValue) -> bool {
 }
 
 /// The checks of a put that depend on the state.
-pub(super) fn check_put(state: &State<'_>, put: &PutRequest) -> Option<Refusal> {
+pub(super) fn check_put(state: &State<'_>, put: &PutRequest) -> Option<Rejection> {
     if put.lease != 0 && !state.leases.contains_key(&put.lease) {
         return Some("requested lease not found");
     }
@@ -130,7 +130,7 @@ pub(super) fn check_put(state: &State<'_>, put: &PutRequest) -> Option<Refusal> 
     (needs_key && !state.live.contains_key(&put.key)).then_some("key not found")
 }
 
-fn check_range(state: &State<'_>, range: &RangeRequest) -> Option<Refusal> {
+fn check_range(state: &State<'_>, range: &RangeRequest) -> Option<Rejection> {
     match range.revision {
         0 => None,
         revision if revision > state.revision => {

@@ -10,8 +10,8 @@ use crate::rows::bucket;
 
 pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest, v2: &Request) -> Applied {
     let frees = [Action::Delete, Action::CompareAndDelete, Action::Expire].contains(&action_of(v2));
-    if let Some(refusal) = permission::check_admin(state, request) {
-        return Applied::Refused(refusal);
+    if let Some(rejection) = permission::check_admin(state, request) {
+        return Applied::Refused(rejection);
     }
     if state.has_alarm(AlarmType::Corrupt) {
         return Applied::Refused("corrupt cluster");
@@ -24,5 +24,5 @@ pub(super) fn apply(state: &mut State<'_>, request: &InternalRaftRequest, v2: &R
     for (key, value) in rows {
         state.change(bucket::V2, &key, value.map(|value| value.to_vec()));
     }
-    outcome.map_or_else(|refusal| Applied::Refused(refusal.code.message()), |_| Applied::Done)
+    outcome.map_or_else(|rejection| Applied::Refused(rejection.code.message()), |_| Applied::Done)
 }

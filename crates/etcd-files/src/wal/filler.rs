@@ -100,7 +100,7 @@ fn work(
     outbox: &SyncSender<Option<Prepared>>,
     is_stopping: &AtomicBool,
 ) {
-    let mut made = None;
+    let mut created = None;
     while let Ok(job) = inbox.recv() {
         match job {
             Job::Fill { path, from, to, write_end } => {
@@ -111,7 +111,7 @@ fn work(
             }
             Job::Prepare { path, bytes } => {
                 let prepared = prepare(disk, &path, bytes, is_stopping).ok();
-                made = Some(path);
+                created = Some(path);
                 if outbox.try_send(prepared).is_err() {
                     break;
                 }
@@ -119,7 +119,7 @@ fn work(
         }
     }
     // The writer renames a segment when it uses it, so this only removes an unused one.
-    if let Some(path) = made {
+    if let Some(path) = created {
         let _ = disk.remove_file(&path);
     }
 }

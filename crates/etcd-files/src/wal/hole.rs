@@ -21,7 +21,7 @@
 //!
 //! The third record was written after a sync that covered the first, and therefore the tear. The
 //! tear is then corruption. With less evidence, the tear is treated as crash damage and repaired.
-//! Corruption in the last batch or two therefore cannot be told from a crash.
+//! Corruption in the last batch or two therefore is indistinguishable from a crash.
 //!
 //! A record is verified against the stored checksum of its predecessor. The first one after a tear
 //! can only be verified by its successor. Only an unbroken chain counts, so remains of an older
@@ -67,7 +67,7 @@ impl Hole {
 }
 
 /// A frame that looks complete. Its checksum is not verified yet.
-struct Seen {
+struct ScannedRecord {
     kind: u8,
     crc: u32,
     data: Bytes,
@@ -121,11 +121,11 @@ impl Reader {
     /// Follows the chain at `start`. Returns where it ends and the record, if any, that proves a
     /// hole.
     fn follow(&mut self, start: u64, loses_entry: bool) -> Result<(u64, Option<u64>)> {
-        let Some(first) = self.seen_at(start)? else { return Ok((start + ALIGNMENT, None)) };
+        let Some(first) = self.record_at(start)? else { return Ok((start + ALIGNMENT, None)) };
         let mut proof = Proof { has_entry: loses_entry, is_batch_over: false };
         proof.take(first.kind);
         let (mut crc, mut at, mut end) = (first.crc, start + first.frame_len, start + ALIGNMENT);
-        while let Some(seen) = self.seen_at(at)? {
+        while let Some(seen) = self.record_at(at)? {
             if seen.crc != crc32c::crc32c_append(crc, &seen.data) {
                 break;
             }
@@ -142,7 +142,7 @@ impl Reader {
     }
 
     /// The frame at `at`, if the bytes there form a plausible one.
-    fn seen_at(&mut self, at: u64) -> Result<Option<Seen>> {
+    fn record_at(&mut self, at: u64) -> Result<Option<ScannedRecord>> {
         let head = self.read(at, HEAD_MAX)?;
         let Some(parsed) = parse(&head) else { return Ok(None) };
         let body_len = parsed.frame_len - HEADER as u64;
@@ -151,7 +151,12 @@ impl Reader {
             return Ok(None);
         }
         let data = body.slice(parsed.data_at..parsed.data_at + parsed.data_len);
-        Ok(Some(Seen { kind: parsed.kind, crc: parsed.crc, data, frame_len: parsed.frame_len }))
+        Ok(Some(ScannedRecord {
+            kind: parsed.kind,
+            crc: parsed.crc,
+            data,
+            frame_len: parsed.frame_len,
+        }))
     }
 }
 

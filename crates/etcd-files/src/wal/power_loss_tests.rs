@@ -53,7 +53,7 @@ proptest! {
     /// really written, and the log opens without reporting corruption. Batches end with a sync,
     /// optionally preceded by a hard state.
     #[test]
-    fn what_was_synced_survives(
+    fn synced_records_survive(
         seed: u64,
         prepare_ahead: bool,
         rounds in prop::collection::vec(
@@ -100,7 +100,7 @@ proptest! {
 
 /// A failed sync poisons the log, because the state on disk is unknown.
 #[test]
-fn a_failed_sync_is_final() {
+fn a_failed_sync_poisons_the_writer() {
     let options = Options { segment_bytes: 1 << 20, prepare_ahead: false };
     let disk = new_disk();
     let mut writer = log(&disk, options).unwrap();
@@ -136,10 +136,10 @@ fn creating_a_log_is_atomic() {
     for operations in 0..20 {
         let disk = new_disk();
         disk.fail_after(operations);
-        let made = log(&disk, options).is_ok();
+        let created = log(&disk, options).is_ok();
         disk.heal();
         disk.power_loss(PowerLoss::All);
-        if made {
+        if created {
             reopen(&disk, options);
         } else if !disk.exists(Path::new(DIR)) {
             log(&disk, options).unwrap();

@@ -305,7 +305,7 @@ proptest! {
 
     /// Whatever is appended, overwritten, cut and reopened is read back.
     #[test]
-    fn what_is_written_is_read(steps in steps()) {
+    fn written_records_are_read_back(steps in steps()) {
         let run = run(&steps);
         prop_assert_eq!(&read(&run.dir).unwrap().1, run.states.last().unwrap());
     }
@@ -313,7 +313,7 @@ proptest! {
     /// After a crash drops a sector or the end of the unsynced data, the log opens in a consistent
     /// state with everything that was synced, and accepts writes.
     #[test]
-    fn a_torn_tail_costs_only_what_was_not_synced(steps in steps(), at in 0.0..1.0f64, cut: bool) {
+    fn a_torn_tail_loses_only_unsynced_records(steps in steps(), at in 0.0..1.0f64, cut: bool) {
         let run = run(&steps);
         let mut bytes = fs::read(&run.last_segment).unwrap();
         let from = run.synced_bytes as usize;
@@ -341,7 +341,7 @@ proptest! {
 
     /// Arbitrary bytes never cause a panic.
     #[test]
-    fn any_bytes_are_survived(bytes in prop::collection::vec(any::<u8>(), 0..2000), zeros in 0..3usize) {
+    fn arbitrary_bytes_do_not_panic(bytes in prop::collection::vec(any::<u8>(), 0..2000), zeros in 0..3usize) {
         let temp = tempfile::tempdir().unwrap();
         let name = "0000000000000000-0000000000000000.wal";
         let mut bytes = bytes;

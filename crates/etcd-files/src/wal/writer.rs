@@ -277,11 +277,11 @@ impl Writer {
         &self.segments
     }
 
-    fn guard<T>(&mut self, act: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
+    fn guard<T>(&mut self, operation: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
         if self.is_poisoned {
             return Err(Error::Poisoned { path: self.dir.clone() });
         }
-        let result = act(self);
+        let result = operation(self);
         self.is_poisoned = result.is_err();
         result
     }

@@ -8,9 +8,9 @@ use std::time::{Duration, Instant};
 
 /// The path of a binary from one etcd release.
 ///
-/// Looked up in `$QUORATE_REFERENCE_DIR/<version>/<program>`, by default under `target/reference`
+/// Looked up in `$QUORATE_REFERENCE_DIR/<version>/<binary_path>`, by default under `target/reference`
 /// of the workspace.
-pub fn program(version: &str, name: &str) -> PathBuf {
+pub fn binary_path(version: &str, name: &str) -> PathBuf {
     let path = testbed::reference_home().join(version).join(name);
     assert!(
         path.exists(),
@@ -22,7 +22,7 @@ pub fn program(version: &str, name: &str) -> PathBuf {
 
 /// A tool with longer timeouts than the default 5 s, because the host may be busy.
 pub fn tool(version: &str, name: &str) -> Command {
-    let mut command = Command::new(program(version, name));
+    let mut command = Command::new(binary_path(version, name));
     command.env("ETCDCTL_COMMAND_TIMEOUT", "60s").env("ETCDCTL_DIAL_TIMEOUT", "30s");
     command
 }
@@ -58,11 +58,16 @@ impl Etcd {
         Etcd::start_as(version, data_dir, &[], &["--user", user])
     }
 
-    fn start_as(version: &'static str, data_dir: &Path, extra: &[&str], login: &[&str]) -> Etcd {
+    fn start_as(
+        version: &'static str,
+        data_dir: &Path,
+        extra: &[&str],
+        credentials: &[&str],
+    ) -> Etcd {
         let ports = testbed::free_ports(2).unwrap();
         let [client_url, peer_url] = [0, 1].map(|n| format!("http://127.0.0.1:{}", ports[n]));
         let log = std::fs::File::create(data_dir.with_extension("log")).unwrap();
-        let child = Command::new(program(version, "etcd"))
+        let child = Command::new(binary_path(version, "etcd"))
             .args(["--name", "m1", "--logger", "zap", "--data-dir"])
             .arg(data_dir)
             .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
@@ -76,11 +81,11 @@ impl Etcd {
             .spawn()
             .unwrap();
         let mut etcd = Etcd { version, child, client_url };
-        etcd.wait_until_ready(data_dir, login);
+        etcd.wait_until_ready(data_dir, credentials);
         etcd
     }
 
-    fn wait_until_ready(&mut self, data_dir: &Path, login: &[&str]) {
+    fn wait_until_ready(&mut self, data_dir: &Path, credentials: &[&str]) {
         let address = self.client_url.trim_start_matches("http://").to_owned();
         let deadline = Instant::now() + Duration::from_secs(60);
         while TcpStream::connect(&address).is_err() {
@@ -92,7 +97,7 @@ impl Etcd {
             std::thread::sleep(Duration::from_millis(20));
         }
         // A linearizable read waits for the leader.
-        self.ctl(&[login, &["get", "is-there-a-leader"]].concat());
+        self.ctl(&[credentials, &["get", "is-there-a-leader"]].concat());
     }
 
     /// Runs `etcdctl` of the same release against this server.

@@ -83,7 +83,7 @@ pub(crate) struct Found {
 
 /// What a compaction does to a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-struct Cut {
+struct CompactionPoint {
     /// Rows before this position are removed.
     keep_from: usize,
     /// The row at `keep_from` is at or below the compact revision and stays.
@@ -226,7 +226,7 @@ impl KeyIndex {
 
     /// Finds what a compaction at `at` keeps (etcd's `doCompact`). In the first generation that does not end before
     /// `at`, the newest row at or below `at` is kept, along with all later rows.
-    fn cut(&self, at: i64) -> Cut {
+    fn cut(&self, at: i64) -> CompactionPoint {
         let rows = self.rows.as_slice();
         let mut start = 0;
         while let Some(length) = rows[start..].iter().position(|row| row.is_tombstone()) {
@@ -240,8 +240,8 @@ impl KeyIndex {
             None => rows.len(),
         };
         match rows[start..end].iter().rposition(|row| row.main <= at) {
-            Some(offset) => Cut { keep_from: start + offset, has_kept_row: true },
-            None => Cut { keep_from: start, has_kept_row: false },
+            Some(offset) => CompactionPoint { keep_from: start + offset, has_kept_row: true },
+            None => CompactionPoint { keep_from: start, has_kept_row: false },
         }
     }
 

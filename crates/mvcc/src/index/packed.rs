@@ -38,16 +38,16 @@ impl<'a> Key<'a> {
 
 /// Describes a key's suffix.
 #[derive(Clone, Copy, Debug)]
-struct Rest {
+struct Suffix {
     /// The first bytes of the suffix as a number with the same ordering. Enough for most steps of a search.
     head: u32,
     /// The suffix's end offset in the node's bytes.
     end: u32,
 }
 
-impl Rest {
-    fn new(rest: &[u8], end: usize) -> Rest {
-        Rest { head: head(rest), end: offset(end) }
+impl Suffix {
+    fn new(rest: &[u8], end: usize) -> Suffix {
+        Suffix { head: head(rest), end: offset(end) }
     }
 }
 
@@ -56,7 +56,7 @@ pub(super) struct Packed<T> {
     /// The common prefix, followed by each key's suffix.
     bytes: Vec<u8>,
     n_shared: usize,
-    rests: Vec<Rest>,
+    rests: Vec<Suffix>,
     items: Vec<T>,
 }
 
@@ -122,7 +122,7 @@ impl<T> Packed<T> {
         let added = offset(rest.len());
         self.rests[position..].iter_mut().for_each(|rest| rest.end += added);
         make_room(&mut self.rests, 1, ITEMS_STEP);
-        self.rests.insert(position, Rest::new(rest, start + rest.len()));
+        self.rests.insert(position, Suffix::new(rest, start + rest.len()));
         make_room(&mut self.items, 1, ITEMS_STEP);
         self.items.insert(position, item);
     }
@@ -193,7 +193,7 @@ impl<T> Packed<T> {
         for position in keys {
             let rest = &self.bytes[self.rest(position)][more..];
             bytes.extend_from_slice(rest);
-            rests.push(Rest::new(rest, bytes.len()));
+            rests.push(Suffix::new(rest, bytes.len()));
         }
         Packed { bytes, n_shared, rests, items }
     }
@@ -207,7 +207,7 @@ impl<T> Packed<T> {
             let start = bytes.len();
             bytes.extend_from_slice(own);
             bytes.extend_from_slice(&self.bytes[self.rest(position)]);
-            Rest::new(&bytes[start..], bytes.len())
+            Suffix::new(&bytes[start..], bytes.len())
         });
         self.rests = rests.collect();
         self.bytes = bytes;
@@ -243,7 +243,7 @@ impl<T> Packer<T> {
             self.close();
         }
         self.open.bytes.extend_from_slice(key);
-        self.open.rests.push(Rest::new(key, self.open.bytes.len()));
+        self.open.rests.push(Suffix::new(key, self.open.bytes.len()));
         self.open.items.push(item);
     }
 

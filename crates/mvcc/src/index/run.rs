@@ -105,19 +105,19 @@ pub(crate) struct Sorter {
     runs: Vec<Run>,
     /// Each row of the batch: its key, then its numbers in block encoding.
     bytes: Vec<u8>,
-    places: Vec<Place>,
+    sort_entries: Vec<SortEntry>,
 }
 
 /// A row's position in the batch, and its current sort digit.
 #[derive(Clone, Copy, Debug)]
-struct Place {
+struct SortEntry {
     digit: u64,
     start: u32,
     key_end: u32,
     end: u32,
 }
 
-impl Place {
+impl SortEntry {
     fn key(self, batch: &[u8]) -> &[u8] {
         &batch[self.start as usize..self.key_end as usize]
     }
@@ -134,7 +134,12 @@ impl Sorter {
         for number in [main, sub, is_tombstone.into(), create_revision, version, lease] {
             put_number(&mut self.bytes, number.cast_unsigned());
         }
-        self.places.push(Place { digit: 0, start, key_end, end: offset(self.bytes.len()) });
+        self.sort_entries.push(SortEntry {
+            digit: 0,
+            start,
+            key_end,
+            end: offset(self.bytes.len()),
+        });
         if self.bytes.len() >= BATCH_BYTES {
             self.close();
         }
@@ -147,19 +152,20 @@ impl Sorter {
 
     fn close(&mut self) {
         let batch = &self.bytes[..];
-        sort(&mut self.places, batch);
+        sort(&mut self.sort_entries, batch);
         let (mut blocks, mut bytes) = (Vec::new(), Vec::new());
-        let mut places = self.places.drain(..).peekable();
-        while let Some(first_key) = places.peek().map(|place| place.key(batch)) {
+        let mut sort_entries = self.sort_entries.drain(..).peekable();
+        while let Some(first_key) = sort_entries.peek().map(|sort_entry| sort_entry.key(batch)) {
             let mut key_before = first_key;
             bytes.clear();
-            while let Some(place) = places.next_if(|_| bytes.len() < BLOCK_BYTES) {
-                let key = place.key(batch);
+            while let Some(sort_entry) = sort_entries.next_if(|_| bytes.len() < BLOCK_BYTES) {
+                let key = sort_entry.key(batch);
                 let n_shared = n_common(key_before, key);
                 put_number(&mut bytes, n_shared as u64);
                 put_number(&mut bytes, (key.len() - n_shared) as u64);
-                bytes
-                    .extend_from_slice(&batch[place.start as usize + n_shared..place.end as usize]);
+                bytes.extend_from_slice(
+                    &batch[sort_entry.start as usize + n_shared..sort_entry.end as usize],
+                );
                 key_before = key;
             }
             blocks.push(Block { first_key: first_key.into(), bytes: bytes[..].into() });
@@ -171,21 +177,21 @@ impl Sorter {
 
 /// Sorts a batch with an MSD radix sort, because comparing keys would rescan their long common prefixes. Each group is
 /// sorted by a digit made of the first bytes in which its keys differ. Rows with equal digits form a new group.
-fn sort(places: &mut [Place], batch: &[u8]) {
-    let mut groups = vec![(places, 0)];
-    while let Some((group, n_alike)) = groups.pop() {
-        let rests = group.iter().map(|place| &place.key(batch)[n_alike..]);
+fn sort(sort_entries: &mut [SortEntry], batch: &[u8]) {
+    let mut groups = vec![(sort_entries, 0)];
+    while let Some((group, prefix_len)) = groups.pop() {
+        let rests = group.iter().map(|sort_entry| &sort_entry.key(batch)[prefix_len..]);
         let common = rests.reduce(|common, rest| &common[..n_common(common, rest)]);
-        let n_alike = n_alike + common.map_or(0, <[u8]>::len);
-        for place in group.iter_mut() {
-            place.digit = digit(&place.key(batch)[n_alike..]);
+        let prefix_len = prefix_len + common.map_or(0, <[u8]>::len);
+        for sort_entry in group.iter_mut() {
+            sort_entry.digit = digit(&sort_entry.key(batch)[prefix_len..]);
         }
-        group.sort_unstable_by_key(|place| place.digit);
+        group.sort_unstable_by_key(|sort_entry| sort_entry.digit);
         for tied in group.chunk_by_mut(|a, b| a.digit == b.digit).filter(|tied| tied.len() > 1) {
-            match tied[0].key(batch).len() < n_alike + DIGIT_BYTES {
+            match tied[0].key(batch).len() < prefix_len + DIGIT_BYTES {
                 // Rows of the same key. They were added in revision order.
-                true => tied.sort_unstable_by_key(|place| place.start),
-                false => groups.push((tied, n_alike + DIGIT_BYTES)),
+                true => tied.sort_unstable_by_key(|sort_entry| sort_entry.start),
+                false => groups.push((tied, prefix_len + DIGIT_BYTES)),
             }
         }
     }

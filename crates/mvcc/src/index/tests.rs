@@ -136,7 +136,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 64, ..ProptestConfig::default() })]
 
     #[test]
-    fn it_equals_an_ordered_map(
+    fn index_matches_an_ordered_map(
         rows in prop::collection::vec(stored(), 0..3_000),
         n_threads in 1..=8_usize,
         steps in prop::collection::vec(step(), 1..2_000),

@@ -3,10 +3,10 @@
 use super::*;
 
 /// The requested revision (0 for the current one), the hash, and the response's compact revision.
-type Answer = (i64, u32, i64);
+type ExpectedHash = (i64, u32, i64);
 
 /// Checks the hashes before, during and after the pending physical compactions, which must not affect them.
-fn check(harness: &mut Harness, answers: &[Answer]) {
+fn check(harness: &mut Harness, answers: &[ExpectedHash]) {
     let ask = |harness: &Harness| {
         for (at, hash, compact_revision) in answers {
             let answer = harness.store.hash_kv(*at).unwrap();

@@ -18,7 +18,7 @@ use std::sync::Arc;
 
 /// A store with an applied index, driven like the apply thread drives it, with one batch per entry.
 pub(super) struct Harness {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     engine: EngineKind,
     pub(super) backend: Arc<Backend>,
     limits: WatchLimits,
@@ -39,11 +39,11 @@ impl Harness {
     }
 
     pub(super) fn on(engine: EngineKind, limits: WatchLimits) -> Harness {
-        let folder = tempfile::tempdir().unwrap();
-        let backend = open_backend(folder.path(), engine);
+        let dir = tempfile::tempdir().unwrap();
+        let backend = open_backend(dir.path(), engine);
         let Opened { store, writer, .. } = Store::open_with(Arc::clone(&backend), limits).unwrap();
         let compactions = Vec::new();
-        Harness { folder, engine, backend, limits, store, writer, compactions, index: 0 }
+        Harness { dir, engine, backend, limits, store, writer, compactions, index: 0 }
     }
 
     /// Rebuilds the in-memory state from the rows. An on-disk engine is closed and reopened.
@@ -56,7 +56,7 @@ impl Harness {
             self.store = parked.store;
             self.writer = parked.writer;
             self.compactions.clear();
-            self.backend = open_backend(self.folder.path(), self.engine);
+            self.backend = open_backend(self.dir.path(), self.engine);
         }
         let opened = Store::open_with(Arc::clone(&self.backend), self.limits).unwrap();
         self.store = opened.store;

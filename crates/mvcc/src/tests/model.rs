@@ -131,21 +131,22 @@ impl Model {
     /// For each key, the newest row up to `at` in the generation that applies at `at`. With `with_tombstone`, that row
     /// can be a tombstone.
     fn keep(&self, at: i64, with_tombstone: bool) -> Vec<&ModelRow> {
-        let mut lives: BTreeMap<&Bytes, Vec<Vec<&ModelRow>>> = BTreeMap::new();
+        let mut generations: BTreeMap<&Bytes, Vec<Vec<&ModelRow>>> = BTreeMap::new();
         for row in &self.rows {
-            let lives = lives.entry(&row.key).or_insert_with(|| vec![Vec::new()]);
-            lives.last_mut().unwrap().push(row);
+            let generations = generations.entry(&row.key).or_insert_with(|| vec![Vec::new()]);
+            generations.last_mut().unwrap().push(row);
             if row.is_tombstone {
-                lives.push(Vec::new());
+                generations.push(Vec::new());
             }
         }
         let mut keep = Vec::new();
-        for lives in lives.values() {
-            let is_last = |life: &Vec<&ModelRow>| std::ptr::eq(life, lives.last().unwrap());
-            let life = lives
-                .iter()
-                .find(|life| is_last(life) || life.last().is_some_and(|last| last.main >= at));
-            let newest = life.unwrap().iter().rev().find(|row| row.main <= at);
+        for generations in generations.values() {
+            let is_last =
+                |generation: &Vec<&ModelRow>| std::ptr::eq(generation, generations.last().unwrap());
+            let generation = generations.iter().find(|generation| {
+                is_last(generation) || generation.last().is_some_and(|last| last.main >= at)
+            });
+            let newest = generation.unwrap().iter().rev().find(|row| row.main <= at);
             keep.extend(newest.filter(|row| with_tombstone || !row.is_tombstone).copied());
         }
         keep

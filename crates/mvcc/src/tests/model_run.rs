@@ -168,11 +168,11 @@ impl Run {
             recent_revisions_max: 6,
             recent_bytes_max: 4000,
             serve_revisions_max: 2,
-            stretch_revisions_max: 3,
-            stretch_rows_max: 4,
-            stretch_bytes_max: 64,
+            chunk_revisions_max: 3,
+            chunk_rows_max: 4,
+            chunk_bytes_max: 64,
             message_bytes_max: 100,
-            sprint_revisions_max: 2,
+            final_catch_up_revisions_max: 2,
         };
         let harness = Harness::on(engine, limits);
         let streams = (0..N_STREAMS).map(|_| harness.store.watch_stream()).collect();
@@ -340,7 +340,7 @@ proptest! {
         for step in steps {
             run.step(step);
         }
-        run.check_the_end();
+        run.check_final_state();
     }
 }
 
@@ -354,6 +354,6 @@ proptest! {
         for step in steps {
             run.step(step);
         }
-        run.check_the_end();
+        run.check_final_state();
     }
 }

@@ -59,7 +59,7 @@ fn delete_starts_a_new_generation() {
 
 /// Rows match etcd's: keys of 17 or 18 bytes, with a whole pair or only the user key as the value.
 #[test]
-fn rows_are_etcds() {
+fn rows_match_etcd() {
     let mut harness = Harness::new();
     harness.put_leased("k", "v", 7);
     harness.delete("k", "");
@@ -91,7 +91,7 @@ fn a_transaction_takes_one_revision() {
 
 /// Entries in one batch see each other's changes. Readers see none of them until they are published.
 #[test]
-fn unpublished_changes_are_the_writers_own() {
+fn only_the_writer_sees_unpublished_changes() {
     let mut harness = Harness::new();
     let mut batch = harness.batch();
     let mut txn = harness.writer.txn(&mut batch);
@@ -109,7 +109,7 @@ fn unpublished_changes_are_the_writers_own() {
 
 /// Each change names the lease that the key was attached to before.
 #[test]
-fn changes_name_the_previous_lease() {
+fn changes_include_the_previous_lease() {
     let mut harness = Harness::new();
     assert_eq!(harness.put_leased("a", "1", 7).changes[0].previous_lease, 0);
     assert_eq!(harness.put_leased("a", "1", 8).changes[0].previous_lease, 7);
@@ -188,7 +188,7 @@ fn keys_only_has_no_lease_unless_sorted_by_value() {
 
 /// The revision of a read is checked against both ends of the history; the compact revision itself can be read.
 #[test]
-fn reads_are_refused_outside_the_history() {
+fn reads_outside_the_history_are_rejected() {
     let mut harness = Harness::new();
     for value in ["1", "2", "3"] {
         harness.put("a", value);
@@ -216,7 +216,7 @@ fn negative_revisions_match_etcd() {
 
 /// A retired store rejects reads, and its compactions do not touch its successor's rows.
 #[test]
-fn a_retired_store_does_nothing_more() {
+fn a_retired_store_rejects_operations() {
     let mut harness = Harness::new();
     harness.put("a", "1");
     harness.put("a", "2");
@@ -229,7 +229,7 @@ fn a_retired_store_does_nothing_more() {
 
 /// A compaction at an already compacted or future revision is rejected.
 #[test]
-fn compactions_only_go_forward() {
+fn compact_revision_only_increases() {
     let mut harness = Harness::new();
     harness.put("a", "1");
     harness.compact(2);
@@ -283,7 +283,7 @@ fn reopening_rebuilds_everything() {
 
 /// HashKV does not depend on the progress of a physical compaction.
 #[test]
-fn hash_kv_is_the_same_before_and_after_the_physical_part() {
+fn hash_kv_is_unchanged_by_physical_compaction() {
     let mut harness = Harness::new();
     for (key, value) in [("a", "1"), ("a", "2"), ("b", "1"), ("a", "3")] {
         harness.put(key, value);
@@ -332,7 +332,7 @@ fn a_streamed_range_is_pinned_to_its_first_chunk() {
 
 /// Every kind of read, before or after publishing, returns an in-memory row without copying it.
 #[test]
-fn every_read_gives_the_stored_row() {
+fn every_read_returns_the_stored_row() {
     let mut harness = Harness::new();
     let plain = request("k", "l");
     let by_value = RangeRequest { sort_target: SortTarget::Value.into(), ..plain.clone() };

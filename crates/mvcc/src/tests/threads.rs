@@ -111,7 +111,7 @@ impl Drop for SetOnDrop<'_> {
 
 /// Under full concurrency, no change is seen partially, out of order or not at all.
 #[test]
-fn everything_at_once_is_consistent() {
+fn concurrent_operations_are_consistent() {
     let queue_deliveries_max = 16;
     let limits = WatchLimits { queue_deliveries_max, ..WatchLimits::default() };
     let mut harness = Harness::with_limits(limits);

@@ -48,7 +48,7 @@ fn seen(deliveries: &[Delivery]) -> Vec<(String, i64)> {
 
 /// A watcher without a start revision sees the changes after the revision of its created message.
 #[test]
-fn a_watch_from_now_sees_what_comes_next() {
+fn a_watch_from_the_current_revision_gets_new_events() {
     let mut harness = Harness::new();
     harness.put("a", "1");
     let stream = harness.store.watch_stream();
@@ -66,7 +66,7 @@ fn a_watch_from_now_sees_what_comes_next() {
 
 /// A watcher that starts in the past gets the history first, from memory or storage, and then live events.
 #[test]
-fn a_watch_from_the_past_is_complete() {
+fn a_watch_from_a_past_revision_gets_every_event() {
     let mut harness = Harness::new();
     for n in 0..5 {
         harness.put(["a", "b"][n % 2], "v");
@@ -155,7 +155,7 @@ fn revisions_published_together_are_one_message() {
 
 /// A watcher waits for a future start revision, and gets no progress until then.
 #[test]
-fn a_future_start_waits() {
+fn a_watch_waits_for_a_future_start_revision() {
     let mut harness = Harness::new();
     let stream = harness.store.watch_stream();
     create(&stream, &watch("a", "", 3)).unwrap();
@@ -255,7 +255,7 @@ fn watch_ids_and_errors_match_etcd() {
 
 /// A canceled watcher gets a confirmation and no further events.
 #[test]
-fn a_canceled_watch_is_silent() {
+fn a_canceled_watch_gets_no_events() {
     let mut harness = Harness::new();
     let stream = harness.store.watch_stream();
     create(&stream, &watch("a", "", 0)).unwrap();

@@ -21,7 +21,7 @@ impl Hub {
         let Some(task) = self.plan(key, store) else { return true };
         let messages = self.read(&task, store);
         let mut state = self.state.lock();
-        self.conclude(&mut state, key, messages, store);
+        self.finish_catch_up(&mut state, key, messages, store);
         true
     }
 
@@ -46,23 +46,23 @@ impl Hub {
             return Ok((Vec::new(), task.from - 1));
         }
         let n_max = usize::try_from(task.to - task.from + 1).unwrap_or(usize::MAX);
-        let n_max = n_max.min(self.limits.stretch_revisions_max);
+        let n_max = n_max.min(self.limits.chunk_revisions_max);
         let recent = self.recent.lock().since(task.from, n_max);
-        let stretch = match recent {
+        let chunk = match recent {
             Some(events) => HistoryChunk::recent(events, task.from),
             None => history::read(store, &task.interest.range, task.from, task.to, &self.limits)?,
         };
         let mut messages = Messages::new(self.limits.message_bytes_max);
-        for events in &stretch.events {
+        for events in &chunk.events {
             if let Some(encoded) = task.interest.select(events, store) {
                 messages.push(events.revision(), encoded);
             }
         }
-        Ok((messages.finish(), stretch.reached))
+        Ok((messages.finish(), chunk.reached))
     }
 
     /// Sends the messages, and marks the watcher as synced if it has caught up.
-    fn conclude(
+    fn finish_catch_up(
         &self,
         state: &mut State,
         key: WatcherKey,
@@ -93,11 +93,11 @@ impl Hub {
             }
         }
         watcher.next = reached + 1;
-        let sprint_max = self.limits.sprint_revisions_max;
-        if state.served - reached > sprint_max as i64 {
+        let final_max = self.limits.final_catch_up_revisions_max;
+        if state.served - reached > final_max as i64 {
             return self.enqueue_behind([key]);
         }
-        let rest = self.recent.lock().since(reached + 1, sprint_max);
+        let rest = self.recent.lock().since(reached + 1, final_max);
         let Some(rest) = rest else { return self.enqueue_behind([key]) };
         // Revisions that are published but not yet served will reach this watcher through the normal fan-out.
         for events in rest.iter().take_while(|events| events.revision() <= state.served) {

@@ -54,7 +54,7 @@ fn read_key(
     to: i64,
     limits: &WatchLimits,
 ) -> Result<HistoryChunk, MvccError> {
-    let n_max = limits.stretch_revisions_max;
+    let n_max = limits.chunk_revisions_max;
     let mut rows = store.index.rows_between(key, from, to, n_max + 1);
     let mut reached = to;
     if rows.len() > n_max {
@@ -103,7 +103,7 @@ fn read_rows(
     store.rows.scan(Revision { main: from, sub: 0 }, to, |row, key, value| {
         if row.revision.main != current {
             // Stop only between revisions, because a revision is never split.
-            if n_rows >= limits.stretch_rows_max || collector.is_full(limits) {
+            if n_rows >= limits.chunk_rows_max || collector.is_full(limits) {
                 reached = row.revision.main - 1;
                 return ControlFlow::Break(());
             }
@@ -158,8 +158,7 @@ impl Collector {
     }
 
     fn is_full(&self, limits: &WatchLimits) -> bool {
-        self.revisions.len() >= limits.stretch_revisions_max
-            || self.bytes >= limits.stretch_bytes_max
+        self.revisions.len() >= limits.chunk_revisions_max || self.bytes >= limits.chunk_bytes_max
     }
 
     fn finish(self) -> Vec<Arc<RevisionEvents>> {

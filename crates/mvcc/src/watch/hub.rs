@@ -188,7 +188,7 @@ impl Hub {
         // Count the watcher first, so that every publish from here on wakes the fan-out thread.
         self.n_watchers.fetch_add(1, Ordering::SeqCst);
         self.serve_all(state, store);
-        let Some(id) = state.streams.entry(stream).or_default().allot(request.watch_id) else {
+        let Some(id) = state.streams.entry(stream).or_default().allocate(request.watch_id) else {
             self.n_watchers.fetch_sub(1, Ordering::SeqCst);
             return Err(WatchRefusal::DuplicateId);
         };
@@ -206,7 +206,7 @@ impl Hub {
         self.counters.watchers.add(1);
         self.counters.slow_watchers.add(1);
         let body = DeliveryBody::Created;
-        queue.push_answer(Delivery { watch_id: id, revision: state.served, body });
+        queue.push_control(Delivery { watch_id: id, revision: state.served, body });
         if start > state.served {
             self.enter_synced(state, key);
         } else {
@@ -222,7 +222,7 @@ impl Hub {
         let Some(key) = ids.and_then(|ids| ids.watchers.remove(&id)) else { return false };
         self.remove_watcher(&mut state, key);
         let revision = store.revision();
-        queue.push_answer(Delivery { watch_id: id, revision, body: DeliveryBody::Canceled });
+        queue.push_control(Delivery { watch_id: id, revision, body: DeliveryBody::Canceled });
         true
     }
 
@@ -243,7 +243,7 @@ impl Hub {
             ids.watchers.remove(&watcher.id);
         }
         let body = DeliveryBody::Compacted { compact_revision };
-        watcher.queue.push_answer(Delivery { watch_id: watcher.id, revision: 0, body });
+        watcher.queue.push_control(Delivery { watch_id: watcher.id, revision: 0, body });
     }
 
     fn remove_watcher(&self, state: &mut State, key: WatcherKey) -> Option<Watcher> {

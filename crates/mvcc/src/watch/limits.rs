@@ -22,16 +22,16 @@ pub struct WatchLimits {
     /// Revisions delivered to synced watchers per acquisition of the hub's lock.
     pub serve_revisions_max: usize,
     /// Revisions of history read at a time for one watcher, as in etcd.
-    pub stretch_revisions_max: usize,
+    pub chunk_revisions_max: usize,
     /// Rows scanned at a time for one watcher. The current revision is always completed.
-    pub stretch_rows_max: usize,
+    pub chunk_rows_max: usize,
     /// Bytes of pairs read at a time for one watcher. The current revision is always completed.
-    pub stretch_bytes_max: usize,
+    pub chunk_bytes_max: usize,
     /// Bytes of events in one history message, unless a single revision is larger. Well below what clients accept.
     pub message_bytes_max: usize,
     /// A watcher that lags by at most this many revisions catches up under the hub's lock, so that a fast writer cannot
     /// outrun it forever.
-    pub sprint_revisions_max: usize,
+    pub final_catch_up_revisions_max: usize,
 }
 
 impl Default for WatchLimits {
@@ -44,11 +44,11 @@ impl Default for WatchLimits {
             recent_revisions_max: 5_000,
             recent_bytes_max: 8 << 20,
             serve_revisions_max: 64,
-            stretch_revisions_max: 1000,
-            stretch_rows_max: 10_000,
-            stretch_bytes_max: 4 << 20,
+            chunk_revisions_max: 1000,
+            chunk_rows_max: 10_000,
+            chunk_bytes_max: 4 << 20,
             message_bytes_max: 1 << 20,
-            sprint_revisions_max: 64,
+            final_catch_up_revisions_max: 64,
         }
     }
 }

@@ -62,7 +62,7 @@ impl QueueState {
     }
 
     /// Whether there is enough room to make reading history worthwhile.
-    fn is_roomy(&self, limits: &WatchLimits) -> bool {
+    fn has_spare_capacity(&self, limits: &WatchLimits) -> bool {
         self.deliveries.len() <= limits.queue_deliveries_max / 2
             && self.bytes <= limits.queue_bytes_max / 2
     }
@@ -109,7 +109,7 @@ impl Queue {
 
     /// Queues a message that answers a request or ends a watcher. It needs no limit here, because the client's requests
     /// bound the number of these.
-    pub(super) fn push_answer(&self, delivery: Delivery) {
+    pub(super) fn push_control(&self, delivery: Delivery) {
         self.state.lock().deliveries.push_back((delivery, None));
         self.ready.notify_one();
     }
@@ -156,7 +156,7 @@ impl Queue {
         };
         state.bytes -= delivery.bytes();
         state.in_transit = (delivery.bytes(), part);
-        let starved = match state.is_roomy(&self.limits) {
+        let starved = match state.has_spare_capacity(&self.limits) {
             true => std::mem::take(&mut state.starved),
             false => Vec::new(),
         };

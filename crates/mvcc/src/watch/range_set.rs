@@ -40,14 +40,14 @@ impl RangeSet {
         }
         self.watchers.insert(range.clone(), BTreeSet::from([watcher]));
         self.unsorted.push(range.clone());
-        self.tidy();
+        self.rebuild_if_needed();
     }
 
     pub(super) fn remove(&mut self, range: &KeyRange, watcher: WatcherKey) {
         let Some(watchers) = self.watchers.get_mut(range) else { return };
         if watchers.remove(&watcher) && watchers.is_empty() {
             self.n_dead += 1;
-            self.tidy();
+            self.rebuild_if_needed();
         }
     }
 
@@ -85,7 +85,7 @@ impl RangeSet {
     }
 
     /// Rebuilds the tree if enough has changed since the last rebuild.
-    fn tidy(&mut self) {
+    fn rebuild_if_needed(&mut self) {
         let n_changed_max = UNSORTED_MAX + self.sorted.len() / 16;
         if self.unsorted.len() + self.n_dead <= n_changed_max {
             return;
@@ -138,7 +138,7 @@ mod tests {
     proptest! {
         /// After any sequence of additions and removals, the set finds the same watchers as a linear search.
         #[test]
-        fn finds_what_a_linear_search_finds(
+        fn lookup_matches_a_linear_search(
             steps in proptest::collection::vec((range(), 0..30u64, any::<bool>()), 1..300),
             probes in proptest::collection::vec(key(), 20),
         ) {
@@ -155,8 +155,8 @@ mod tests {
                 for probe in &probes {
                     let mut found: Vec<WatcherKey> = Vec::new();
                     set.find(probe, |watchers| found.extend(watchers));
-                    let holding = plain.iter().filter(|(range, _)| range.contains(probe));
-                    let mut expected: Vec<_> = holding.map(|(_, watcher)| *watcher).collect();
+                    let containing = plain.iter().filter(|(range, _)| range.contains(probe));
+                    let mut expected: Vec<_> = containing.map(|(_, watcher)| *watcher).collect();
                     found.sort_unstable();
                     expected.sort_unstable();
                     prop_assert_eq!(&found, &expected);

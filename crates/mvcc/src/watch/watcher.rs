@@ -92,7 +92,7 @@ pub(super) struct Watcher {
     /// The first revision that the watcher wants, possibly a future one.
     pub(super) start: i64,
     /// The start revision as the client sent it. 0 means "from now", which counts as already reached.
-    asked_start: i64,
+    requested_start: i64,
     /// While unsynced: the next revision to deliver.
     pub(super) next: i64,
     /// Whether the watcher is in the registry and has all events up to `State::served`.
@@ -118,7 +118,7 @@ impl Watcher {
             id,
             interest: request.interest,
             start,
-            asked_start: request.start_revision,
+            requested_start: request.start_revision,
             next: start,
             is_synced: false,
             may_fragment: request.may_fragment,
@@ -130,7 +130,7 @@ impl Watcher {
     /// Whether the watcher has all events up to `served` and did not request a later start
     /// (`etcd:server/storage/mvcc/watchable_store.go`, progressIfSync).
     pub(super) fn is_current(&self, served: i64) -> bool {
-        self.is_synced && self.asked_start <= served
+        self.is_synced && self.requested_start <= served
     }
 
     /// Whether a periodic progress message is due. A watcher that received events skips one tick.
@@ -164,9 +164,9 @@ pub(super) struct StreamIds {
 
 impl StreamIds {
     /// Returns the requested ID if it is free, or the next free ID if 0 was requested.
-    pub(super) fn allot(&mut self, asked: i64) -> Option<i64> {
-        if asked != 0 {
-            return (!self.watchers.contains_key(&asked)).then_some(asked);
+    pub(super) fn allocate(&mut self, requested: i64) -> Option<i64> {
+        if requested != 0 {
+            return (!self.watchers.contains_key(&requested)).then_some(requested);
         }
         while self.watchers.contains_key(&self.next_id) {
             self.next_id += 1;

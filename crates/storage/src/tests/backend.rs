@@ -219,7 +219,7 @@ fn failed_commit_poisons() {
 
 /// The flusher runs unprompted: after the interval, or immediately when enough rows are pending.
 #[test]
-fn flusher_needs_no_request() {
+fn flusher_runs_in_the_background() {
     for (flush_interval, flush_rows) in
         [(Duration::from_millis(1), usize::MAX), (Duration::from_secs(3600), 4)]
     {
@@ -258,10 +258,10 @@ fn writer_waits_for_the_disk() {
 /// The observer sees every commit, and the sizes track the rows.
 #[test]
 fn commits_are_observed() {
-    let n_heard = Arc::new(std::sync::atomic::AtomicU64::new(0));
-    let heard = n_heard.clone();
+    let n_observed = Arc::new(std::sync::atomic::AtomicU64::new(0));
+    let observed = n_observed.clone();
     let observe = move |_| {
-        heard.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
+        observed.fetch_add(1, std::sync::atomic::Ordering::SeqCst);
     };
     let directory = tempfile::tempdir().unwrap();
     let options =
@@ -276,7 +276,7 @@ fn commits_are_observed() {
     put(&backend, 1);
     backend.flush().unwrap();
     backend.flush().unwrap();
-    assert_eq!(n_heard.load(std::sync::atomic::Ordering::SeqCst), 1);
+    assert_eq!(n_observed.load(std::sync::atomic::Ordering::SeqCst), 1);
     assert!(backend.sizes().in_use_bytes > before.in_use_bytes);
     assert!(backend.sizes().total_bytes >= backend.sizes().in_use_bytes);
 }
@@ -351,15 +351,15 @@ fn closed_backend_returns_an_error() {
 
 /// After a rewrite and a restart, the reported size is never less than the data.
 fn sizes_survive_a_rewrite(engine: EngineKind) {
-    let folder = tempfile::tempdir().unwrap();
-    let backend = Backend::open(folder.path(), options(engine)).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let backend = Backend::open(dir.path(), options(engine)).unwrap();
     let value = Bytes::from(vec![7; 100_000]);
     let row = |main| Ok((Keyspace::Key, revision_key(main), value.clone()));
     backend.replace_all((1..=100).map(row), mark(100)).unwrap();
     let reopened = |backend: Arc<Backend>| {
         backend.close().unwrap();
         drop(backend);
-        let backend = Backend::open(folder.path(), options(engine)).unwrap();
+        let backend = Backend::open(dir.path(), options(engine)).unwrap();
         let sizes = backend.sizes();
         assert!(sizes.in_use_bytes >= 10_000_000, "{sizes:?}");
         assert!(sizes.total_bytes >= sizes.in_use_bytes, "{sizes:?}");

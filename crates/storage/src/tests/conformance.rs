@@ -1,6 +1,6 @@
 //! The conformance suite that every engine must pass. Each test covers one rule.
 //!
-//! Each test gets a [`Bench`], which creates the engine and, if it is persistent, reopens it.
+//! Each test gets a [`Fixture`], which creates the engine and, if it is persistent, reopens it.
 
 use crate::engine::{Change, Durability, Engine, EngineView};
 use crate::fault_engine::{FaultEngine, Faults};
@@ -19,14 +19,14 @@ const CACHE_BYTES: usize = 8 << 20;
 type Opener = fn(&Path) -> Result<Arc<dyn Engine>, EngineError>;
 
 /// One engine in its own directory.
-struct Bench {
+struct Fixture {
     directory: tempfile::TempDir,
     make: Opener,
     /// `None` for an engine that is not persistent.
     reopen: Option<Opener>,
 }
 
-impl Bench {
+impl Fixture {
     fn path(&self) -> PathBuf {
         self.directory.path().join("state")
     }
@@ -55,32 +55,32 @@ fn sled_options() -> SledOptions {
     SledOptions { cache_bytes: CACHE_BYTES, syncs: true }
 }
 
-fn redb() -> Bench {
-    Bench {
+fn redb() -> Fixture {
+    Fixture {
         directory: tempfile::tempdir().unwrap(),
         make: |path| Ok(Arc::new(RedbEngine::create(&OsDisk, path, redb_options())?)),
         reopen: Some(|path| Ok(Arc::new(RedbEngine::open(&OsDisk, path, redb_options())?))),
     }
 }
 
-fn sled() -> Bench {
-    Bench {
+fn sled() -> Fixture {
+    Fixture {
         directory: tempfile::tempdir().unwrap(),
         make: |path| Ok(Arc::new(SledEngine::create(path, sled_options())?)),
         reopen: Some(|path| Ok(Arc::new(SledEngine::open(path, sled_options())?))),
     }
 }
 
-fn memory() -> Bench {
-    Bench {
+fn memory() -> Fixture {
+    Fixture {
         directory: tempfile::tempdir().unwrap(),
         make: |_| Ok(Arc::new(MemoryEngine::default())),
         reopen: None,
     }
 }
 
-fn faultless() -> Bench {
-    Bench {
+fn faultless() -> Fixture {
+    Fixture {
         directory: tempfile::tempdir().unwrap(),
         make: |_| {
             let inner = Arc::new(MemoryEngine::default());
@@ -102,25 +102,25 @@ macro_rules! conformance {
 conformance! {
     get_finds_what_was_put
     later_commit_overrides
-    delete_removes_and_missing_is_no_error
+    delete_removes_rows_and_ignores_missing_keys
     keyspaces_are_isolated
     scan_is_ordered_and_half_open
     scan_stops_on_break
-    scan_of_nothing_visits_nothing
+    empty_scan_visits_no_rows
     keys_of_any_bytes_are_kept
     empty_and_long_values_are_kept
     long_values_shrink_and_grow
     neighbours_are_written_between_rows
-    get_many_answers_each_position
+    get_many_returns_a_result_per_key
     pinned_view_is_stable
     pinned_view_keeps_long_values
     latest_view_never_mixes_commits
     sizes_follow_the_rows
     rows_survive_a_reopen
     many_rows_survive_a_reopen
-    deferred_commits_are_there_after_a_synced_one
+    synced_commit_persists_deferred_commits
     empty_commit_is_allowed
-    readers_run_beside_a_writer
+    readers_run_concurrently_with_a_writer
 }
 
 fn put(keyspace: Keyspace, key: &[u8], value: &[u8]) -> Change {
@@ -161,32 +161,32 @@ fn keys(engine: &Arc<dyn Engine>, keyspace: Keyspace) -> Vec<Bytes> {
 }
 
 /// A committed row is found, and a missing one is not.
-fn get_finds_what_was_put(bench: &Bench) {
-    let engine = bench.make();
+fn get_finds_what_was_put(fixture: &Fixture) {
+    let engine = fixture.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1")]);
     assert_eq!(get(&engine, Keyspace::Key, b"a").as_deref(), Some(&b"1"[..]));
     assert_eq!(get(&engine, Keyspace::Key, b"b"), None);
 }
 
 /// The last write wins.
-fn later_commit_overrides(bench: &Bench) {
-    let engine = bench.make();
+fn later_commit_overrides(fixture: &Fixture) {
+    let engine = fixture.make();
     commit(&engine, &[put(Keyspace::Meta, b"a", b"1")]);
     commit(&engine, &[put(Keyspace::Meta, b"a", b"2")]);
     assert_eq!(get(&engine, Keyspace::Meta, b"a").as_deref(), Some(&b"2"[..]));
 }
 
 /// A removed row is gone, and removing a missing row has no effect.
-fn delete_removes_and_missing_is_no_error(bench: &Bench) {
-    let engine = bench.make();
+fn delete_removes_rows_and_ignores_missing_keys(fixture: &Fixture) {
+    let engine = fixture.make();
     commit(&engine, &[put(Keyspace::Lease, b"a", b"1"), put(Keyspace::Lease, b"b", b"2")]);
     commit(&engine, &[delete(Keyspace::Lease, b"a"), delete(Keyspace::Lease, b"c")]);
     assert_eq!(keys(&engine, Keyspace::Lease), ["b"]);
 }
 
 /// The same key in two keyspaces is two rows, and a scan stays within its keyspace.
-fn keyspaces_are_isolated(bench: &Bench) {
-    let engine = bench.make();
+fn keyspaces_are_isolated(fixture: &Fixture) {
+    let engine = fixture.make();
     let changes: Vec<_> =
         Keyspace::ALL.into_iter().map(|space| put(space, b"k", space.name().as_bytes())).collect();
     commit(&engine, &changes);
@@ -198,8 +198,8 @@ fn keyspaces_are_isolated(bench: &Bench) {
 }
 
 /// A scan is in byte order, includes its start and excludes its end.
-fn scan_is_ordered_and_half_open(bench: &Bench) {
-    let engine = bench.make();
+fn scan_is_ordered_and_half_open(fixture: &Fixture) {
+    let engine = fixture.make();
     let changes: Vec<_> =
         ["a", "b", "ba", "c", "d"].map(|key| put(Keyspace::Key, key.as_bytes(), b"")).into();
     commit(&engine, &changes);
@@ -217,8 +217,8 @@ fn scan_is_ordered_and_half_open(bench: &Bench) {
 }
 
 /// A visitor that breaks sees no more rows.
-fn scan_stops_on_break(bench: &Bench) {
-    let engine = bench.make();
+fn scan_stops_on_break(fixture: &Fixture) {
+    let engine = fixture.make();
     let changes: Vec<_> = (0..10_u8).map(|number| put(Keyspace::Key, &[number], b"")).collect();
     commit(&engine, &changes);
     let mut n_visited = 0;
@@ -232,23 +232,23 @@ fn scan_stops_on_break(bench: &Bench) {
 }
 
 /// A fresh engine has no rows in any keyspace.
-fn scan_of_nothing_visits_nothing(bench: &Bench) {
-    let engine = bench.make();
+fn empty_scan_visits_no_rows(fixture: &Fixture) {
+    let engine = fixture.make();
     for keyspace in Keyspace::ALL {
         assert!(keys(&engine, keyspace).is_empty());
     }
 }
 
 /// Keys with `0x00` or `0xff` bytes, and keys that are prefixes of each other, stay distinct and ordered.
-fn keys_of_any_bytes_are_kept(bench: &Bench) {
-    let engine = bench.make();
+fn keys_of_any_bytes_are_kept(fixture: &Fixture) {
+    let engine = fixture.make();
     let mut expected: Vec<Vec<u8>> =
         vec![vec![0], vec![0, 0], vec![0, 1], vec![255], vec![255, 255], vec![7; 300]];
     expected.sort();
     let changes: Vec<_> = expected.iter().map(|key| put(Keyspace::AuthUsers, key, b"x")).collect();
     commit(&engine, &changes);
     assert_eq!(keys(&engine, Keyspace::AuthUsers), expected);
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     assert_eq!(keys(&engine, Keyspace::AuthUsers), expected);
 }
 
@@ -259,26 +259,26 @@ fn long_value(length: usize, salt: u8) -> Vec<u8> {
 const LENGTHS: [usize; 9] = [0, 1, 4095, 4096, 4097, 8192, 100_000, 1 << 20, (3 << 19) + 1];
 
 /// Values from empty to larger than etcd's request limit round-trip exactly.
-fn empty_and_long_values_are_kept(bench: &Bench) {
-    let engine = bench.make();
+fn empty_and_long_values_are_kept(fixture: &Fixture) {
+    let engine = fixture.make();
     let key = |length: usize| (length as u64).to_be_bytes();
     for length in LENGTHS {
         commit(&engine, &[put(Keyspace::Key, &key(length), &long_value(length, 0))]);
     }
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     for length in LENGTHS {
         let value = get(&engine, Keyspace::Key, &key(length)).unwrap();
         assert!(value == long_value(length, 0), "a value of {length} bytes changed");
     }
     assert_eq!(keys(&engine, Keyspace::Key).len(), LENGTHS.len());
-    let blobs = bench.path().join("blobs");
+    let blobs = fixture.path().join("blobs");
     let n_blobs = std::fs::read_dir(blobs).map_or(0, Iterator::count);
     assert_eq!(n_blobs, 0, "sled put a page into a file that it never syncs");
 }
 
 /// No part of an older, longer value remains in a newer one.
-fn long_values_shrink_and_grow(bench: &Bench) {
-    let engine = bench.make();
+fn long_values_shrink_and_grow(fixture: &Fixture) {
+    let engine = fixture.make();
     for (salt, length) in [50_000, 10, 9_000, 0, 50_001].into_iter().enumerate() {
         let value = long_value(length, salt as u8);
         commit(&engine, &[put(Keyspace::Key, b"k", &value)]);
@@ -290,8 +290,8 @@ fn long_values_shrink_and_grow(bench: &Bench) {
 }
 
 /// Runs of new rows before, between and after existing ones, including long values and removals, affect no other row.
-fn neighbours_are_written_between_rows(bench: &Bench) {
-    let engine = bench.make();
+fn neighbours_are_written_between_rows(fixture: &Fixture) {
+    let engine = fixture.make();
     let row = |n: u8, length: usize| put(Keyspace::Key, &[n], &vec![n; length]);
     commit(&engine, &[row(40, 1), row(80, 70_000), row(120, 1), row(160, 1)]);
     let change = |n: u8| match n % 20 {
@@ -301,7 +301,7 @@ fn neighbours_are_written_between_rows(bench: &Bench) {
     };
     let mut changes: Vec<_> = (0..=255).filter(|n| *n != 120).map(change).collect();
     commit(&engine, &changes);
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     changes.push(row(120, 1));
     let view = engine.latest().unwrap();
     for Change { keyspace, key, value } in &changes {
@@ -313,8 +313,8 @@ fn neighbours_are_written_between_rows(bench: &Bench) {
 }
 
 /// Each result has its key's position, whether the keys are sorted, unsorted, repeated or absent.
-fn get_many_answers_each_position(bench: &Bench) {
-    let engine = bench.make();
+fn get_many_returns_a_result_per_key(fixture: &Fixture) {
+    let engine = fixture.make();
     let key = |number: u32| number.to_be_bytes();
     let changes: Vec<_> =
         (0..300).map(|number| put(Keyspace::Key, &key(number * 2), &key(number))).collect();
@@ -331,8 +331,8 @@ fn get_many_answers_each_position(bench: &Bench) {
 }
 
 /// A pinned view shows neither later puts, nor later removals, nor later values.
-fn pinned_view_is_stable(bench: &Bench) {
-    let engine = bench.make();
+fn pinned_view_is_stable(fixture: &Fixture) {
+    let engine = fixture.make();
     let key = |number: u32| number.to_be_bytes();
     let changes: Vec<_> =
         (0..1000).map(|number| put(Keyspace::Key, &key(number), b"old")).collect();
@@ -357,8 +357,8 @@ fn pinned_view_is_stable(bench: &Bench) {
 }
 
 /// A pinned view still has a long value that was replaced or removed since.
-fn pinned_view_keeps_long_values(bench: &Bench) {
-    let engine = bench.make();
+fn pinned_view_keeps_long_values(fixture: &Fixture) {
+    let engine = fixture.make();
     let value = long_value(20_000, 1);
     commit(&engine, &[put(Keyspace::Key, b"a", &value), put(Keyspace::Key, b"b", &value)]);
     let view = engine.pin().unwrap();
@@ -374,8 +374,8 @@ fn pinned_view_keeps_long_values(bench: &Bench) {
 }
 
 /// After a later commit, a latest view either returns its own rows or fails.
-fn latest_view_never_mixes_commits(bench: &Bench) {
-    let engine = bench.make();
+fn latest_view_never_mixes_commits(fixture: &Fixture) {
+    let engine = fixture.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1"), put(Keyspace::Key, b"b", b"1")]);
     let view = engine.latest().unwrap();
     commit(&engine, &[put(Keyspace::Key, b"a", b"2"), put(Keyspace::Key, b"b", b"2")]);
@@ -392,8 +392,8 @@ fn latest_view_never_mixes_commits(bench: &Bench) {
 }
 
 /// The bytes in use equal the size of the live keys and values, after any overwrites and removals.
-fn sizes_follow_the_rows(bench: &Bench) {
-    let engine = bench.make();
+fn sizes_follow_the_rows(fixture: &Fixture) {
+    let engine = fixture.make();
     assert_eq!(engine.sizes().in_use, 0);
     commit(&engine, &[put(Keyspace::Key, b"aa", &[0; 100]), put(Keyspace::Lease, b"b", b"xyz")]);
     assert_eq!(engine.sizes().in_use, 106);
@@ -401,24 +401,24 @@ fn sizes_follow_the_rows(bench: &Bench) {
     assert_eq!(engine.sizes().in_use, 10_006);
     commit(&engine, &[put(Keyspace::Key, b"aa", b"-"), delete(Keyspace::Lease, b"b")]);
     assert_eq!(engine.sizes().in_use, 3);
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     assert_eq!(engine.sizes().in_use, 3);
     assert!(engine.sizes().total >= 3);
 }
 
 /// Committed rows survive closing and reopening the engine.
-fn rows_survive_a_reopen(bench: &Bench) {
-    let engine = bench.make();
+fn rows_survive_a_reopen(fixture: &Fixture) {
+    let engine = fixture.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1"), put(Keyspace::Meta, b"m", b"2")]);
     commit(&engine, &[delete(Keyspace::Key, b"a")]);
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     assert_eq!(get(&engine, Keyspace::Key, b"a"), None);
     assert_eq!(get(&engine, Keyspace::Meta, b"m").as_deref(), Some(&b"2"[..]));
 }
 
 /// The same for more rows than fit into a few pages.
-fn many_rows_survive_a_reopen(bench: &Bench) {
-    let engine = bench.make();
+fn many_rows_survive_a_reopen(fixture: &Fixture) {
+    let engine = fixture.make();
     let key = |number: u64| number.to_be_bytes();
     for round in 0..10 {
         let numbers = round * 500..(round + 1) * 500;
@@ -426,32 +426,32 @@ fn many_rows_survive_a_reopen(bench: &Bench) {
             numbers.map(|number| put(Keyspace::Key, &key(number), &[7; 100])).collect();
         commit(&engine, &changes);
     }
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     let expected: Vec<_> = (0..5000).map(|number| key(number).to_vec()).collect();
     assert_eq!(keys(&engine, Keyspace::Key), expected);
 }
 
 /// Deferred commits become durable with the next synced one.
-fn deferred_commits_are_there_after_a_synced_one(bench: &Bench) {
-    let engine = bench.make();
+fn synced_commit_persists_deferred_commits(fixture: &Fixture) {
+    let engine = fixture.make();
     engine.commit(&[put(Keyspace::Key, b"a", b"1")], Durability::Deferred).unwrap();
     assert_eq!(get(&engine, Keyspace::Key, b"a").as_deref(), Some(&b"1"[..]));
     commit(&engine, &[put(Keyspace::Key, b"b", b"2")]);
-    let engine = bench.reopen(engine);
+    let engine = fixture.reopen(engine);
     assert_eq!(keys(&engine, Keyspace::Key), ["a", "b"]);
 }
 
 /// An empty commit succeeds and changes nothing.
-fn empty_commit_is_allowed(bench: &Bench) {
-    let engine = bench.make();
+fn empty_commit_is_allowed(fixture: &Fixture) {
+    let engine = fixture.make();
     commit(&engine, &[put(Keyspace::Key, b"a", b"1")]);
     commit(&engine, &[]);
     assert_eq!(keys(&engine, Keyspace::Key), ["a"]);
 }
 
 /// During commits, a pinned view always has the same rows, and a point read never misses a row.
-fn readers_run_beside_a_writer(bench: &Bench) {
-    let engine = bench.make();
+fn readers_run_concurrently_with_a_writer(fixture: &Fixture) {
+    let engine = fixture.make();
     let key = |number: u32| number.to_be_bytes();
     commit(&engine, &[put(Keyspace::Key, &key(0), &long_value(9_000, 0))]);
     std::thread::scope(|scope| {

@@ -33,7 +33,7 @@ fn put(backend: &Backend, rows: std::ops::Range<u32>, index: u64) {
 /// damaged, or open at its last or previous commit with the matching applied mark, so that log replay can continue.
 /// redb 4.4 treats some of these cases as an empty database.
 #[test]
-fn a_damaged_database_is_never_an_empty_one() {
+fn a_damaged_database_never_opens_as_empty() {
     for quick_repair_from in [u64::MAX, 0] {
         damage_everywhere(&BackendOptions { quick_repair_from, ..BackendOptions::default() });
     }

@@ -9,7 +9,7 @@ fn open(path: &Path, engine: EngineKind) -> Result<Arc<Backend>, StorageError> {
     Backend::open(path, BackendOptions { engine, ..BackendOptions::default() })
 }
 
-fn refusal(path: &Path, engine: EngineKind) -> StorageError {
+fn open_error(path: &Path, engine: EngineKind) -> StorageError {
     match open(path, engine) {
         Ok(_) => panic!("opened what should have been refused"),
         Err(error) => error,
@@ -24,9 +24,9 @@ fn fresh(engine: EngineKind) -> tempfile::TempDir {
 
 /// A state from the other engine is rejected with that engine's name, and still opens with it.
 #[test]
-fn state_of_the_other_engine_is_refused() {
+fn state_of_the_other_engine_is_rejected() {
     let directory = fresh(EngineKind::Redb);
-    let error = refusal(directory.path(), EngineKind::Sled);
+    let error = open_error(directory.path(), EngineKind::Sled);
     assert!(matches!(error, StorageError::Refused { .. }));
     let text = error.to_string();
     assert!(text.contains("CURRENT") && text.contains("--storage-engine"), "{text}");
@@ -35,10 +35,10 @@ fn state_of_the_other_engine_is_refused() {
 
 /// A second open of the same state is rejected while the first is open.
 #[test]
-fn state_in_use_is_refused() {
+fn state_in_use_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     let first = open(directory.path(), EngineKind::Redb).unwrap();
-    let error = refusal(directory.path(), EngineKind::Redb);
+    let error = open_error(directory.path(), EngineKind::Redb);
     assert!(error.to_string().contains("in use by another process"), "{error}");
     drop(first);
     open(directory.path(), EngineKind::Redb).unwrap();
@@ -46,23 +46,23 @@ fn state_in_use_is_refused() {
 
 /// A layout from a newer version is reported as such.
 #[test]
-fn newer_layout_is_refused() {
+fn newer_layout_is_rejected() {
     let directory = fresh(EngineKind::Redb);
     let current = directory.path().join("CURRENT");
     let text = fs::read_to_string(&current).unwrap().replace("quorate-state 1", "quorate-state 2");
     fs::write(&current, text).unwrap();
-    let text = refusal(directory.path(), EngineKind::Redb).to_string();
+    let text = open_error(directory.path(), EngineKind::Redb).to_string();
     assert!(text.contains("newer version"), "{text}");
 }
 
 /// A `CURRENT` with a flipped bit is rejected, not repaired by guessing.
 #[test]
-fn damaged_current_is_refused() {
+fn damaged_current_is_rejected() {
     let directory = fresh(EngineKind::Redb);
     let current = directory.path().join("CURRENT");
     let text = fs::read_to_string(&current).unwrap().replace("generation 1", "generation 3");
     fs::write(&current, text).unwrap();
-    let text = refusal(directory.path(), EngineKind::Redb).to_string();
+    let text = open_error(directory.path(), EngineKind::Redb).to_string();
     assert!(text.contains("checksum"), "{text}");
 }
 
@@ -71,17 +71,17 @@ fn damaged_current_is_refused() {
 fn lost_current_does_not_lose_the_state() {
     let directory = fresh(EngineKind::Redb);
     fs::remove_file(directory.path().join("CURRENT")).unwrap();
-    let error = refusal(directory.path(), EngineKind::Redb);
+    let error = open_error(directory.path(), EngineKind::Redb);
     assert!(matches!(error, StorageError::Refused { .. }), "{error}");
     assert!(directory.path().join("000001.redb").exists());
 }
 
 /// Another program's directory is rejected and left unchanged.
 #[test]
-fn foreign_directory_is_refused() {
+fn foreign_directory_is_rejected() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join("db"), "of another program").unwrap();
-    let text = refusal(directory.path(), EngineKind::Redb).to_string();
+    let text = open_error(directory.path(), EngineKind::Redb).to_string();
     assert!(text.contains("--data-dir"), "{text}");
 }
 
@@ -91,7 +91,7 @@ fn damaged_database_is_an_error() {
     for bytes in [Vec::new(), b"no database".to_vec(), vec![0; 100_000], vec![255; 100_000]] {
         let directory = fresh(EngineKind::Redb);
         fs::write(directory.path().join("000001.redb"), bytes).unwrap();
-        let error = refusal(directory.path(), EngineKind::Redb);
+        let error = open_error(directory.path(), EngineKind::Redb);
         assert!(error.to_string().contains("000001.redb") && error.is_fatal(), "{error}");
     }
 }

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 const STATE: &str = "/data/state";
 const ROUNDS: u64 = 60;
-pub(super) const LIVES: u64 = 3;
+pub(super) const RUNS: u64 = 3;
 
 struct Round {
     seed: u64,
@@ -42,17 +42,17 @@ impl Round {
     fn run(&self) -> Result<(), String> {
         let disk = LossyDisk::default();
         let mut history = History::default();
-        for life in 0..LIVES {
-            let (steps, n_operations) = plan_run(self.seed, life);
+        for run_index in 0..RUNS {
+            let (steps, n_operations) = plan_run(self.seed, run_index);
             let backend = Backend::open(Path::new(STATE), self.options(&disk))
-                .map_err(|error| format!("life {life}: {error}"))?;
-            history.check(&backend).map_err(|error| format!("life {life}: {error}"))?;
+                .map_err(|error| format!("run {run_index}: {error}"))?;
+            history.check(&backend).map_err(|error| format!("run {run_index}: {error}"))?;
             // The disk fails in the middle of a commit, and the power is lost at that point.
             disk.fail_after(n_operations);
-            history.live(&backend, &steps, |_| {});
+            history.run_steps(&backend, &steps, |_| {});
             let loss = match self.loss {
                 PowerLoss::All => PowerLoss::All,
-                PowerLoss::RandomBlocks(seed) => PowerLoss::RandomBlocks(seed * LIVES + life),
+                PowerLoss::RandomBlocks(seed) => PowerLoss::RandomBlocks(seed * RUNS + run_index),
             };
             disk.power_loss(loss);
         }
@@ -75,10 +75,10 @@ pub(super) fn options(engine: EngineKind, sync: SyncPolicy) -> BackendOptions {
 }
 
 /// The steps of one run, and the number of disk operations after which it ends.
-pub(super) fn plan_run(seed: u64, life: u64) -> (Vec<Step>, u64) {
+pub(super) fn plan_run(seed: u64, run_index: u64) -> (Vec<Step>, u64) {
     let mut bytes = [0; 32];
     bytes[..8].copy_from_slice(&seed.to_le_bytes());
-    bytes[8..16].copy_from_slice(&life.to_le_bytes());
+    bytes[8..16].copy_from_slice(&run_index.to_le_bytes());
     let rng = TestRng::from_seed(RngAlgorithm::ChaCha, &bytes);
     let mut runner = TestRunner::new_with_rng(Config::default(), rng);
     let steps = proptest::collection::vec(Step::any(), 1..40);
@@ -143,14 +143,19 @@ impl History {
     }
 
     /// Runs steps until the disk fails, and reports the index of each durable mark.
-    pub(super) fn live(&mut self, backend: &Backend, steps: &[Step], tell: impl Fn(u64)) {
+    pub(super) fn run_steps(
+        &mut self,
+        backend: &Backend,
+        steps: &[Step],
+        report_durable: impl Fn(u64),
+    ) {
         for step in steps {
             if self.predict(step).perform(backend).is_err() {
                 return;
             }
             let is_durable = !matches!(step, Step::Write(_));
             if is_durable && let Some((mark, _)) = self.after.last() {
-                tell(mark.index);
+                report_durable(mark.index);
                 self.durable = Some(mark.clone());
             }
         }
@@ -192,13 +197,13 @@ fn failures(loss: impl Fn(u64) -> PowerLoss, sync: SyncPolicy) -> Vec<String> {
 
 /// Nothing flushed is lost if the disk drops all unsynced data.
 #[test]
-fn flushed_batches_survive_a_disk_that_forgets_all() {
+fn flushed_batches_survive_losing_all_unsynced_writes() {
     assert_eq!(failures(|_| PowerLoss::All, SyncPolicy::Always), [""; 0]);
 }
 
 /// Nothing flushed is lost if the disk keeps a random part of the unsynced blocks and directory entries.
 #[test]
-fn flushed_batches_survive_a_disk_that_forgets_at_random() {
+fn flushed_batches_survive_losing_random_unsynced_writes() {
     assert_eq!(failures(PowerLoss::RandomBlocks, SyncPolicy::Always), [""; 0]);
 }
 

@@ -6,7 +6,7 @@
 //! whether sled's sync was really replaced with `fdatasync`. It does not simulate lost directory entries (they are
 //! durable immediately) or disks that ignore syncs.
 
-use super::power_loss::{History, LIVES, options, plan_run, rounds};
+use super::power_loss::{History, RUNS, options, plan_run, rounds};
 use crate::{Backend, EngineKind, SyncPolicy};
 use std::io::Write;
 use std::path::{Path, PathBuf};
@@ -48,25 +48,25 @@ impl Round {
         let directory = tempfile::tempdir().unwrap();
         let state = directory.path().join("state");
         let mut history = History::default();
-        for life in 0..LIVES {
-            let (steps, n_operations) = plan_run(self.seed, life);
+        for run_index in 0..RUNS {
+            let (steps, n_operations) = plan_run(self.seed, run_index);
             history.predict_all(&steps);
-            for index in self.live_as_child(shim, directory.path(), life, n_operations) {
+            for index in self.run_in_child(shim, directory.path(), run_index, n_operations) {
                 history.note_durable(index);
             }
             let backend = Backend::open(&state, options(self.engine, SyncPolicy::Always))
-                .map_err(|error| format!("life {life}: {error}"))?;
-            history.check(&backend).map_err(|error| format!("life {life}: {error}"))?;
+                .map_err(|error| format!("run {run_index}: {error}"))?;
+            history.check(&backend).map_err(|error| format!("run {run_index}: {error}"))?;
         }
         Ok(())
     }
 
     /// Returns the marks that the child reported as durable.
-    fn live_as_child(
+    fn run_in_child(
         self,
         shim: &Path,
         directory: &Path,
-        life: u64,
+        run_index: u64,
         n_operations: u64,
     ) -> Vec<u64> {
         let mut child = Command::new(std::env::current_exe().unwrap());
@@ -78,18 +78,18 @@ impl Round {
             .env("POWER_CHILD_ENGINE", self.engine.name())
             .env("POWER_CHILD_SYNCS", (self.sync == SyncPolicy::Always).to_string())
             .env("POWER_CHILD_SEED", self.seed.to_string())
-            .env("POWER_CHILD_LIFE", life.to_string())
+            .env("POWER_CHILD_RUN", run_index.to_string())
             .stdin(Stdio::null())
             .stderr(Stdio::piped());
         if self.is_random {
-            child.env("POWER_SEED", (self.seed * LIVES + life).to_string());
+            child.env("POWER_SEED", (self.seed * RUNS + run_index).to_string());
         }
         let output = child.output().unwrap();
-        let said = String::from_utf8_lossy(&output.stderr);
-        assert_eq!(output.status.code(), Some(POWER_LOST), "{said}");
+        let stderr_text = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(POWER_LOST), "{stderr_text}");
         let text = String::from_utf8(output.stdout).unwrap();
-        let told = text.split("durable ").skip(1);
-        told.map(|rest| rest.lines().next().unwrap().parse().unwrap()).collect()
+        let reported = text.split("durable ").skip(1);
+        reported.map(|rest| rest.lines().next().unwrap().parse().unwrap()).collect()
     }
 }
 
@@ -104,13 +104,13 @@ fn child() {
     let sync = if syncs { SyncPolicy::Always } else { SyncPolicy::Never };
     let path = Path::new(&directory).join("state");
     let backend = Backend::open(&path, options(engine, sync)).unwrap();
-    let (steps, _) = plan_run(number("POWER_CHILD_SEED"), number("POWER_CHILD_LIFE"));
-    let tell = |index: u64| {
+    let (steps, _) = plan_run(number("POWER_CHILD_SEED"), number("POWER_CHILD_RUN"));
+    let report_durable = |index: u64| {
         let mut out = std::io::stdout().lock();
         writeln!(out, "durable {index}").unwrap();
         out.flush().unwrap();
     };
-    History::from(backend.applied_at_open()).live(&backend, &steps, tell);
+    History::from(backend.applied_at_open()).run_steps(&backend, &steps, report_durable);
     // If the operation limit was not reached, exiting triggers the power loss.
     std::process::exit(0);
 }
@@ -144,7 +144,7 @@ fn redb_keeps_what_was_flushed() {
 
 /// Control: without syncs both engines lose data, and the check detects it.
 #[test]
-fn without_syncs_both_lose() {
+fn both_engines_lose_data_without_syncs() {
     for engine in [EngineKind::Sled, EngineKind::Redb] {
         if let Some(failures) = failures(engine, SyncPolicy::Never) {
             assert!(failures.len() as u64 > ROUNDS / 2, "{engine} lost only {failures:?}");

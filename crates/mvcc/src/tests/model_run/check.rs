@@ -58,7 +58,7 @@ impl Run {
     }
 
     /// Finishes all background work, and checks the final state.
-    pub(super) fn check_the_end(mut self) {
+    pub(super) fn check_final_state(mut self) {
         loop {
             self.harness.settle_watches();
             let mut n_received = 0;
