@@ -78,7 +78,7 @@ impl RequestBody {
         let bytes = match (&self.meter, &self.source) {
             (None, _) => self.kept,
             (Some((meter, counters)), Source::Incoming(_) | Source::Tracked(_)) => {
-                let bytes = if counters.takes_one() {
+                let bytes = if counters.has_single_request() {
                     CALL_BYTES + meter.last()
                 } else {
                     meter.unfinished()
@@ -174,7 +174,7 @@ pub struct Counted {
 /// Sends large responses in pieces, so that the unread part stays in its share, where it is counted and can be dropped.
 #[derive(Debug)]
 pub struct Paced {
-    coming: Shares,
+    queued_shares: Shares,
     /// The first share holds the bytes. The others belong to further messages in the same frame.
     current: Vec<Share>,
 }
@@ -183,13 +183,13 @@ pub struct Paced {
 pub(crate) const PIECE_BYTES: usize = 16 * 1024;
 
 impl Paced {
-    pub fn new(coming: Shares) -> Paced {
-        Paced { coming, current: Vec::new() }
+    pub fn new(queued_shares: Shares) -> Paced {
+        Paced { queued_shares, current: Vec::new() }
     }
 
     /// Moves a frame's bytes into their share. Returns the frame if it has none.
-    fn stow(&mut self, frame: Frame<Bytes>) -> Option<Frame<Bytes>> {
-        self.current = self.coming.take();
+    fn buffer_frame(&mut self, frame: Frame<Bytes>) -> Option<Frame<Bytes>> {
+        self.current = self.queued_shares.take();
         let Some(share) = self.current.first() else { return Some(frame) };
         share.keep_bytes(frame.into_data().unwrap_or_default());
         None
@@ -197,7 +197,7 @@ impl Paced {
 
     fn piece(&mut self) -> Polled {
         let piece = self.current.first()?.take_bytes(PIECE_BYTES).transpose();
-        let piece = piece.map(|piece| piece.map_err(|_| self.coming.end()));
+        let piece = piece.map(|piece| piece.map_err(|_| self.queued_shares.end()));
         if piece.is_none() {
             self.current.clear();
         }
@@ -254,13 +254,13 @@ impl ResponseBody {
     /// could keep the response from being dropped.
     pub fn with_share(self, share: Share) -> ResponseBody {
         let ResponseBody::Counted(mut counted) = self else { return self };
-        let coming = Shares::default();
-        coming.push(share);
-        let mut paced = Paced::new(coming);
+        let queued_shares = Shares::default();
+        queued_shares.push(share);
+        let mut paced = Paced::new(queued_shares);
         counted.ahead = match counted.response(&mut Context::from_waker(Waker::noop())) {
             Poll::Pending => None,
             Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
-                paced.stow(frame).map(|frame| Box::new(Some(Ok(frame))))
+                paced.buffer_frame(frame).map(|frame| Box::new(Some(Ok(frame))))
             }
             Poll::Ready(other) => Some(Box::new(other)),
         };
@@ -345,7 +345,7 @@ impl Counted {
         }
         match (self.response(cx), &mut self.paced) {
             (Poll::Ready(Some(Ok(frame))), Some(paced)) if frame.is_data() => {
-                let whole = paced.stow(frame).map(Ok);
+                let whole = paced.buffer_frame(frame).map(Ok);
                 Poll::Ready(whole.or_else(|| paced.piece()))
             }
             (polled, _) => polled,

@@ -86,7 +86,7 @@ impl CallCounters {
     }
 
     /// Whether the client sends exactly one message.
-    pub fn takes_one(&self) -> bool {
+    pub fn has_single_request(&self) -> bool {
         self.shape != Shape::BidiStream
     }
 
@@ -245,14 +245,14 @@ mod tests {
     #[test]
     fn partial_message_size_is_tracked() {
         let mut meter = MessageMeter::default();
-        let came: Vec<usize> = b"\0\0\0\0\x03abc\0"
+        let sizes_seen: Vec<usize> = b"\0\0\0\0\x03abc\0"
             .iter()
             .map(|byte| {
                 meter.see(&[*byte]);
                 meter.unfinished()
             })
             .collect();
-        assert_eq!(came, [1, 2, 3, 4, 5, 6, 7, 0, 1]);
+        assert_eq!(sizes_seen, [1, 2, 3, 4, 5, 6, 7, 0, 1]);
     }
 
     #[test]

@@ -69,8 +69,8 @@ impl ClientService for Echo {
                 "/large" => {
                     let body =
                         body.collect().await.map_or_else(|_| Bytes::new(), |body| body.to_bytes());
-                    let wanted = String::from_utf8_lossy(&body).parse().unwrap_or(0);
-                    vec![b'l'; wanted.min(MESSAGE_MAX)].into()
+                    let requested = String::from_utf8_lossy(&body).parse().unwrap_or(0);
+                    vec![b'l'; requested.min(MESSAGE_MAX)].into()
                 }
                 "/later" => {
                     tokio::time::sleep(Duration::from_millis(1)).await;

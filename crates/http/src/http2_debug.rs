@@ -9,9 +9,9 @@ use std::io::Write as _;
 use std::sync::LazyLock;
 
 static IS_ON: LazyLock<bool> =
-    LazyLock::new(|| std::env::var("GODEBUG").is_ok_and(|settings| asks(&settings)));
+    LazyLock::new(|| std::env::var("GODEBUG").is_ok_and(|settings| enables_debug(&settings)));
 
-fn asks(settings: &str) -> bool {
+fn enables_debug(settings: &str) -> bool {
     settings.split(',').any(|setting| matches!(setting.trim(), "http2debug=1" | "http2debug=2"))
 }
 
@@ -38,8 +38,10 @@ mod tests {
 
     #[test]
     fn godebug_is_parsed() {
-        assert!(asks("http2debug=2") && asks("madvdontneed=1,http2debug=1"));
-        assert!(!asks("http2debug=0") && !asks("") && !asks("xhttp2debug=2"));
+        assert!(enables_debug("http2debug=2") && enables_debug("madvdontneed=1,http2debug=1"));
+        assert!(
+            !enables_debug("http2debug=0") && !enables_debug("") && !enables_debug("xhttp2debug=2")
+        );
     }
 
     #[test]

@@ -229,10 +229,14 @@ mod tests {
             });
             client.write_all(served.as_bytes()).await.unwrap();
             client.write_all(b"GET / HTTP/1.1\r\nHost: a\r\nX-Slow: ").await.unwrap();
-            let mut said = String::new();
-            let end = client.read_to_string(&mut said);
+            let mut received_output = String::new();
+            let end = client.read_to_string(&mut received_output);
             tokio::time::timeout(Duration::from_secs(60), end).await.unwrap().unwrap();
-            assert_eq!(said.matches("/served").count(), usize::from(!served.is_empty()), "{said}");
+            assert_eq!(
+                received_output.matches("/served").count(),
+                usize::from(!served.is_empty()),
+                "{received_output}"
+            );
         }
     }
 }

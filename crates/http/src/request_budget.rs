@@ -230,7 +230,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn stalled_requests_are_cut_under_pressure() {
+    async fn stalled_requests_are_aborted_under_pressure() {
         let budget = RequestBudget::with_stall_time(1 << 20, Duration::from_millis(1));
         let mut held = Reservation::new(budget.clone());
         let mut cut = async |bytes, time| {

@@ -18,22 +18,22 @@ const READ_TIME: Duration = Duration::from_secs(1);
 
 /// How long the response headers wait. curl 7.88 shows no body if it receives an error while still sending. A client that waits
 /// for the headers before it sends is delayed by at most this.
-const HEAD_TIME: Duration = Duration::from_millis(250);
+const HEADERS_DELAY: Duration = Duration::from_millis(250);
 
 /// Receives the unread body when its reader drops it.
-type Place = Arc<Mutex<Option<IncomingBody>>>;
+type BodySlot = Arc<Mutex<Option<IncomingBody>>>;
 
 /// A request body that passes its unread part to [`UnreadBody`] when dropped.
 #[derive(Debug)]
 pub struct TrackedBody {
     /// `None` only during drop.
     body: Option<IncomingBody>,
-    rest: Place,
+    rest: BodySlot,
 }
 
 /// The unread part of a request body.
 #[derive(Debug)]
-pub struct UnreadBody(Place);
+pub struct UnreadBody(BodySlot);
 
 /// A response body that waits up to [`READ_TIME`] for the request to be drained.
 #[derive(Debug)]
@@ -45,8 +45,8 @@ pub struct AfterRequest {
 
 impl TrackedBody {
     pub fn new(body: IncomingBody) -> (TrackedBody, UnreadBody) {
-        let place = Place::default();
-        (TrackedBody { body: Some(body), rest: place.clone() }, UnreadBody(place))
+        let slot = BodySlot::default();
+        (TrackedBody { body: Some(body), rest: slot.clone() }, UnreadBody(slot))
     }
 
     fn is_over(&self) -> bool {
@@ -86,9 +86,9 @@ impl Body for TrackedBody {
 }
 
 impl UnreadBody {
-    /// Drains the request for at most [`HEAD_TIME`].
+    /// Drains the request for at most [`HEADERS_DELAY`].
     pub async fn settled(&self) {
-        let _ = timeout(HEAD_TIME, poll_fn(|cx| self.poll_read(cx))).await;
+        let _ = timeout(HEADERS_DELAY, poll_fn(|cx| self.poll_read(cx))).await;
     }
 
     /// Wraps the response body, so that it drains the request first.

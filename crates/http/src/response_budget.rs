@@ -66,11 +66,11 @@ struct Waiting {
 struct Content {
     /// None once the response has been dropped.
     part: Option<Part>,
-    response: Option<Kept>,
+    response: Option<BufferedResponse>,
 }
 
 #[derive(Debug)]
-enum Kept {
+enum BufferedResponse {
     Bytes(Bytes),
     Chunk(Box<RangeStreamResponse>),
 }
@@ -210,10 +210,10 @@ impl ResponseBudget {
         tokio::pin!(taken);
         let deadline = tokio::time::Instant::now() + self.wait_timeout;
         loop {
-            let look = deadline.min(tokio::time::Instant::now() + STALL_CHECK_INTERVAL);
-            match tokio::time::timeout_at(look, taken.as_mut()).await {
+            let next_check = deadline.min(tokio::time::Instant::now() + STALL_CHECK_INTERVAL);
+            match tokio::time::timeout_at(next_check, taken.as_mut()).await {
                 Ok(part) => return Ok(part),
-                Err(_) if look == deadline => return Err(status::too_many_requests()),
+                Err(_) if next_check == deadline => return Err(status::too_many_requests()),
                 Err(_) => self.pool.drop_stalled(STALL_TIME),
             }
         }
@@ -276,7 +276,7 @@ impl Drop for Allocation {
 }
 
 impl Share {
-    fn keep(&self, response: Kept) {
+    fn keep(&self, response: BufferedResponse) {
         self.0.waiting.last_read.touch();
         let mut content = self.0.waiting.content.lock();
         if content.part.is_some() {
@@ -286,20 +286,20 @@ impl Share {
 
     /// Stores an encoded response.
     pub fn keep_bytes(&self, bytes: Bytes) {
-        self.keep(Kept::Bytes(bytes));
+        self.keep(BufferedResponse::Bytes(bytes));
     }
 
     /// Stores a chunk that is not encoded yet.
     pub fn keep_chunk(&self, chunk: RangeStreamResponse) {
-        self.keep(Kept::Chunk(Box::new(chunk)));
+        self.keep(BufferedResponse::Chunk(Box::new(chunk)));
     }
 
     /// Takes the chunk stored by [`Share::keep_chunk`]. Fails if it was dropped.
     pub fn take_chunk(&self) -> Result<RangeStreamResponse, Status> {
         self.0.waiting.last_read.touch();
         match self.0.waiting.content.lock().response.take() {
-            Some(Kept::Chunk(chunk)) => Ok(*chunk),
-            _ => Err(status::stalled_answer()),
+            Some(BufferedResponse::Chunk(chunk)) => Ok(*chunk),
+            _ => Err(status::stalled_response()),
         }
     }
 
@@ -308,10 +308,10 @@ impl Share {
         self.0.waiting.last_read.touch();
         let mut content = self.0.waiting.content.lock();
         if content.part.is_none() {
-            return Err(status::stalled_answer());
+            return Err(status::stalled_response());
         }
         match &mut content.response {
-            Some(Kept::Bytes(bytes)) if !bytes.is_empty() => {
+            Some(BufferedResponse::Bytes(bytes)) if !bytes.is_empty() => {
                 Ok(Some(bytes.split_to(bytes_max.min(bytes.len()))))
             }
             _ => Ok(None),
@@ -322,7 +322,7 @@ impl Share {
 /// Passes the shares of a stream's messages from the handler to the response body.
 #[derive(Clone, Debug, Default)]
 pub struct Shares {
-    coming: Arc<Mutex<Vec<Share>>>,
+    queued_shares: Arc<Mutex<Vec<Share>>>,
     may_resume: bool,
 }
 
@@ -333,17 +333,17 @@ impl Shares {
     }
 
     pub fn push(&self, share: Share) {
-        self.coming.lock().push(share);
+        self.queued_shares.lock().push(share);
     }
 
     /// Takes the shares pushed since the last call.
     pub fn take(&self) -> Vec<Share> {
-        std::mem::take(&mut self.coming.lock())
+        std::mem::take(&mut self.queued_shares.lock())
     }
 
     /// The status that ends a stream whose messages were dropped.
     pub fn end(&self) -> Status {
-        if self.may_resume { status::stalled_stream() } else { status::stalled_answer() }
+        if self.may_resume { status::stalled_stream() } else { status::stalled_response() }
     }
 }
 

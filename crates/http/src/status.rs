@@ -18,7 +18,7 @@ pub fn stalled_request() -> Status {
 }
 
 /// A response that the client did not read while memory was scarce.
-pub fn stalled_answer() -> Status {
+pub fn stalled_response() -> Status {
     deadline_exceeded()
 }
 

@@ -97,8 +97,8 @@ pub(crate) struct Caller<T> {
 impl<T: Send + 'static> Caller<T> {
     /// Creates a caller on the current runtime, and the receiver for its response.
     pub(crate) fn new() -> (Caller<T>, oneshot::Receiver<T>) {
-        let (answer, heard) = oneshot::channel();
-        (Caller { answer, runtime: Handle::current() }, heard)
+        let (answer, response_rx) = oneshot::channel();
+        (Caller { answer, runtime: Handle::current() }, response_rx)
     }
 
     /// Sends the response. Does nothing if the caller has gone.
@@ -164,14 +164,17 @@ mod tests {
     }
 
     #[test]
-    fn each_runtime_answers_its_own_callers() {
+    fn each_runtime_responds_to_its_own_callers() {
         let runtimes = [runtime(), runtime()];
-        let (callers, mut heard): (Vec<_>, Vec<_>) =
+        let (callers, mut response_rx): (Vec<_>, Vec<_>) =
             (0..4).map(|n| runtimes[n % 2].block_on(async { Caller::new() })).unzip();
         Caller::answer_all(callers.into_iter().zip(0..).collect());
         let mut after_a_turn_of = |runtime: &Runtime| {
             runtime.block_on(yield_now());
-            heard.iter_mut().map(|heard| heard.try_recv().ok()).collect::<Vec<_>>()
+            response_rx
+                .iter_mut()
+                .map(|response_rx| response_rx.try_recv().ok())
+                .collect::<Vec<_>>()
         };
         assert_eq!(after_a_turn_of(&runtimes[1]), [None, Some(1), None, Some(3)]);
         assert_eq!(after_a_turn_of(&runtimes[0]), [Some(0), None, Some(2), None]);

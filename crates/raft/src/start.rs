@@ -19,7 +19,7 @@ use crate::config::{Observer, PROPOSE_QUEUE, READ_QUEUE, RaftConfig};
 use crate::disk_health::{StallMonitor, step_down_on_bad_disk};
 use crate::error::Fatal;
 use crate::handle::{Raft, Shared};
-use crate::leadership::leader_ops::{LeaderOps, Refusal};
+use crate::leadership::leader_ops::{LeaderOpError, LeaderOps};
 use crate::leadership::reachability;
 use crate::leadership::tracker::{LastContact, LeaderInfo, LeaderWatch, Role};
 use crate::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
@@ -48,7 +48,7 @@ pub struct Environment {
     /// Seeds request IDs, so that they differ from those of earlier runs.
     pub clock: SharedClock,
     pub observer: Arc<dyn Observer>,
-    /// Identifies removed members, so that they can be told to stop.
+    /// Identifies removed members, so that this member can notify them of their removal.
     pub is_removed: IsRemoved,
     /// The synced WAL position that is stored with the state.
     pub synced_log: Arc<SyncedLog>,
@@ -71,14 +71,14 @@ impl<O: Send + 'static> Raft<O> {
         let Components { core, log, progress, waiters, removed, threads } = components;
         let Environment { transport, disk, observer, is_removed, clock, .. } = environment;
         let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
-        let heard = Arc::new(LastContact::default());
+        let contact = Arc::new(LastContact::default());
         let forward = Arc::new(OnceLock::new());
-        let (questions, asked) = mpsc::channel(quorum_check::QUEUE_CAPACITY);
+        let (confirm_requests, checks) = mpsc::channel(quorum_check::QUEUE_CAPACITY);
         let leading = Arc::new(LeaderOps {
             member_id: config.member_id,
             election: config.election,
             core: core.clone(),
-            questions,
+            confirm_requests,
             progress: progress.clone(),
             change: Default::default(),
         });
@@ -87,7 +87,7 @@ impl<O: Send + 'static> Raft<O> {
             proposals: proposals.clone(),
             core: core.clone(),
             log: log.clone(),
-            heard: heard.clone(),
+            contact: contact.clone(),
             leading: leading.clone(),
             is_removed,
             forward: forward.clone(),
@@ -119,7 +119,7 @@ impl<O: Send + 'static> Raft<O> {
             threads: parking_lot::Mutex::new(threads),
             config,
         });
-        Tasks { heard, leader_info, submissions, relay_items, read_waiters, asked, addresses }
+        Tasks { contact, leader_info, submissions, relay_items, read_waiters, checks, addresses }
             .spawn(&shared);
         spawn_until(
             shared.stopping.clone().cancelled_owned(),
@@ -259,7 +259,7 @@ pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_count.max(1)),
         max_in_snapshot_log_to_keep: config.snapshot_catchup_entries,
         purge_batch_size: 1,
-        // A follower that has lost its log exits by itself ([`crate::peer::lost_log`]). The leader must keep running.
+        // A follower that has lost its log exits ([`crate::peer::lost_log`]). The leader must keep running.
         allow_log_reversion: Some(true),
         // Without tick advance, elections are enabled only after one full election timeout. A single voter has no one
         // to wait for, as in etcd.
@@ -276,12 +276,12 @@ pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
 
 /// What the background tasks own.
 struct Tasks {
-    heard: Arc<LastContact>,
+    contact: Arc<LastContact>,
     leader_info: watch::Sender<LeaderInfo>,
     relay_items: mpsc::Receiver<RelayItem>,
     submissions: batching::Receiver<Submission>,
     read_waiters: batching::Receiver<read_index::ReadWaiter>,
-    asked: mpsc::Receiver<quorum_check::ConfirmRequest>,
+    checks: mpsc::Receiver<quorum_check::ConfirmRequest>,
     addresses: Arc<Addresses>,
 }
 
@@ -309,7 +309,7 @@ impl Tasks {
         let leader_watch = LeaderWatch {
             core: shared.core.clone(),
             member_id: config.member_id,
-            heard: self.heard,
+            contact: self.contact,
             heartbeat: config.heartbeat,
             election: config.election,
             info: self.leader_info,
@@ -318,7 +318,7 @@ impl Tasks {
         spawn_until(stop(), leader_watch.run());
         spawn_until(stop(), dispatch::run(shared.clone(), self.submissions));
         spawn_until(stop(), relay.run(self.relay_items));
-        spawn_until(stop(), checker.run(self.asked));
+        spawn_until(stop(), checker.run(self.checks));
         spawn_until(stop(), read_index::collect(shared.clone(), self.read_waiters));
         spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
         spawn_until(stop(), watch_removal(shared.clone()));
@@ -355,8 +355,8 @@ async fn watch_membership<O>(shared: Arc<Shared<O>>, addresses: Arc<Addresses>) 
 
 /// Propagates the transport's notice that this member has been removed.
 async fn watch_removal<O>(shared: Arc<Shared<O>>) {
-    let mut told = shared.transport.told_removed();
-    if told.wait_for(|removed| *removed).await.is_ok() {
+    let mut removed_rx = shared.transport.told_removed();
+    if removed_rx.wait_for(|removed| *removed).await.is_ok() {
         shared.removed.send_replace(true);
     }
     std::future::pending::<()>().await;
@@ -367,12 +367,12 @@ async fn watch_removal<O>(shared: Arc<Shared<O>>) {
 async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
     let mut log = shared.log.fatal();
     let mut metrics = shared.core.metrics();
-    let mut looks = tokio::time::interval(shared.config.heartbeat);
-    looks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticker = tokio::time::interval(shared.config.heartbeat);
+    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     loop {
         tokio::select! {
             _ = log.changed() => {}
-            _ = looks.tick() => {}
+            _ = ticker.tick() => {}
         }
         if let Some(fatal) = log.borrow_and_update().clone() {
             shared.progress.fail(&fatal);
@@ -409,11 +409,11 @@ async fn activate_joining_voters<O>(shared: Arc<Shared<O>>) {
             continue;
         }
         match shared.leading.activate_joining().await {
-            Ok(()) | Err(Refusal::NotNow | Refusal::Unknown) => {}
-            Err(Refusal::Invalid(reason)) => {
+            Ok(()) | Err(LeaderOpError::Unavailable | LeaderOpError::Unknown) => {}
+            Err(LeaderOpError::Invalid(reason)) => {
                 tracing::debug!(reason, "a joining voter cannot count towards the quorum yet");
             }
-            Err(Refusal::Stopped) => return,
+            Err(LeaderOpError::Stopped) => return,
         }
     }
 }
@@ -425,12 +425,12 @@ struct RelayResults<O> {
 }
 
 impl<O: Send + 'static> RelayListener for RelayResults<O> {
-    fn setback(&self, request_id: u64, setback: SubmitFailure) {
-        self.waiters.setback(request_id, setback);
+    fn submit_failed(&self, request_id: u64, failure: SubmitFailure) {
+        self.waiters.submit_failed(request_id, failure);
     }
 
     fn refused(&self, request_id: u64, reason: String) {
-        self.waiters.tell(request_id, Notice::Refused(reason));
+        self.waiters.notify(request_id, Notice::Refused(reason));
     }
 
     fn peer_error(&self, error: &PeerError) {

@@ -177,7 +177,7 @@ pub enum SubmitFailure {
 
 /// Receives submission failures on behalf of a local caller, or of the follower that relayed the proposal.
 pub trait FailureSink: Send + Sync + 'static {
-    fn setback(&self, request_id: u64, setback: SubmitFailure);
+    fn submit_failed(&self, request_id: u64, failure: SubmitFailure);
 }
 
 /// Receives openraft's result for a submission, and reports only failures. On success, the caller gets the outcome by
@@ -199,11 +199,11 @@ impl<T: Send + 'static> Responder<TypeConfig, T> for SubmissionResponder<T> {
         let result: &dyn Any = &result;
         // openraft uses the type for client writes only.
         if let Some(Err(error)) = result.downcast_ref::<ClientWriteResult<TypeConfig>>() {
-            let setback = match error {
+            let failure = match error {
                 ClientWriteError::LogEntryDiscarded(_) => SubmitFailure::Discarded,
                 _ => SubmitFailure::Rejected,
             };
-            self.sink.setback(self.request_id, setback);
+            self.sink.submit_failed(self.request_id, failure);
         }
     }
 }

@@ -143,13 +143,13 @@ impl Acceptor {
         let outcome = tokio::select! {
             outcome = self.negotiate(reloader, stream, remote) => outcome,
             () = handshake.evicted.cancelled() => {
-                Err(Refused::new("too many pending TLS handshakes; dropped the oldest"))
+                Err(RejectedConnection::new("too many pending TLS handshakes; dropped the oldest"))
             }
         };
         match outcome {
             Ok(admitted) => admitted,
-            Err(refused) => {
-                refused.log(reloader, remote);
+            Err(rejected) => {
+                rejected.log(reloader, remote);
                 None
             }
         }
@@ -160,10 +160,12 @@ impl Acceptor {
         reloader: &TlsReloader,
         stream: S,
         remote: Option<SocketAddr>,
-    ) -> Result<Option<Admitted<S>>, Refused> {
+    ) -> Result<Option<Admitted<S>>, RejectedConnection> {
         if self.takes_plain {
             let first = tokio::time::timeout(FIRST_BYTE_TIME, stream.first_byte()).await;
-            match first.map_err(|_| Refused::new("timed out waiting for the first byte"))? {
+            match first
+                .map_err(|_| RejectedConnection::new("timed out waiting for the first byte"))?
+            {
                 Ok(Some(TLS_FIRST_BYTE)) => {}
                 Ok(Some(_)) => return Ok(Some(Admitted::Plain(stream))),
                 // Port probes are not worth a log line.
@@ -172,38 +174,39 @@ impl Acceptor {
         }
         let stream =
             tokio::time::timeout(HANDSHAKE_TIME, perform_handshake(reloader, stream)).await;
-        let stream = Box::new(stream.map_err(|_| Refused::new("TLS handshake timed out"))??);
+        let stream =
+            Box::new(stream.map_err(|_| RejectedConnection::new("TLS handshake timed out"))??);
         let (options, connection) = (reloader.options(), stream.get_ref().1);
         let peer_cert = connection.peer_certificates().and_then(|chain| chain.first());
         let Some(peer_cert) = peer_cert else { return Ok(Some(Admitted::Tls(stream, None))) };
         let server_name = connection.server_name().unwrap_or_default();
-        let refused = |error| Refused { server_name: server_name.to_owned(), error };
-        let facts = CertificateInfo::read(peer_cert).map_err(refused)?;
+        let rejected = |error| RejectedConnection { server_name: server_name.to_owned(), error };
+        let cert_info = CertificateInfo::read(peer_cert).map_err(rejected)?;
         if let (true, Some(remote)) = (options.checks_address, remote) {
-            self.address_check.check(&facts, remote.ip()).await.map_err(refused)?;
+            self.address_check.check(&cert_info, remote.ip()).await.map_err(rejected)?;
         }
-        let name = (options.client_cert_auth && !facts.common_name.is_empty())
-            .then(|| Arc::from(facts.common_name));
+        let name = (options.client_cert_auth && !cert_info.common_name.is_empty())
+            .then(|| Arc::from(cert_info.common_name));
         Ok(Some(Admitted::Tls(stream, name)))
     }
 }
 
 /// A failed handshake.
-struct Refused {
+struct RejectedConnection {
     server_name: String,
     error: String,
 }
 
-impl Refused {
-    fn new(error: &str) -> Refused {
-        Refused { server_name: String::new(), error: error.to_owned() }
+impl RejectedConnection {
+    fn new(error: &str) -> RejectedConnection {
+        RejectedConnection { server_name: String::new(), error: error.to_owned() }
     }
 
     fn log(self, reloader: &TlsReloader, remote: Option<SocketAddr>) {
         let listener = reloader.options().listener;
         reloader.metrics().tls.handshakes_failed.with_label_values(&[listener]).inc();
         let remote_addr = remote.map(|remote| remote.to_string()).unwrap_or_default();
-        let Refused { server_name, error } = self;
+        let RejectedConnection { server_name, error } = self;
         if listener == "peer" {
             tracing::warn!(remote_addr, server_name, error, "rejected connection on peer endpoint");
         } else {
@@ -220,16 +223,17 @@ impl Refused {
 async fn perform_handshake<S: Duplex>(
     reloader: &TlsReloader,
     stream: S,
-) -> Result<TlsStream<S>, Refused> {
+) -> Result<TlsStream<S>, RejectedConnection> {
     let hello = LazyConfigAcceptor::new(rustls::server::Acceptor::default(), stream).await;
-    let hello = hello.map_err(|error| Refused::new(&handshake_error::describe(&error)))?;
+    let hello =
+        hello.map_err(|error| RejectedConnection::new(&handshake_error::describe(&error)))?;
     let server_name = hello.client_hello().server_name().unwrap_or_default().to_owned();
-    let refused = |error: String| Refused { server_name: server_name.clone(), error };
+    let rejected = |error: String| RejectedConnection { server_name: server_name.clone(), error };
     let why = RejectionReason::default();
     let material = reloader.material().await;
-    let config = material.server(&why).map_err(|error| refused(error.to_string()))?;
+    let config = material.server(&why).map_err(|error| rejected(error.to_string()))?;
     let stream = hello.into_stream(config).await;
     stream.map_err(|error| {
-        refused(why.lock().take().unwrap_or_else(|| handshake_error::describe(&error)))
+        rejected(why.lock().take().unwrap_or_else(|| handshake_error::describe(&error)))
     })
 }

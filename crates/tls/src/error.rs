@@ -17,8 +17,8 @@ pub enum TlsError {
     #[error("cannot set up TLS: {0}")]
     Setup(String),
     /// `--auto-tls` cannot write its files.
-    #[error("cannot create a self-signed certificate in {}: {cause}", folder.display())]
-    SelfSigned { folder: PathBuf, cause: String },
+    #[error("cannot create a self-signed certificate in {}: {cause}", dir.display())]
+    SelfSigned { dir: PathBuf, cause: String },
 }
 
 impl TlsError {

@@ -68,7 +68,7 @@ impl Files<'_> {
     ) -> Result<(CertifiedKey, CertificateInfo), TlsError> {
         let chain = self.certificates("certificate", &pair.cert)?;
         let unusable = |cause: String| TlsError::file("certificate", &pair.cert, cause);
-        let facts = CertificateInfo::read(&chain[0]).map_err(unusable)?;
+        let cert_info = CertificateInfo::read(&chain[0]).map_err(unusable)?;
         let key =
             PrivateKeyDer::from_pem_slice(quorate_host::strip_bom(self.bytes("key", &pair.key)?))
                 .map_err(|_| TlsError::file("key", &pair.key, "no PEM private key found"))?;
@@ -78,7 +78,7 @@ impl Files<'_> {
         let certified = CertifiedKey::new(chain, key);
         match certified.keys_match() {
             Ok(()) | Err(rustls::Error::InconsistentKeys(rustls::InconsistentKeys::Unknown)) => {
-                Ok((certified, facts))
+                Ok((certified, cert_info))
             }
             Err(rustls::Error::InconsistentKeys(_)) => {
                 Err(TlsError::Mismatch { cert: pair.cert.clone(), key: pair.key.clone() })
@@ -95,7 +95,7 @@ impl Material {
         if versions.is_empty() {
             return Err(TlsError::Setup("the minimum TLS version is above the maximum".to_owned()));
         }
-        let (server_cert, facts) = files.pair(&options.pair, &provider)?;
+        let (server_cert, cert_info) = files.pair(&options.pair, &provider)?;
         let server_cert = Arc::new(SingleCertAndKey::from(server_cert));
         let client_cert = match &options.calling_pair {
             Some(pair) => Arc::new(SingleCertAndKey::from(files.pair(pair, &provider)?.0)),
@@ -110,7 +110,7 @@ impl Material {
             },
         };
         let cannot = |error: &dyn std::error::Error| TlsError::Setup(error.to_string());
-        let client_verifier = if options.demands_certificate() {
+        let client_verifier = if options.requires_client_cert() {
             let roots = authorities.roots.clone();
             let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
             Some(builder.build().map_err(|error| cannot(&error))?)
@@ -125,7 +125,7 @@ impl Material {
             let trust = ServerTrust::verifying(authorities.clone(), provider.clone());
             trust.map_err(|error| cannot(&error))?
         };
-        let (rules, not_after) = (Arc::new(rules), facts.not_after);
+        let (rules, not_after) = (Arc::new(rules), cert_info.not_after);
         Ok(Material {
             provider,
             versions,

@@ -59,7 +59,7 @@ pub struct TlsOptions {
 
 impl TlsOptions {
     /// Whether clients must present a certificate. As in etcd, setting a trusted CA implies this.
-    pub fn demands_certificate(&self) -> bool {
+    pub fn requires_client_cert(&self) -> bool {
         self.client_cert_auth || self.trusted_ca.is_some()
     }
 

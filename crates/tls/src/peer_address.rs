@@ -38,15 +38,18 @@ impl AddressCheck {
     /// lookup. The error texts are etcd's.
     pub(super) async fn check(
         &self,
-        facts: &CertificateInfo,
+        cert_info: &CertificateInfo,
         remote: IpAddr,
     ) -> Result<(), String> {
-        let (remote, hosts) = (remote.to_canonical(), &facts.hosts);
-        if facts.addresses.contains(&remote) || (facts.addresses.is_empty() && hosts.is_empty()) {
+        let (remote, hosts) = (remote.to_canonical(), &cert_info.hosts);
+        if cert_info.addresses.contains(&remote)
+            || (cert_info.addresses.is_empty() && hosts.is_empty())
+        {
             return Ok(());
         }
         if hosts.is_empty() {
-            let addresses: Vec<String> = facts.addresses.iter().map(ToString::to_string).collect();
+            let addresses: Vec<String> =
+                cert_info.addresses.iter().map(ToString::to_string).collect();
             let addresses = addresses.join(", ");
             return Err(format!("x509: certificate is valid for {addresses}, not {remote}"));
         }

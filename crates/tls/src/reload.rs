@@ -263,8 +263,8 @@ mod unit {
 
     #[tokio::test]
     async fn the_next_handshake_sees_a_change() {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::new(folder.path()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(dir.path()).unwrap();
         let leaf = Leaf { file: "server", ..Leaf::default() };
         let reloader = open(&pki.issue(&leaf).unwrap());
         let before = reloader.material().await;
@@ -278,8 +278,8 @@ mod unit {
     /// Invalid files are counted once, however often they are checked, and the next valid ones are loaded.
     #[tokio::test]
     async fn bad_files_change_nothing() {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::new(folder.path()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(dir.path()).unwrap();
         let leaf = Leaf { file: "server", ..Leaf::default() };
         let pair = pki.issue(&leaf).unwrap();
         let reloader = open(&pair);

@@ -14,29 +14,29 @@ use std::time::{Duration, SystemTime};
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// Returns the certificate and key in `folder`, generating them if needed: P-521, organisation `etcd`, with `hosts` as SANs.
-pub fn make_self_signed(folder: &Path, hosts: &[String], years: u32) -> Result<Pair, TlsError> {
-    let failed = |cause: String| TlsError::SelfSigned { folder: folder.to_owned(), cause };
+/// Returns the certificate and key in `dir`, generating them if needed: P-521, organisation `etcd`, with `hosts` as SANs.
+pub fn make_self_signed(dir: &Path, hosts: &[String], years: u32) -> Result<Pair, TlsError> {
+    let failed = |cause: String| TlsError::SelfSigned { dir: dir.to_owned(), cause };
     if years == 0 {
         return Err(failed(
             "selfSignedCertValidity is invalid,it should be greater than 0".to_owned(),
         ));
     }
-    let pair = Pair { cert: folder.join("cert.pem"), key: folder.join("key.pem") };
+    let pair = Pair { cert: dir.join("cert.pem"), key: dir.join("key.pem") };
     if pair.cert.exists() && pair.key.exists() {
         return Ok(pair);
     }
     DirBuilder::new()
         .recursive(true)
         .mode(0o700)
-        .create(folder)
+        .create(dir)
         .map_err(|error| failed(error.to_string()))?;
     let (cert, key) = sign(hosts, years).map_err(|error| failed(error.to_string()))?;
     // Each write is atomic, so if both files exist, both are complete.
     let written = write(&pair.key, &key, 0o600).and_then(|()| write(&pair.cert, &cert, 0o644));
     written.map_err(|error| failed(error.to_string()))?;
     tracing::warn!(
-        folder = %folder.display(),
+        folder = %dir.display(),
         "automatically generate certificates; they are self-signed, so clients and peers cannot verify this member's identity"
     );
     Ok(pair)
@@ -71,7 +71,7 @@ fn write(path: &Path, text: &str, mode: u32) -> std::io::Result<()> {
     file.sync_all()?;
     fs::rename(&new, path)?;
     match path.parent() {
-        Some(folder) => File::open(folder)?.sync_all(),
+        Some(dir) => File::open(dir)?.sync_all(),
         None => Ok(()),
     }
 }

@@ -18,10 +18,10 @@ pub(super) fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsE
     if options.cipher_suites.is_empty() {
         return Ok(Arc::new(provider));
     }
-    let asked = |id: u16| options.cipher_suites.contains(&id);
+    let is_configured = |id: u16| options.cipher_suites.contains(&id);
     provider
         .cipher_suites
-        .retain(|suite| suite.tls13().is_some() || asked(u16::from(suite.suite())));
+        .retain(|suite| suite.tls13().is_some() || is_configured(u16::from(suite.suite())));
     let has_old = provider.cipher_suites.iter().any(|suite| suite.tls13().is_none());
     if !has_old && options.max_version == Version::Tls12 {
         return Err(TlsError::Setup(

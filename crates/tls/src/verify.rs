@@ -18,21 +18,21 @@ pub(super) struct Rules {
 }
 
 /// `error` determines the alert that is sent, and `text` is logged.
-struct Refusal {
+struct VerifyError {
     error: CertificateError,
     text: Option<String>,
 }
 
-impl From<CertificateError> for Refusal {
-    fn from(error: CertificateError) -> Refusal {
-        Refusal { error, text: None }
+impl From<CertificateError> for VerifyError {
+    fn from(error: CertificateError) -> VerifyError {
+        VerifyError { error, text: None }
     }
 }
 
 /// Receives the reason for a rejection, which is logged instead of rustls' error.
 pub(super) type RejectionReason = Arc<Mutex<Option<String>>>;
 
-impl Refusal {
+impl VerifyError {
     fn into_error(self, why: &RejectionReason) -> Error {
         if self.text.is_some() {
             *why.lock() = self.text;
@@ -47,9 +47,9 @@ impl Rules {
         &self,
         entity: &CertificateDer<'_>,
         between: &[CertificateDer<'_>],
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), VerifyError> {
         let read = |der| {
-            CertificateInfo::read(der).map_err(|_| Refusal::from(CertificateError::BadEncoding))
+            CertificateInfo::read(der).map_err(|_| VerifyError::from(CertificateError::BadEncoding))
         };
         if let Some(revoked) = &self.revoked {
             for der in std::iter::once(entity).chain(between) {
@@ -57,7 +57,7 @@ impl Rules {
                 if revoked.contains(&serial) {
                     let hex: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();
                     let text = Some(format!("transport: certificate serial {hex} revoked"));
-                    return Err(Refusal { error: CertificateError::Revoked, text });
+                    return Err(VerifyError { error: CertificateError::Revoked, text });
                 }
             }
         }
@@ -65,8 +65,8 @@ impl Rules {
             Allowed::Any => true,
             Allowed::CommonNames(names) => names.contains(&read(entity)?.common_name),
             Allowed::Hosts(hosts) => {
-                let facts = read(entity)?;
-                hosts.iter().any(|host| facts.is_valid_for(host))
+                let cert_info = read(entity)?;
+                hosts.iter().any(|host| cert_info.is_valid_for(host))
             }
         };
         if is_allowed {
@@ -74,7 +74,7 @@ impl Rules {
         }
         // The alert that Go sends: bad certificate.
         let text = Some("client certificate authentication failed".to_owned());
-        Err(Refusal { error: CertificateError::NotValidForName, text })
+        Err(VerifyError { error: CertificateError::NotValidForName, text })
     }
 }
 

@@ -20,7 +20,7 @@ impl Unfinished {
     }
 
     /// Subtracts the bytes of a control frame.
-    pub fn forgive(&self, bytes: usize) {
+    pub fn discount(&self, bytes: usize) {
         let less = |unfinished: usize| Some(unfinished.saturating_sub(bytes));
         let _ = self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, less);
     }

@@ -55,16 +55,16 @@ impl<'a> Decoder<'a> {
                 self.depth -= 1;
                 return Ok(());
             }
-            let Some(place) = shape.find(&self.tokens.string(&name)?) else {
+            let Some(field_index) = shape.find(&self.tokens.string(&name)?) else {
                 self.tokens.skip()?;
                 continue;
             };
-            let field = &shape.fields[place];
-            if seen & (1 << place) != 0 {
+            let field = &shape.fields[field_index];
+            if seen & (1 << field_index) != 0 {
                 let text = format!("duplicate field {}", name.text());
                 return Err(self.tokens.invalid_value(name.at, &text));
             }
-            seen |= 1 << place;
+            seen |= 1 << field_index;
             if self.tokens.peek().kind == Token::Null {
                 self.tokens.read();
                 continue;
@@ -128,7 +128,7 @@ impl<'a> Decoder<'a> {
                     None if token.kind == Token::Number => Some(token.raw),
                     None => None,
                 };
-                let number = digits.and_then(whole_number).and_then(|n| in_range(n, field.kind));
+                let number = digits.and_then(parse_integer).and_then(|n| in_range(n, field.kind));
                 number.is_some_and(|number| write_varint(field, number, out))
             }
         };
@@ -181,7 +181,7 @@ fn enum_number(shape: &EnumShape, token: &JsonToken<'_>, text: Option<&str>) -> 
     if token.kind != Token::Number {
         return EnumValue::Misfit;
     }
-    let number = whole_number(token.raw).and_then(|number| i32::try_from(number).ok());
+    let number = parse_integer(token.raw).and_then(|number| i32::try_from(number).ok());
     number.map_or(EnumValue::Misfit, EnumValue::Number)
 }
 
@@ -197,7 +197,7 @@ fn in_range(number: i128, kind: Kind) -> Option<u64> {
 }
 
 /// Parses a JSON number that has an integer value, such as `1.50e2`.
-fn whole_number(text: &[u8]) -> Option<i128> {
+fn parse_integer(text: &[u8]) -> Option<i128> {
     let text = std::str::from_utf8(text).ok()?;
     let (is_negative, rest) = text.strip_prefix('-').map_or((false, text), |rest| (true, rest));
     let (mantissa, exponent) = match rest.split_once(['e', 'E']) {

@@ -82,7 +82,7 @@ impl Writer<'_> {
         let fields = &self.schema.message(at).fields;
         let mut values = parse(fields, encoded)?;
         // Encoders write fields in order, but decoders must not rely on that.
-        values.sort_by_key(|(place, _)| *place);
+        values.sort_by_key(|(field_index, _)| *field_index);
         out.push('{');
         let mut has_any = false;
         for group in values.chunk_by(|(a, _), (b, _)| a == b) {
@@ -174,12 +174,12 @@ fn parse<'a>(fields: &[Field], encoded: &'a [u8]) -> Result<Vec<(usize, Raw<'a>)
     let mut values = Vec::with_capacity(fields.len());
     while rest.has_remaining() {
         let (number, wire_type) = decode_key(&mut rest)?;
-        let Some(place) = fields.iter().position(|field| field.number == number) else {
+        let Some(field_index) = fields.iter().position(|field| field.number == number) else {
             skip_field(wire_type, number, &mut rest, DecodeContext::default())?;
             continue;
         };
         match wire_type {
-            WireType::Varint => values.push((place, Raw::Number(decode_varint(&mut rest)?))),
+            WireType::Varint => values.push((field_index, Raw::Number(decode_varint(&mut rest)?))),
             WireType::LengthDelimited => {
                 let len = decode_varint(&mut rest)?;
                 let Some((bytes, after)) =
@@ -188,13 +188,13 @@ fn parse<'a>(fields: &[Field], encoded: &'a [u8]) -> Result<Vec<(usize, Raw<'a>)
                     return Err(Unreadable);
                 };
                 rest = after;
-                if is_number(fields[place].kind) {
+                if is_number(fields[field_index].kind) {
                     let mut packed = bytes;
                     while packed.has_remaining() {
-                        values.push((place, Raw::Number(decode_varint(&mut packed)?)));
+                        values.push((field_index, Raw::Number(decode_varint(&mut packed)?)));
                     }
                 } else {
-                    values.push((place, Raw::Bytes(bytes)));
+                    values.push((field_index, Raw::Bytes(bytes)));
                 }
             }
             _ => skip_field(wire_type, number, &mut rest, DecodeContext::default())?,

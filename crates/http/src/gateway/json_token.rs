@@ -157,18 +157,18 @@ impl<'a> Tokens<'a> {
     }
 
     fn syntax(&self, at: usize, text: &str) -> JsonError {
-        let (line, column) = self.place(at);
+        let (line, column) = self.line_and_column(at);
         JsonError::Message(format!("syntax error (line {line}:{column}): {text}"))
     }
 
     /// `protojson`'s error for a value that is invalid for its field.
     pub fn invalid_value(&self, at: usize, text: &str) -> JsonError {
-        let (line, column) = self.place(at);
+        let (line, column) = self.line_and_column(at);
         JsonError::Message(format!("(line {line}:{column}): {text}"))
     }
 
     /// The 1-based line and column.
-    fn place(&self, at: usize) -> (usize, usize) {
+    fn line_and_column(&self, at: usize) -> (usize, usize) {
         let before = &self.value[..at];
         let line = before.iter().filter(|c| **c == b'\n').count() + 1;
         let start = before.iter().rposition(|c| *c == b'\n').map_or(0, |at| at + 1);

@@ -78,11 +78,11 @@ impl Gateway {
             let (bytes_max, request_budget) = (self.json_bytes_max, self.request_budget.clone());
             return websocket::upgrade(self.clone(), calls, request, bytes_max, request_budget);
         }
-        self.answer_plain(calls, request).await
+        self.handle_http(calls, request).await
     }
 
     /// Handles a request without a websocket upgrade.
-    pub(super) async fn answer_plain(
+    pub(super) async fn handle_http(
         &self,
         calls: Arc<dyn Calls>,
         request: Request<RequestBody>,
@@ -136,10 +136,10 @@ impl Gateway {
         if let Some(deadline) = deadline {
             request.extensions_mut().insert(deadline);
         }
-        self.answer_call(calls, route, request, permit).await
+        self.handle_rpc(calls, route, request, permit).await
     }
 
-    async fn answer_call(
+    async fn handle_rpc(
         &self,
         calls: Arc<dyn Calls>,
         route: Route,

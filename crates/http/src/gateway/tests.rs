@@ -112,7 +112,7 @@ fn error_texts_match_go() {
 
 /// Applies to both known and unknown fields, so that neither can overflow the stack.
 #[test]
-fn deep_nesting_is_refused() {
+fn deep_nesting_is_rejected() {
     let nested = |n: usize| {
         let open = r#"{"success":[{"request_txn":"#.repeat(n);
         format!("{open}{{}}{}", "}]}".repeat(n))

@@ -32,7 +32,7 @@ const WAITING_MAX: usize = 16;
 /// The client is disconnected if sending one message takes longer than this.
 const SEND_TIME: Duration = Duration::from_secs(60);
 /// The maximum size of a frame header.
-const FRAME_HEAD_BYTES: usize = 14;
+const FRAME_HEADER_BYTES: usize = 14;
 
 type Socket = WebSocketStream<CountedIo<TokioIo<Upgraded>>>;
 
@@ -165,7 +165,7 @@ async fn serve(
                 Message::Text(_) | Message::Binary(_) => message.into_data(),
                 Message::Close(_) => return,
                 other => {
-                    input.unfinished.forgive(other.len() + FRAME_HEAD_BYTES);
+                    input.unfinished.discount(other.len() + FRAME_HEADER_BYTES);
                     continue;
                 }
             };
@@ -180,7 +180,7 @@ async fn serve(
         }
     };
     let writes = async {
-        let mut body = gateway.answer_plain(calls, request).await.into_body();
+        let mut body = gateway.handle_http(calls, request).await.into_body();
         let mut lines = BytesMut::new();
         while let Some(Ok(frame)) = body.frame().await {
             let Ok(data) = frame.into_data() else { continue };

@@ -6,7 +6,7 @@ use super::frame::{
     WINDOW_MAX, WINDOW_UPDATE, number,
 };
 use super::headers::{HEADERS_BYTES_MAX, HeaderDecoder};
-use super::hpack::Broken;
+use super::hpack::HpackError;
 use super::keepalive::{Due, Keepalive};
 use super::output::Output;
 use super::rate_limits::RateLimits;
@@ -65,8 +65,8 @@ impl From<ConnectionError> for End {
     }
 }
 
-impl From<Broken> for ConnectionError {
-    fn from(_: Broken) -> ConnectionError {
+impl From<HpackError> for ConnectionError {
+    fn from(_: HpackError) -> ConnectionError {
         ConnectionError(ErrorCode::Compression, "invalid header block")
     }
 }
@@ -403,7 +403,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 _ => {}
             }
         }
-        frame::put_head(self.output.tail(), 0, SETTINGS, ACK, 0);
+        frame::put_frame_header(self.output.tail(), 0, SETTINGS, ACK, 0);
         Ok(())
     }
 

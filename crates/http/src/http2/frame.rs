@@ -92,7 +92,13 @@ pub(super) fn number(payload: &[u8]) -> Option<u32> {
     payload.first_chunk().map(|bytes| u32::from_be_bytes(*bytes) & 0x7fff_ffff)
 }
 
-pub(super) fn put_head(out: &mut BytesMut, length: usize, kind: u8, flags: u8, stream: u32) {
+pub(super) fn put_frame_header(
+    out: &mut BytesMut,
+    length: usize,
+    kind: u8,
+    flags: u8,
+    stream: u32,
+) {
     // Nothing longer than `PAYLOAD_MAX` is ever sent.
     out.put_uint(length as u64, 3);
     out.put_u8(kind);
@@ -101,7 +107,7 @@ pub(super) fn put_head(out: &mut BytesMut, length: usize, kind: u8, flags: u8, s
 }
 
 pub(super) fn put_settings(out: &mut BytesMut, settings: &[(u16, u32)]) {
-    put_head(out, settings.len() * 6, SETTINGS, 0, 0);
+    put_frame_header(out, settings.len() * 6, SETTINGS, 0, 0);
     for (name, value) in settings {
         out.put_u16(*name);
         out.put_u32(*value);
@@ -110,22 +116,22 @@ pub(super) fn put_settings(out: &mut BytesMut, settings: &[(u16, u32)]) {
 
 /// Stream 0 means the connection.
 pub(super) fn put_window_update(out: &mut BytesMut, stream: u32, bytes: u32) {
-    put_head(out, 4, WINDOW_UPDATE, 0, stream);
+    put_frame_header(out, 4, WINDOW_UPDATE, 0, stream);
     out.put_u32(bytes);
 }
 
 pub(super) fn put_reset(out: &mut BytesMut, stream: u32, reason: ErrorCode) {
-    put_head(out, 4, RST_STREAM, 0, stream);
+    put_frame_header(out, 4, RST_STREAM, 0, stream);
     out.put_u32(reason as u32);
 }
 
 pub(super) fn put_ping(out: &mut BytesMut, flags: u8, payload: &[u8; 8]) {
-    put_head(out, payload.len(), PING, flags, 0);
+    put_frame_header(out, payload.len(), PING, flags, 0);
     out.put_slice(payload);
 }
 
 pub(super) fn put_goaway(out: &mut BytesMut, last: u32, fault: ConnectionError) {
-    put_head(out, 8 + fault.1.len(), GOAWAY, 0, 0);
+    put_frame_header(out, 8 + fault.1.len(), GOAWAY, 0, 0);
     out.put_u32(last);
     out.put_u32(fault.0 as u32);
     out.put_slice(fault.1.as_bytes());
@@ -140,7 +146,7 @@ pub(super) fn put_headers(out: &mut BytesMut, stream: u32, block: &[u8], is_end:
         let piece = pieces.next().unwrap_or_default();
         let last = if pieces.peek().is_none() { END_HEADERS } else { 0 };
         let flags = if kind == HEADERS { end | last } else { last };
-        put_head(out, piece.len(), kind, flags, stream);
+        put_frame_header(out, piece.len(), kind, flags, stream);
         out.put_slice(piece);
         if last != 0 {
             return;

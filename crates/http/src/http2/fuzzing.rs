@@ -36,9 +36,9 @@ pub fn feed(bytes: &[u8], piece: usize) {
             connection.close().await.expect("close the connection");
         }
         drop(connection);
-        let mut said = Vec::new();
-        pipe.read_to_end(&mut said).await.expect("read the output");
-        let mut rest = &said[..];
+        let mut received_output = Vec::new();
+        pipe.read_to_end(&mut received_output).await.expect("read the output");
+        let mut rest = &received_output[..];
         while let Some(head) = FrameHeader::read(rest) {
             rest = rest.get(9 + head.length..).expect("truncated frame payload");
         }

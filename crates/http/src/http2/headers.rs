@@ -1,6 +1,6 @@
 //! Parses and validates request headers. Repeated header blocks are cached.
 
-use super::hpack::{Broken, Decoder, Field, Name};
+use super::hpack::{Decoder, Field, HpackError, Name};
 use crate::grpc_headers::{Deadline, is_grpc, validate_rpc};
 use http::header::{CONNECTION, CONTENT_LENGTH, TE, TRANSFER_ENCODING, UPGRADE};
 use http::uri::{Authority, PathAndQuery, Scheme};
@@ -216,7 +216,7 @@ impl HeaderDecoder {
     }
 
     /// The outer error is an HPACK failure, which is fatal for the connection. The inner one affects only the request.
-    pub(super) fn read(&mut self, block: &[u8]) -> Result<Read, Broken> {
+    pub(super) fn read(&mut self, block: &[u8]) -> Result<Read, HpackError> {
         if let Some((_, head)) = self.known.iter().find(|(known, _)| **known == *block) {
             return Ok(Ok(head.clone()));
         }
@@ -235,7 +235,7 @@ impl HeaderDecoder {
     }
 
     /// Decodes and discards trailers, to keep the table in sync.
-    pub(super) fn skip(&mut self, block: &[u8]) -> Result<(), Broken> {
+    pub(super) fn skip(&mut self, block: &[u8]) -> Result<(), HpackError> {
         self.decoder.decode(block, |_| {})?;
         self.invalidate_cache();
         Ok(())

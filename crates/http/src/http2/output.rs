@@ -1,6 +1,6 @@
 //! The connection's write buffer. Small writes are coalesced, and large ones are queued without copying.
 
-use super::frame::{DATA, END_STREAM, put_head, put_headers};
+use super::frame::{DATA, END_STREAM, put_frame_header, put_headers};
 use super::hpack::EMPTY_TABLE;
 use bytes::{Buf, Bytes, BytesMut};
 use std::collections::VecDeque;
@@ -50,7 +50,13 @@ impl Output {
     }
 
     pub(super) fn data(&mut self, stream: u32, piece: Bytes, is_end: bool) {
-        put_head(&mut self.tail, piece.len(), DATA, if is_end { END_STREAM } else { 0 }, stream);
+        put_frame_header(
+            &mut self.tail,
+            piece.len(),
+            DATA,
+            if is_end { END_STREAM } else { 0 },
+            stream,
+        );
         if piece.len() < LARGE_BYTES {
             self.tail.extend_from_slice(&piece);
             return;

@@ -132,7 +132,7 @@ mod tests {
 
     /// Without an RPC, the third early ping closes the connection. With one, pings at the minimum interval are allowed.
     #[test]
-    fn pings_are_judged_as_grpc_go_does() {
+    fn ping_policy_matches_grpc_go() {
         let start = Instant::now();
         let at = |seconds: u64| start + Duration::from_secs(seconds);
         let mut idle = RateLimits::new(Some(Duration::from_secs(5)));
@@ -166,8 +166,8 @@ mod tests {
     fn empty_frames_are_rate_limited() {
         let start = Instant::now();
         let mut rate_limits = RateLimits::new(Some(Duration::from_secs(5)));
-        let told = (0..10_001).map(|_| rate_limits.spend(1, start));
-        assert_eq!(told.filter(Result::is_err).count(), 1);
+        let results = (0..10_001).map(|_| rate_limits.spend(1, start));
+        assert_eq!(results.filter(Result::is_err).count(), 1);
         assert_eq!(rate_limits.spend(1, start + Duration::from_secs(3)), Ok(()));
     }
 

@@ -270,7 +270,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             return;
         };
         let (head, bytes, deadline) = (message.head, Bytes::from(message.bytes), stream.deadline);
-        let response = if is_whole(&bytes) {
+        let response = if is_complete_message(&bytes) {
             ResponseState::Reply(self.service.reply(&head, bytes, deadline))
         } else {
             // The message is incomplete, compressed or too large. The general path decodes it or returns the right error.
@@ -402,7 +402,7 @@ fn length(bytes: &[u8]) -> Option<usize> {
 }
 
 /// Whether `bytes` is exactly one complete, uncompressed message.
-fn is_whole(bytes: &[u8]) -> bool {
+fn is_complete_message(bytes: &[u8]) -> bool {
     bytes.first() == Some(&0) && length(bytes).is_some_and(|n| n == bytes.len() - PREFIX_BYTES)
 }
 

@@ -3,7 +3,7 @@
 use super::connection::{CONNECTION_WINDOW, Connection, Limits};
 use super::frame::{
     DATA, END_HEADERS, END_STREAM, ErrorCode, FrameHeader, GOAWAY, HEADERS, PING, RST_STREAM,
-    SETTINGS, WINDOW_UPDATE, put_head,
+    SETTINGS, WINDOW_UPDATE, put_frame_header,
 };
 use super::fuzzing::LIMITS;
 use crate::echo::{Echo, MESSAGE_MAX};
@@ -43,7 +43,11 @@ async fn client(window: u32) -> SendRequest<Bytes> {
 }
 
 /// Sends a request, and returns the HTTP status, the body and `grpc-status`.
-async fn ask(client: &SendRequest<Bytes>, path: &str, mut body: Bytes) -> (u16, Bytes, String) {
+async fn send_and_read(
+    client: &SendRequest<Bytes>,
+    path: &str,
+    mut body: Bytes,
+) -> (u16, Bytes, String) {
     let request = http::Request::post(format!("http://localhost{path}")).body(()).unwrap();
     let mut client = client.clone().ready().await.unwrap();
     let (answer, mut sender) = client.send_request(request, false).unwrap();
@@ -78,9 +82,10 @@ async fn all_sizes_echo_with_any_window() {
         let sizes = if window == 1 { &[0, 1, 100][..] } else { &[0, 1, 16_384, 70_000, 3_000_000] };
         for &size in sizes {
             let body = Bytes::from(vec![b'b'; size]);
-            let (status, answer, _) = ask(&client, "/echo", body.clone()).await;
+            let (status, answer, _) = send_and_read(&client, "/echo", body.clone()).await;
             assert!(status == 200 && answer == body, "{window} {size}");
-            let (_, answer, status) = ask(&client, "/test.Test/Echo", message(size)).await;
+            let (_, answer, status) =
+                send_and_read(&client, "/test.Test/Echo", message(size)).await;
             assert!(status == "0" && answer == message(size), "{window} {size}");
         }
     }
@@ -90,10 +95,10 @@ async fn all_sizes_echo_with_any_window() {
 async fn a_truncated_prefix_fails_only_its_rpc() {
     let client = client(1 << 20).await;
     for bytes in 1..5 {
-        let (_, _, status) = ask(&client, "/test.Test/Echo", vec![0; bytes].into()).await;
+        let (_, _, status) = send_and_read(&client, "/test.Test/Echo", vec![0; bytes].into()).await;
         assert_eq!(status, "12", "{bytes}");
     }
-    let (_, answer, _) = ask(&client, "/test.Test/Echo", message(3)).await;
+    let (_, answer, _) = send_and_read(&client, "/test.Test/Echo", message(3)).await;
     assert_eq!(answer, message(3));
 }
 
@@ -102,8 +107,9 @@ async fn the_connection_window_is_replenished() {
     let client = client(1 << 20).await;
     let body = Bytes::from(vec![b'b'; CONNECTION_WINDOW as usize / 2]);
     for _ in 0..5 {
-        let asked = ask(&client, "/echo", body.clone());
-        let (_, answer, _) = tokio::time::timeout(Duration::from_secs(60), asked).await.unwrap();
+        let pending_response = send_and_read(&client, "/echo", body.clone());
+        let (_, answer, _) =
+            tokio::time::timeout(Duration::from_secs(60), pending_response).await.unwrap();
         assert!(answer == body);
     }
 }
@@ -119,7 +125,7 @@ async fn concurrent_requests_get_their_own_responses() {
                 1 => ("/test.Test/Echo", message(n * 40)),
                 _ => ("/large", Bytes::from((n * 100).to_string())),
             };
-            let (_, answer, _) = ask(&client, path, body.clone()).await;
+            let (_, answer, _) = send_and_read(&client, path, body.clone()).await;
             if n % 3 == 2 { answer.len() == n * 100 } else { answer == body }
         })
     });
@@ -130,16 +136,16 @@ async fn concurrent_requests_get_their_own_responses() {
 
 /// A wakeup after a stream has closed must not stop the slot's next stream from being woken.
 #[tokio::test]
-async fn late_wakes_do_no_harm() {
+async fn late_wakeups_are_harmless() {
     let client = client(65_535).await;
     for _ in 0..10 {
         let request = http::Request::post("http://localhost/test.Test/Never").body(()).unwrap();
         let mut ready = client.clone().ready().await.unwrap();
         let (answer, mut sender) = ready.send_request(request, false).unwrap();
         sender.send_data(message(1), true).unwrap();
-        ask(&client, "/later", Bytes::new()).await;
+        send_and_read(&client, "/later", Bytes::new()).await;
         drop((answer, sender));
-        let later = ask(&client, "/later", Bytes::new());
+        let later = send_and_read(&client, "/later", Bytes::new());
         tokio::time::timeout(Duration::from_secs(60), later).await.unwrap();
     }
 }
@@ -152,14 +158,14 @@ async fn irregular_messages_take_the_general_path() {
     for body in
         [Bytes::new(), message(10).slice(..9), Bytes::from_static(b"\x01\0\0\0\x01x"), too_long]
     {
-        let (_, _, status) = ask(&client, "/test.Test/Echo", body).await;
+        let (_, _, status) = send_and_read(&client, "/test.Test/Echo", body).await;
         assert_eq!(status, "12");
     }
 }
 
 fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
     let mut bytes = BytesMut::new();
-    put_head(&mut bytes, payload.len(), kind, flags, stream);
+    put_frame_header(&mut bytes, payload.len(), kind, flags, stream);
     bytes.extend_from_slice(payload);
     bytes.to_vec()
 }
@@ -170,7 +176,7 @@ const GET: &[u8] = b"\x82\x86\x04\x02/x\x01\x01a";
 const CALL: &[u8] = b"\x83\x86\x04\x10/test.Test/Never\x01\x01a";
 
 /// Sends valid settings and then `frames`. Returns the type and error code of the server's RST_STREAM or GOAWAY, if any.
-async fn told(frames: &[Vec<u8>]) -> Option<(u8, u32)> {
+async fn protocol_error(frames: &[Vec<u8>]) -> Option<(u8, u32)> {
     let mut pipe = served(1 << 20, LIMITS);
     pipe.write_all(&[frame(SETTINGS, 0, 0, &[]), frames.concat()].concat()).await.unwrap();
     pipe.write_all(&frame(PING, 0, 0, b"the end.")).await.unwrap();
@@ -256,10 +262,10 @@ async fn protocol_violations_get_the_right_error_code() {
         ),
     ];
     for (name, frames, expected) in cases {
-        assert_eq!(told(&frames).await, expected, "{name}");
+        assert_eq!(protocol_error(&frames).await, expected, "{name}");
     }
     let many: Vec<_> = (0..101).map(|n| open(2 * n + 1, CALL)).collect();
-    assert_eq!(told(&many).await, stream(ErrorCode::Refused));
+    assert_eq!(protocol_error(&many).await, stream(ErrorCode::Refused));
 }
 
 #[tokio::test]

@@ -98,7 +98,7 @@ async fn healthy_followers<O: Send + 'static>(raft: &Raft<O>) -> Vec<(MemberId, 
     if !raft.is_leader() {
         return Vec::new();
     }
-    let ask = async |id| {
+    let fetch_report = async |id| {
         let limit = raft.shared.config.election;
         let report = match raft.forward(id, DISK_REPORT, Bytes::new(), limit).await {
             Ok(bytes) => DiskReport::decode(bytes)?,
@@ -108,5 +108,5 @@ async fn healthy_followers<O: Send + 'static>(raft: &Raft<O>) -> Vec<(MemberId, 
         };
         (!report.is_stalled).then_some((id, report))
     };
-    join_all(raft.successors().into_iter().map(ask)).await.into_iter().flatten().collect()
+    join_all(raft.successors().into_iter().map(fetch_report)).await.into_iter().flatten().collect()
 }

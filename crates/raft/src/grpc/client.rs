@@ -58,8 +58,8 @@ pub type HearRoundTrip = Box<dyn Fn(MemberId, Duration) + Send + Sync>;
 
 impl GrpcTransport {
     /// Registers the round-trip callback. Only the first call has an effect.
-    pub fn hear_round_trips(&self, hear: HearRoundTrip) {
-        let _ = self.inner.round_trips.set(hear);
+    pub fn hear_round_trips(&self, observer: HearRoundTrip) {
+        let _ = self.inner.round_trips.set(observer);
     }
 
     /// The state of a peer, for the server side to update.
@@ -220,7 +220,7 @@ impl Inner {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut prober = Prober::default();
         loop {
-            let news = async {
+            let link_event = async {
                 // Rate limit: a peer that can reach us but is unreachable itself must not cause a ping loop.
                 tokio::time::sleep(PING_MIN).await;
                 tokio::select! {
@@ -230,7 +230,7 @@ impl Inner {
             };
             tokio::select! {
                 _ = ticks.tick() => {}
-                () = news => {}
+                () = link_event => {}
             }
             if !self.peers.read().get(&peer.id).is_some_and(|known| Arc::ptr_eq(known, &peer)) {
                 return;
@@ -244,8 +244,8 @@ impl Inner {
             match ping.await {
                 Ok(_) => {
                     let round_trip = start.elapsed();
-                    if let Some(hear) = self.round_trips.get() {
-                        hear(peer.id, round_trip);
+                    if let Some(observer) = self.round_trips.get() {
+                        observer(peer.id, round_trip);
                     }
                     prober.succeeded(&peer, round_trip);
                 }

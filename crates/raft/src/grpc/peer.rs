@@ -154,7 +154,7 @@ impl PeerLink {
     }
 
     /// Records a failed ping, and returns true if this makes the peer inactive.
-    pub(super) fn silent(&self, error: &PeerError) -> bool {
+    pub(super) fn record_no_response(&self, error: &PeerError) -> bool {
         let mut liveness = self.liveness.lock();
         let is_slow = *error == PeerError::Timeout;
         if is_slow && liveness.answered_at.is_some_and(|at| at.elapsed() < SLOW_MAX) {
@@ -222,7 +222,7 @@ mod tests {
         let link = PeerLink::new(2);
         let age = || link.stats().active_since.map(|since| since.elapsed().as_secs_f32());
         let gone = PeerError::Unreachable("refused".to_owned());
-        assert!(!link.silent(&gone));
+        assert!(!link.record_no_response(&gone));
         link.called();
         pass(0.4).await;
         link.called();
@@ -230,13 +230,13 @@ mod tests {
         assert!(link.answered(Duration::ZERO));
         assert_eq!(age(), Some(0.5));
         pass(4.0).await;
-        assert!(!link.silent(&PeerError::Timeout));
+        assert!(!link.record_no_response(&PeerError::Timeout));
         assert_eq!(age(), Some(4.5));
         pass(2.0).await;
-        assert!(link.silent(&PeerError::Timeout));
+        assert!(link.record_no_response(&PeerError::Timeout));
         assert_eq!(age(), None);
         assert!(link.answered(Duration::ZERO));
         assert_eq!(age(), Some(0.0));
-        assert!(link.silent(&gone));
+        assert!(link.record_no_response(&gone));
     }
 }

@@ -36,7 +36,7 @@ impl Prober {
 
     pub(super) fn failed(&mut self, peer: &PeerLink, error: &PeerError) {
         let id = format!("{:x}", peer.id);
-        if peer.silent(error) {
+        if peer.record_no_response(error) {
             tracing::warn!(
                 peer_id = id, peer = id,
                 %error,

@@ -23,11 +23,11 @@ use quorate_state::types::MemberId;
 /// A new voter that lags by at most this many entries does not delay commits noticeably.
 const CAUGHT_UP: u64 = 64;
 
-/// Why a leader operation failed. Except for [`Refusal::Unknown`], nothing was appended to the log.
+/// Why a leader operation failed. Except for [`LeaderOpError::Unknown`], nothing was appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Refusal {
+pub(crate) enum LeaderOpError {
     /// This member is not the leader or currently has no quorum. The caller can retry.
-    NotNow,
+    Unavailable,
     /// The change cannot be made.
     Invalid(String),
     /// The change may be in the log: leadership was lost, or openraft stopped, while it was in progress.
@@ -40,7 +40,7 @@ pub(crate) struct LeaderOps {
     pub(crate) member_id: MemberId,
     pub(crate) election: Duration,
     pub(crate) core: Core,
-    pub(crate) questions: mpsc::Sender<ConfirmRequest>,
+    pub(crate) confirm_requests: mpsc::Sender<ConfirmRequest>,
     pub(crate) progress: Arc<Progress>,
     /// Held for the duration of a change, so that each change is based on the previous one.
     pub(crate) change: Mutex<()>,
@@ -49,12 +49,12 @@ pub(crate) struct LeaderOps {
 impl LeaderOps {
     /// Returns the read index: every write acknowledged before this call is at or below this entry.
     ///
-    /// `asking` is the requesting follower and the leader that it followed after its read began. In a three-member
+    /// `requester` is the requesting follower and the leader that it followed after its read began. In a three-member
     /// cluster, that follower and the leader are a majority, so no heartbeat round is needed.
     pub(crate) async fn read_index(
         &self,
-        asking: Option<(MemberId, LeaderId)>,
-    ) -> Result<LogId, Refusal> {
+        requester: Option<(MemberId, LeaderId)>,
+    ) -> Result<LogId, LeaderOpError> {
         // Returns the index immediately if a quorum has responded recently. Whether a quorum still follows this leader
         // is checked below.
         let last = match self.core.get_read_linearizer(LinearizerOption::new(None, true)).await {
@@ -62,29 +62,29 @@ impl LeaderOps {
             Err(RaftError::APIError(
                 LinearizableReadError::ForwardToLeader(_)
                 | LinearizableReadError::QuorumNotEnough(_),
-            )) => return Err(Refusal::NotNow),
-            Err(RaftError::Fatal(_)) => return Err(Refusal::Stopped),
+            )) => return Err(LeaderOpError::Unavailable),
+            Err(RaftError::Fatal(_)) => return Err(LeaderOpError::Stopped),
         };
         let leader = last.leader_id;
-        let follower = asking.filter(|(_, followed)| *followed == leader).map(|(id, _)| id);
+        let follower = requester.filter(|(_, followed)| *followed == leader).map(|(id, _)| id);
         if is_majority(&self.core, leader, |id| id == self.member_id || Some(id) == follower) {
             return Ok(last);
         }
         let (answer, is_followed) = oneshot::channel();
-        let asked = self.questions.send(ConfirmRequest { leader, answer }).await;
-        asked.map_err(|_| Refusal::Stopped)?;
-        let is_followed = is_followed.await.map_err(|_| Refusal::Stopped)?;
-        is_followed.then_some(last).ok_or(Refusal::NotNow)
+        let asked = self.confirm_requests.send(ConfirmRequest { leader, answer }).await;
+        asked.map_err(|_| LeaderOpError::Stopped)?;
+        let is_followed = is_followed.await.map_err(|_| LeaderOpError::Stopped)?;
+        is_followed.then_some(last).ok_or(LeaderOpError::Unavailable)
     }
 
     /// Appends a configuration change and waits until it is applied here.
-    pub(crate) async fn change(&self, change: ConfChange) -> Result<(), Refusal> {
+    pub(crate) async fn change(&self, change: ConfChange) -> Result<(), LeaderOpError> {
         let _one_at_a_time = self.change.lock().await;
         let base = self.settled().await?;
-        let mut after = base.membership.changed_by(&change).map_err(Refusal::Invalid)?;
+        let mut after = base.membership.changed_by(&change).map_err(LeaderOpError::Invalid)?;
         let id = change.node_id();
-        let refuse = |error: EtcdError| Refusal::Invalid(error.text().to_owned());
-        check_change(&base.membership, &change, &after).map_err(refuse)?;
+        let reject = |error: EtcdError| LeaderOpError::Invalid(error.text().to_owned());
+        check_change(&base.membership, &change, &after).map_err(reject)?;
         // A change takes effect when it is appended. If the new quorum then does not respond, nothing can commit.
         let voters: Vec<MemberId> = after.counting().collect();
         match (change.r#type(), base.membership.members.contains_key(&id)) {
@@ -96,7 +96,7 @@ impl LeaderOps {
             (ConfChangeType::ConfChangeAddNode | ConfChangeType::ConfChangeRemoveNode, true)
                 if !self.quorum_responds(&voters).await =>
             {
-                return Err(refuse(EtcdError::UnhealthyCluster));
+                return Err(reject(EtcdError::UnhealthyCluster));
             }
             _ => {}
         }
@@ -105,7 +105,7 @@ impl LeaderOps {
 
     /// Makes each joining voter count towards the quorum as soon as that does not lose the quorum. Returns immediately
     /// if there are none.
-    pub(crate) async fn activate_joining(&self) -> Result<(), Refusal> {
+    pub(crate) async fn activate_joining(&self) -> Result<(), LeaderOpError> {
         let joining: Vec<MemberId> = {
             let membership = self.progress.membership.borrow();
             let members = membership.membership.members.iter();
@@ -120,7 +120,7 @@ impl LeaderOps {
         Ok(())
     }
 
-    async fn activate_voter(&self, id: MemberId) -> Result<(), Refusal> {
+    async fn activate_voter(&self, id: MemberId) -> Result<(), LeaderOpError> {
         let _one_at_a_time = self.change.lock().await;
         let base = self.settled().await?;
         let mut after = base.membership.clone();
@@ -130,13 +130,13 @@ impl LeaderOps {
         peer.is_joining = false;
         let peer_urls = peer.peer_urls.clone();
         if !self.quorum_responds(&after.counting().collect::<Vec<_>>()).await {
-            return Err(Refusal::NotNow);
+            return Err(LeaderOpError::Unavailable);
         }
         // Written to the log as a member update, which is a no-op for etcd.
         let member = Member { id, peer_urls, ..Member::default() };
         let context = ConfChangeContext { member, is_promote: false };
-        let context =
-            serde_json::to_vec(&context).map_err(|error| Refusal::Invalid(error.to_string()))?;
+        let context = serde_json::to_vec(&context)
+            .map_err(|error| LeaderOpError::Invalid(error.to_string()))?;
         let change = ConfChange {
             r#type: Some(ConfChangeType::ConfChangeUpdateNode as i32),
             node_id: Some(id),
@@ -186,14 +186,14 @@ impl LeaderOps {
     }
 
     /// Waits until every entry left by earlier leaders is applied here, then returns the current membership.
-    async fn settled(&self) -> Result<crate::membership::StoredMembership, Refusal> {
+    async fn settled(&self) -> Result<crate::membership::StoredMembership, LeaderOpError> {
         let index = self.read_index(None).await?.index;
         let mut applied = self.progress.applied.subscribe();
-        applied.wait_for(|mark| mark.index >= index).await.map_err(|_| Refusal::Stopped)?;
+        applied.wait_for(|mark| mark.index >= index).await.map_err(|_| LeaderOpError::Stopped)?;
         let stored = self.progress.membership.borrow().as_ref().clone();
         // A leader that has removed itself remains leader briefly, but must leave further changes to its successor.
         let is_member = stored.membership.members.contains_key(&self.member_id);
-        is_member.then_some(stored).ok_or(Refusal::NotNow)
+        is_member.then_some(stored).ok_or(LeaderOpError::Unavailable)
     }
 
     async fn append(
@@ -201,7 +201,7 @@ impl LeaderOps {
         base: crate::membership::StoredMembership,
         change: ConfChange,
         after: Membership,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), LeaderOpError> {
         let last_membership_log_id = *core_stored_membership(&base).log_id();
         let core = core_membership(&after);
         let payload = EntryData::Change(Arc::new(Change::new(change, after)));
@@ -209,11 +209,11 @@ impl LeaderOps {
         match self.core.append_membership(core, payload, [condition]).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(error)) => Err(match error {
-                ClientWriteError::ForwardToLeader(_) => Refusal::NotNow,
-                ClientWriteError::LogEntryDiscarded(_) => Refusal::Unknown,
-                error => Refusal::Invalid(error.to_string()),
+                ClientWriteError::ForwardToLeader(_) => LeaderOpError::Unavailable,
+                ClientWriteError::LogEntryDiscarded(_) => LeaderOpError::Unknown,
+                error => LeaderOpError::Invalid(error.to_string()),
             }),
-            Err(RaftError::Fatal(_)) => Err(Refusal::Unknown),
+            Err(RaftError::Fatal(_)) => Err(LeaderOpError::Unknown),
         }
     }
 }

@@ -75,7 +75,7 @@ impl LastContact {
 pub(crate) struct LeaderWatch {
     pub(crate) core: Core,
     pub(crate) member_id: MemberId,
-    pub(crate) heard: Arc<LastContact>,
+    pub(crate) contact: Arc<LastContact>,
     pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
     pub(crate) info: watch::Sender<LeaderInfo>,
@@ -98,7 +98,7 @@ impl LeaderWatch {
                     false
                 }
             };
-            let info = self.look(&mut first_seen);
+            let info = self.current_info(&mut first_seen);
             let old = *self.info.borrow();
             log_change(self.member_id, &old, &info);
             self.info.send_if_modified(|old| {
@@ -119,7 +119,7 @@ impl LeaderWatch {
 
     /// `first_seen` is the leader that openraft last reported, and since when. The term alone does not identify it,
     /// because one term can have several leaders.
-    fn look(&self, first_seen: &mut Option<(LeaderId, Instant)>) -> LeaderInfo {
+    fn current_info(&self, first_seen: &mut Option<(LeaderId, Instant)>) -> LeaderInfo {
         let metrics = self.core.server_metrics();
         let (term, state, named) = {
             let metrics = metrics.borrow_watched();
@@ -145,7 +145,7 @@ impl LeaderWatch {
 
     fn is_alive(&self, leader: MemberId) -> bool {
         if leader != self.member_id {
-            return self.heard.is_recent(leader, self.election);
+            return self.contact.is_recent(leader, self.election);
         }
         // A single voter gets no responses, so openraft never updates its last quorum acknowledgement.
         let server = self.core.server_metrics();

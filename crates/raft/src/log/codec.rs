@@ -19,7 +19,7 @@ pub(crate) fn entry_log_id(entry: &raftpb::Entry) -> LogId {
 }
 
 /// The entry's position among all entries that this member's log has ever held.
-pub(super) fn place(log_id: &LogId) -> LogPlace {
+pub(super) fn log_position(log_id: &LogId) -> LogPlace {
     let LogId { leader_id, index } = *log_id;
     LogPlace { term: leader_id.term, leader_member_id: leader_id.node_id, index }
 }

@@ -11,7 +11,7 @@ use quorate_proto::raftpb;
 use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
-use super::codec::{Encoded, place};
+use super::codec::{Encoded, log_position};
 use super::reconcile::restart_record;
 use super::view::View;
 use super::writer::Op;
@@ -51,7 +51,7 @@ pub(super) enum Written {
 struct Run {
     first_index: u64,
     first_sequence: u64,
-    places: Vec<EntryRef>,
+    entry_refs: Vec<EntryRef>,
 }
 
 /// The progress of the current group, and its waiters.
@@ -77,13 +77,13 @@ impl GroupWriter {
             // Set before the waiters are notified, so that they can report the cause.
             self.fatal.send_replace(Some(error.clone()));
         }
-        let told = result.as_ref().map(|_| ()).map_err(Fatal::clone);
+        let shared_result = result.as_ref().map(|_| ()).map_err(Fatal::clone);
         for done in group.appended {
-            done.io_completed(told.clone().map_err(std::io::Error::other));
+            done.io_completed(shared_result.clone().map_err(std::io::Error::other));
         }
         for done in group.voted {
             // The caller may be gone.
-            let _ = done.send(told.clone());
+            let _ = done.send(shared_result.clone());
         }
         match result {
             Err(error) => Written::Ended(error),
@@ -138,14 +138,14 @@ impl GroupWriter {
                     return Ok(());
                 }
                 group.needs_sync = true;
-                let mut places = Vec::with_capacity(entries.len());
+                let mut entry_refs = Vec::with_capacity(entries.len());
                 let first_index = entries.first().map_or(0, |entry| entry.log_id.index);
                 for entry in &entries {
-                    group.last = Some(place(&entry.log_id));
+                    group.last = Some(log_position(&entry.log_id));
                     let encoded = Encoded::of(entry);
-                    places.push(self.writer.append(&encoded.parts(&entry.log_id)));
+                    entry_refs.push(self.writer.append(&encoded.parts(&entry.log_id)));
                 }
-                group.runs.push(Run { first_index, first_sequence, places });
+                group.runs.push(Run { first_index, first_sequence, entry_refs });
             }
             Op::Vote { vote, done } => {
                 group.voted.push(done);
@@ -162,7 +162,7 @@ impl GroupWriter {
             Op::Snapshot(snapshot) => self.writer.append_snapshot(&snapshot),
             Op::Restart(after) => {
                 group.needs_sync = true;
-                group.last = Some(place(&after));
+                group.last = Some(log_position(&after));
                 self.writer.append_snapshot(&restart_record(&after));
             }
             Op::Purge { below } => group.purge_below = group.purge_below.max(below),
@@ -184,7 +184,7 @@ impl GroupWriter {
         if !group.runs.is_empty() {
             let mut view = self.view.lock();
             for run in group.runs.drain(..) {
-                view.placed(run.first_index, run.first_sequence, &run.places);
+                view.set_entry_refs(run.first_index, run.first_sequence, &run.entry_refs);
             }
         }
         Ok(())

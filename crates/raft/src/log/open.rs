@@ -99,7 +99,7 @@ pub(crate) fn open(
         applied.membership = found.at_applied.clone();
     }
     let newest = found.newest.clone().unwrap_or_else(|| applied.membership.membership.clone());
-    let mut view = View::new(purged, last, boot.places_after(purged), found.known);
+    let mut view = View::new(purged, last, boot.entry_refs_after(purged), found.known);
     let hard_state = boot.replay.hard_state;
     view.vote = vote(&hard_state);
     view.committed = Some(boot.committed(&hard_state, purged, last)?);
@@ -174,13 +174,13 @@ impl Boot {
         let applied = self.applied.mark.index;
         // The state has no membership, so it must be computed from the whole log.
         let needs_all = self.applied.membership.membership.members.is_empty();
-        let wanted = if needs_all { 0 } else { applied.saturating_sub(catchup_entries) };
-        if let Some(found) = self.scan(self.cut_at(wanted)?)? {
-            return Ok((self.cut_at(wanted.max(self.first_state(applied)))?, found));
+        let target_index = if needs_all { 0 } else { applied.saturating_sub(catchup_entries) };
+        if let Some(found) = self.scan(self.cut_at(target_index)?)? {
+            return Ok((self.cut_at(target_index.max(self.first_state(applied)))?, found));
         }
         // Entries written by etcd do not carry their membership. It is known only from the entry that set the state's
         // membership onwards. Earlier entries are not offered to followers; a follower that needs them gets a snapshot.
-        let purged = self.cut_at(wanted.max(self.applied.membership.mark.index))?;
+        let purged = self.cut_at(target_index.max(self.applied.membership.mark.index))?;
         let found = self.scan(purged)?;
         let purged = self.cut_at(purged.index.max(self.first_state(applied)))?;
         match found {
@@ -198,11 +198,11 @@ impl Boot {
         first_state(&self.replay).min(applied)
     }
 
-    /// The log ID to report as last purged: that of `wanted`, or of the nearest entry that the log allows.
-    fn cut_at(&self, wanted: u64) -> Result<LogId, Fatal> {
+    /// The log ID to report as last purged: that of `target_index`, or of the nearest entry that the log allows.
+    fn cut_at(&self, target_index: u64) -> Result<LogId, Fatal> {
         let before_first = self.replay.first_index - 1;
         let last = self.replay.last_index();
-        let cut = wanted.min(last);
+        let cut = target_index.min(last);
         let purged = if cut > before_first {
             self.log_id_at(cut)?
         } else if before_first == 0 {
@@ -238,11 +238,11 @@ impl Boot {
     }
 
     fn log_id_at(&self, index: u64) -> Result<LogId, Fatal> {
-        let place = self
+        let entry_ref = self
             .replay
             .entry_ref(index)
             .ok_or_else(|| Fatal::new(format_args!("the write-ahead log has no entry {index}")))?;
-        Ok(entry_log_id(&self.reader.read(place).map_err(Fatal::new)?))
+        Ok(entry_log_id(&self.reader.read(entry_ref).map_err(Fatal::new)?))
     }
 
     fn last(&self, purged: LogId) -> Result<LogId, Fatal> {
@@ -250,7 +250,7 @@ impl Boot {
         if last <= purged.index { Ok(purged) } else { self.log_id_at(last) }
     }
 
-    fn places_after(&self, purged: LogId) -> Vec<EntryRef> {
+    fn entry_refs_after(&self, purged: LogId) -> Vec<EntryRef> {
         let skip = (purged.index + 1).saturating_sub(self.replay.first_index);
         self.replay.entries.iter().skip(skip as usize).copied().collect()
     }
@@ -271,20 +271,20 @@ impl Boot {
         let mut found = Found::default();
         let mut current = (purged.index == 0).then(Membership::default);
         let applied = self.applied.mark.index;
-        let machines = self.machines_membership();
+        let applied_membership = self.state_machine_membership();
         let machines_index = self.applied.membership.mark.index;
         if purged.index == applied || purged.index >= machines_index {
-            current = machines.clone().or(current);
+            current = applied_membership.clone().or(current);
         }
         let mut index = purged.index;
-        for places in self.places_after(purged).chunks(SCAN) {
-            for entry in self.reader.read_run(places).map_err(Fatal::new)? {
+        for entry_refs in self.entry_refs_after(purged).chunks(SCAN) {
+            for entry in self.reader.read_run(entry_refs).map_err(Fatal::new)? {
                 index += 1;
                 if entry.r#type() != EntryType::EntryNormal {
                     let is_settled = machines_index < index && index <= applied;
-                    let after = match &machines {
+                    let after = match &applied_membership {
                         // The log also contains changes that were rejected when they were applied.
-                        Some(machines) if is_settled => Some(machines.clone()),
+                        Some(applied_membership) if is_settled => Some(applied_membership.clone()),
                         _ => self.after(&entry, current.as_ref())?,
                     };
                     let Some(after) = after else { return Ok(None) };
@@ -299,14 +299,14 @@ impl Boot {
                     current = Some(after);
                 }
                 if index == applied {
-                    current = machines.clone().or(current);
+                    current = applied_membership.clone().or(current);
                 }
             }
         }
         Ok(Some(found))
     }
 
-    fn machines_membership(&self) -> Option<Membership> {
+    fn state_machine_membership(&self) -> Option<Membership> {
         let membership = &self.applied.membership.membership;
         (!membership.members.is_empty()).then(|| membership.clone())
     }

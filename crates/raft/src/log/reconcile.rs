@@ -13,7 +13,7 @@ use crate::type_config::{LogId, log_id, mark};
 use quorate_storage::{AppliedMark, LogPlace};
 
 /// The remedy for a WAL and a state that do not belong together.
-const ADVICE: &str = "Use the WAL and data directories of the same member from the same time, or restore a \
+const MISMATCH_HINT: &str = "Use the WAL and data directories of the same member from the same time, or restore a \
     snapshot into a new directory.";
 
 /// The snapshot record meaning that the state came from the leader and the log restarts after `last`.
@@ -49,8 +49,8 @@ pub fn join_log_and_state(
 ) -> Result<(), Fatal> {
     let applied = state.applied;
     let logged = match replay.entry_ref(applied.index) {
-        Some(place) => {
-            let entry = writer.entry_reader().read(place).map_err(Fatal::new)?;
+        Some(found_ref) => {
+            let entry = writer.entry_reader().read(found_ref).map_err(Fatal::new)?;
             Some(mark(&entry_log_id(&entry)))
         }
         None => None,
@@ -80,7 +80,7 @@ fn reject_lost_tail(dir: &Path, replay: &Replay, synced: Option<LogPlace>) -> Re
         leader_member_id,
         index,
     });
-    if written.any(|place| synced.is_reached_by(&place)) {
+    if written.any(|position| synced.is_reached_by(&position)) {
         return Ok(());
     }
     Err(Fatal::new(format_args!(
@@ -109,7 +109,7 @@ fn reject_conflicting_entry(
     }
     Err(Fatal::new(format_args!(
         "the log in {} does not match the state: entry {} was applied in term {} of leader {:x}, but the log has \
-         it in term {} of leader {:x}. {ADVICE}",
+         it in term {} of leader {:x}. {MISMATCH_HINT}",
         dir.display(),
         applied.index,
         applied.term,
@@ -129,7 +129,7 @@ fn reject_other_cluster(dir: &Path, replay: &Replay, state: &StateSide<'_>) -> R
     }
     Err(Fatal::new(format_args!(
         "the log in {} does not match the state: it belongs to member {member:x}, which the state does not list \
-         as a member. {ADVICE}",
+         as a member. {MISMATCH_HINT}",
         dir.display(),
     )))
 }

@@ -2,7 +2,7 @@
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt};
 
-use super::tests::{Bench, all, applied, close, entries, log_id};
+use super::tests::{Fixture, all, applied, close, entries, log_id};
 use crate::state_machine::interface::AppliedState;
 use crate::type_config::{Entry, LeaderId, LogId};
 
@@ -25,26 +25,26 @@ fn installed(log_id: LogId) -> Option<AppliedState> {
 /// Uncommitted entries that a snapshot replaces are gone permanently. After a restart, neither the entries that it
 /// covers nor later ones are offered, whichever of the term's leaders wrote them.
 #[tokio::test]
-async fn entries_below_a_snapshot_stay_cut_off() {
+async fn entries_below_a_snapshot_stay_purged() {
     for later in [LogId { leader_id: LeaderId { term: 2, node_id: 1 }, index: 50 }, {
         LogId { leader_id: LeaderId { term: 1, node_id: 2 }, index: 50 }
     }] {
-        let bench = Bench::new();
-        drop(bench.create());
-        let mut store = bench.open(None);
+        let fixture = Fixture::new();
+        drop(fixture.create());
+        let mut store = fixture.open(None);
         store.blocking_append(entries(1, 1..101)).await.unwrap();
         store.mark_snapshot(&applied(5).unwrap());
         store.save_committed(Some(log_id(1, 10))).await.unwrap();
         store.truncate_after(Some(log_id(1, 10))).await.unwrap();
         store.purge(later).await.unwrap();
 
-        let mut store = bench.reopen(&store, installed(later));
+        let mut store = fixture.reopen(&store, installed(later));
         let state = store.get_log_state().await.unwrap();
         assert_eq!((state.last_purged_log_id, state.last_log_id), (Some(later), Some(later)));
         let next = entries_of(later.leader_id.node_id, later.leader_id.term, 51..52);
         store.blocking_append(next.clone()).await.unwrap();
 
-        let mut store = bench.reopen(&store, installed(later));
+        let mut store = fixture.reopen(&store, installed(later));
         assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id, Some(later));
         assert_eq!(all(&store).await, next);
         close(&store);
@@ -54,19 +54,19 @@ async fn entries_below_a_snapshot_stay_cut_off() {
 /// A snapshot's state is durable before the log records it. After a crash in between, the log ends before the state or
 /// conflicts with it. The log then restarts after the snapshot, permanently.
 #[tokio::test]
-async fn a_crash_after_an_installed_snapshot_is_made_up_for() {
+async fn recovers_from_a_crash_after_snapshot_install() {
     let snapshot = log_id(2, 50);
     for last in [30, 50, 100] {
-        let bench = Bench::new();
-        drop(bench.create());
-        let mut store = bench.open(None);
+        let fixture = Fixture::new();
+        drop(fixture.create());
+        let mut store = fixture.open(None);
         store.blocking_append(entries_of(2, 1, 1..11)).await.unwrap();
         // A later term than the snapshot's last entry, as if from a leader that soon lost its followers.
         store.blocking_append(entries(3, 11..last + 1)).await.unwrap();
         store.save_committed(Some(entries_of(2, 1, 10..11)[0].log_id)).await.unwrap();
 
         for _ in 0..2 {
-            store = bench.reopen(&store, installed(snapshot));
+            store = fixture.reopen(&store, installed(snapshot));
             let state = store.get_log_state().await.unwrap();
             assert_eq!(
                 (state.last_purged_log_id, state.last_log_id),
@@ -81,28 +81,28 @@ async fn a_crash_after_an_installed_snapshot_is_made_up_for() {
 /// Committed entries never change, so a state that conflicts with one does not belong to this log.
 #[tokio::test]
 async fn state_that_conflicts_with_committed_entries_is_rejected() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.blocking_append(entries(1, 1..101)).await.unwrap();
     store.save_committed(Some(log_id(1, 60))).await.unwrap();
     close(&store);
-    let Err(error) = bench.try_open(installed(log_id(2, 50))) else { panic!("it is taken") };
+    let Err(error) = fixture.try_open(installed(log_id(2, 50))) else { panic!("it is taken") };
     assert!(error.to_string().contains("does not match the state"), "{error}");
 }
 
 /// Another cluster's log is not mistaken for one superseded by a snapshot, however short it is or late its terms are. A
 /// snapshot may still omit a member that has just joined or has applied its own removal.
 #[tokio::test]
-async fn another_clusters_log_is_refused() {
+async fn log_of_another_cluster_is_rejected() {
     let all = Some(log_id(9, 20));
     for (committed, is_removed, is_taken) in
         [(all, false, false), (None, false, true), (all, true, true)]
     {
-        let mut bench = Bench::new();
-        bench.is_removed = is_removed;
-        drop(bench.create());
-        let mut store = bench.open(None);
+        let mut fixture = Fixture::new();
+        fixture.is_removed = is_removed;
+        drop(fixture.create());
+        let mut store = fixture.open(None);
         store.blocking_append(entries(9, 1..21)).await.unwrap();
         store.save_committed(committed).await.unwrap();
         close(&store);
@@ -110,7 +110,7 @@ async fn another_clusters_log_is_refused() {
         let members = &mut state.membership.membership.members;
         let peer = members.remove(&1).unwrap();
         members.insert(4, peer);
-        match bench.try_open(Some(state)) {
+        match fixture.try_open(Some(state)) {
             Ok(opened) => {
                 assert!(is_taken);
                 close(&opened.store);
@@ -126,13 +126,13 @@ async fn another_clusters_log_is_refused() {
 /// One term can have several leaders. If the later one truncates the log, that is not a lost tail.
 #[tokio::test]
 async fn second_leader_of_a_term_may_truncate_the_log() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.blocking_append(entries_of(1, 5, 1..14)).await.unwrap();
     store.truncate_after(Some(log_id(5, 9))).await.unwrap();
     store.blocking_append(entries_of(2, 5, 10..11)).await.unwrap();
-    let store = bench.reopen(&store, None);
+    let store = fixture.reopen(&store, None);
     assert_eq!(store.last(), entries_of(2, 5, 10..11)[0].log_id);
     close(&store);
 }

@@ -118,12 +118,12 @@ impl LogStore {
 
 /// Reads the entries that are not cached.
 fn read_from_disk(reader: &EntryReader, found: Vec<Found>) -> io::Result<Vec<Entry>> {
-    let place = |found: &Found| match found {
-        Found::OnDisk(place, _) => Some(*place),
+    let on_disk_ref = |found: &Found| match found {
+        Found::OnDisk(entry_ref, _) => Some(*entry_ref),
         Found::Cached(_) => None,
     };
-    let places: Vec<EntryRef> = found.iter().filter_map(place).collect();
-    let mut from_disk = reader.read_run(&places).map_err(io::Error::other)?.into_iter();
+    let entry_refs: Vec<EntryRef> = found.iter().filter_map(on_disk_ref).collect();
+    let mut from_disk = reader.read_run(&entry_refs).map_err(io::Error::other)?.into_iter();
     let entry = |found| match found {
         Found::Cached(entry) => Ok(entry),
         Found::OnDisk(_, known) => {

@@ -31,7 +31,7 @@ use quorate_storage::{AppliedMark, SyncedLog};
 const OPTIONS: Options = Options { segment_bytes: 4096, prepare_ahead: false };
 
 /// A log on its own disk.
-pub(super) struct Bench {
+pub(super) struct Fixture {
     pub(super) is_removed: bool,
     synced: Mutex<Arc<SyncedLog>>,
     disk: LossyDisk,
@@ -39,18 +39,18 @@ pub(super) struct Bench {
     catchup_entries: u64,
 }
 
-impl Bench {
-    pub(super) fn new() -> Bench {
-        let bench = Bench {
+impl Fixture {
+    pub(super) fn new() -> Fixture {
+        let fixture = Fixture {
             disk: LossyDisk::default(),
             dir: "/d/wal".into(),
             catchup_entries: 1000,
             is_removed: false,
             synced: Mutex::default(),
         };
-        bench.disk.create_dir_all(Path::new("/d")).unwrap();
-        bench.disk.sync_dir(Path::new("/")).unwrap();
-        bench
+        fixture.disk.create_dir_all(Path::new("/d")).unwrap();
+        fixture.disk.sync_dir(Path::new("/")).unwrap();
+        fixture
     }
 
     fn disk(&self) -> Arc<dyn Disk> {
@@ -132,9 +132,9 @@ pub(super) fn applied(index: u64) -> Option<AppliedState> {
 /// Entries, the vote and the commit index survive a restart.
 #[tokio::test]
 async fn survives_a_restart() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(ORIGIN));
     assert_eq!(store.read_vote().await.unwrap(), None);
     let vote = Vote { leader_id: LeaderId { term: 3, node_id: 1 }, committed: true };
@@ -142,7 +142,7 @@ async fn survives_a_restart() {
     store.blocking_append(entries(3, 1..6)).await.unwrap();
     store.save_committed(Some(log_id(3, 4))).await.unwrap();
 
-    let mut store = bench.reopen(&store, None);
+    let mut store = fixture.reopen(&store, None);
     assert_eq!(store.read_vote().await.unwrap(), Some(vote));
     assert_eq!(store.read_committed().await.unwrap(), Some(log_id(3, 4)));
     assert_eq!(store.get_log_state().await.unwrap().last_log_id, Some(log_id(3, 5)));
@@ -152,10 +152,10 @@ async fn survives_a_restart() {
 
 /// Every kind of entry round-trips unchanged.
 #[tokio::test]
-async fn keeps_every_kind_of_entry() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+async fn persists_every_entry_type() {
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     let mut after = Membership::default();
     after.members.insert(1, Peer { peer_urls: vec!["http://a:1".into()], ..Peer::default() });
     let joining = Peer { is_joining: true, ..Peer::default() };
@@ -173,7 +173,7 @@ async fn keeps_every_kind_of_entry() {
         entry(1, 3),
     ];
     store.blocking_append(written.clone()).await.unwrap();
-    let store = bench.reopen(&store, None);
+    let store = fixture.reopen(&store, None);
     assert_eq!(all(&store).await, written);
     close(&store);
 }
@@ -181,33 +181,33 @@ async fn keeps_every_kind_of_entry() {
 /// Entries written after a truncation replace the old ones, also after a restart.
 #[tokio::test]
 async fn truncation_is_overwritten() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.blocking_append(entries(1, 1..8)).await.unwrap();
     store.truncate_after(Some(log_id(1, 4))).await.unwrap();
     assert_eq!(all(&store).await, entries(1, 1..5));
     store.blocking_append(entries(2, 5..7)).await.unwrap();
     let expected = [entries(1, 1..5), entries(2, 5..7)].concat();
     assert_eq!(all(&store).await, expected);
-    let store = bench.reopen(&store, None);
+    let store = fixture.reopen(&store, None);
     assert_eq!(all(&store).await, expected);
     close(&store);
 }
 
 /// Purging moves the start of the log, and a restart recovers the last purged log ID.
 #[tokio::test]
-async fn purge_moves_the_beginning() {
-    let mut bench = Bench::new();
-    bench.catchup_entries = 2;
-    drop(bench.create());
-    let mut store = bench.open(None);
+async fn purge_advances_the_first_index() {
+    let mut fixture = Fixture::new();
+    fixture.catchup_entries = 2;
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.blocking_append(entries(1, 1..11)).await.unwrap();
     store.purge(log_id(1, 6)).await.unwrap();
     assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id, Some(log_id(1, 6)));
     assert_eq!(all(&store).await, entries(1, 7..11));
     assert_eq!(store.limited_get_log_entries(7, 9).await.unwrap(), entries(1, 7..9));
-    let mut store = bench.reopen(&store, applied(9));
+    let mut store = fixture.reopen(&store, applied(9));
     assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id, Some(log_id(1, 7)));
     assert_eq!(all(&store).await, entries(1, 8..11));
     close(&store);
@@ -216,10 +216,10 @@ async fn purge_moves_the_beginning() {
 /// After a snapshot beyond the end of the log, the log continues from the snapshot, also after a restart.
 #[tokio::test]
 async fn snapshot_leaves_a_hole() {
-    let mut bench = Bench::new();
-    bench.catchup_entries = 0;
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let mut fixture = Fixture::new();
+    fixture.catchup_entries = 0;
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.blocking_append(entries(1, 1..4)).await.unwrap();
     store.purge(log_id(1, 100)).await.unwrap();
     let state = store.get_log_state().await.unwrap();
@@ -230,7 +230,7 @@ async fn snapshot_leaves_a_hole() {
     let hole = store.append(entries(1, 105..106), openraft::storage::IOFlushed::noop()).await;
     assert!(hole.is_err(), "a hole is refused");
     store.blocking_append(entries(1, 101..104)).await.unwrap();
-    let mut store = bench.reopen(&store, applied(100));
+    let mut store = fixture.reopen(&store, applied(100));
     assert_eq!(store.get_log_state().await.unwrap().last_purged_log_id, Some(log_id(1, 100)));
     assert_eq!(all(&store).await, entries(1, 101..104));
     close(&store);
@@ -239,9 +239,9 @@ async fn snapshot_leaves_a_hole() {
 /// Entries evicted from the cache are read from the file.
 #[tokio::test]
 async fn evicted_entries_are_read_back() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.view.lock().cache_max = 1000;
     for index in 1..200 {
         store.blocking_append([entry(1, index)]).await.unwrap();
@@ -265,14 +265,14 @@ async fn evicted_entries_are_read_back() {
 
 /// After a failed write, nothing is acknowledged and no caller waits forever.
 #[tokio::test]
-async fn failed_write_is_final() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
+async fn failed_write_is_fatal() {
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     store.blocking_append(entries(1, 1..3)).await.unwrap();
-    bench.disk.fail_after(0);
+    fixture.disk.fail_after(0);
     assert!(store.blocking_append(entries(1, 3..4)).await.is_err());
-    bench.disk.heal();
+    fixture.disk.heal();
     assert!(store.blocking_append(entries(1, 4..5)).await.is_err());
     assert!(
         store
@@ -287,12 +287,12 @@ async fn failed_write_is_final() {
 #[tokio::test]
 async fn acknowledged_entries_survive_power_losses() {
     for seed in 0..20 {
-        let bench = Bench::new();
-        drop(bench.create());
+        let fixture = Fixture::new();
+        drop(fixture.create());
         let mut next = 1;
         let loss = if seed % 4 == 0 { PowerLoss::All } else { PowerLoss::RandomBlocks(seed) };
         for _ in 0..3 {
-            let mut store = bench.open(None);
+            let mut store = fixture.open(None);
             let last = store.last().index;
             assert!(
                 last >= next - 1,
@@ -307,7 +307,7 @@ async fn acknowledged_entries_survive_power_losses() {
             }
             let flushed = openraft::storage::IOFlushed::noop();
             store.append(entries(1, next..next + 40), flushed).await.unwrap();
-            bench.disk.power_loss(loss);
+            fixture.disk.power_loss(loss);
             close(&store);
         }
     }
@@ -315,15 +315,15 @@ async fn acknowledged_entries_survive_power_losses() {
 
 /// Control for the previous test: it fails on a disk that ignores syncs.
 #[tokio::test]
-async fn ignored_syncs_are_noticed() {
-    let bench = Bench::new();
-    drop(bench.create());
-    let mut store = bench.open(None);
-    bench.disk.ignore_syncs();
+async fn ignored_syncs_are_detected() {
+    let fixture = Fixture::new();
+    drop(fixture.create());
+    let mut store = fixture.open(None);
+    fixture.disk.ignore_syncs();
     store.blocking_append(entries(1, 1..30)).await.unwrap();
-    bench.disk.power_loss(PowerLoss::All);
+    fixture.disk.power_loss(PowerLoss::All);
     close(&store);
-    let Err(error) = bench.try_open(None) else { panic!("the loss was not detected") };
+    let Err(error) = fixture.try_open(None) else { panic!("the loss was not detected") };
     assert!(error.to_string().contains("has lost its tail"), "{error}");
 }
 
@@ -340,8 +340,8 @@ fn add(id: u64) -> Vec<u8> {
 }
 
 /// A three-member log as etcd writes it: three configuration changes, a leader's first entry, and some requests.
-fn etcd_log(bench: &Bench) {
-    let mut writer = bench.create();
+fn etcd_log(fixture: &Fixture) {
+    let mut writer = fixture.create();
     for index in 1..=3 {
         let data = add(index);
         let kind = EntryType::EntryConfChange;
@@ -360,9 +360,9 @@ fn etcd_log(bench: &Bench) {
 /// Memberships are computed from the first entry of a log written by etcd, whose entries do not carry them.
 #[tokio::test]
 async fn membership_is_computed_from_an_etcd_log() {
-    let bench = Bench::new();
-    etcd_log(&bench);
-    let opened = bench.try_open(None).unwrap();
+    let fixture = Fixture::new();
+    etcd_log(&fixture);
+    let opened = fixture.try_open(None).unwrap();
     let mut store = opened.store;
     assert_eq!(opened.newest.members.len(), 3);
     assert_eq!(opened.newest.members[&2].peer_urls, ["http://h2:1"]);
@@ -379,11 +379,11 @@ async fn membership_is_computed_from_an_etcd_log() {
 /// A restored state has an applied mark but no membership, so the log supplies it.
 #[tokio::test]
 async fn restored_state_gets_its_members_from_the_log() {
-    let bench = Bench::new();
-    etcd_log(&bench);
+    let fixture = Fixture::new();
+    etcd_log(&fixture);
     let mark = AppliedMark { term: 1, index: 3, leader_member_id: 0 };
     let state = AppliedState { mark, membership: StoredMembership::default() };
-    let opened = bench.try_open(Some(state)).unwrap();
+    let opened = fixture.try_open(Some(state)).unwrap();
     assert_eq!(opened.applied.membership.mark.index, 3);
     assert_eq!(opened.applied.membership.membership.members.len(), 3);
     close(&opened.store);
@@ -391,16 +391,16 @@ async fn restored_state_gets_its_members_from_the_log() {
 
 /// If the start of etcd's log is not offered, the entries before the state's membership are reported as purged.
 #[tokio::test]
-async fn etcd_log_without_its_beginning() {
-    let mut bench = Bench::new();
-    bench.catchup_entries = 7;
-    etcd_log(&bench);
+async fn etcd_log_with_a_purged_prefix() {
+    let mut fixture = Fixture::new();
+    fixture.catchup_entries = 7;
+    etcd_log(&fixture);
     let mut state = applied(8).unwrap();
     state.mark.term = 2;
     state.mark.leader_member_id = 0;
     // The memberships of entries 2 and 3 depend on entry 1, which is cut off. The state's membership is known.
     state.membership.mark.index = 3;
-    let mut store = bench.open(Some(state));
+    let mut store = fixture.open(Some(state));
     let purged = store.get_log_state().await.unwrap().last_purged_log_id.unwrap();
     assert_eq!(purged.index, 3);
     assert_eq!(all(&store).await.len(), 6);
@@ -409,11 +409,11 @@ async fn etcd_log_without_its_beginning() {
 
 /// Another member's log, and a log that does not reach back to the state, are rejected with the reason.
 #[test]
-fn foreign_logs_are_refused() {
-    let bench = Bench::new();
+fn foreign_logs_are_rejected() {
+    let fixture = Fixture::new();
     let metadata = walpb::Metadata { node_id: Some(2), cluster_id: Some(7) };
-    drop(Writer::create(bench.disk(), &bench.dir, metadata, OPTIONS).unwrap());
-    let error = bench.try_open(None).err().unwrap().to_string();
+    drop(Writer::create(fixture.disk(), &fixture.dir, metadata, OPTIONS).unwrap());
+    let error = fixture.try_open(None).err().unwrap().to_string();
     assert!(error.contains("belongs to member 2 of cluster 7"), "{error}");
 }
 
@@ -448,10 +448,10 @@ proptest! {
 }
 
 async fn run_steps(steps: Vec<Step>) {
-    let mut bench = Bench::new();
-    bench.catchup_entries = 0;
-    drop(bench.create());
-    let mut store = bench.open(None);
+    let mut fixture = Fixture::new();
+    fixture.catchup_entries = 0;
+    drop(fixture.create());
+    let mut store = fixture.open(None);
     let mut model: Vec<Entry> = Vec::new();
     let (mut purged, mut term) = (ORIGIN, 1);
     for step in steps {
@@ -484,7 +484,7 @@ async fn run_steps(steps: Vec<Step>) {
                 let mark = crate::type_config::mark(&purged);
                 let mut state = applied(0).unwrap();
                 state.mark = mark;
-                store = bench.reopen(&store, Some(state));
+                store = fixture.reopen(&store, Some(state));
             }
         }
         assert_eq!(all(&store).await, model);

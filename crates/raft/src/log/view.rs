@@ -19,7 +19,7 @@ struct Slot {
     /// Numbers the appends, so that the file position of a truncated entry is not assigned to its replacement.
     sequence: u64,
     entry: Option<Entry>,
-    place: Option<EntryRef>,
+    entry_ref: Option<EntryRef>,
 }
 
 /// Where an entry can be read from.
@@ -52,15 +52,15 @@ pub(super) struct View {
 }
 
 impl View {
-    /// Builds the view of a log just read from disk. `places` are the file positions of the entries after `purged`.
+    /// Builds the view of a log just read from disk. `entry_refs` are the file positions of the entries after `purged`.
     pub(super) fn new(
         purged: LogId,
         last: LogId,
-        places: impl IntoIterator<Item = EntryRef>,
+        entry_refs: impl IntoIterator<Item = EntryRef>,
         known: BTreeMap<u64, Membership>,
     ) -> View {
-        let slot = |place| Slot { sequence: 0, entry: None, place: Some(place) };
-        let slots: VecDeque<Slot> = places.into_iter().map(slot).collect();
+        let slot = |entry_ref| Slot { sequence: 0, entry: None, entry_ref: Some(entry_ref) };
+        let slots: VecDeque<Slot> = entry_refs.into_iter().map(slot).collect();
         debug_assert_eq!(purged.index + slots.len() as u64, last.index);
         View {
             purged,
@@ -93,32 +93,37 @@ impl View {
             self.last = entry.log_id;
             let sequence = self.next_sequence;
             self.next_sequence += 1;
-            self.slots.push_back(Slot { sequence, entry: Some(entry.clone()), place: None });
+            self.slots.push_back(Slot { sequence, entry: Some(entry.clone()), entry_ref: None });
         }
         Ok(first_sequence)
     }
 
     /// Records the file positions of written entries, and trims the cache.
-    pub(super) fn placed(&mut self, first_index: u64, first_sequence: u64, places: &[EntryRef]) {
-        for (offset, place) in (0..).zip(places) {
+    pub(super) fn set_entry_refs(
+        &mut self,
+        first_index: u64,
+        first_sequence: u64,
+        entry_refs: &[EntryRef],
+    ) {
+        for (offset, entry_ref) in (0..).zip(entry_refs) {
             let Some(position) = self.position(first_index + offset) else { continue };
             let slot = &mut self.slots[position];
             if slot.sequence == first_sequence + offset {
-                slot.place = Some(*place);
+                slot.entry_ref = Some(*entry_ref);
             }
         }
         self.evict(0);
     }
 
-    /// Evicts written entries from the cache: all up to index `unwanted`, then more until the cache is within its
+    /// Evicts written entries from the cache: all up to index `evict_through`, then more until the cache is within its
     /// limit.
-    pub(super) fn evict(&mut self, unwanted: u64) {
-        while (self.cached_from <= unwanted || self.cached_bytes > self.cache_max)
+    pub(super) fn evict(&mut self, evict_through: u64) {
+        while (self.cached_from <= evict_through || self.cached_bytes > self.cache_max)
             && self.cached_from <= self.last.index
         {
             if let Some(position) = self.position(self.cached_from) {
                 let slot = &mut self.slots[position];
-                if slot.place.is_none() {
+                if slot.entry_ref.is_none() {
                     return;
                 }
                 if let Some(entry) = slot.entry.take() {
@@ -165,14 +170,14 @@ impl View {
             if bytes > bytes_max {
                 break;
             }
-            found.push(match (&slot.entry, slot.place) {
+            found.push(match (&slot.entry, slot.entry_ref) {
                 (Some(entry), _) => {
                     bytes += size(entry);
                     Found::Cached(entry.clone())
                 }
-                (None, Some(place)) => {
-                    bytes += place.position.length as usize;
-                    Found::OnDisk(place, self.known.get(&index).cloned())
+                (None, Some(entry_ref)) => {
+                    bytes += entry_ref.position.length as usize;
+                    Found::OnDisk(entry_ref, self.known.get(&index).cloned())
                 }
                 // Cannot happen: an entry stays cached until its file position is known.
                 (None, None) => break,

@@ -23,16 +23,16 @@ impl Addresses {
         if known.1.as_ref() == Some(membership) {
             known.1 = None;
         }
-        self.tell(&known);
+        self.publish(&known);
     }
 
     pub(crate) fn seen(&self, membership: &Membership) {
         let mut known = self.known.lock();
         known.1 = Some(membership.clone());
-        self.tell(&known);
+        self.publish(&known);
     }
 
-    fn tell(&self, (applied, seen): &(Membership, Option<Membership>)) {
+    fn publish(&self, (applied, seen): &(Membership, Option<Membership>)) {
         let mut all = applied.clone();
         if let Some(seen) = seen {
             all.members.extend(seen.members.clone());

@@ -18,7 +18,7 @@ use crate::batching;
 use crate::config::{Observer, PROPOSALS_MAX};
 use crate::disk_health::{DISK_REPORT, DiskReport};
 use crate::error::Fatal;
-use crate::leadership::leader_ops::{LeaderOps, Refusal};
+use crate::leadership::leader_ops::{LeaderOpError, LeaderOps};
 use crate::leadership::tracker::LastContact;
 use crate::log::LogStore;
 use crate::membership::StoredMembership;
@@ -52,7 +52,7 @@ pub(crate) struct Inbound {
     pub(crate) core: Core,
     pub(crate) proposals: batching::Sender<Submission>,
     pub(crate) log: LogStore,
-    pub(crate) heard: Arc<LastContact>,
+    pub(crate) contact: Arc<LastContact>,
     pub(crate) leading: Arc<LeaderOps>,
     pub(crate) is_removed: IsRemoved,
     pub(crate) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
@@ -78,8 +78,8 @@ impl PeerHandler for Inbound {
         requests: BoxStream<'static, pb::AppendRequest>,
     ) -> Answers<pb::AppendResponse> {
         let log = self.log.clone();
-        let (core, heard, progress) =
-            (self.core.clone(), self.heard.clone(), self.progress.clone());
+        let (core, contact, progress) =
+            (self.core.clone(), self.contact.clone(), self.progress.clone());
         let answers = async move {
             let (Some(first), rest) = requests.into_future().await else {
                 return stream::empty().boxed();
@@ -89,7 +89,7 @@ impl PeerHandler for Inbound {
             if only_asks {
                 return quorum_check::answers(log, requests);
             }
-            append(core, from, heard, progress, admitted(log, requests))
+            append(core, from, contact, progress, admitted(log, requests))
         };
         answers.flatten_stream().boxed()
     }
@@ -128,9 +128,9 @@ impl PeerHandler for Inbound {
         chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
     ) -> Call<pb::SnapshotResponse> {
         let (core, disk, dir) = (self.core.clone(), self.disk.clone(), self.snap_dir.clone());
-        let (observer, heard) = (self.observer.clone(), self.heard.clone());
+        let (observer, contact) = (self.observer.clone(), self.contact.clone());
         Box::pin(async move {
-            let result = receive(&core, disk, &dir, &heard, &*observer, chunks).await;
+            let result = receive(&core, disk, &dir, &contact, &*observer, chunks).await;
             if let Err(error) = &result {
                 tracing::warn!(%error, "could not receive a snapshot");
             }
@@ -157,20 +157,20 @@ impl PeerHandler for Inbound {
                             %error,
                             "discarding a relayed proposal that cannot be decoded"
                         );
-                        sink.setback(id, SubmitFailure::Discarded);
+                        sink.submit_failed(id, SubmitFailure::Discarded);
                         continue;
                     }
                     let (command, origin) = (Arc::new(command), Origin::Follower(sink.clone()));
                     if proposals.send(Submission { request_id: id, command, origin }).await.is_err()
                     {
-                        sink.setback(id, SubmitFailure::Rejected);
+                        sink.submit_failed(id, SubmitFailure::Rejected);
                     }
                 }
                 if let Some(number) = request.read {
                     let followed = request.ballot.map(|_| wire::ballot_from(request.ballot));
-                    let asking = followed.map(|vote| (from, vote.leader_id));
+                    let requester = followed.map(|vote| (from, vote.leader_id));
                     let (leading, answers) = (leading.clone(), answers.clone());
-                    tokio::spawn(answer_read(leading, number, asking, answers));
+                    tokio::spawn(answer_read(leading, number, requester, answers));
                 }
                 if let Some(change) = request.conf_change {
                     tokio::spawn(answer_change(leading.clone(), change, answers.clone()));
@@ -223,14 +223,14 @@ fn admitted(
 fn append(
     core: Core,
     from: MemberId,
-    heard: Arc<LastContact>,
+    contact: Arc<LastContact>,
     progress: Arc<Progress>,
     requests: BoxStream<'static, pb::AppendRequest>,
 ) -> Answers<pb::AppendResponse> {
     let claimed = AckClaim::default();
     let claims = claimed.clone();
     let requests = requests.scan((), move |(), request| {
-        heard.note(from);
+        contact.note(from);
         claims.note(&request);
         let request = wire::append_from(request);
         if let Err(reason) = &request {
@@ -260,9 +260,9 @@ fn append(
 struct FollowerSink(mpsc::Sender<pb::RelayResponse>);
 
 impl FailureSink for FollowerSink {
-    fn setback(&self, request_id: u64, setback: SubmitFailure) {
+    fn submit_failed(&self, request_id: u64, failure: SubmitFailure) {
         let mut answer = pb::RelayResponse::default();
-        match setback {
+        match failure {
             SubmitFailure::Rejected => answer.rejected.push(request_id),
             SubmitFailure::Discarded => answer.discarded.push(request_id),
         }
@@ -274,10 +274,10 @@ impl FailureSink for FollowerSink {
 async fn answer_read(
     leading: Arc<LeaderOps>,
     number: u64,
-    asking: Option<(MemberId, LeaderId)>,
+    requester: Option<(MemberId, LeaderId)>,
     answers: mpsc::Sender<pb::RelayResponse>,
 ) {
-    let index = leading.read_index(asking).await.ok().map(|last| last.index);
+    let index = leading.read_index(requester).await.ok().map(|last| last.index);
     let answer = pb::RelayResponse { read: Some(number), index, ..Default::default() };
     // The follower may be gone.
     let _ = answers.send(answer).await;
@@ -293,9 +293,9 @@ async fn answer_change(
     match leading.change(change).await {
         // The follower answers its caller when it applies the change.
         Ok(()) => return,
-        Err(Refusal::NotNow | Refusal::Stopped) => answer.rejected.push(id),
-        Err(Refusal::Unknown) => answer.discarded.push(id),
-        Err(Refusal::Invalid(reason)) => {
+        Err(LeaderOpError::Unavailable | LeaderOpError::Stopped) => answer.rejected.push(id),
+        Err(LeaderOpError::Unknown) => answer.discarded.push(id),
+        Err(LeaderOpError::Invalid(reason)) => {
             answer.conf_change_id = id;
             answer.conf_change_refusal = reason;
         }
@@ -309,7 +309,7 @@ async fn receive(
     core: &Core,
     disk: Arc<dyn Disk>,
     dir: &Path,
-    heard: &LastContact,
+    contact: &LastContact,
     observer: &dyn Observer,
     mut chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
 ) -> Result<pb::SnapshotResponse, PeerError> {
@@ -329,7 +329,7 @@ async fn receive(
     let mut incoming =
         spawn_blocking(move || SnapshotFile::create(disk, path)).await.map_err(interrupted)??;
     while let Some(chunk) = chunks.next().await {
-        heard.note(vote.leader_id.node_id);
+        contact.note(vote.leader_id.node_id);
         let chunk = chunk?;
         incoming = spawn_blocking(move || incoming.take(&chunk)).await.map_err(interrupted)??;
     }

@@ -118,7 +118,7 @@ impl Link {
             self.observer.heartbeat_sent(now - last);
         }
         let request = wire::append_to(&request, self.acknowledged.under(&request.vote));
-        let (heartbeats, answer) = heartbeats.ask(request).await?;
+        let (heartbeats, answer) = heartbeats.round_trip(request).await?;
         self.heartbeats = Some(heartbeats);
         self.last_response = Some(Instant::now());
         Ok(wire::appended_from(answer))

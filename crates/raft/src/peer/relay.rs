@@ -45,7 +45,7 @@ pub(crate) enum RelayItem {
 /// Receives the leader's responses.
 pub(crate) trait RelayListener: Send + Sync + 'static {
     /// A proposal or configuration change failed.
-    fn setback(&self, request_id: u64, setback: SubmitFailure);
+    fn submit_failed(&self, request_id: u64, failure: SubmitFailure);
     /// A configuration change was rejected as invalid.
     fn refused(&self, request_id: u64, reason: String);
     /// The stream failed. The error may reveal that this member has been removed.
@@ -147,9 +147,11 @@ impl Relay {
     fn reject_batch(&self, batch: &mut Vec<RelayItem>) {
         for item in batch.drain(..) {
             match item {
-                RelayItem::Proposal(id, _) => self.answers.setback(id, SubmitFailure::Rejected),
+                RelayItem::Proposal(id, _) => {
+                    self.answers.submit_failed(id, SubmitFailure::Rejected)
+                }
                 RelayItem::Change(change) => {
-                    self.answers.setback(change.id(), SubmitFailure::Rejected)
+                    self.answers.submit_failed(change.id(), SubmitFailure::Rejected)
                 }
                 // The reader may have given up.
                 RelayItem::Read(answer) => drop(answer.send(None)),
@@ -189,28 +191,31 @@ impl Relay {
             if request.read.is_some() {
                 request.ballot = self.log.vote().as_ref().map(wire::ballot_to);
             }
-            let Some(place) = self.place(session).await else {
+            let Some(permit) = self.reserve_slot(session).await else {
                 for id in request.request_ids {
-                    self.answers.setback(id, SubmitFailure::Rejected);
+                    self.answers.submit_failed(id, SubmitFailure::Rejected);
                 }
                 if let Some(change) = request.conf_change {
-                    self.answers.setback(change.id(), SubmitFailure::Rejected);
+                    self.answers.submit_failed(change.id(), SubmitFailure::Rejected);
                 }
                 self.reject_batch(&mut rest.collect());
                 return false;
             };
-            place.send(request);
+            permit.send(request);
         }
         true
     }
 
     /// Reserves a slot in the stream. Returns `None` if the stream is broken or the leader has changed, so that a dead
     /// stream does not block requests for the next leader.
-    async fn place<'a>(&self, session: &'a Session) -> Option<mpsc::Permit<'a, pb::RelayRequest>> {
+    async fn reserve_slot<'a>(
+        &self,
+        session: &'a Session,
+    ) -> Option<mpsc::Permit<'a, pb::RelayRequest>> {
         let mut leader = self.leader.clone();
         tokio::select! {
             biased;
-            place = session.requests.reserve() => place.ok(),
+            permit = session.requests.reserve() => permit.ok(),
             _ = leader.wait_for(|info| info.leader != Some(session.leader)) => None,
         }
     }
@@ -230,10 +235,10 @@ async fn read_answers(
             }
         };
         for id in answer.rejected {
-            answers.setback(id, SubmitFailure::Rejected);
+            answers.submit_failed(id, SubmitFailure::Rejected);
         }
         for id in answer.discarded {
-            answers.setback(id, SubmitFailure::Discarded);
+            answers.submit_failed(id, SubmitFailure::Discarded);
         }
         if let Some(number) = answer.read {
             for reader in reads.lock().remove(&number).unwrap_or_default() {

@@ -9,7 +9,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use crate::peer::transport::{Answers, Lane, PeerError, SharedTransport};
 use quorate_state::types::MemberId;
 
-/// An open stream. [`Self::ask`] consumes it and returns it with the response. Cancelling a request therefore drops the
+/// An open stream. [`Self::round_trip`] consumes it and returns it with the response. Cancelling a request therefore drops the
 /// stream, so a late response is never matched to a later request.
 pub(crate) struct RequestStream {
     requests: mpsc::Sender<pb::AppendRequest>,
@@ -28,7 +28,7 @@ impl RequestStream {
         Ok(RequestStream { requests, answers: Mutex::new(answers) })
     }
 
-    pub(crate) async fn ask(
+    pub(crate) async fn round_trip(
         mut self,
         request: pb::AppendRequest,
     ) -> Result<(RequestStream, pb::AppendResponse), PeerError> {

@@ -55,7 +55,7 @@ impl<O: Send + 'static> Shared<O> {
         };
         // Rejected instead of queued: a queue would keep the requests of callers that gave up long ago.
         if !self.log.has_room() {
-            return sink.setback(request_id, SubmitFailure::Rejected);
+            return sink.submit_failed(request_id, SubmitFailure::Rejected);
         }
         let responder = SubmissionResponder::new(request_id, sink.clone());
         let submitted = match term {
@@ -67,7 +67,7 @@ impl<O: Send + 'static> Shared<O> {
         };
         // openraft has stopped. A follower can try the next leader; local callers get `Stopped`.
         match submitted {
-            Err(_) if is_relayed => sink.setback(request_id, SubmitFailure::Rejected),
+            Err(_) if is_relayed => sink.submit_failed(request_id, SubmitFailure::Rejected),
             Err(_) => self.waiters.forget(request_id),
             Ok(()) => {}
         }

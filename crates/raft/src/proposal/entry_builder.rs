@@ -132,8 +132,8 @@ impl Origin {
         }
 
         let mut entry = Bytes::from(buffer);
-        for (slice, place) in slices {
-            *slice = entry.slice(place);
+        for (slice, byte_range) in slices {
+            *slice = entry.slice(byte_range);
         }
         entry.advance(entry_start);
         Some(entry)
@@ -198,16 +198,16 @@ mod tests {
     {
         let mut buffer = Vec::with_capacity(5 + message.len() + 64);
         buffer.extend([0; 5].iter().chain(message));
-        let place = buffer.as_ptr_range();
+        let byte_range = buffer.as_ptr_range();
         let mut draft = Draft::from(Received::<T>::decode(buffer.into(), 5).unwrap());
         *draft.header() = header(user);
-        let asked = draft.request().encode_to_vec();
+        let expected_bytes = draft.request().encode_to_vec();
         let command = draft.into_command();
         let on_others = Command::encoded(command.bytes().clone());
         for applied in [&command, &on_others] {
-            assert_eq!(applied.take_request().unwrap().encode_to_vec(), asked);
+            assert_eq!(applied.take_request().unwrap().encode_to_vec(), expected_bytes);
         }
-        (command.bytes().clone(), place.contains(&command.bytes().as_ptr()))
+        (command.bytes().clone(), byte_range.contains(&command.bytes().as_ptr()))
     }
 
     fn header(user: &str) -> RequestHeader {
@@ -270,7 +270,7 @@ mod tests {
 
     /// Fails when a field of another type is added, because `has_negative_enum` may need to check it.
     #[test]
-    fn all_other_fields_are_encoded_at_their_shortest() {
+    fn other_fields_use_the_shortest_encoding() {
         use prost_types::field_descriptor_proto::Type;
         let files =
             prost_types::FileDescriptorSet::decode(quorate_proto::DESCRIPTORS).unwrap().file;
@@ -292,7 +292,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_not_known_stays_out_of_the_log() {
+    fn unknown_fields_are_not_written_to_the_log() {
         // Unknown field 15 has the value "new".
         let put = PutRequest { key: "k".into(), ..Default::default() };
         let entry = entry_of::<PutRequest>(b"\x0a\x01k\x7a\x03new", "");

@@ -10,7 +10,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::config::{APPLY_GAP_MAX, PROPOSALS_MAX, REJECTED_PAUSE};
 use crate::error::{ProposeError, TimeoutCause};
 use crate::handle::{Raft, Shared};
-use crate::leadership::leader_ops::Refusal;
+use crate::leadership::leader_ops::LeaderOpError;
 use crate::peer::relay::RelayItem;
 use crate::proposal::dispatch::{Origin, Submission};
 use crate::proposal::entry_builder::Draft;
@@ -195,13 +195,15 @@ impl<O: Send + 'static> Shared<O> {
                 tokio::spawn(async move {
                     let notice = match leading.change(change).await {
                         Ok(()) => return,
-                        Err(Refusal::Invalid(reason)) => Notice::Refused(reason),
-                        Err(Refusal::Unknown) => Notice::SubmitFailure(SubmitFailure::Discarded),
-                        Err(Refusal::NotNow | Refusal::Stopped) => {
+                        Err(LeaderOpError::Invalid(reason)) => Notice::Refused(reason),
+                        Err(LeaderOpError::Unknown) => {
+                            Notice::SubmitFailure(SubmitFailure::Discarded)
+                        }
+                        Err(LeaderOpError::Unavailable | LeaderOpError::Stopped) => {
                             Notice::SubmitFailure(SubmitFailure::Rejected)
                         }
                     };
-                    waiters.tell(request_id, notice);
+                    waiters.notify(request_id, notice);
                 });
                 Ok(())
             }

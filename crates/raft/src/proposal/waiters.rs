@@ -72,7 +72,7 @@ impl<O: Send + 'static> Waiters<O> {
     }
 
     /// Notifies the caller, if it is still waiting.
-    pub(crate) fn tell(&self, request_id: u64, notice: Notice<O>) {
+    pub(crate) fn notify(&self, request_id: u64, notice: Notice<O>) {
         if let Some(caller) = self.take(request_id) {
             caller.answer(notice);
         }
@@ -89,8 +89,8 @@ impl<O: Send + 'static> Waiters<O> {
 }
 
 impl<O: Send + 'static> FailureSink for Waiters<O> {
-    fn setback(&self, request_id: u64, setback: SubmitFailure) {
-        self.tell(request_id, Notice::SubmitFailure(setback));
+    fn submit_failed(&self, request_id: u64, failure: SubmitFailure) {
+        self.notify(request_id, Notice::SubmitFailure(failure));
     }
 }
 
@@ -114,13 +114,13 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn notices_find_their_caller() {
+    async fn notices_are_routed_by_request_id() {
         let waiters = Waiters::<u32>::new();
         let mut one = waiters.register(1);
         let mut two = waiters.register(2);
         assert!(waiters.is_awaited(1) && waiters.count() == 2);
-        waiters.tell(1, Notice::Outcome(10));
-        waiters.setback(2, SubmitFailure::Rejected);
+        waiters.notify(1, Notice::Outcome(10));
+        waiters.submit_failed(2, SubmitFailure::Rejected);
         assert_eq!(one.try_recv(), Ok(Notice::Outcome(10)));
         assert_eq!(two.try_recv(), Ok(Notice::SubmitFailure(SubmitFailure::Rejected)));
         assert_eq!(waiters.count(), 0);

@@ -79,7 +79,7 @@ pub(crate) struct QuorumChecker {
     /// Streams to followers that have responded, most recent last.
     idle: Vec<(MemberId, RequestStream)>,
     /// Followers with a request in flight. Each has at most one.
-    asked: HashSet<MemberId>,
+    in_flight: HashSet<MemberId>,
     answers: FuturesUnordered<BoxFuture<'static, FollowerResponse>>,
 }
 
@@ -90,20 +90,20 @@ impl QuorumChecker {
         transport: SharedTransport,
         time_limit: Duration,
     ) -> QuorumChecker {
-        let (idle, asked, answers) = Default::default();
-        QuorumChecker { core, member_id, transport, time_limit, round: 0, idle, asked, answers }
+        let (idle, in_flight, answers) = Default::default();
+        QuorumChecker { core, member_id, transport, time_limit, round: 0, idle, in_flight, answers }
     }
 
     /// Runs until all senders are dropped.
-    pub(crate) async fn run(mut self, mut questions: mpsc::Receiver<ConfirmRequest>) {
+    pub(crate) async fn run(mut self, mut confirm_requests: mpsc::Receiver<ConfirmRequest>) {
         let mut batch = Vec::new();
-        while questions.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
-            let Some(leader) = batch.iter().map(|question| question.leader).max() else { continue };
+        while confirm_requests.recv_many(&mut batch, QUEUE_CAPACITY).await > 0 {
+            let Some(leader) = batch.iter().map(|confirm| confirm.leader).max() else { continue };
             let is_followed =
                 timeout(self.time_limit, self.is_followed(leader)).await.unwrap_or(false);
-            for question in batch.drain(..) {
+            for confirm in batch.drain(..) {
                 // The caller may have given up.
-                let _ = question.answer.send(is_followed && question.leader == leader);
+                let _ = confirm.answer.send(is_followed && confirm.leader == leader);
             }
         }
     }
@@ -125,21 +125,23 @@ impl QuorumChecker {
         if self.idle.len() >= needed {
             let prompt: Vec<_> = self.idle.iter().rev().take(needed).map(|(id, _)| *id).collect();
             for id in prompt {
-                self.ask(id, leader);
+                self.send_check(id, leader);
             }
-            if let Ok(is_followed) = timeout(WIDEN_AFTER, self.hear(leader, &mut following)).await {
+            if let Ok(is_followed) =
+                timeout(WIDEN_AFTER, self.await_quorum(leader, &mut following)).await
+            {
                 return is_followed;
             }
         }
         for id in voters {
-            if id != self.member_id && !self.asked.contains(&id) && !following.contains(&id) {
-                self.ask(id, leader);
+            if id != self.member_id && !self.in_flight.contains(&id) && !following.contains(&id) {
+                self.send_check(id, leader);
             }
         }
-        self.hear(leader, &mut following).await
+        self.await_quorum(leader, &mut following).await
     }
 
-    async fn hear(&mut self, leader: LeaderId, following: &mut HashSet<MemberId>) -> bool {
+    async fn await_quorum(&mut self, leader: LeaderId, following: &mut HashSet<MemberId>) -> bool {
         while !is_majority(&self.core, leader, |id| following.contains(&id)) {
             let Some(answered) = self.answers.next().await else { return false };
             let (from, follows) = (answered.from, answered.follows());
@@ -150,7 +152,7 @@ impl QuorumChecker {
             if follows && answered.round == self.round {
                 following.insert(from);
             } else {
-                self.ask(from, leader);
+                self.send_check(from, leader);
             }
         }
         true
@@ -158,28 +160,29 @@ impl QuorumChecker {
 
     /// Makes a follower available for the next request, on the same stream unless that broke.
     fn mark_idle(&mut self, from: MemberId, exchange: Option<RequestStream>) {
-        self.asked.remove(&from);
+        self.in_flight.remove(&from);
         self.idle.extend(exchange.map(|exchange| (from, exchange)));
     }
 
-    fn ask(&mut self, from: MemberId, leader: LeaderId) {
-        self.asked.insert(from);
-        let place = self.idle.iter().position(|(id, _)| *id == from);
-        let idle = place.map(|place| self.idle.remove(place).1);
+    fn send_check(&mut self, from: MemberId, leader: LeaderId) {
+        self.in_flight.insert(from);
+        let idle_index = self.idle.iter().position(|(id, _)| *id == from);
+        let idle = idle_index.map(|idle_index| self.idle.remove(idle_index).1);
         let transport = self.transport.clone();
         let (round, time_limit) = (self.round, self.time_limit);
         let vote = Vote { leader_id: leader, committed: true };
         let ballot = Some(wire::ballot_to(&vote));
         let request = pb::AppendRequest { ballot, only_asks: true, ..Default::default() };
-        let asking = async move {
+        let check_rpc = async move {
             let exchange = match idle {
                 Some(exchange) => exchange,
                 None => RequestStream::open(&transport, from).await?,
             };
-            exchange.ask(request).await
+            exchange.round_trip(request).await
         };
         let answered = async move {
-            let answer = timeout(time_limit, asking).await.unwrap_or(Err(PeerError::Timeout)).ok();
+            let answer =
+                timeout(time_limit, check_rpc).await.unwrap_or(Err(PeerError::Timeout)).ok();
             let (exchange, answer) = answer.unzip();
             let other_vote = answer.and_then(|answer| answer.higher);
             let other_vote = other_vote.map(|vote| wire::ballot_from(Some(vote)));

@@ -58,13 +58,13 @@ impl<O: Send + 'static> Raft<O> {
             return Ok(ReadPoint::as_leader(last));
         }
         let (waiter, answer) = Caller::new();
-        let ask = async {
+        let confirm = async {
             self.shared.reads.send(waiter).await.map_err(|_| ReadIndexError::Stopped)?;
             answer.await.map_err(|_| ReadIndexError::Stopped)?
         };
         // Without a quorum, an earlier request may be waiting out its timeout. This one must not wait for both.
         let limit = self.shared.config.request_timeout() + READ_RETRY;
-        timeout(limit, ask).await.unwrap_or(Err(ReadIndexError::Timeout))
+        timeout(limit, confirm).await.unwrap_or(Err(ReadIndexError::Timeout))
     }
 }
 
@@ -77,7 +77,7 @@ pub(crate) async fn collect<O: Send + 'static>(
         reads.filled().await;
         let waiters = reads.take();
         let deadline = Instant::now() + shared.config.request_timeout();
-        match shared.ask(deadline).await {
+        match shared.request_read_point(deadline).await {
             Ok(point) if shared.progress.applied.borrow().index >= point.index => {
                 answer_all(waiters, Ok(point));
             }
@@ -134,13 +134,13 @@ impl<O: Send + 'static> Shared<O> {
 
     /// Requests a read index until the deadline. Retries after [`READ_RETRY`] without a response, and when the leader
     /// changes.
-    async fn ask(&self, deadline: Instant) -> Result<ReadPoint, ReadIndexError> {
+    async fn request_read_point(&self, deadline: Instant) -> Result<ReadPoint, ReadIndexError> {
         let elected_before = self.leader.borrow().elected_at;
         loop {
             if self.stopping.is_cancelled() {
                 return Err(ReadIndexError::Stopped);
             }
-            match timeout(READ_RETRY, self.ask_once()).await {
+            match timeout(READ_RETRY, self.request_read_point_once()).await {
                 Ok(Some(point)) => return Ok(point),
                 Ok(None) => sleep(REFUSED_PAUSE).await,
                 Err(_) => {
@@ -162,7 +162,7 @@ impl<O: Send + 'static> Shared<O> {
         }
     }
 
-    async fn ask_once(&self) -> Option<ReadPoint> {
+    async fn request_read_point_once(&self) -> Option<ReadPoint> {
         let mut leader = self.leader.clone();
         let leader = leader.wait_for(|info| info.leader.is_some()).await.ok()?.leader?;
         if leader == self.config.member_id {

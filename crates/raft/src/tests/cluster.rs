@@ -198,13 +198,13 @@ impl Cluster {
             synced_log: node.synced_log.clone(),
         };
         let raft = Raft::start(config, machine, environment).await.unwrap();
-        self.net.plug(id, Some(raft.peer_handler()));
+        self.net.set_handler(id, Some(raft.peer_handler()));
         node.raft = Some(raft);
     }
 
     /// Stops a member without transferring leadership.
     pub async fn kill(&mut self, id: MemberId) {
-        self.net.plug(id, None);
+        self.net.set_handler(id, None);
         if let Some(raft) = self.node_mut(id).raft.take() {
             raft.shutdown().await;
         }

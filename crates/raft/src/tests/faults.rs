@@ -61,20 +61,20 @@ async fn leader_loss_is_short() {
 
 /// With pre-vote, a partitioned member rejoins without disrupting the leader.
 #[tokio::test(flavor = "multi_thread")]
-async fn returning_member_does_not_disturb() {
+async fn rejoining_member_does_not_disrupt_the_leader() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
-    let lonely = others(leader)[0];
+    let isolated = others(leader)[0];
     let term = cluster.raft(leader).term();
-    cluster.net.cut(lonely, &others(lonely));
+    cluster.net.cut(isolated, &others(isolated));
     eventually("the isolated member to lose its leader", || {
-        cluster.raft(lonely).leader().is_none().then_some(())
+        cluster.raft(isolated).leader().is_none().then_some(())
     })
     .await;
     tokio::time::sleep(Duration::from_millis(900)).await;
     cluster.net.heal();
     assert_eq!(cluster.leader().await, leader);
-    assert_eq!(cluster.raft(lonely).term(), term);
+    assert_eq!(cluster.raft(isolated).term(), term);
     cluster.stop().await;
 }
 
@@ -205,8 +205,11 @@ async fn deposed_leader_reports_failed_proposals() {
     cluster.net.heal();
     cluster.net.blackhole(old, false);
     for caller in lost {
-        let heard = caller.await.unwrap();
-        assert!(matches!(heard, Err(ProposeError::LeaderChanged)), "heard {heard:?}");
+        let proposal_result = caller.await.unwrap();
+        assert!(
+            matches!(proposal_result, Err(ProposeError::LeaderChanged)),
+            "got {proposal_result:?}"
+        );
     }
     cluster.settled().await;
     cluster.stop().await;
@@ -215,7 +218,7 @@ async fn deposed_leader_reports_failed_proposals() {
 /// A leader without a quorum can still reach a member whose vote the others need. It stops sending, so that they can
 /// get that vote.
 #[tokio::test(flavor = "multi_thread")]
-async fn leader_without_quorum_lets_others_elect() {
+async fn leader_without_quorum_does_not_block_an_election() {
     let mut cluster = Cluster::start(5).await;
     let old = cluster.leader().await;
     let rest: Vec<u64> = (1..=5).filter(|id| *id != old).collect();
@@ -230,7 +233,7 @@ async fn leader_without_quorum_lets_others_elect() {
 
 /// A transfer to an unresponsive or lagging member is rejected. The leader stays in the same term and accepts writes.
 #[tokio::test(flavor = "multi_thread")]
-async fn transfers_to_members_that_lag_are_refused() {
+async fn transfers_to_lagging_members_are_rejected() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let (raft, rest) = (cluster.raft(leader), others(leader));

@@ -39,8 +39,8 @@ async fn proposals_share_syncs() {
 /// never catch up.
 #[tokio::test]
 async fn a_backlog_of_appends_shares_syncs() {
-    let patient = |config: &mut crate::RaftConfig| config.election = Duration::from_secs(3);
-    let cluster = Cluster::start_with(3, patient, 1).await;
+    let long_election = |config: &mut crate::RaftConfig| config.election = Duration::from_secs(3);
+    let cluster = Cluster::start_with(3, long_election, 1).await;
     let leader = cluster.leader().await;
     let follower = leader % 3 + 1;
     cluster.fill(follower, 0..3).await;

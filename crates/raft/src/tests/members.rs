@@ -53,7 +53,7 @@ async fn commit_index_reaches_followers_immediately() {
 
 /// A restarted follower catches up from the log, and a restarted cluster loses nothing.
 #[tokio::test(flavor = "multi_thread")]
-async fn restarted_members_have_everything() {
+async fn restarted_members_keep_all_writes() {
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = follower_of(leader);
@@ -108,7 +108,7 @@ async fn lagging_member_gets_a_snapshot() {
 
 /// Leadership moves promptly to the requested member, one term later.
 #[tokio::test(flavor = "multi_thread")]
-async fn leadership_moves() {
+async fn leadership_is_transferred() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     cluster.fill(leader, 0..3).await;
@@ -212,8 +212,8 @@ async fn learner_is_promoted_and_removed() {
     through.propose_conf_change(remove).await.unwrap();
     cluster.removed.lock().insert(4);
     assert!(!through.membership().membership.members.contains_key(&4));
-    let mut told = cluster.raft(4).removed();
-    tokio::time::timeout(Duration::from_secs(10), told.wait_for(|removed| *removed))
+    let mut removed_rx = cluster.raft(4).removed();
+    tokio::time::timeout(Duration::from_secs(10), removed_rx.wait_for(|removed| *removed))
         .await
         .expect("a removed member is notified")
         .unwrap();
@@ -239,7 +239,7 @@ async fn leader_is_removed() {
 
 /// A change that reaches a removed leader before it has stepped down is made by its successor.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_removed_leader_changes_nothing_more() {
+async fn removed_leader_makes_no_further_changes() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     let follower = cluster.raft(follower_of(leader));
@@ -257,7 +257,7 @@ async fn a_removed_leader_changes_nothing_more() {
 
 /// A member that responded recently may be dead now. A change that would need it is rejected, and writes continue.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_change_needs_its_new_quorum_to_respond_now() {
+async fn membership_change_requires_a_responsive_new_quorum() {
     let is_unhealthy = |error: ProposeError| error.to_string().ends_with("unhealthy cluster");
     let mut cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
@@ -283,7 +283,7 @@ async fn a_change_needs_its_new_quorum_to_respond_now() {
 
 /// Concurrent changes from several members are serialized.
 #[tokio::test(flavor = "multi_thread")]
-async fn changes_do_not_overtake_each_other() {
+async fn membership_changes_are_serialized() {
     let cluster = Cluster::start(3).await;
     cluster.leader().await;
     let change = |through: u64, id: u64| {
@@ -317,7 +317,7 @@ async fn urls_are_updated() {
 
 /// An invalid change is rejected and has no effect.
 #[tokio::test(flavor = "multi_thread")]
-async fn removing_the_last_voter_is_refused() {
+async fn removing_the_last_voter_is_rejected() {
     let cluster = Cluster::start(1).await;
     cluster.leader().await;
     let remove = conf_change(ConfChangeType::ConfChangeRemoveNode, 1);
@@ -346,7 +346,7 @@ async fn changes_are_checked_against_the_current_membership() {
 
 /// A proposal tied to one term is not passed to the next leader, nor appended when its author becomes leader again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leaders_decision_ends_with_its_term() {
+async fn leader_only_proposal_is_bound_to_its_term() {
     let cluster = Cluster::start(3).await;
     let first = cluster.leader().await;
     let (raft, second) = (cluster.raft(first), follower_of(first));

@@ -26,14 +26,14 @@ pub struct MemoryNet {
     /// The (sender, receiver) pairs whose messages are held in flight.
     held: watch::Sender<HashSet<(MemberId, MemberId)>>,
     /// Number of quorum check requests from a leader to a follower.
-    pub asked: AtomicUsize,
+    pub quorum_checks: AtomicUsize,
     /// Snapshots that were sent.
     pub snapshots: AtomicUsize,
 }
 
 impl MemoryNet {
     /// Connects a member to the network, or disconnects it.
-    pub fn plug(&self, id: MemberId, handler: Option<Arc<dyn PeerHandler>>) {
+    pub fn set_handler(&self, id: MemberId, handler: Option<Arc<dyn PeerHandler>>) {
         let mut handlers = self.handlers.lock();
         match handler {
             Some(handler) => drop(handlers.insert(id, handler)),
@@ -214,7 +214,7 @@ impl PeerTransport for MemoryTransport {
     ) -> Call<Answers<pb::AppendResponse>> {
         let net = self.net.clone();
         let count = move |request: &pb::AppendRequest| {
-            net.asked.fetch_add(request.only_asks.into(), Ordering::Relaxed);
+            net.quorum_checks.fetch_add(request.only_asks.into(), Ordering::Relaxed);
         };
         let requests = self.requests(to, requests.inspect(count).boxed());
         let answers = self

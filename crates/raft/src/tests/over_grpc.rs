@@ -197,7 +197,7 @@ async fn three_members_over_grpc() {
 /// A leader that can reach all members, but that none can reach, transfers leadership so that the others can serve
 /// clients. It catches up once it is reachable again.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_leader_behind_a_one_way_wall_gives_way() {
+async fn leader_is_replaced_in_a_one_way_partition() {
     let mut nodes = three().await;
     let first = leader(&nodes).await;
     eventually("all members to contact the leader", || {
@@ -265,15 +265,16 @@ async fn peer_that_closes_a_stream_is_pinged() {
         Membership { members: [(id, peer)].into() }
     };
     let (identity, hour) = (Identity { cluster_id: 77, member_id: 9 }, Duration::from_secs(3600));
-    let patient = GrpcTransport::new(identity, Arc::new(TlsDialer::default()), hour, hour);
+    let long_timeout_transport =
+        GrpcTransport::new(identity, Arc::new(TlsDialer::default()), hour, hour);
     let (count, pings) = tokio::sync::watch::channel(0);
-    patient.hear_round_trips(Box::new(move |_, _| count.send_modify(|n| *n += 1)));
-    patient.update_peers(&only(1, nodes[0].address));
+    long_timeout_transport.hear_round_trips(Box::new(move |_, _| count.send_modify(|n| *n += 1)));
+    long_timeout_transport.update_peers(&only(1, nodes[0].address));
     eventually("the first ping", || (*pings.borrow() == 1).then_some(())).await;
 
     let (listener, caller) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), transport(77, 1));
     caller.update_peers(&only(9, listener.local_addr().unwrap()));
-    open(listener, peer_service(identity, nodes[1].raft.peer_handler(), patient));
+    open(listener, peer_service(identity, nodes[1].raft.peer_handler(), long_timeout_transport));
     drop(caller.append(9, Lane::Bulk, Box::pin(futures::stream::empty())).await.unwrap());
     eventually("another ping", || (*pings.borrow() > 1).then_some(())).await;
     for node in &nodes {

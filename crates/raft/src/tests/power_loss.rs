@@ -41,7 +41,7 @@ async fn lose_power(disk: LossyDisk, losses: &[PowerLoss]) -> usize {
         })
         .await;
         disk.power_loss(*loss);
-        // The member detects by itself that its log can no longer be written.
+        // The member detects the failed log write without an external trigger.
         let mut fatal = cluster.raft(1).fatal();
         tokio::time::timeout(Duration::from_secs(10), fatal.wait_for(Option::is_some))
             .await
@@ -73,7 +73,7 @@ async fn acknowledged_writes_survive() {
 /// The commit index is not synced, so a single member restarts without having applied its last acknowledged write. It
 /// serves no read until it has.
 #[tokio::test]
-async fn the_first_read_has_what_was_acknowledged() {
+async fn first_read_sees_acknowledged_writes() {
     let disk = LossyDisk::default();
     let mut cluster = Cluster::start_on(Arc::new(disk.clone()), 1, |_| {}, 500).await;
     for _ in 0..5 {

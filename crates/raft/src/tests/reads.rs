@@ -48,7 +48,7 @@ async fn reads_are_never_stale() {
 /// A leader is replaced while its followers' earlier responses are still in flight. When they arrive after a read has
 /// begun, they must not confirm its leadership. This happens when a leader's process pauses and resumes.
 #[tokio::test(flavor = "multi_thread")]
-async fn answers_from_before_a_read_do_not_confirm_it() {
+async fn earlier_responses_do_not_confirm_a_read() {
     let cluster = Cluster::start(3).await;
     let old = cluster.leader().await;
     cluster.fill(old, 0..3).await;
@@ -113,7 +113,7 @@ async fn quorum_check_works_with_old_and_new_followers() {
 
 /// A leader asks only as many followers as it needs. After its own removal it needs one more.
 #[tokio::test(flavor = "multi_thread")]
-async fn only_needed_followers_are_asked() {
+async fn quorum_check_contacts_only_needed_followers() {
     let cluster = Cluster::start(3).await;
     let leader = cluster.leader().await;
     cluster.fill(leader, 0..3).await;
@@ -121,12 +121,15 @@ async fn only_needed_followers_are_asked() {
     let read = || raft.shared.leading.read_index(None);
     read().await.unwrap();
     sleep(Duration::from_millis(50)).await;
-    let before = cluster.net.asked.load(Ordering::Relaxed);
+    let before = cluster.net.quorum_checks.load(Ordering::Relaxed);
     for _ in 0..reads {
         read().await.unwrap();
     }
-    let asked = cluster.net.asked.load(Ordering::Relaxed) - before;
-    assert!((reads..reads * 3 / 2).contains(&asked), "{asked} quorum checks for {reads} reads");
+    let quorum_checks = cluster.net.quorum_checks.load(Ordering::Relaxed) - before;
+    assert!(
+        (reads..reads * 3 / 2).contains(&quorum_checks),
+        "{quorum_checks} quorum checks for {reads} reads"
+    );
 
     let removal = conf_change(ConfChangeType::ConfChangeRemoveNode, leader);
     raft.propose_conf_change(removal).await.unwrap();
@@ -140,7 +143,7 @@ async fn only_needed_followers_are_asked() {
 
 /// A single member reads without involving raft's thread. With two members, it must ask the other.
 #[tokio::test]
-async fn only_a_lone_member_asks_nobody() {
+async fn only_a_single_member_skips_the_quorum_check() {
     let mut cluster = Cluster::start(1).await;
     let one = cluster.raft(cluster.leader().await);
     let written = one.propose(put("k", "v")).await.unwrap();

@@ -25,7 +25,7 @@ async fn proposes_and_applies() {
 /// A single voter becomes leader immediately on every start, regardless of the election timeout and tick advance
 /// settings.
 #[tokio::test(flavor = "multi_thread")]
-async fn leads_at_once() {
+async fn becomes_leader_immediately() {
     let settings = |config: &mut crate::RaftConfig| {
         config.election = Duration::from_secs(50);
         config.initial_election_tick_advance = false;
@@ -79,7 +79,7 @@ async fn restarts_from_a_purged_log() {
 
 /// A request over the limit never reaches the log.
 #[tokio::test(flavor = "multi_thread")]
-async fn refuses_large_requests() {
+async fn rejects_large_requests() {
     let cluster = Cluster::start_with(1, |config| config.max_request_bytes = 1000, 1).await;
     cluster.leader().await;
     let raft = cluster.raft(1);

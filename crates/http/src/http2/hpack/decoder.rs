@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 /// An invalid block. The table is now out of sync with the client's, so the connection must close.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in crate::http2) struct Broken;
+pub(in crate::http2) struct HpackError;
 
 #[derive(Debug)]
 pub(in crate::http2) struct Decoder {
@@ -28,13 +28,13 @@ impl Decoder {
         &mut self,
         block: &[u8],
         mut see: impl FnMut(&Field),
-    ) -> Result<(), Broken> {
+    ) -> Result<(), HpackError> {
         let mut reader = Reader { rest: block };
         let mut may_resize = true;
         while let Some(first) = reader.rest.first() {
             // The leading bits select the representation, and the rest hold an index or a size (section 6).
             match first.leading_zeros() {
-                0 => see(self.table.get(reader.integer(7)?).ok_or(Broken)?),
+                0 => see(self.table.get(reader.integer(7)?).ok_or(HpackError)?),
                 1 => {
                     let field = self.literal(&mut reader, 6)?;
                     see(&field);
@@ -43,7 +43,7 @@ impl Decoder {
                 2 => {
                     let bytes_max = reader.integer(5)?;
                     if !may_resize || bytes_max > TABLE_BYTES_MAX {
-                        return Err(Broken);
+                        return Err(HpackError);
                     }
                     self.table.resize(bytes_max);
                     continue;
@@ -55,14 +55,14 @@ impl Decoder {
         Ok(())
     }
 
-    fn literal(&self, reader: &mut Reader<'_>, index_bits: u32) -> Result<Field, Broken> {
+    fn literal(&self, reader: &mut Reader<'_>, index_bits: u32) -> Result<Field, HpackError> {
         let (name, name_bytes) = match reader.integer(index_bits)? {
             0 => {
                 let name = reader.string()?;
                 (Name::read(&name), name.len())
             }
             index => {
-                let known = self.table.get(index).ok_or(Broken)?;
+                let known = self.table.get(index).ok_or(HpackError)?;
                 (known.name.clone(), known.name_bytes)
             }
         };
@@ -75,14 +75,14 @@ struct Reader<'a> {
 }
 
 impl Reader<'_> {
-    fn byte(&mut self) -> Result<u8, Broken> {
-        let (byte, rest) = self.rest.split_first().ok_or(Broken)?;
+    fn byte(&mut self) -> Result<u8, HpackError> {
+        let (byte, rest) = self.rest.split_first().ok_or(HpackError)?;
         self.rest = rest;
         Ok(*byte)
     }
 
     /// Reads an integer with a prefix of `bits` bits (section 5.1).
-    fn integer(&mut self, bits: u32) -> Result<usize, Broken> {
+    fn integer(&mut self, bits: u32) -> Result<usize, HpackError> {
         let most = (1 << bits) - 1;
         let mut value = usize::from(self.byte()?) & most;
         if value < most {
@@ -96,16 +96,16 @@ impl Reader<'_> {
                 return Ok(value);
             }
         }
-        Err(Broken)
+        Err(HpackError)
     }
 
-    fn string(&mut self) -> Result<Bytes, Broken> {
-        let is_huffman = self.rest.first().ok_or(Broken)? & 0x80 != 0;
+    fn string(&mut self) -> Result<Bytes, HpackError> {
+        let is_huffman = self.rest.first().ok_or(HpackError)? & 0x80 != 0;
         let length = self.integer(7)?;
-        let (string, rest) = self.rest.split_at_checked(length).ok_or(Broken)?;
+        let (string, rest) = self.rest.split_at_checked(length).ok_or(HpackError)?;
         self.rest = rest;
         if is_huffman {
-            huffman::decode(string).map(Bytes::from).ok_or(Broken)
+            huffman::decode(string).map(Bytes::from).ok_or(HpackError)
         } else {
             Ok(Bytes::copy_from_slice(string))
         }

@@ -38,7 +38,7 @@ pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
     // The bits of the code read so far, and the first code and symbol of their length.
     let (mut code, mut length) = (0u32, 0usize);
     let (mut first, mut symbol) = (0u32, 0u32);
-    for bit in encoded.iter().flat_map(|byte| (0..8).rev().map(move |place| byte >> place & 1)) {
+    for bit in encoded.iter().flat_map(|byte| (0..8).rev().map(move |shift| byte >> shift & 1)) {
         code = code << 1 | u32::from(bit);
         first <<= 1;
         length += 1;

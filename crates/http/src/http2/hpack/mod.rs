@@ -8,6 +8,6 @@ mod table;
 #[cfg(test)]
 mod tests;
 
-pub(super) use decoder::{Broken, Decoder};
+pub(super) use decoder::{Decoder, HpackError};
 pub(super) use encoder::{EMPTY_TABLE, GRPC_HEADERS, OK_TRAILERS, block};
 pub(super) use table::{Field, Name};

@@ -1,6 +1,6 @@
 //! Tests of the HPACK decoder: the RFC's examples, table limits and invalid input.
 
-use super::decoder::Broken;
+use super::decoder::HpackError;
 use super::{Decoder, Field, Name};
 
 fn text(field: &Field) -> String {
@@ -15,7 +15,7 @@ fn text(field: &Field) -> String {
     format!("{name}: {}", field.value.as_ref().map_or("wrong", |value| value.to_str().unwrap()))
 }
 
-fn decoded(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<String>, Broken> {
+fn decoded(decoder: &mut Decoder, block: &[u8]) -> Result<Vec<String>, HpackError> {
     let mut fields = Vec::new();
     decoder.decode(block, |field| fields.push(text(field))).map(|()| fields)
 }
@@ -77,7 +77,7 @@ fn invalid_blocks_are_rejected() {
         b"\x82\x20",
     ];
     for block in blocks {
-        assert_eq!(decoded(&mut Decoder::new(), block), Err(Broken), "{block:x?}");
+        assert_eq!(decoded(&mut Decoder::new(), block), Err(HpackError), "{block:x?}");
     }
     // Invalid names and values are flagged, and decoding continues.
     let fields = decoded(&mut Decoder::new(), b"\x00\x01A\x01b\x00\x01a\x01\n\x82").unwrap();
