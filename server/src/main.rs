@@ -53,7 +53,7 @@ fn serve(values: &Values, warnings: &[String]) -> ExitCode {
     match node::run(config) {
         Ok(signal) => {
             logging::flush();
-            signal.into_iter().for_each(StopSignal::end_process);
+            signal.into_iter().for_each(StopSignal::exit_process);
             ExitCode::SUCCESS
         }
         Err(error) => fail("failed to run the member", &format_chain(&error.into()), Some(&log)),

@@ -111,7 +111,7 @@ pub(super) fn check_entry(state: &State, request: &InternalRaftRequest) -> Check
     let view = state.auth.view();
     let caller = caller_of(request);
     let authorizer = Authorizer { view: &view, lessor: &state.lessor, caller: &caller };
-    if is_for_root(request) {
+    if requires_root(request) {
         view.check_root(&caller)
     } else if let Some(put) = &request.put {
         authorizer.put(put, &mut HashSet::new())
@@ -132,7 +132,7 @@ fn caller_of(request: &InternalRaftRequest) -> Caller {
 }
 
 /// Includes v2 requests, because no role can grant access to v2 keys.
-fn is_for_root(request: &InternalRaftRequest) -> bool {
+fn requires_root(request: &InternalRaftRequest) -> bool {
     request.v2.is_some()
         || request.auth_enable.is_some()
         || request.auth_disable.is_some()

@@ -39,7 +39,7 @@ impl From<EtcdError> for Refusal {
 impl From<MvccError> for Refusal {
     fn from(error: MvccError) -> Refusal {
         match error.refusal() {
-            Some(answer) => Refusal::Answer(answer),
+            Some(response) => Refusal::Answer(response),
             None => Refusal::Fatal(Fatal::new(error)),
         }
     }

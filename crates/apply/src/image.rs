@@ -101,7 +101,7 @@ fn replace(
         let Some(bucket) = database.bucket(keyspace.name()).map_err(Fatal::new)? else { continue };
         for row in bucket.rows().map_err(Fatal::new)? {
             let (key, value) = row.map_err(Fatal::new)?;
-            let is_own = keyspace == Keyspace::Meta && is_own_mark(&key);
+            let is_own = keyspace == Keyspace::Meta && is_applied_marker_row(&key);
             if is_own || is_replaced(keyspace, &key) {
                 continue;
             }
@@ -123,6 +123,6 @@ fn replace(
 }
 
 /// Rows that the backend writes itself, from the applied mark.
-fn is_own_mark(key: &[u8]) -> bool {
+fn is_applied_marker_row(key: &[u8]) -> bool {
     key == b"consistent_index" || key == b"term" || key.starts_with(PRIVATE_META_PREFIX)
 }

@@ -12,7 +12,7 @@ use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetU
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::{Compare, RangeRequest, RequestOp, ResponseHeader, TxnRequest};
 use quorate_proto::mvccpb::KeyValue;
-use quorate_proto::stored::response_op::Response as Answer;
+use quorate_proto::stored::response_op::Response as OpResponse;
 use quorate_proto::stored::{RangeResponse, ResponseOp, TxnResponse};
 use quorate_raft::Fatal;
 use quorate_state::lease::Lessor;
@@ -98,14 +98,14 @@ fn pair_holds(compare: &Compare, pair: Option<&KeyValue>) -> bool {
 
 fn ordering(compare: &Compare, pair: Option<&KeyValue>) -> Ordering {
     let Ok(target) = CompareTarget::try_from(compare.target) else { return Ordering::Equal };
-    let number = |of: fn(&KeyValue) -> i64| pair.map_or(0, of).cmp(&wanted_number(compare));
+    let number = |of: fn(&KeyValue) -> i64| pair.map_or(0, of).cmp(&compare_operand(compare));
     match target {
         CompareTarget::Value => {
-            let wanted = match &compare.target_union {
+            let expected = match &compare.target_union {
                 Some(TargetUnion::Value(value)) => value.clone(),
                 _ => Bytes::new(),
             };
-            pair.map(|pair| pair.value.cmp(&wanted)).unwrap_or(Ordering::Less)
+            pair.map(|pair| pair.value.cmp(&expected)).unwrap_or(Ordering::Less)
         }
         CompareTarget::Version => number(|pair| pair.version),
         CompareTarget::Create => number(|pair| pair.create_revision),
@@ -115,7 +115,7 @@ fn ordering(compare: &Compare, pair: Option<&KeyValue>) -> Ordering {
 }
 
 /// The number to compare with, or 0 if the union's variant does not match the target.
-fn wanted_number(compare: &Compare) -> i64 {
+fn compare_operand(compare: &Compare) -> i64 {
     match (compare.target(), &compare.target_union) {
         (CompareTarget::Version, Some(TargetUnion::Version(number)))
         | (CompareTarget::Create, Some(TargetUnion::CreateRevision(number)))
@@ -156,16 +156,16 @@ fn execute(
     for op in branch(request, succeeded) {
         let response = match &op.request {
             Some(Op::RequestRange(range)) => {
-                Some(Answer::ResponseRange(range_response(txn.range(range)?)))
+                Some(OpResponse::ResponseRange(range_response(txn.range(range)?)))
             }
-            Some(Op::RequestPut(put)) => Some(Answer::ResponsePut(kv::put(txn, put)?)),
+            Some(Op::RequestPut(put)) => Some(OpResponse::ResponsePut(kv::put(txn, put)?)),
             Some(Op::RequestDeleteRange(delete)) => {
-                Some(Answer::ResponseDeleteRange(kv::delete_range(txn, delete)?))
+                Some(OpResponse::ResponseDeleteRange(kv::delete_range(txn, delete)?))
             }
             Some(Op::RequestTxn(nested)) => {
                 let mut response = execute(txn, nested, path)?;
                 response.header = Some(ResponseHeader::default());
-                Some(Answer::ResponseTxn(response))
+                Some(OpResponse::ResponseTxn(response))
             }
             None => None,
         };
@@ -199,7 +199,7 @@ pub fn read_only_txn(view: &ReadView<'_>, request: &TxnRequest) -> Result<TxnRes
     let mut responses = Vec::with_capacity(ops.len());
     for op in ops {
         if let Some(Op::RequestRange(range)) = &op.request {
-            let answer = Answer::ResponseRange(range_response(view.range(range)?));
+            let answer = OpResponse::ResponseRange(range_response(view.range(range)?));
             responses.push(ResponseOp { response: Some(answer) });
         }
     }

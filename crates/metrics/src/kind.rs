@@ -73,7 +73,7 @@ impl RequestKind {
             (request.downgrade_info_set.is_some(), RequestKind::DowngradeInfoSet),
             (request.v2.is_some(), RequestKind::V2Request),
         ];
-        let known = kinds.into_iter().find(|(is_it, _)| *is_it);
+        let known = kinds.into_iter().find(|(is_match, _)| *is_match);
         known.map_or(RequestKind::Unknown, |(_, kind)| kind)
     }
 

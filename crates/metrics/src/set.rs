@@ -62,7 +62,7 @@ mod tests {
     use std::time::Duration;
 
     #[test]
-    fn fresh_text_has_etcds_names() {
+    fn initial_output_has_etcd_metric_names() {
         let text = Metrics::new(false).text().unwrap();
         for name in [
             "etcd_server_has_leader 0",
@@ -77,7 +77,7 @@ mod tests {
 
     /// Request types that never occurred have no series.
     #[test]
-    fn times_are_kept_by_kind() {
+    fn durations_are_recorded_by_kind() {
         let metrics = Metrics::new(false);
         let times = &metrics.server.apply_times;
         times.observe(RequestKind::Put, true, Duration::from_micros(1));

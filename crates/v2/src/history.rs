@@ -57,12 +57,12 @@ impl History {
         let skipped = usize::try_from(since.saturating_sub(first)).unwrap_or(usize::MAX);
         let skipped = skipped.min(self.events.len());
         let later = self.events.range(skipped..);
-        Ok(later.filter(move |event| !event.is_refresh && concerns(event, path, is_recursive)))
+        Ok(later.filter(move |event| !event.is_refresh && matches_watch(event, path, is_recursive)))
     }
 }
 
 /// Whether a past event matches a watch on `path`. Unlike live notifications, this includes hidden keys.
-fn concerns(event: &Event, path: &Path, is_recursive: bool) -> bool {
+fn matches_watch(event: &Event, path: &Path, is_recursive: bool) -> bool {
     let at = event.path();
     let is_removal = matches!(event.action, Action::Delete | Action::Expire);
     at == *path

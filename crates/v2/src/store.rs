@@ -65,7 +65,7 @@ pub struct Watch {
     /// The store's index when the watch started.
     pub index: u64,
     past: VecDeque<Arc<Event>>,
-    coming: mpsc::Receiver<Arc<Event>>,
+    live: mpsc::Receiver<Arc<Event>>,
     _registration: Option<Registration>,
 }
 
@@ -147,16 +147,16 @@ impl Store {
         let past = past.map_err(|refusal| Refusal { index, ..refusal })?;
         let past: VecDeque<_> =
             past.take(if is_stream { usize::MAX } else { 1 }).cloned().collect();
-        let (events, coming) = mpsc::channel(WAITING_MAX);
+        let (events, live) = mpsc::channel(WAITING_MAX);
         if !past.is_empty() && !is_stream {
-            return Ok(Watch { index, past, coming, _registration: None });
+            return Ok(Watch { index, past, live, _registration: None });
         }
         let id = inner.next_id;
         inner.next_id += 1;
         let waiting = Watcher { id, is_recursive, is_stream, since, events };
         inner.waiting.entry(path.clone()).or_default().push(waiting);
         let _registration = Some(Registration { store: Arc::downgrade(self), path, id });
-        Ok(Watch { index, past, coming, _registration })
+        Ok(Watch { index, past, live, _registration })
     }
 }
 
@@ -182,11 +182,11 @@ impl Inner {
         &mut self,
         path: &Path,
         event: &Arc<Event>,
-        is_meant: impl Fn(&Watcher) -> bool,
+        is_target: impl Fn(&Watcher) -> bool,
     ) {
         let Some(all) = self.waiting.get_mut(path) else { return };
         all.retain(|waiting| {
-            if event.index() < waiting.since || !is_meant(waiting) {
+            if event.index() < waiting.since || !is_target(waiting) {
                 return true;
             }
             // This also removes a watcher that has disconnected or lags too far.
@@ -203,7 +203,7 @@ impl Watch {
     pub async fn next(&mut self) -> Option<Arc<Event>> {
         match self.past.pop_front() {
             Some(event) => Some(event),
-            None => self.coming.recv().await,
+            None => self.live.recv().await,
         }
     }
 }

@@ -100,7 +100,7 @@ impl Context {
         }
         if let Some(token) = &credentials.token {
             let caller = match &self.login.tokens {
-                TokenKind::Simple => self.holder(token).await,
+                TokenKind::Simple => self.caller_from_token(token).await,
                 TokenKind::Jwt(jwt) => jwt.verify(token),
             };
             return caller.ok_or_else(|| {
@@ -108,10 +108,10 @@ impl Context {
                 EtcdError::InvalidAuthToken
             });
         }
-        Ok(self.holder_of_certificate(credentials))
+        Ok(self.caller_from_certificate(credentials))
     }
 
-    fn holder_of_certificate(&self, credentials: &Credentials) -> Caller {
+    fn caller_from_certificate(&self, credentials: &Credentials) -> Caller {
         match &credentials.certificate {
             Some(name) if self.login.by_certificate => {
                 Caller { name: name.clone(), revision: self.state.auth.view().revision() }
@@ -121,14 +121,14 @@ impl Context {
     }
 
     /// A simple token contains the index of the entry that created it. A lagging member waits for that entry first.
-    async fn holder(&self, token: &str) -> Option<Caller> {
+    async fn caller_from_token(&self, token: &str) -> Option<Caller> {
         let index = token_index(token)?;
         if index > self.raft.applied_index() {
             // A token with an index that never arrives must not wait longer than any other request.
             let wait = Box::pin(self.raft.wait_applied(index));
             tokio::time::timeout(self.limits.request_timeout, wait).await.ok()?;
         }
-        self.state.auth.holder(token)
+        self.state.auth.caller_from_token(token)
     }
 
     /// Fails unless the caller has the root role or authentication is disabled.
@@ -172,7 +172,7 @@ impl Context {
     /// # Errors
     /// [`EtcdError::RevisionOfAuthStoreIsOld`].
     pub fn check_unchanged(&self, caller: &Caller) -> Result<(), EtcdError> {
-        if !caller.is_nobody() && caller.revision != self.state.auth.view().revision() {
+        if !caller.is_anonymous() && caller.revision != self.state.auth.view().revision() {
             return Err(EtcdError::RevisionOfAuthStoreIsOld);
         }
         Ok(())
@@ -185,33 +185,33 @@ impl Context {
     pub fn propose_as<'a>(
         &'a self,
         credentials: &'a Credentials,
-        draft: Draft,
+        proposal: Draft,
     ) -> impl Future<Output = Result<Reply, Status>> + Send + use<'a> {
         // Record the certificate's name even if authentication looks disabled, because this member may be lagging.
         let is_named = credentials.certificate.is_some() && self.login.by_certificate;
         if is_named || self.state.auth.is_enabled() {
             // Boxed, so that anonymous writes do not pay for this large future.
-            Either::Right(Box::pin(self.propose_stamped(credentials, draft)))
+            Either::Right(Box::pin(self.propose_stamped(credentials, proposal)))
         } else {
-            Either::Left(self.propose(draft))
+            Either::Left(self.propose(proposal))
         }
     }
 
     async fn propose_stamped(
         &self,
         credentials: &Credentials,
-        mut draft: Draft,
+        mut proposal: Draft,
     ) -> Result<Reply, Status> {
         let caller = match self.state.auth.is_enabled() {
             true => self.caller(credentials).await?,
-            false => self.holder_of_certificate(credentials),
+            false => self.caller_from_certificate(credentials),
         };
-        if !caller.is_nobody() {
-            let header = draft.header();
+        if !caller.is_anonymous() {
+            let header = proposal.header();
             header.username = caller.name.as_ref().to_owned();
             header.auth_revision = caller.revision;
         }
-        self.propose(draft).await
+        self.propose(proposal).await
     }
 
     /// Like [`Context::propose_as`], for a request that returns only a revision.
@@ -221,9 +221,9 @@ impl Context {
     pub async fn propose_done_as(
         &self,
         credentials: &Credentials,
-        draft: Draft,
+        proposal: Draft,
     ) -> Result<i64, Status> {
-        super::context::done(self.propose_as(credentials, draft).await?)
+        super::context::done(self.propose_as(credentials, proposal).await?)
     }
 }
 

@@ -50,7 +50,7 @@ fn check(context: &Context, change: &ChangeCheck<'_>) -> Result<(), EtcdError> {
     let is_connected_for = |id: u64, time| context.raft.is_connected_for(id, time);
     let link = |id: u64| {
         if is_connected_for(id, CONNECTED_TIME) {
-            Link::Lasting
+            Link::Stable
         } else if is_connected_for(id, Duration::ZERO) {
             Link::New
         } else {
@@ -94,12 +94,12 @@ pub fn is_in_sync(context: &Context, id: u64) -> bool {
 /// Promotes a learner on the member's own initiative, without a permission check.
 pub fn promote_learner(context: SharedContext, id: u64) -> BoxFuture<'static, Result<(), String>> {
     Box::pin(async move {
-        promote_here(&context, id).await.map_err(|status| status.message().to_owned())
+        promote_on_leader(&context, id).await.map_err(|status| status.message().to_owned())
     })
 }
 
 /// Promotes a learner. Must run on the leader, which alone knows the learner's progress.
-pub(super) async fn promote_here(context: &Context, id: u64) -> Result<(), Status> {
+pub(super) async fn promote_on_leader(context: &Context, id: u64) -> Result<(), Status> {
     let result = try_promote(context, id).await;
     let server = &context.metrics.server;
     match &result {

@@ -1,4 +1,4 @@
-//! What locks and elections share: a queue of keys under a common prefix, ordered by create revision.
+//! The basis of locks and elections: a queue of keys under a common prefix, ordered by create revision.
 //!
 //! Follows `etcd:client/v3/concurrency` step by step, because users of that library share queues with users of these
 //! services. All reads and writes go through the KV and Lease handlers as the caller, so its permissions apply.
@@ -16,7 +16,7 @@ use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetU
 use quorate_proto::etcdserverpb::lease_server::Lease;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use quorate_proto::etcdserverpb::response_op::Response as Answer;
+use quorate_proto::etcdserverpb::response_op::Response as OpResponse;
 use quorate_proto::etcdserverpb::watch_create_request::FilterType;
 use quorate_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
@@ -170,7 +170,7 @@ fn as_received<T: Message + Default>(answer: &impl Message) -> Result<T, Status>
 /// The key-value pairs of a transaction's n-th response.
 fn pairs(response: &TxnResponse, n: usize) -> &[KeyValue] {
     match response.responses.get(n).and_then(|answer| answer.response.as_ref()) {
-        Some(Answer::ResponseRange(range)) => &range.kvs,
+        Some(OpResponse::ResponseRange(range)) => &range.kvs,
         _ => &[],
     }
 }
@@ -248,8 +248,8 @@ impl Caller {
         let oldest = pairs(&response, 1).first().map_or(0, |pair| pair.create_revision);
         let header = response.header;
         let found = pairs(&response, 0).first().filter(|_| !response.succeeded);
-        let made = header.as_ref().map_or(0, |header| header.revision);
-        let revision = found.map_or(made, |pair| pair.create_revision);
+        let txn_revision = header.as_ref().map_or(0, |header| header.revision);
+        let revision = found.map_or(txn_revision, |pair| pair.create_revision);
         let found_value = found.map(|pair| pair.value.clone());
         Ok(QueueEntry { key, revision, found_value, header, oldest })
     }
@@ -299,11 +299,12 @@ impl Caller {
     /// the key is still in the queue.
     pub(super) async fn still_holds(
         &self,
-        place: &QueueEntry,
+        queue_entry: &QueueEntry,
     ) -> Result<Option<Option<ResponseHeader>>, Status> {
-        let own = RangeRequest { key: place.key.clone(), ..RangeRequest::default() };
+        let own = RangeRequest { key: queue_entry.key.clone(), ..RangeRequest::default() };
         let answer = self.range(own).await?;
-        let is_same = answer.kvs.first().is_some_and(|pair| pair.create_revision == place.revision);
+        let is_same =
+            answer.kvs.first().is_some_and(|pair| pair.create_revision == queue_entry.revision);
         Ok(is_same.then_some(answer.header))
     }
 
@@ -365,9 +366,9 @@ impl Caller {
     }
 
     /// Deletes the entry of a cancelled request, with retries. The deletion is idempotent.
-    pub(super) async fn leave_with_retries(&self, place: &QueueEntry) {
+    pub(super) async fn leave_with_retries(&self, queue_entry: &QueueEntry) {
         for _ in 0..RELEASE_TRIES {
-            match self.leave(&place.key, place.revision).await {
+            match self.leave(&queue_entry.key, queue_entry.revision).await {
                 Err(status) if is_transient(&status) => tokio::time::sleep(RETRY_PAUSE).await,
                 Err(status) => {
                     tracing::debug!(

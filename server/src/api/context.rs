@@ -113,9 +113,9 @@ impl Context {
     ///
     /// # Errors
     /// The request failed when it was applied, or it has no known outcome.
-    pub async fn propose(&self, draft: Draft) -> Result<Reply, Status> {
-        let (kind, started) = (RequestKind::of(draft.request()), Instant::now());
-        let outcome = self.raft.propose(draft).await;
+    pub async fn propose(&self, proposal: Draft) -> Result<Reply, Status> {
+        let (kind, started) = (RequestKind::of(proposal.request()), Instant::now());
+        let outcome = self.raft.propose(proposal).await;
         // As in etcd, an applied request counts as a success even if it returns an error.
         let times = &self.metrics.server.request_times;
         times.observe(kind, outcome.is_ok(), started.elapsed());
@@ -130,8 +130,8 @@ impl Context {
     ///
     /// # Errors
     /// As [`Context::propose`].
-    pub async fn propose_done(&self, draft: Draft) -> Result<i64, Status> {
-        done(self.propose(draft).await?)
+    pub async fn propose_done(&self, proposal: Draft) -> Result<i64, Status> {
+        done(self.propose(proposal).await?)
     }
 
     /// Waits until this member's state is at least as new as everything acknowledged before the call.

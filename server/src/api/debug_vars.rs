@@ -8,7 +8,7 @@ use bytes::Bytes;
 use http::{Response, StatusCode};
 use serde_json::{Map, Value, json};
 
-pub fn answer(context: &Context) -> Response<Bytes> {
+pub fn handle(context: &Context) -> Response<Bytes> {
     let arguments: Vec<String> = std::env::args().collect();
     let limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
     let lines = [

@@ -54,9 +54,9 @@ async fn campaign(
         outcome = wait(&caller, &prefix, &place, lease, &request.value) => outcome,
         () = gone.cancelled() => Err(Status::cancelled("context canceled")),
     };
-    let is_unwanted = gone.is_cancelled() && place.found_value.is_none();
+    let is_abandoned = gone.is_cancelled() && place.found_value.is_none();
     match outcome {
-        Ok(()) if !is_unwanted => {
+        Ok(()) if !is_abandoned => {
             let (name, rev) = (request.name, place.revision);
             let leader = Some(LeaderKey { name, key: place.key, rev, lease });
             Ok(CampaignResponse { header: place.header, leader })

@@ -16,7 +16,7 @@ use tokio::time::{sleep, timeout};
 use tonic::{Code, Status};
 
 /// Timeout for asking a member whether it supports the v2 API.
-const ANSWER_TIME: Duration = Duration::from_secs(1);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 /// Pause before retrying the same leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
 
@@ -59,7 +59,7 @@ pub async fn to_leader(
         loop {
             let leader = leadership.borrow_and_update().leader;
             let attempt = async {
-                let result = ask(context, leader, kind, body.clone()).await;
+                let result = send_request(context, leader, kind, body.clone()).await;
                 if result.as_ref().is_err_and(is_transient) {
                     sleep(RETRY_PAUSE).await;
                     return None;
@@ -81,7 +81,7 @@ pub async fn to_leader(
     }
 }
 
-async fn ask(
+async fn send_request(
     context: &Context,
     leader: Option<MemberId>,
     kind: ForwardKind,
@@ -92,7 +92,7 @@ async fn ask(
     }
     let leader = leader.ok_or(EtcdError::NoLeader)?;
     if leader == context.state.cluster.local_id() {
-        return answer(context, kind, body).await;
+        return serve_forwarded(context, kind, body).await;
     }
     match context.raft.forward(leader, kind as u32, body, context.limits.request_timeout).await {
         Ok(answer) => Ok(answer),
@@ -131,10 +131,10 @@ pub(super) fn is_transient(status: &Status) -> bool {
 /// Asks a member whether it can apply v2 log entries.
 ///
 /// # Errors
-/// It cannot, or it does not respond. The message says what to do.
-pub async fn knows_v2(context: &Context, member: MemberId) -> Result<(), String> {
+/// The member does not support v2 or does not respond. The message includes a remedy.
+pub async fn check_v2_support(context: &Context, member: MemberId) -> Result<(), String> {
     let kind = ForwardKind::KnowsV2 as u32;
-    let answer = context.raft.forward(member, kind, Bytes::new(), ANSWER_TIME).await;
+    let answer = context.raft.forward(member, kind, Bytes::new(), PROBE_TIMEOUT).await;
     let is_unknown = |refusal: &Bytes| decode_status(refusal).code() == Code::Unimplemented;
     match answer {
         Ok(_) => Ok(()),
@@ -164,23 +164,27 @@ fn decode_status(bytes: &[u8]) -> Status {
     }
 }
 
-async fn answer(context: &Context, kind: ForwardKind, body: Bytes) -> Result<Bytes, Status> {
+async fn serve_forwarded(
+    context: &Context,
+    kind: ForwardKind,
+    body: Bytes,
+) -> Result<Bytes, Status> {
     let damaged = |error| status::from_decode(&error);
     match kind {
         ForwardKind::LeaseKeepAlive => {
             let request = LeaseKeepAliveRequest::decode(body).map_err(damaged)?;
-            let ttl = lease::renew_here(context, request.id).await?;
+            let ttl = lease::renew_on_leader(context, request.id).await?;
             let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             Ok(response.encode_to_vec().into())
         }
         ForwardKind::LeaseTimeToLive => {
             let request = LeaseTimeToLiveRequest::decode(body).map_err(damaged)?;
-            Ok(lease::time_to_live_here(context, &request).await?.encode_to_vec().into())
+            Ok(lease::time_to_live_on_leader(context, &request).await?.encode_to_vec().into())
         }
         ForwardKind::MemberPromote => {
             let request = MemberPromoteRequest::decode(body).map_err(damaged)?;
             // Boxed, so that this large future does not enlarge every renewal's.
-            Box::pin(cluster::promote_here(context, request.id)).await?;
+            Box::pin(cluster::promote_on_leader(context, request.id)).await?;
             Ok(Bytes::new())
         }
         ForwardKind::KnowsV2 => Ok(Bytes::new()),
@@ -209,7 +213,8 @@ impl ForwardHandler for Forwarded {
         let served = async move {
             let unknown = || Status::unimplemented("etcdserver: unknown forwarded request");
             let kind = ForwardKind::from_wire(kind).ok_or_else(unknown)?;
-            let served = timeout(context.limits.request_timeout, answer(&context, kind, body));
+            let served =
+                timeout(context.limits.request_timeout, serve_forwarded(&context, kind, body));
             served.await.map_err(|_| EtcdError::Timeout)?
         };
         Box::pin(async move { served.await.map_err(|status| encode_status(&status)) })

@@ -19,7 +19,7 @@ const HEADERS: HeaderValue = HeaderValue::from_static("accept, content-type, aut
 const NAME_IGNORED: &str = "CommonName of client sending a request against gateway will be ignored and not used as \
                             expected";
 
-fn is_of_gateway(path: &str) -> bool {
+fn is_gateway_path(path: &str) -> bool {
     path.starts_with("/v3/") || path.starts_with("/v3beta/")
 }
 
@@ -36,10 +36,10 @@ impl Allowed {
         if is_all { Allowed::All } else { Allowed::Only(values.to_vec()) }
     }
 
-    fn allows(&self, wanted: &str) -> bool {
+    fn allows(&self, requested: &str) -> bool {
         match self {
             Allowed::All => true,
-            Allowed::Only(values) => values.iter().any(|value| value == wanted),
+            Allowed::Only(values) => values.iter().any(|value| value == requested),
         }
     }
 }
@@ -93,7 +93,7 @@ impl Access {
             tracing::warn!(host, "rejecting HTTP request to prevent DNS rebinding attacks");
             return Err(Box::new(misdirected(&host)));
         }
-        let is_gateway = self.has_gateway && is_of_gateway(request.uri().path());
+        let is_gateway = self.has_gateway && is_gateway_path(request.uri().path());
         if is_gateway && has_auth && request.extensions().get::<CertificateName>().is_some() {
             return Err(Box::new(plain(StatusCode::BAD_REQUEST, NAME_IGNORED)));
         }

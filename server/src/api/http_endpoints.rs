@@ -14,18 +14,18 @@ use quorate_proto::etcdserverpb::{AlarmType, RangeRequest};
 const PLAIN: &str = "text/plain; charset=utf-8";
 
 /// Serves a request that is not gRPC.
-pub async fn answer(context: &SharedContext, request: &Parts) -> Response<Bytes> {
+pub async fn handle(context: &SharedContext, request: &Parts) -> Response<Bytes> {
     let Parts { method, uri, headers, .. } = request;
     let query = Query::parse(uri.query().unwrap_or_default());
     let is_get = method == Method::GET;
     match uri.path() {
         "/health" if is_get => health(context, &query).await,
         "/version" if is_get => version(context),
-        "/metrics" => metrics_endpoint::answer(context, headers),
-        "/debug/vars" if is_get => debug_vars::answer(context),
+        "/metrics" => metrics_endpoint::handle(context, headers),
+        "/debug/vars" if is_get => debug_vars::handle(context),
         "/health" | "/version" | "/debug/vars" => not_allowed(),
         path => match Probe::from_path(path) {
-            Some(probe) if is_get => probe.answer(context, &query).await,
+            Some(probe) if is_get => probe.handle(context, &query).await,
             Some(_) => not_allowed(),
             None => not_found(),
         },
@@ -201,16 +201,16 @@ impl Probe {
         };
         let only = match parts.next() {
             None => None,
-            Some(wanted) => Some(checks.iter().copied().find(|check| *check == wanted)?),
+            Some(requested) => Some(checks.iter().copied().find(|check| *check == requested)?),
         };
         parts.next().is_none().then_some(Probe { name, checks, only })
     }
 
-    async fn answer(&self, context: &Context, query: &Query) -> Response<Bytes> {
+    async fn handle(&self, context: &Context, query: &Query) -> Response<Bytes> {
         let mut lines = String::new();
         let mut has_failed = false;
         if self.only.is_none() {
-            self.note_unknown(query);
+            self.warn_unknown_checks(query);
         }
         for check in self.checks.iter().filter(|check| self.only.is_none_or(|only| only == **check))
         {
@@ -244,7 +244,7 @@ impl Probe {
 
 impl Probe {
     /// Excluding an unknown check only logs a warning, because the check may exist in another release.
-    fn note_unknown(&self, query: &Query) {
+    fn warn_unknown_checks(&self, query: &Query) {
         let is_known = |name: &&String| self.checks.iter().any(|check| check == name);
         let unknown: Vec<&String> = query.excluded.iter().filter(|name| !is_known(name)).collect();
         if !unknown.is_empty() {
@@ -252,9 +252,9 @@ impl Probe {
         }
     }
 
-    fn count(&self, context: &Context, check: &str, is_good: bool) {
-        let (http, status) = (&context.metrics.http, if is_good { "success" } else { "error" });
-        http.check.with_label_values(&[self.name, check]).set(i64::from(is_good));
+    fn count(&self, context: &Context, check: &str, is_passing: bool) {
+        let (http, status) = (&context.metrics.http, if is_passing { "success" } else { "error" });
+        http.check.with_label_values(&[self.name, check]).set(i64::from(is_passing));
         http.checks.with_label_values(&[self.name, check, status]).inc();
     }
 }

@@ -94,7 +94,7 @@ struct Header<'a> {
 
 /// Only the algorithm of a received header is read. It must be the configured one.
 #[derive(Deserialize)]
-struct GivenHeader {
+struct RawHeader {
     alg: String,
 }
 
@@ -107,7 +107,7 @@ struct Claims<'a> {
 
 /// Numbers are floats because Go decodes JSON numbers that way.
 #[derive(Deserialize)]
-struct GivenClaims {
+struct RawClaims {
     username: String,
     revision: f64,
     #[serde(default)]
@@ -152,7 +152,11 @@ impl Jwt {
         let signature = signer
             .sign(PROBE)
             .ok_or_else(|| JwtError::BadKey("private", self.method.clone(), "wrong key type"))?;
-        if self.verifier.is_good(PROBE, &signature) { Ok(()) } else { Err(JwtError::Mismatch) }
+        if self.verifier.is_valid_signature(PROBE, &signature) {
+            Ok(())
+        } else {
+            Err(JwtError::Mismatch)
+        }
     }
 
     /// Creates a token for a user whose password was verified at auth revision `revision`.
@@ -182,16 +186,16 @@ impl Jwt {
         let (message, signature) = token.rsplit_once('.')?;
         let (header, claims) = message.split_once('.')?;
         let decode = |text: &str| URL_SAFE_NO_PAD.decode(text).ok();
-        let header: GivenHeader = serde_json::from_slice(&decode(header)?).ok()?;
+        let header: RawHeader = serde_json::from_slice(&decode(header)?).ok()?;
         if header.alg != self.method
-            || !self.verifier.is_good(message.as_bytes(), &decode(signature)?)
+            || !self.verifier.is_valid_signature(message.as_bytes(), &decode(signature)?)
         {
             return None;
         }
         // Require a JSON object, because serde would also accept an array.
         let claims: serde_json::Map<String, serde_json::Value> =
             serde_json::from_slice(&decode(claims)?).ok()?;
-        let claims: GivenClaims = serde_json::from_value(claims.into()).ok()?;
+        let claims: RawClaims = serde_json::from_value(claims.into()).ok()?;
         let now = self.clock.unix_time().as_secs_f64();
         // Go's library treats zero as unset.
         let is_over = claims.exp.is_some_and(|exp| exp != 0.0 && now >= exp);
@@ -229,7 +233,7 @@ impl Signer {
 }
 
 impl Verifier {
-    fn is_good(&self, message: &[u8], signature: &[u8]) -> bool {
+    fn is_valid_signature(&self, message: &[u8], signature: &[u8]) -> bool {
         match self {
             Verifier::Public(key) => key.verify_sig(message, signature).is_ok(),
             Verifier::Hmac(key) => hmac::verify(key, message, signature).is_ok(),

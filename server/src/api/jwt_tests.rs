@@ -101,9 +101,9 @@ fn every_method() {
             if method.starts_with(['R', 'P']) { rsa.clone() } else { keys(method) };
         let both = jwt(method, Some(&private), Some(&public)).unwrap();
         let token = both.sign("alice", 7).unwrap();
-        let alone = jwt(method, Some(&private), None).unwrap();
+        let private_key_only = jwt(method, Some(&private), None).unwrap();
         let verifier = jwt(method, None, Some(&public)).unwrap();
-        for who in [&both, &alone, &verifier] {
+        for who in [&both, &private_key_only, &verifier] {
             let caller = who.verify(&token).unwrap();
             assert_eq!((caller.name.as_ref(), caller.revision), ("alice", 7), "{method}");
         }
@@ -145,7 +145,7 @@ fn forge(header: &str, claims: &str, signer: &Jwt) -> String {
 
 /// Only the configured method is accepted. `none` is not, nor is HMAC with the public key as the secret.
 #[test]
-fn methods_are_not_chosen_by_tokens() {
+fn tokens_cannot_choose_the_algorithm() {
     let (private, public) = keys("RS256");
     let verifier = jwt("RS256", Some(&private), Some(&public)).unwrap();
     let claims = r#"{"username":"root","revision":9,"exp":99999999999}"#;
@@ -201,7 +201,7 @@ proptest! {
 
     /// Random and tampered tokens are rejected without a panic.
     #[test]
-    fn changed_tokens_are_refused(
+    fn tampered_tokens_are_rejected(
         noise in any::<String>(),
         shaped in "[A-Za-z0-9_.=-]{0,120}",
         at in any::<prop::sample::Index>(),
@@ -211,8 +211,8 @@ proptest! {
         let jwt = jwt("HS256", Some(b"secret"), None).unwrap();
         let good = jwt.sign("root", 1).unwrap();
         let mut changed = good.clone();
-        let place = at.index(good.len());
-        changed.replace_range(place..=place, &with);
+        let position = at.index(good.len());
+        changed.replace_range(position..=position, &with);
         let short = &good[..cut.index(good.len())];
         for text in [noise.as_str(), &shaped, &changed, short] {
             prop_assert!(text == good || jwt.verify(text).is_none(), "{}", text);

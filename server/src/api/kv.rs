@@ -19,7 +19,7 @@ use quorate_proto::etcdserverpb::{
     RangeRequest, RequestOp, ResponseHeader, TxnRequest,
 };
 use quorate_proto::stored::kv_server::Kv;
-use quorate_proto::stored::response_op::Response as Answer;
+use quorate_proto::stored::response_op::Response as OpResponse;
 use quorate_proto::stored::{
     DeleteRangeResponse, PutResponse, RangeResponse, RangeStreamResponse, TxnResponse,
 };
@@ -87,7 +87,7 @@ impl KvApi {
         let response = if is_read_only(request) {
             let started = Instant::now();
             let response = self.read_txn(&credentials, received.into_message()).await;
-            self.note_read(RequestKind::ReadonlyTxn, started, &stats, &response, describe_txn);
+            self.record_read(RequestKind::ReadonlyTxn, started, &stats, &response, describe_txn);
             response?
         } else {
             self.write_txn(&credentials, received).await?
@@ -126,7 +126,7 @@ impl KvApi {
         };
         let started = Instant::now();
         let read = self.context.read_store(range).await;
-        self.note_range(started.elapsed(), read.is_ok());
+        self.record_range(started.elapsed(), read.is_ok());
         let (mut response, share) = read?;
         let revision = response.header.as_ref().map_or(0, |header| header.revision);
         response.header = self.context.header(revision);
@@ -134,7 +134,7 @@ impl KvApi {
     }
 
     /// Records the duration of the store read alone, without the wait for a read index.
-    fn note_range(&self, took: Duration, is_success: bool) {
+    fn record_range(&self, took: Duration, is_success: bool) {
         let (server, took) = (&self.context.metrics.server, took.as_secs_f64());
         match is_success {
             true => server.range_ok.observe(took),
@@ -156,7 +156,7 @@ impl KvApi {
     }
 
     /// Records the duration of a read, including the wait for a read index, and logs a slow one.
-    fn note_read<T>(
+    fn record_read<T>(
         &self,
         kind: RequestKind,
         started: Instant,
@@ -239,8 +239,8 @@ impl KvApi {
             Some(reading) => Ok(reading),
             None => self.context.answers.read().await,
         };
-        let no_room = |_| status::response_budget_exhausted();
-        reading.map_err(no_room)?.share(bytes).await.map_err(no_room)
+        let budget_exhausted = |_| status::response_budget_exhausted();
+        reading.map_err(budget_exhausted)?.share(bytes).await.map_err(budget_exhausted)
     }
 
     async fn read_txn(
@@ -270,7 +270,7 @@ fn describe_range(response: &RangeResponse) -> String {
 
 fn describe_txn(response: &TxnResponse) -> String {
     let counts = response.responses.iter().filter_map(|op| match &op.response {
-        Some(Answer::ResponseRange(range)) => {
+        Some(OpResponse::ResponseRange(range)) => {
             Some(format!("range_response_count:{}", range.kvs.len()))
         }
         _ => None,
@@ -335,7 +335,7 @@ impl Kv for KvApi {
         validation::check_range(&request)?;
         let started = Instant::now();
         let response = self.range_now(&credentials, request).await;
-        self.note_read(RequestKind::Range, started, &stats, &response, describe_range);
+        self.record_read(RequestKind::Range, started, &stats, &response, describe_range);
         response
             .inspect(|response| stats.set_response(response.get_ref().count, response.get_ref()))
     }
@@ -352,7 +352,7 @@ impl Kv for KvApi {
         self.check_read(&request).await?;
         let caller = self.authorize_read(&credentials, &request).await?;
         super::range_stream::check(&request)?;
-        if super::range_stream::is_sorted_whole(&request) {
+        if super::range_stream::needs_full_sort(&request) {
             let range = self.read(request).await?;
             self.context.check_unchanged(&caller)?;
             // `map` keeps the extensions, which hold the memory reservation.

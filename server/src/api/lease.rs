@@ -25,7 +25,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 /// Responses buffered per keep-alive stream.
 const KEEP_ALIVE_QUEUE: usize = 16;
-/// What a lease costs against the quota, in bytes (`etcd:server/storage/quota.go`).
+/// The quota cost of a lease, in bytes (`etcd:server/storage/quota.go`).
 const LEASE_OVERHEAD_BYTES: usize = 64;
 /// How long a member waits to apply committed entries before it concludes that a lease does not exist.
 const APPLIED_WAIT: Duration = Duration::from_secs(1);
@@ -54,7 +54,7 @@ async fn renew(context: &Context, id: i64) -> Result<i64, Status> {
 ///
 /// Any later leader is elected after the confirmation began and restarts the TTL from there, so the lease lives for its
 /// full TTL from the moment the client sent the request.
-pub(super) async fn renew_here(context: &Context, id: i64) -> Result<i64, Status> {
+pub(super) async fn renew_on_leader(context: &Context, id: i64) -> Result<i64, Status> {
     let lessor = &context.state.lessor;
     // The lease must not expire while its renewal waits for the quorum. A later deadline promises nothing yet.
     if let Some(term) = lessor.term() {
@@ -80,7 +80,7 @@ pub(super) async fn renew_here(context: &Context, id: i64) -> Result<i64, Status
 }
 
 /// Reports a lease's remaining time from this member, which a quorum must confirm as the leader first.
-pub(super) async fn time_to_live_here(
+pub(super) async fn time_to_live_on_leader(
     context: &Context,
     request: &LeaseTimeToLiveRequest,
 ) -> Result<LeaseTimeToLiveResponse, Status> {

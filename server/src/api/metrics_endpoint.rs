@@ -19,7 +19,7 @@ use std::io::{self, Write};
 static REFRESH: parking_lot::Mutex<()> = parking_lot::Mutex::new(());
 
 /// Returns all metrics as text, compressed if the client asks for it.
-pub fn answer(context: &Context, headers: &HeaderMap) -> Response<Bytes> {
+pub fn handle(context: &Context, headers: &HeaderMap) -> Response<Bytes> {
     let http = &context.metrics.http;
     http.scrapes_in_flight.inc();
     refresh(context);

@@ -21,7 +21,7 @@ const CHUNK_QUEUE: usize = 1;
 /// A large chunk is stored in its memory reservation.
 enum Chunk {
     Small(RangeStreamResponse),
-    Kept(Share),
+    Reserved(Share),
 }
 
 /// The stream of chunks. It passes each reservation on to the connection, which holds it until the chunk is sent.
@@ -38,7 +38,7 @@ impl Stream for Chunks {
             None => None,
             Some(Err(status)) => Some(Err(status)),
             Some(Ok(Chunk::Small(answer))) => Some(Ok(answer)),
-            Some(Ok(Chunk::Kept(share))) => {
+            Some(Ok(Chunk::Reserved(share))) => {
                 let answer = share.take_chunk();
                 self.shares.push(share);
                 Some(answer)
@@ -58,10 +58,10 @@ pub fn start(
     tokio::spawn(async move {
         let chunk_bytes = context.limits.request_bytes_max;
         let mut stream = RangeStream::new(context.state.store(), request, chunk_bytes);
-        let pulse = LastRead::now();
+        let last_read = LastRead::now();
         // Reserve channel capacity first, so that a client that stops reading does not occupy a shared reader thread.
         while let Ok(permit) = sender.reserve().await {
-            match next(&context, stream, &caller, &pulse).await {
+            match next(&context, stream, &caller, &last_read).await {
                 Ok((Some(chunk), rest)) => {
                     permit.send(Ok(chunk));
                     stream = rest;
@@ -79,7 +79,7 @@ async fn next(
     context: &Context,
     mut stream: RangeStream,
     caller: &Caller,
-    pulse: &LastRead,
+    last_read: &LastRead,
 ) -> Result<(Option<Chunk>, RangeStream), Status> {
     let read = move || (stream.next_chunk(), stream);
     let ((chunk, stream), reading) = context.read_large(read).await?;
@@ -89,19 +89,19 @@ async fn next(
     // End the stream if permissions have changed.
     context.check_unchanged(caller)?;
     let answer = response(context, chunk);
-    let share = reading.share_of(answer.encoded_len(), pulse.clone()).await?;
+    let share = reading.share_of(answer.encoded_len(), last_read.clone()).await?;
     let chunk = match share {
         None => Chunk::Small(answer),
         Some(share) => {
             share.keep_chunk(answer);
-            Chunk::Kept(share)
+            Chunk::Reserved(share)
         }
     };
     Ok((Some(chunk), stream))
 }
 
 /// A sort target other than the key implies ascending order, so the whole range must be read before anything is sent.
-pub fn is_sorted_whole(request: &RangeRequest) -> bool {
+pub fn needs_full_sort(request: &RangeRequest) -> bool {
     request.sort_target() != SortTarget::Key && request.sort_order() == SortOrder::None
 }
 

@@ -134,19 +134,19 @@ impl ClientService for Router {
         }
         let known = inner.methods.get(request.uri().path()).filter(|_| is_call);
         match known.cloned() {
-            Some(entry) => inner.answer_call(entry, request.map(RequestBody::incoming), remote),
-            None if is_call => refuse_unknown(request.uri().path()),
+            Some(entry) => inner.serve_grpc(entry, request.map(RequestBody::incoming), remote),
+            None if is_call => reject_unknown(request.uri().path()),
             None if request.body().is_end_stream() => Box::pin(async move {
-                inner.answer_other(request.map(RequestBody::incoming), serves, is_tls, remote).await
+                inner.serve_http(request.map(RequestBody::incoming), serves, is_tls, remote).await
             }),
             None => Box::pin(async move {
                 let (parts, body) = request.into_parts();
                 let (body, rest) = RequestBody::tracked(body);
                 let request = Request::from_parts(parts, body);
                 // With `Expect: 100-continue`, reading would make the client send a body that is not needed.
-                let asks_first = request.headers().contains_key(http::header::EXPECT);
-                let answer = inner.answer_other(request, serves, is_tls, remote).await;
-                if !asks_first {
+                let expects_continue = request.headers().contains_key(http::header::EXPECT);
+                let answer = inner.serve_http(request, serves, is_tls, remote).await;
+                if !expects_continue {
                     rest.settled().await;
                 }
                 answer.map(|body| rest.before(body))
@@ -177,7 +177,7 @@ impl ClientService for Router {
         let stats = inner.rpc(entry, self.remote).track(&mut caller.extensions);
         Box::pin(async move {
             let _stats = stats;
-            call.end(method.answer(&inner.fast_path, caller, message).await)
+            call.end(method.handle(&inner.fast_path, caller, message).await)
         })
     }
 
@@ -206,7 +206,7 @@ impl Router {
         let inner = self.inner.clone();
         match is_grpc(request.headers()) {
             true => Arc::new(GatewayCalls { inner, remote: None }).call(request),
-            false => Box::pin(inner.answer_other(request, self.serves, self.is_tls, None)),
+            false => Box::pin(inner.serve_http(request, self.serves, self.is_tls, None)),
         }
     }
 }
@@ -220,14 +220,14 @@ struct GatewayCalls {
 impl Calls for GatewayCalls {
     fn call(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture {
         match self.inner.methods.get(request.uri().path()).cloned() {
-            Some(entry) => self.inner.clone().answer_call(entry, request, self.remote),
-            None => refuse_unknown(request.uri().path()),
+            Some(entry) => self.inner.clone().serve_grpc(entry, request, self.remote),
+            None => reject_unknown(request.uri().path()),
         }
     }
 }
 
 impl Inner {
-    fn answer_call(
+    fn serve_grpc(
         self: Arc<Self>,
         entry: Arc<Entry>,
         mut request: Request<RequestBody>,
@@ -255,7 +255,7 @@ impl Inner {
     }
 
     /// Serves a non-gRPC request from the gateway or the HTTP endpoints, after the host and CORS checks.
-    async fn answer_other(
+    async fn serve_http(
         self: Arc<Self>,
         mut request: Request<RequestBody>,
         serves: Serves,
@@ -284,7 +284,7 @@ impl Inner {
             }
             _ if self.context.http.has_v2 && v2::is_path(request.uri().path()) => {
                 // Boxed, so that this rare path does not enlarge every request's future.
-                Box::pin(v2::answer(&self.context, request)).await
+                Box::pin(v2::handle(&self.context, request)).await
             }
             _ => self.page(request).await,
         };
@@ -294,7 +294,7 @@ impl Inner {
 
     async fn page(&self, request: Request<RequestBody>) -> Response<ResponseBody> {
         let (parts, _) = request.into_parts();
-        http_endpoints::answer(&self.context, &parts).await.map(ResponseBody::page)
+        http_endpoints::handle(&self.context, &parts).await.map(ResponseBody::page)
     }
 
     fn rpc(&self, entry: &Entry, remote: Option<SocketAddr>) -> Rpc {
@@ -311,7 +311,7 @@ impl Inner {
         })
     }
 
-    /// What etcd's interceptors check before a handler runs (`etcd:server/etcdserver/api/v3rpc/interceptor.go`).
+    /// The checks that etcd's interceptors make before a handler runs (`etcd:server/etcdserver/api/v3rpc/interceptor.go`).
     fn admit(&self, entry: &Entry, headers: &HeaderMap) -> Result<(), Status> {
         if !entry.on_learner && self.context.state.cluster.is_local_learner() {
             return Err(EtcdError::NotSupportedForLearner.into());
@@ -384,7 +384,7 @@ fn unknown_method(path: &str) -> String {
     }
 }
 
-fn refuse_unknown(path: &str) -> ResponseFuture {
+fn reject_unknown(path: &str) -> ResponseFuture {
     Box::pin(ready(refusal(&Status::unimplemented(unknown_method(path)))))
 }
 
@@ -427,19 +427,21 @@ fn counted(
 
 /// Translates tonic's decoding errors to grpc-go's, which clients recognize.
 fn to_grpc_go_error(status: &Status) -> Option<Status> {
-    let said = status.message();
-    if let Some(rest) = said.strip_prefix("Error, decoded message length too large: found ") {
+    let status_message = status.message();
+    if let Some(rest) =
+        status_message.strip_prefix("Error, decoded message length too large: found ")
+    {
         let (found, rest) = rest.split_once(" bytes, the limit is: ")?;
         let limit = rest.strip_suffix(" bytes")?;
         let text = format!("grpc: received message larger than max ({found} vs. {limit})");
         return Some(Status::resource_exhausted(text));
     }
-    if let Some(rest) = said.strip_prefix("Error decompressing: size limit, of ") {
+    if let Some(rest) = status_message.strip_prefix("Error decompressing: size limit, of ") {
         let (limit, _) = rest.split_once(' ')?;
         let text = format!("grpc: received message after decompression larger than max {limit}");
         return Some(Status::resource_exhausted(text));
     }
-    if let Some(rest) = said.strip_prefix("Error decompressing: ") {
+    if let Some(rest) = status_message.strip_prefix("Error decompressing: ") {
         let reason = rest.strip_suffix(", while sending request")?;
         let text = match reason.contains("gzip header") {
             true => "grpc: failed to decompress the message: gzip: invalid header".to_owned(),
@@ -447,7 +449,8 @@ fn to_grpc_go_error(status: &Status) -> Option<Status> {
         };
         return Some(Status::internal(text));
     }
-    let is_unnamed = said.starts_with("protocol error: received message with compressed-flag");
+    let is_unnamed =
+        status_message.starts_with("protocol error: received message with compressed-flag");
     is_unnamed
         .then(|| Status::internal("grpc: compressed flag set with identity or empty encoding"))
 }
@@ -457,7 +460,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn oversized_messages_read_like_grpc_go() {
+    fn oversized_message_errors_match_grpc_go() {
         let text = "Error, decoded message length too large: found 3 bytes, the limit is: 2 bytes";
         let status = to_grpc_go_error(&Status::out_of_range(text)).unwrap();
         assert_eq!(status.code(), tonic::Code::ResourceExhausted);

@@ -9,7 +9,7 @@ use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::lock::LockApi;
 use super::maintenance::MaintenanceApi;
-use super::unary_fast_path::ANSWER_BYTES_MAX;
+use super::unary_fast_path::RESPONSE_BYTES_MAX;
 use super::watch::WatchApi;
 use quorate_proto::etcdserverpb::auth_server::AuthServer;
 use quorate_proto::etcdserverpb::cluster_server::ClusterServer;
@@ -64,10 +64,10 @@ impl Services {
             .max_decoding_message_size(receive);
         let kv = KvServer::new(KvApi::new(context.clone()))
             .max_decoding_message_size(receive)
-            .max_encoding_message_size(ANSWER_BYTES_MAX);
+            .max_encoding_message_size(RESPONSE_BYTES_MAX);
         let lease = LeaseServer::new(LeaseApi::new(context.clone()))
             .max_decoding_message_size(receive)
-            .max_encoding_message_size(ANSWER_BYTES_MAX);
+            .max_encoding_message_size(RESPONSE_BYTES_MAX);
         let cluster =
             ClusterServer::new(ClusterApi::new(context.clone())).max_decoding_message_size(receive);
         let auth =
@@ -76,7 +76,7 @@ impl Services {
             LockServer::new(LockApi::new(context.clone())).max_decoding_message_size(receive);
         let election = ElectionServer::new(ElectionApi::new(context.clone()))
             .max_decoding_message_size(receive)
-            .max_encoding_message_size(ANSWER_BYTES_MAX);
+            .max_encoding_message_size(RESPONSE_BYTES_MAX);
         Services {
             kv: encoded!(encoding, kv),
             watch: WatchApi::new(context.clone(), receive, encoding),

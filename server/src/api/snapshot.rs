@@ -80,7 +80,7 @@ struct Blobs<'a> {
     remaining: u64,
     digest: Sha256,
     blob: Vec<u8>,
-    /// Storage version of what is sent.
+    /// Storage version of the snapshot.
     version: String,
 }
 

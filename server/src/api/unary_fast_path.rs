@@ -17,7 +17,7 @@ use tonic::metadata::MetadataMap;
 use tonic::{Code, Extensions, Request, Response, Status};
 
 /// Maximum response size in bytes, which is grpc-go's "unlimited".
-pub(super) const ANSWER_BYTES_MAX: usize = i32::MAX as usize;
+pub(super) const RESPONSE_BYTES_MAX: usize = i32::MAX as usize;
 
 /// Larger responses are encoded on the blocking pool. The response memory budget limits how many there are.
 const INLINE_ENCODING_BYTES_MAX: usize = 1 << 20;
@@ -57,17 +57,20 @@ pub(super) struct CallerParts {
 impl CallerParts {
     fn request<T: Message + Default>(self, mut prefixed: Bytes) -> Result<Request<T>, Status> {
         prefixed.advance(PREFIX_BYTES);
-        self.asks(T::decode(prefixed))
+        self.build_request(T::decode(prefixed))
     }
 
     fn received<T: Message + Default>(
         self,
         prefixed: Bytes,
     ) -> Result<Request<Received<T>>, Status> {
-        self.asks(Received::decode(prefixed, PREFIX_BYTES))
+        self.build_request(Received::decode(prefixed, PREFIX_BYTES))
     }
 
-    fn asks<T>(self, decoded: Result<T, prost::DecodeError>) -> Result<Request<T>, Status> {
+    fn build_request<T>(
+        self,
+        decoded: Result<T, prost::DecodeError>,
+    ) -> Result<Request<T>, Status> {
         let message = decoded.map_err(|error| status::from_decode(&error))?;
         Ok(Request::from_parts(self.metadata, self.extensions, message))
     }
@@ -90,7 +93,7 @@ impl FastCall {
     }
 
     /// Serves a request. `message` includes the gRPC length prefix.
-    pub(super) async fn answer(
+    pub(super) async fn handle(
         self,
         handlers: &Handlers,
         caller: CallerParts,
@@ -127,17 +130,19 @@ enum Encoding {
 }
 
 /// Encodes a response for the wire, together with its memory reservation.
-fn encoded<T: Message + 'static>(answer: Result<Response<T>, Status>) -> Result<Encoding, Status> {
-    let mut answer = answer?;
-    let share = answer.extensions_mut().remove::<Share>();
-    let answer = answer.into_inner();
-    let length = answer.encoded_len();
-    if length > ANSWER_BYTES_MAX {
+fn encoded<T: Message + 'static>(
+    response: Result<Response<T>, Status>,
+) -> Result<Encoding, Status> {
+    let mut response = response?;
+    let share = response.extensions_mut().remove::<Share>();
+    let response = response.into_inner();
+    let length = response.encoded_len();
+    if length > RESPONSE_BYTES_MAX {
         return Err(Status::out_of_range(format!(
-            "Error, encoded message length too large: found {length} bytes, the limit is: {ANSWER_BYTES_MAX} bytes"
+            "Error, encoded message length too large: found {length} bytes, the limit is: {RESPONSE_BYTES_MAX} bytes"
         )));
     }
-    let encode = move || Reply::new(&answer, share);
+    let encode = move || Reply::new(&response, share);
     Ok(match length <= INLINE_ENCODING_BYTES_MAX {
         true => Encoding::Done(encode()),
         false => Encoding::Running(Box::pin(quorate_threads::spawn_blocking(encode))),
@@ -156,12 +161,12 @@ impl CallTracker {
         CallTracker { call }
     }
 
-    pub(super) fn end(mut self, answer: Result<Reply, Status>) -> Result<Reply, Status> {
-        let code = answer.as_ref().map_or_else(Status::code, |_| Code::Ok);
-        if let Ok(reply) = &answer {
+    pub(super) fn end(mut self, response: Result<Reply, Status>) -> Result<Reply, Status> {
+        let code = response.as_ref().map_or_else(Status::code, |_| Code::Ok);
+        if let Ok(reply) = &response {
             self.call.counters().send_one(reply.message_bytes());
         }
         self.call.finish(code);
-        answer
+        response
     }
 }

@@ -119,15 +119,16 @@ impl<'a> Deleted<'a> {
         }
         let before = (Bound::Unbounded, Bound::Included(start));
         let reaching = self.intervals.range::<[u8], _>(before).next_back();
-        if let Some((earlier, _)) = reaching.filter(|(_, its_end)| **its_end >= start) {
+        if let Some((earlier, _)) = reaching.filter(|(_, interval_end)| **interval_end >= start) {
             start = earlier;
         }
         let after = |start| (Bound::Included(start), Bound::Unbounded);
-        while let Some((&next, &its_end)) = self.intervals.range::<[u8], _>(after(start)).next()
+        while let Some((&next, &interval_end)) =
+            self.intervals.range::<[u8], _>(after(start)).next()
             && next <= end
         {
             self.intervals.remove(next);
-            end = end.max(its_end);
+            end = end.max(interval_end);
         }
         self.intervals.insert(start, end);
     }
@@ -142,12 +143,12 @@ impl<'a> Deleted<'a> {
 
 /// Keys that a branch puts and deletes.
 #[derive(Default)]
-struct Written<'a> {
+struct WriteSet<'a> {
     puts: HashSet<&'a Bytes>,
     deletes: Deleted<'a>,
 }
 
-impl<'a> Written<'a> {
+impl<'a> WriteSet<'a> {
     /// Adds a put. Fails if this branch already writes the key.
     fn put(&mut self, key: &'a Bytes) -> Result<(), EtcdError> {
         if self.deletes.contains(key) || !self.puts.insert(key) {
@@ -157,9 +158,9 @@ impl<'a> Written<'a> {
     }
 }
 
-/// Collects what a branch writes, nested branches included.
-fn written_keys(ops: &[RequestOp]) -> Result<Written<'_>, EtcdError> {
-    let mut written = Written::default();
+/// Collects the keys that a branch writes, nested branches included.
+fn written_keys(ops: &[RequestOp]) -> Result<WriteSet<'_>, EtcdError> {
+    let mut written = WriteSet::default();
     // A single operation that is not a transaction cannot conflict with anything.
     if let [RequestOp { request: Some(Op::RequestPut(_) | Op::RequestRange(_)) }] = ops {
         if let Some(Op::RequestPut(put)) = &ops[0].request {
@@ -245,7 +246,7 @@ mod tests {
         assert_eq!(check_txn(&txn(vec![put("a")], vec![put("a")]), 128), Ok(()));
     }
 
-    /// The limit of a nested transaction is what its parent has left.
+    /// The limit of a nested transaction is its parent's remaining budget.
     #[test]
     fn too_many_ops() {
         let ops = vec![put("a"), nested(vec![put("b"), put("c")], vec![])];

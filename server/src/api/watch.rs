@@ -30,7 +30,7 @@ const NO_WATCHER: i64 = -1;
 /// Requests are not read while this many messages wait for the client.
 const WAITING_MAX: usize = 1024;
 /// Maximum consecutive deliveries before the stream polls its other inputs.
-const DELIVERIES_IN_A_ROW: u32 = 16;
+const CONSECUTIVE_DELIVERIES_MAX: u32 = 16;
 
 type Frames = Pin<Box<dyn Stream<Item = Result<WatchFrame, Status>> + Send>>;
 
@@ -102,7 +102,7 @@ struct Session {
     in_a_row: u32,
 }
 
-/// What a stream waits for.
+/// An event that wakes a stream.
 enum Input {
     Delivery(Delivery),
     Request(Option<WatchRequest>),
@@ -191,16 +191,16 @@ impl Session {
     /// Takes a delivery that is already queued, so that a busy stream polls its other inputs only occasionally.
     fn take_ready(&mut self) -> Option<Delivery> {
         let delivery =
-            (self.in_a_row < DELIVERIES_IN_A_ROW).then(|| self.stream.try_recv()).flatten();
+            (self.in_a_row < CONSECUTIVE_DELIVERIES_MAX).then(|| self.stream.try_recv()).flatten();
         self.in_a_row = if delivery.is_some() { self.in_a_row + 1 } else { 0 };
         delivery
     }
 
     async fn wait(&mut self) -> Result<Input, Status> {
-        let takes_requests = self.has_requests && self.stream.n_waiting() < WAITING_MAX;
+        let accepts_requests = self.has_requests && self.stream.n_waiting() < WAITING_MAX;
         Ok(tokio::select! {
             delivery = self.stream.recv() => Input::Delivery(delivery),
-            request = self.requests.message(), if takes_requests => Input::Request(request?),
+            request = self.requests.message(), if accepts_requests => Input::Request(request?),
             _ = self.progress.tick() => Input::ProgressTick,
             () = self.auth.changed() => Input::AuthChanged,
             () = stopped(&mut self.stop) => Input::End,
@@ -213,7 +213,7 @@ impl Session {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 if let Err(reason) = self.create(&create).await {
-                    self.refuse(reason).await;
+                    self.reject_create(reason).await;
                 }
             }
             Some(RequestUnion::CancelRequest(cancel)) => {
@@ -235,7 +235,7 @@ impl Session {
         self.stream.create(create).await.map(|_| ()).map_err(refused)
     }
 
-    async fn refuse(&mut self, cancel_reason: String) {
+    async fn reject_create(&mut self, cancel_reason: String) {
         // Send the responses to earlier requests first.
         while let Some(delivery) = self.stream.try_recv() {
             self.auth.refresh(&self.stream).await;

@@ -57,12 +57,12 @@ impl WatchAuth {
             EtcdError::RevisionOfAuthStoreIsOld | EtcdError::UserNameIsEmpty => error,
             _ => EtcdError::PermissionDenied,
         })?;
-        self.note_owner(caller);
+        self.record_owner(caller);
         Ok(())
     }
 
-    fn note_owner(&mut self, caller: Caller) {
-        if caller.is_nobody() || self.owner.is_some() {
+    fn record_owner(&mut self, caller: Caller) {
+        if caller.is_anonymous() || self.owner.is_some() {
             return;
         }
         let view = self.context.state.auth.view();
@@ -113,7 +113,7 @@ impl WatchAuth {
         let Some(owner) = &self.owner else {
             // Created while authentication was off.
             let caller = self.context.caller(&self.credentials).await?;
-            self.note_owner(caller.clone());
+            self.record_owner(caller.clone());
             return Ok(caller);
         };
         let view = self.context.state.auth.view();

@@ -63,9 +63,9 @@ impl Discovery {
             let text = "both --discovery-token and --discovery-endpoints must be set";
             return Err(ConfigError::Invalid(text.to_owned()));
         }
-        let ways =
+        let methods =
             [!read.text("initial-cluster").is_empty(), !token.is_empty(), !domain.is_empty()];
-        if ways.into_iter().filter(|way| *way).count() > 1 {
+        if methods.into_iter().filter(|is_set| *is_set).count() > 1 {
             let text = "multiple discovery or bootstrap flags are set. Choose one of \"initial-cluster\", \
                         \"discovery-endpoints\" or \"discovery-srv\"";
             return Err(ConfigError::Invalid(text.to_owned()));

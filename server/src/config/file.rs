@@ -167,9 +167,9 @@ impl Filler<'_> {
         name: &str,
         map: &Value,
         keys: Keys,
-        is_here: impl Fn(&str) -> bool,
+        is_in_section: impl Fn(&str) -> bool,
     ) -> Result<(), ConfigError> {
-        for (key, value) in entries(map).filter(|(key, _)| is_here(key)) {
+        for (key, value) in entries(map).filter(|(key, _)| is_in_section(key)) {
             match keys.iter().find(|(known, _)| *known == key) {
                 Some((_, flag)) => self.set(flag, value)?,
                 None => self.unknown(&format!("{name}: {key}")),
@@ -257,7 +257,7 @@ fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
     const EXACT_MAX: f64 = (1_u64 << 53) as f64;
     let whole =
         |number: f64| (number.fract() == 0.0 && number.abs() <= EXACT_MAX).then_some(number as i64);
-    let meant = match (kind, value) {
+    let coerced = match (kind, value) {
         (Kind::Switch, Value::String(word)) => match word.to_lowercase().as_str() {
             "y" | "yes" | "on" => Some(true.into()),
             "n" | "no" | "off" => Some(false.into()),
@@ -273,7 +273,7 @@ fn as_yaml_1_1(value: &Value, kind: Kind) -> Value {
         }
         _ => None,
     };
-    meant.unwrap_or_else(|| value.clone())
+    coerced.unwrap_or_else(|| value.clone())
 }
 
 /// Formats a scalar or a list of scalars as a flag value.

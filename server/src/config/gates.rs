@@ -32,7 +32,7 @@ const GATES: &[Gate] = &[
     alpha("PriorityRequest", false),
 ];
 /// Gates for features that Quorate lacks or always enables.
-const WITHOUT_EFFECT: [&str; 4] = [
+const NO_OP_GATES: [&str; 4] = [
     "TxnModeWriteWithSharedBuffer",
     "LeaseCheckpointPersist",
     "FastLeaseKeepAlive",
@@ -69,8 +69,8 @@ impl FeatureGates {
             }
             switched.push((name.to_owned(), is_on));
         }
-        let last = |wanted: &str| {
-            switched.iter().rev().find(|(name, _)| name == wanted).map(|(_, on)| *on)
+        let last = |requested: &str| {
+            switched.iter().rev().find(|(name, _)| name == requested).map(|(_, on)| *on)
         };
         let state = |gate: &Gate| {
             let group = last(if gate.is_alpha { ALL_ALPHA } else { ALL_BETA });
@@ -97,8 +97,8 @@ impl FeatureGates {
     }
 
     /// Gates that the operator set but that have no effect in Quorate.
-    pub fn without_effect(&self) -> impl Iterator<Item = &'static str> + '_ {
-        self.given.iter().copied().filter(|name| WITHOUT_EFFECT.contains(name))
+    pub fn no_op_gates(&self) -> impl Iterator<Item = &'static str> + '_ {
+        self.given.iter().copied().filter(|name| NO_OP_GATES.contains(name))
     }
 
     /// All gates with their states and stages, for the log and the metrics.
@@ -130,7 +130,7 @@ mod tests {
         let gates = gates("AllAlpha=false,CompactHashCheck=false,CompactHashCheck=true").unwrap();
         assert!(gates.is_on("CompactHashCheck") && gates.is_explicitly_on("CompactHashCheck"));
         assert!(!gates.is_on("InitialCorruptCheck") && gates.is_on("FastLeaseKeepAlive"));
-        assert_eq!(gates.without_effect().count(), 0);
+        assert_eq!(gates.no_op_gates().count(), 0);
     }
 
     /// Invalid gates exit with the same code as in etcd.

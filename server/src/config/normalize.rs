@@ -51,8 +51,8 @@ mod tests {
     /// An earlier start may have stored the member's data under the uncleaned name.
     #[test]
     fn an_existing_directory_with_the_uncleaned_name_is_an_error() {
-        let folder = tempfile::tempdir().unwrap();
-        let odd = format!("{}/data\r", folder.path().display());
+        let dir = tempfile::tempdir().unwrap();
+        let odd = format!("{}/data\r", dir.path().display());
         std::fs::create_dir(&odd).unwrap();
         let refused = normalize("data-dir", "ETCD_DATA_DIR", odd, &mut Vec::new()).unwrap_err();
         assert!(refused.to_string().contains("Rename the directory"), "{refused}");

@@ -92,7 +92,7 @@ pub fn parse(
         Some(path) => from_file(&path, &mut warnings)?,
         None => collect(&matches, &environment, &mut warnings)?,
     };
-    warn_of_ignored(&values, &mut warnings);
+    warn_ignored_flags(&values, &mut warnings);
     Ok(Invocation::Serve(values, warnings))
 }
 
@@ -327,12 +327,12 @@ fn shape_error(name: &'static str, value: &str, source: Source, reason: &str) ->
 }
 
 /// One warning for each flag that has no effect.
-fn warn_of_ignored(values: &Values, warnings: &mut Vec<String>) {
+fn warn_ignored_flags(values: &Values, warnings: &mut Vec<String>) {
     for flag in FLAGS.iter().filter(|flag| flag.support == Support::Ignored) {
-        let is_asked = |(value, source): &(String, Source)| {
+        let is_requested = |(value, source): &(String, Source)| {
             *source != Source::Default && value != flag.default
         };
-        if values.get(flag.name).is_some_and(is_asked) {
+        if values.get(flag.name).is_some_and(is_requested) {
             warnings.push(ignored_text(flag.name));
         }
     }

@@ -6,7 +6,7 @@ use super::reader::Reader;
 use std::time::Duration;
 
 /// Default of `--max-answer-bytes-in-flight`.
-const ANSWER_BYTES_MAX: usize = 512 << 20;
+const RESPONSE_BYTES_MAX: usize = 512 << 20;
 /// Default of `--max-request-bytes-in-flight`.
 const REQUEST_BYTES_MAX: usize = 256 << 20;
 
@@ -48,7 +48,7 @@ impl Safeguards {
             corrupt_check_time: (!corrupt.is_zero()).then_some(corrupt),
             compact_hash_check_time: gates.is_on("CompactHashCheck").then_some(compact_hash),
             nospace_disarm_after: (!disarm.is_zero()).then_some(disarm),
-            answer_bytes_max: read.number_or("max-answer-bytes-in-flight", ANSWER_BYTES_MAX)?,
+            answer_bytes_max: read.number_or("max-answer-bytes-in-flight", RESPONSE_BYTES_MAX)?,
             request_bytes_max: read.number_or("max-request-bytes-in-flight", REQUEST_BYTES_MAX)?,
             promotes_learners: read.switch("auto-promote-learners")?,
             downgrade_check_time: downgrade.max(Duration::from_millis(100)),

@@ -78,11 +78,11 @@ fn caller(event: &Event<'_>) -> String {
 fn short(file: &str) -> String {
     let mut parts = file.rsplit('/');
     let name = parts.next().unwrap_or(file);
-    let folder = match parts.next() {
+    let dir = match parts.next() {
         Some("src") => parts.next().or(Some("src")),
-        folder => folder,
+        dir => dir,
     };
-    folder.map_or_else(|| name.to_owned(), |folder| format!("{folder}/{name}"))
+    dir.map_or_else(|| name.to_owned(), |dir| format!("{dir}/{name}"))
 }
 
 impl<S, N> FormatEvent<S, N> for ZapFormat

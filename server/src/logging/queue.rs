@@ -1,7 +1,7 @@
 //! Writes log lines on a dedicated thread, because the log's file can be on the very disk that hangs.
 //!
 //! A caller waits briefly for its line, so that normally an event is in the log before its effects are visible. Once a
-//! line is late, nobody waits until the writer has caught up.
+//! line is late, callers stop waiting until the writer has caught up.
 
 use parking_lot::{Condvar, Mutex};
 use std::io::{self, Write};
@@ -98,7 +98,7 @@ mod tests {
 
     /// Without the queue, the first write to the full pipe would block this test forever.
     #[test]
-    fn a_blocked_output_blocks_nobody_and_memory_stays_bounded() {
+    fn blocked_output_does_not_block_callers_and_bounds_memory() {
         let (mut reader, writer) = io::pipe().unwrap();
         let queue = LogQueue::start(writer).unwrap();
         let line = |n: u8| vec![n; 1 << 20];

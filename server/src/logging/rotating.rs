@@ -49,8 +49,8 @@ impl RotatingFile {
         self.bytes = 0;
         let (path, rotation) = (self.path.clone(), self.rotation.clone());
         // Compression can take seconds and must not block logging. If the thread cannot start, the next rotation cleans up.
-        let tidy = std::thread::Builder::new().name("log-rotation".to_owned());
-        drop(tidy.spawn(move || clean_up(&path, &rotation)));
+        let cleanup_thread = std::thread::Builder::new().name("log-rotation".to_owned());
+        drop(cleanup_thread.spawn(move || clean_up(&path, &rotation)));
         Ok(())
     }
 
@@ -71,8 +71,8 @@ fn name_parts(path: &Path) -> (String, String) {
 /// The rotated files, newest first. Their names sort by time.
 fn backups(path: &Path) -> Vec<PathBuf> {
     let (stem, extension) = name_parts(path);
-    let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
-    let Ok(entries) = fs::read_dir(folder.unwrap_or(Path::new("."))) else { return Vec::new() };
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty());
+    let Ok(entries) = fs::read_dir(dir.unwrap_or(Path::new("."))) else { return Vec::new() };
     let is_backup = |name: &str| {
         let rest = name.strip_prefix(&format!("{stem}-"));
         let rest = rest.map(|rest| rest.strip_suffix(".gz").unwrap_or(rest));
@@ -135,8 +135,8 @@ mod tests {
     /// Excess rotated files are deleted, and the rest are compressed.
     #[test]
     fn full_files_are_rotated() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("etcd.log");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("etcd.log");
         let mut file = RotatingFile::open(&path, rotation()).unwrap();
         for line in [b"12345678\n", b"abcdefgh\n"] {
             file.write_line(line).unwrap();
@@ -145,18 +145,18 @@ mod tests {
         drop(file);
         for day in 1..=4 {
             let name = format!("etcd-2020-01-0{day}T00-00-00.000.log");
-            fs::write(folder.path().join(name), "old\n").unwrap();
+            fs::write(dir.path().join(name), "old\n").unwrap();
         }
-        fs::write(folder.path().join("etcd-other.log"), "somebody else's\n").unwrap();
+        fs::write(dir.path().join("etcd-other.log"), "somebody else's\n").unwrap();
         // The thread of the rotation above may be cleaning up concurrently.
-        let is_tidy = || {
+        let is_cleaned_up = || {
             clean_up(&path, &rotation());
             let left = backups(&path);
             left.len() == 2 && left.iter().all(|path| path.extension().unwrap() == "gz")
         };
-        while !is_tidy() {
+        while !is_cleaned_up() {
             std::thread::yield_now();
         }
-        assert!(folder.path().join("etcd-other.log").exists());
+        assert!(dir.path().join("etcd-other.log").exists());
     }
 }

@@ -118,8 +118,8 @@ mod tests {
     /// Also checks the priority and length of a journal entry.
     #[test]
     fn every_output_gets_every_line() {
-        let folder = tempfile::tempdir().unwrap();
-        let paths = ["a.log", "b.log"].map(|name| folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        let paths = ["a.log", "b.log"].map(|name| dir.path().join(name));
         let outputs = paths.iter().cloned().map(LogOutput::File).collect();
         let config = LogConfig { level: "info".to_owned(), outputs, is_json: true, rotation: None };
         let mut writer = Sinks::open(&config).unwrap();

@@ -6,8 +6,8 @@ use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::raft::Raft;
 use crate::tasks::{
-    AutoCompaction, CorruptionCheck, LeaseKeeper, NospaceRecovery, V2Keeper, keep_cluster_version,
-    promote_learners,
+    AutoCompaction, CorruptionCheck, LeaseKeeper, NospaceRecovery, V2Keeper,
+    monitor_cluster_version, promote_learners,
 };
 use std::sync::Arc;
 use tokio::task::JoinSet;
@@ -24,7 +24,7 @@ pub(super) fn spawn(
     let safeguards = &config.safeguards;
     tasks.spawn(retention.run(raft.clone(), state.clone()));
     let interval = safeguards.downgrade_check_time;
-    tasks.spawn(keep_cluster_version(raft.clone(), state.clone(), interval));
+    tasks.spawn(monitor_cluster_version(raft.clone(), state.clone(), interval));
     tasks.spawn(count_leader_changes(raft.clone(), metrics.clone()));
     let keeper = LeaseKeeper {
         raft: raft.clone(),

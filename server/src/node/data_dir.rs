@@ -34,10 +34,10 @@ pub(super) struct DataDir {
 pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir> {
     let root = &config.data_dir;
     let (wal_dir, snap_dir) = (config.wal_path(), config.state_path());
-    warn_of_unknown_files(config)?;
-    let (places, options) = (migration::Layout::of(config), backend_options(config)?);
-    let layout = places.clone();
-    tokio::task::spawn_blocking(move || migration::migrate(&places, &options))
+    warn_unknown_files(config)?;
+    let (migration_layout, options) = (migration::Layout::of(config), backend_options(config)?);
+    let layout = migration_layout.clone();
+    tokio::task::spawn_blocking(move || migration::migrate(&migration_layout, &options))
         .await
         .context("the in-place migration was interrupted")??;
     let has_log = has_log(&wal_dir)?;
@@ -85,7 +85,7 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
 ///
 /// # Errors
 /// The data directory cannot be read.
-pub(super) fn warn_of_unknown_files(config: &Config) -> Result<()> {
+pub(super) fn warn_unknown_files(config: &Config) -> Result<()> {
     let root = &config.data_dir;
     let Ok(entries) = std::fs::read_dir(root) else {
         if root.exists() {
@@ -202,9 +202,9 @@ async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(Ini
         Some(Discovery::V3(service)) => {
             // As in etcd, the IDs are derived from the discovery token.
             let own = InitialUrls::from([(config.name.clone(), advertised.to_vec())]);
-            let alone = InitialCluster::new(&own, &service.token)
+            let single_node = InitialCluster::new(&own, &service.token)
                 .context("invalid --initial-advertise-peer-urls")?;
-            let id = alone.members.first().map_or(0, |member| member.id);
+            let id = single_node.members.first().map_or(0, |member| member.id);
             let cluster = discovery::initial_cluster(service, id, &config.name, advertised).await?;
             Ok((cluster, service.token.clone()))
         }
@@ -240,7 +240,7 @@ async fn plan_bootstrap(
             refuse!("--name {:?} is not in --initial-cluster", config.name);
         };
         let id = member.id;
-        join::refuse_if_bootstrapped(dialer, &cluster, id).await?;
+        join::reject_if_bootstrapped(dialer, &cluster, id).await?;
         return Ok((cluster, id, false));
     }
     let (cluster, id) = join::find_cluster(dialer, &initial_cluster, &own_urls).await?;

@@ -240,8 +240,8 @@ impl Registry<'_> {
     /// Fails if the cluster is full and this member is not part of it.
     async fn check_not_full(&mut self, own_key: &str, size: usize) -> Result<()> {
         let members = self.members().await?;
-        let place = members.iter().position(|(key, _)| key == own_key);
-        if place.unwrap_or(members.len()) >= size {
+        let own_position = members.iter().position(|(key, _)| key == own_key);
+        if own_position.unwrap_or(members.len()) >= size {
             let hint =
                 "Join the running cluster with `member add` and --initial-cluster-state=existing.";
             return Err(refusal("cluster is full", hint));

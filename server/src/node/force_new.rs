@@ -38,8 +38,8 @@ pub(super) fn remove_others(
         .context("--force-new-cluster cannot use this data directory")?;
     let reader = log.entry_reader();
     let (mut ids, mut last_leader) = (BTreeSet::new(), 0);
-    for place in &replay.entries {
-        let entry = reader.read(place).context("failed to read the WAL")?;
+    for location in &replay.entries {
+        let entry = reader.read(location).context("failed to read the WAL")?;
         last_leader = entry.leader_member_id();
         if entry.r#type() == EntryType::EntryConfChange {
             ids.insert(

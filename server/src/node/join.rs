@@ -17,7 +17,7 @@ use std::time::Duration;
 
 /// Header with the cluster id in hex.
 pub(super) const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
-const ANSWER_BYTES_MAX: usize = 1 << 20;
+const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Time limit for connecting to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Time limit for the response, as in etcd. It includes the member's DNS lookups for our certificate.
@@ -51,7 +51,7 @@ async fn fetch_members(dialer: &TlsDialer, peer_url: &str) -> Result<(u64, Vec<M
         .context("invalid response")?;
     let cluster_id = u64::from_str_radix(id.to_str().unwrap_or_default(), 16)
         .context("cluster ID is not hexadecimal")?;
-    let body = Limited::new(response.into_body(), ANSWER_BYTES_MAX).collect();
+    let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
     let body = tokio::time::timeout(RESPONSE_TIMEOUT, body)
         .await
         .context("timed out reading the response")?;
@@ -152,7 +152,7 @@ fn find_by_address(members: &[&Member], listed: &[String]) -> Result<usize> {
 ///
 /// # Errors
 /// The cluster is already running with this member in it.
-pub(super) async fn refuse_if_bootstrapped(
+pub(super) async fn reject_if_bootstrapped(
     dialer: &TlsDialer,
     cluster: &InitialCluster,
     id: u64,

@@ -43,16 +43,16 @@ impl Tls {
         let mut client = None;
         if serves_tls {
             let hosts = hosts(client_urls());
-            let folder = fixtures.join("client");
-            let pair = pair(&security.client, &folder, &hosts, security.self_signed_years)?;
+            let dir = fixtures.join("client");
+            let pair = pair(&security.client, &dir, &hosts, security.self_signed_years)?;
             client = Some(keeper("client", &security.client, security, pair, metrics)?);
         }
         let mut peer = None;
         // Outgoing peer connections need TLS settings even if this member's peer URLs are plaintext.
         if !security.peer.is_empty() {
             let hosts = hosts(config.listen_peer_urls.iter());
-            let folder = fixtures.join("peer");
-            let pair = pair(&security.peer, &folder, &hosts, security.self_signed_years)?;
+            let dir = fixtures.join("peer");
+            let pair = pair(&security.peer, &dir, &hosts, security.self_signed_years)?;
             peer = Some(keeper("peer", &security.peer, security, pair, metrics)?);
         }
         Ok(Tls { client, peer, source: source(config) })
@@ -91,7 +91,7 @@ fn hosts<'a>(urls: impl Iterator<Item = &'a ListenUrl>) -> Vec<String> {
     hosts
 }
 
-fn pair(listener: &ListenerSecurity, folder: &Path, hosts: &[String], years: u32) -> Result<Pair> {
+fn pair(listener: &ListenerSecurity, dir: &Path, hosts: &[String], years: u32) -> Result<Pair> {
     match (&listener.cert_file, &listener.key_file) {
         (Some(cert), Some(key)) => {
             if listener.auto_tls {
@@ -99,7 +99,7 @@ fn pair(listener: &ListenerSecurity, folder: &Path, hosts: &[String], years: u32
             }
             Ok(Pair { cert: cert.clone(), key: key.clone() })
         }
-        _ => make_self_signed(folder, hosts, years).context("auto TLS"),
+        _ => make_self_signed(dir, hosts, years).context("auto TLS"),
     }
 }
 
@@ -211,7 +211,7 @@ pub(super) fn bind_client_ports(config: &Config, tls: &Tls) -> Result<Vec<Client
     for (url, serves) in calls.chain(pages).chain(metrics) {
         // A plaintext metrics port next to TLS client ports is the usual setup, kubeadm's for example.
         if serves != Serves::Metrics {
-            warn_of_plain(url, &config.security.client, "client");
+            warn_plaintext_url(url, &config.security.client, "client");
         }
         let known =
             groups.iter_mut().find(|group| group.0.address == url.address && group.1 == serves);
@@ -251,7 +251,7 @@ fn bind(url: &ListenUrl, reuse_port: bool) -> io::Result<Bound> {
 }
 
 /// Logs etcd's warnings for a plaintext URL that is configured together with certificates.
-fn warn_of_plain(url: &ListenUrl, listener: &ListenerSecurity, kind: &str) {
+fn warn_plaintext_url(url: &ListenUrl, listener: &ListenerSecurity, kind: &str) {
     if url.is_tls() {
         return;
     }
@@ -271,7 +271,7 @@ fn warn_of_plain(url: &ListenUrl, listener: &ListenerSecurity, kind: &str) {
 
 pub(super) fn bind_peer_ports(config: &Config, tls: &Tls) -> Result<Vec<(Bound, Acceptor)>> {
     let open = |url: &ListenUrl| {
-        warn_of_plain(url, &config.security.peer, "peer");
+        warn_plaintext_url(url, &config.security.peer, "peer");
         let acceptor = match &tls.peer {
             Some(keeper) if url.is_tls() => Acceptor::with_tls(keeper.clone(), false),
             _ => Acceptor::plain(),

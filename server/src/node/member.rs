@@ -109,7 +109,7 @@ impl Member {
         Ok(Member { config, context, tasks, fatal, stop })
     }
 
-    /// What the request handlers share.
+    /// State shared by the request handlers.
     pub fn context(&self) -> &SharedContext {
         &self.context
     }

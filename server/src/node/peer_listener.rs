@@ -30,7 +30,7 @@ const CONNECTION_WINDOW: u32 = 16 << 20;
 /// Each peer keeps two connections and briefly opens a few more.
 const CONNECTIONS_MAX: usize = 1024;
 /// Timeout for the headers of an HTTP/1.1 request.
-const HEADER_READ_TIME: Duration = Duration::from_secs(10);
+const HEADER_READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause after a failed accept.
 const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
 
@@ -92,7 +92,7 @@ where
         .initial_stream_window_size(STREAM_WINDOW)
         .initial_connection_window_size(CONNECTION_WINDOW)
         .max_frame_size(256 * 1024);
-    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIME);
+    builder.http1().timer(TokioTimer::new()).header_read_timeout(HEADER_READ_TIMEOUT);
     if let Err(error) = builder.serve_connection(io, router).await {
         tracing::debug!(%error, "peer connection ended");
     }

@@ -77,7 +77,7 @@ fn log_start(config: &Config) {
         v2_deprecation = "write-only",
         "starting an etcd server"
     );
-    for gate in config.feature_gates.without_effect() {
+    for gate in config.feature_gates.no_op_gates() {
         tracing::warn!(gate, "this feature gate has no effect in Quorate");
     }
     if config.name == "default" {
@@ -137,7 +137,7 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     tracing::info!("ready to serve client requests");
     super::systemd::notify_ready();
     let (raft, fault) = (context.raft.clone(), server.member.fatal.clone());
-    server.member.tasks.spawn(super::systemd::keep_watchdog(async move || {
+    server.member.tasks.spawn(super::systemd::ping_watchdog(async move || {
         // A blocked runtime never gets here, and a member with a fatal error is about to exit.
         raft.wait_applied(raft.applied_index()).await && fault.borrow().is_none()
     }));

@@ -49,7 +49,7 @@ pub struct StopSignal(SignalKind);
 impl StopSignal {
     /// Re-raises the signal after shutdown, as etcd does, so that the exit status shows it. PID 1 cannot be killed this way,
     /// so there the function returns.
-    pub fn end_process(self) {
+    pub fn exit_process(self) {
         if std::process::id() == 1 {
             return;
         }

@@ -159,20 +159,20 @@ mod tests {
         let at = ("example.test", "prod");
         let members = initial_cluster(&dns, at, "me", &own).await.unwrap();
         let url = |n: u8| vec![format!("http://m{n}.example.test:2380")];
-        let wanted = [("0", url(1)), ("1", url(3)), ("me", url(2))];
-        let wanted: InitialUrls = wanted.map(|(name, urls)| (name.to_owned(), urls)).into();
-        assert_eq!(members, wanted);
+        let expected = [("0", url(1)), ("1", url(3)), ("me", url(2))];
+        let expected: InitialUrls = expected.map(|(name, urls)| (name.to_owned(), urls)).into();
+        assert_eq!(members, expected);
     }
 
     /// A member without a record and a domain without records fail with etcd's messages.
     #[tokio::test]
     async fn unlisted_members_are_rejected() {
         let dns = serve_dns().await;
-        let stranger = ["http://127.0.0.9:2380".to_owned()];
-        let error = initial_cluster(&dns, ("example.test", "prod"), "me", &stranger).await;
+        let foreign_urls = ["http://127.0.0.9:2380".to_owned()];
+        let error = initial_cluster(&dns, ("example.test", "prod"), "me", &foreign_urls).await;
         let error = error.unwrap_err().to_string();
         assert!(error.contains("cannot find local etcd member \"me\" in SRV records"), "{error}");
-        let error = initial_cluster(&dns, ("nowhere.test", ""), "me", &stranger).await;
+        let error = initial_cluster(&dns, ("nowhere.test", ""), "me", &foreign_urls).await;
         let error = error.unwrap_err().to_string();
         assert!(error.contains("error querying DNS SRV records for _etcd-server._tcp"), "{error}");
     }

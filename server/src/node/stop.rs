@@ -35,7 +35,7 @@ impl Member {
         let (mut removed, mut fatal) = (self.context.raft.removed(), self.fatal.clone());
         tokio::select! {
             () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => Ended::Removed(Duration::ZERO),
-            () = own_removal(&self.context) => Ended::Removed(REMOVED_TIME),
+            () = wait_for_own_removal(&self.context) => Ended::Removed(REMOVED_TIME),
             fault = async { fatal.wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()) } => {
                 Ended::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped unexpectedly")))
             }
@@ -52,7 +52,7 @@ pub(super) async fn wait_for_stop(member: &Member, signals: &mut StopSignals) ->
 }
 
 /// Waits until this member has applied its own removal.
-async fn own_removal(context: &SharedContext) {
+async fn wait_for_own_removal(context: &SharedContext) {
     let cluster = &context.state.cluster;
     let mut membership = context.raft.watch_membership();
     while !cluster.is_removed(cluster.local_id()) {

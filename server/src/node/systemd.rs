@@ -15,7 +15,7 @@ pub(super) fn notify_ready() {
 }
 
 /// Pings the watchdog twice per timeout while `is_alive` returns true. A hung member stops pinging, and systemd restarts it.
-pub(super) async fn keep_watchdog(is_alive: impl AsyncFn() -> bool) {
+pub(super) async fn ping_watchdog(is_alive: impl AsyncFn() -> bool) {
     let manager = ServiceManager::of_the_environment();
     let Some(time) = manager.watchdog_time() else { return };
     loop {

@@ -103,14 +103,14 @@ impl CorruptionCheck {
         loop {
             tokio::time::sleep(interval).await;
             if self.raft.is_leader()
-                && let Err(reason) = self.compare_whole().await
+                && let Err(reason) = self.compare_full_hashes().await
             {
                 tracing::warn!(reason, "failed to check hash KV");
             }
         }
     }
 
-    async fn compare_whole(&self) -> Result<(), String> {
+    async fn compare_full_hashes(&self) -> Result<(), String> {
         let first = hash(&self.state, 0).await?;
         let answers = self.fetch_hashes(first.hash_revision).await;
         self.raft.read_index().await.map_err(|error| error.to_string())?;
@@ -268,7 +268,7 @@ mod tests {
 
     /// The majority wins, even against the leader. Without one, the whole cluster is suspect.
     #[test]
-    fn the_majority_is_right() {
+    fn majority_hash_wins() {
         assert!(minority(&[(1, 7), (2, 7), (3, 7)], 3).is_empty());
         assert_eq!(minority(&[(1, 7), (2, 7), (3, 8)], 3), [3]);
         assert_eq!(minority(&[(1, 8), (2, 7), (3, 7)], 3), [1]);

@@ -26,7 +26,7 @@ pub struct LeaseKeeper {
     pub raft: Raft<Outcome>,
     pub state: Arc<State>,
     pub metrics: Metrics,
-    /// `--election-timeout`: what a new leader adds to every deadline.
+    /// `--election-timeout`: the time that a new leader adds to every deadline.
     pub election: Duration,
     /// Feature gate `LeaseCheckpoint`: the remaining time of a long TTL survives a leader change.
     pub keeps_ttl: bool,

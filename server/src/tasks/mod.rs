@@ -18,4 +18,4 @@ pub use nospace::NospaceRecovery;
 pub use promotion::promote_learners;
 pub use publish::publish_attributes;
 pub use v2::V2Keeper;
-pub use version::keep_cluster_version;
+pub use version::monitor_cluster_version;

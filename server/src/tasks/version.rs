@@ -14,7 +14,7 @@ const INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs until the task is dropped. The version is [`CLUSTER_VERSION`], or the target of a downgrade in progress.
 /// Downgrades are polled every `downgrade_interval`.
-pub async fn keep_cluster_version(
+pub async fn monitor_cluster_version(
     raft: Raft<Outcome>,
     state: Arc<State>,
     downgrade_interval: Duration,
@@ -24,9 +24,9 @@ pub async fn keep_cluster_version(
     loop {
         let leads = leadership.borrow_and_update().leader == Some(local);
         if leads {
-            keep(&raft, &state).await;
+            update_cluster_version(&raft, &state).await;
         }
-        follow(&state).await;
+        update_storage_version(&state).await;
         tokio::select! {
             changed = leadership.changed() => if changed.is_err() { return },
             () = tokio::time::sleep(INTERVAL.min(downgrade_interval)) => {}
@@ -38,32 +38,34 @@ pub async fn keep_cluster_version(
 fn version_to_set(state: &State) -> Option<String> {
     let downgrade = state.cluster.downgrade();
     let now = state.cluster.version();
-    let wanted = match downgrade.enabled {
+    let new_version = match downgrade.enabled {
         // A cluster without a version gets one first.
         true if now.is_some() => downgrade.target_version,
         _ => CLUSTER_VERSION.to_owned(),
     };
-    (now.as_ref() != Some(&wanted)).then_some(wanted)
+    (now.as_ref() != Some(&new_version)).then_some(new_version)
 }
 
-async fn keep(raft: &Raft<Outcome>, state: &State) {
+async fn update_cluster_version(raft: &Raft<Outcome>, state: &State) {
     if version_to_set(state).is_none() {
         return;
     }
     // Check again after confirming leadership, because a deposed leader's state may be stale.
     let Ok(Some(term)) = raft.confirm_leadership().await else { return };
-    let Some(wanted) = version_to_set(state) else { return };
-    let cluster_version_set = Some(ClusterVersionSetRequest { ver: wanted.clone() });
+    let Some(new_version) = version_to_set(state) else { return };
+    let cluster_version_set = Some(ClusterVersionSetRequest { ver: new_version.clone() });
     let request = InternalRaftRequest { cluster_version_set, ..Default::default() };
     match raft.propose_as_leader(term, request.into()).await {
-        Ok(_) => tracing::info!(cluster_version = short(&wanted), "cluster version is updated"),
+        Ok(_) => {
+            tracing::info!(cluster_version = short(&new_version), "cluster version is updated")
+        }
         Err(error) => tracing::warn!(%error, "failed to set cluster version"),
     }
 }
 
 /// Sets this member's storage version to the cluster version. 3.6 and 3.7 store the same rows, so the number only decides
 /// which etcd release accepts a snapshot of them.
-async fn follow(state: &Arc<State>) {
+async fn update_storage_version(state: &Arc<State>) {
     let Some(version) = state.cluster.version() else { return };
     if state.storage_version() == version {
         return;

@@ -6,13 +6,13 @@ use tower::Service;
 use crate::check::HISTORY;
 use crate::cluster::{Channel, Cluster, ELECTION, Machine};
 use crate::faults::{Active, BACKEND, Fault, WAL};
-use crate::scenario::PROMPT;
+use crate::scenario::SHORT_TIMEOUT;
 use crate::workload::{self, Lease};
 use crate::world::disk::DiskFault;
 use crate::world::{self, random};
 
 /// Longer than the server's request timeout, so that the server decides the outcome.
-const PATIENT: u64 = 8000;
+const LONG_TIMEOUT: u64 = 8000;
 /// Milliseconds after the fault within which the other members must have a working leader.
 const FAILOVER: u64 = 10 * ELECTION;
 /// Seconds. The lease must outlive any failover.
@@ -36,7 +36,7 @@ pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) 
     let _active = Active::inject(fault, leader);
     let deadline = world::now() + FAILOVER;
 
-    let (renewed, ()) = tokio::join!(lease.renew(follower, PATIENT), async {
+    let (renewed, ()) = tokio::join!(lease.renew(follower, LONG_TIMEOUT), async {
         // Writes expose a hung disk, and fill the queues in front of it.
         while !has_failed_over(follower, leader).await && world::now() < deadline {
             world::sleep(50).await;
@@ -74,6 +74,6 @@ async fn has_failed_over(follower: &'static Machine, old: &Machine) -> bool {
 async fn is_ready(machine: &'static Machine) -> Result<bool> {
     let request = http::Request::get("/readyz").header("host", "member").body(Default::default())?;
     let response = Channel(machine).call(request);
-    let limit = std::time::Duration::from_millis(PROMPT);
+    let limit = std::time::Duration::from_millis(SHORT_TIMEOUT);
     Ok(tokio::time::timeout(limit, response).await.context("/readyz hangs")??.status().is_success())
 }

@@ -154,18 +154,18 @@ impl Nemesis {
         loop {
             world::sleep(between(50..=1500)).await;
             let leader = CLUSTER.wait().leader().filter(|_| chance(60));
-            self.strike(pick(&self.kinds), leader.unwrap_or_else(|| CLUSTER.wait().any()), 0);
+            self.inject_after(pick(&self.kinds), leader.unwrap_or_else(|| CLUSTER.wait().any()), 0);
         }
     }
 
     /// Sometimes injects a fault within the next milliseconds, to hit an operation that `target` takes part in.
-    pub fn disturb(&self, target: &'static Machine) {
+    pub fn maybe_inject(&self, target: &'static Machine) {
         if chance(40) {
-            self.strike(pick(&[pick(&self.kinds), Fault::Pause]), target, between(0..=30));
+            self.inject_after(pick(&[pick(&self.kinds), Fault::Pause]), target, between(0..=30));
         }
     }
 
-    fn strike(&self, fault: Fault, target: &'static Machine, delay: u64) {
+    fn inject_after(&self, fault: Fault, target: &'static Machine, delay: u64) {
         let duration = between(pick(&[10..=300, 300..=1200, 1200..=3000]));
         self.active.spawn(self.healed.clone().run_until_cancelled_owned(async move {
             world::sleep(delay).await;

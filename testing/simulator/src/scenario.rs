@@ -16,7 +16,7 @@ use crate::world::{self, trace};
 /// Milliseconds after the last fault within which every member must serve reads and writes.
 const RECOVERY: u64 = 10_000;
 /// Milliseconds for one request to a healthy cluster.
-pub const PROMPT: u64 = 1000;
+pub const SHORT_TIMEOUT: u64 = 1000;
 
 pub async fn run() {
     if let Err(error) = phases().await {
@@ -69,7 +69,8 @@ async fn eventually<T, F: Future<Output = Result<T>>>(
 /// The current members, and whether each is a voter.
 async fn members(cluster: &Cluster) -> Result<Vec<(&'static Machine, bool)>> {
     let mut client = ClusterClient::new(Channel(cluster.leader().context("there is no leader")?));
-    let list = call(PROMPT, client.member_list(MemberListRequest { linearizable: true })).await?;
+    let list =
+        call(SHORT_TIMEOUT, client.member_list(MemberListRequest { linearizable: true })).await?;
     let machine = |id| cluster.machine(id).context("a member has not been started yet");
     list.members.iter().map(|member| Ok((machine(member.id)?, !member.is_learner))).collect()
 }
@@ -100,13 +101,13 @@ async fn is_settled(cluster: &Cluster) -> Result<()> {
         let queues = context.raft.status();
         ensure!(queues.pending_proposals + queues.unsynced_bytes == 0, "{name}: {queues:?}");
         let mut client = MaintenanceClient::new(Channel(machine));
-        let status = call(PROMPT, client.status(StatusRequest {})).await?;
+        let status = call(SHORT_TIMEOUT, client.status(StatusRequest {})).await?;
         ensure!(status.errors.is_empty(), "{name} reports {:?}", status.errors);
         let revision = status.header.map_or(0, |header| header.revision);
         ensure!(revision == HISTORY.lock().latest_revision(), "{name} is at revision {revision}");
         // Learners do not serve HashKV.
         if is_voter {
-            let hash = call(PROMPT, client.hash_kv(HashKvRequest { revision: 0 })).await?;
+            let hash = call(SHORT_TIMEOUT, client.hash_kv(HashKvRequest { revision: 0 })).await?;
             hashes.push((hash.hash, hash.compact_revision));
         }
     }

@@ -41,9 +41,9 @@ impl AlarmStore {
     /// Alarms of one type, or all for `AlarmType::None`.
     pub fn list(&self, kind: AlarmType) -> Vec<AlarmMember> {
         let raised = self.raised.read();
-        let wanted =
+        let expected =
             raised.iter().filter(|(alarm, _)| kind == AlarmType::None || *alarm == kind as i32);
-        wanted
+        expected
             .map(|(alarm, member_id)| AlarmMember { member_id: *member_id, alarm: *alarm })
             .collect()
     }

@@ -61,7 +61,7 @@ impl AuthStore {
     }
 
     /// The user of a simple token, at the current auth revision. Renews the token.
-    pub fn holder(&self, token: &str) -> Option<Caller> {
+    pub fn caller_from_token(&self, token: &str) -> Option<Caller> {
         let name = self.tokens.renew(token)?;
         Some(Caller { name, revision: self.view.load().revision() })
     }

@@ -67,12 +67,12 @@ proptest! {
 
     /// Merged intervals give the same answers as the list of grants.
     #[test]
-    fn merging_changes_no_answer(
+    fn merging_preserves_lookup_results(
         grants in prop::collection::vec((key(), end()), 0..8),
-        wanted in prop::collection::vec((key(), end()), 1..8),
+        expected in prop::collection::vec((key(), end()), 1..8),
     ) {
         let set = KeySet::new(grants.iter().map(|(key, end)| (key, end)));
-        for (key, range_end) in &wanted {
+        for (key, range_end) in &expected {
             prop_assert_eq!(
                 set.contains(key, range_end),
                 naive(&grants, key, range_end),
@@ -214,7 +214,7 @@ proptest! {
     /// After any history, the rows contain the whole state: a store loaded from them is identical and grants what they
     /// specify. A rejected change has no effect.
     #[test]
-    fn rows_are_the_whole_truth(
+    fn state_round_trips_through_rows(
         ops in prop::collection::vec(op(), 0..60),
         asked in prop::collection::vec((0..4_u8, any::<bool>(), key(), end()), 1..20),
     ) {
@@ -243,8 +243,8 @@ proptest! {
             let name = name(*caller);
             let caller = Caller { name: name.as_str().into(), revision: view.revision() };
             let is_allowed = view.check(&caller, access, key, end).is_ok();
-            let wanted = !view.is_enabled() || naive_check(&rows, &name, access, key, end);
-            prop_assert_eq!(is_allowed, wanted, "{} {:?} {:?} {:?}", name, access, key, end);
+            let expected = !view.is_enabled() || naive_check(&rows, &name, access, key, end);
+            prop_assert_eq!(is_allowed, expected, "{} {:?} {:?} {:?}", name, access, key, end);
         }
     }
 
@@ -257,7 +257,7 @@ proptest! {
         store.log_in("root", Some("abcdefghijklmnop.7".to_owned())).unwrap();
         for text in [token, tail] {
             let _ = token_index(&text);
-            prop_assert!(text == "abcdefghijklmnop.7" || store.holder(&text).is_none());
+            prop_assert!(text == "abcdefghijklmnop.7" || store.caller_from_token(&text).is_none());
         }
     }
 }
@@ -342,9 +342,9 @@ fn tokens_expire_and_are_invalidated() {
     perform(&store, batch, &Op::Enable).unwrap();
     for end in ends {
         store.log_in("x", Some("t.1".to_owned())).unwrap();
-        assert_eq!(store.holder("t.1").unwrap().name.as_ref(), "x");
+        assert_eq!(store.caller_from_token("t.1").unwrap().name.as_ref(), "x");
         end.iter().for_each(|op| perform(&store, batch, op).unwrap());
-        assert_eq!(store.holder("t.1"), None, "{end:?}");
+        assert_eq!(store.caller_from_token("t.1"), None, "{end:?}");
     }
     assert_eq!(store.log_in("ghost", Some("t.1".into())), Err(EtcdError::AuthFailed));
 }
@@ -353,9 +353,10 @@ fn tokens_expire_and_are_invalidated() {
 #[test]
 fn token_indexes() {
     assert_eq!(token_index("abc.42"), Some(42));
-    for strange in ["", "abc", "abc.", "abc.x", "a.b.4", "abc.+4", "abc.99999999999999999999", "."]
+    for malformed in
+        ["", "abc", "abc.", "abc.x", "a.b.4", "abc.+4", "abc.99999999999999999999", "."]
     {
-        assert_eq!(token_index(strange), None, "{strange:?}");
+        assert_eq!(token_index(malformed), None, "{malformed:?}");
     }
 }
 

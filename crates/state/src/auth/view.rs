@@ -21,7 +21,7 @@ pub struct Caller {
 
 impl Caller {
     /// True if the caller presented no credentials.
-    pub fn is_nobody(&self) -> bool {
+    pub fn is_anonymous(&self) -> bool {
         self.revision == 0
     }
 }
@@ -137,7 +137,7 @@ impl AuthView {
         if !self.is_enabled {
             return Ok(());
         }
-        if caller.is_nobody() {
+        if caller.is_anonymous() {
             return Err(EtcdError::UserNameIsEmpty);
         }
         if caller.revision < self.revision {
@@ -178,7 +178,7 @@ impl AuthView {
     /// # Errors
     /// The caller is unauthenticated.
     pub fn check_known(&self, caller: &Caller) -> Result<(), EtcdError> {
-        if self.is_enabled && caller.is_nobody() {
+        if self.is_enabled && caller.is_anonymous() {
             return Err(EtcdError::UserNameIsEmpty);
         }
         Ok(())

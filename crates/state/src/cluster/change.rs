@@ -31,10 +31,10 @@ pub enum Link {
     /// Connected for less than the time that a change requires.
     New,
     /// Connected for at least that time.
-    Lasting,
+    Stable,
 }
 
-/// Checks a change. `link` says how a member is connected; `strict` is `--strict-reconfig-check`.
+/// Checks a change. `link` returns a member's connection state. `strict` is `--strict-reconfig-check`.
 ///
 /// # Errors
 /// The first check that fails, in etcd's order.
@@ -124,7 +124,7 @@ fn check_add(
     if voters.len() == 1 {
         return Ok(());
     }
-    let alive = voters.iter().filter(|m| link(m.id) == Link::Lasting).count();
+    let alive = voters.iter().filter(|m| link(m.id) == Link::Stable).count();
     if alive < quorum(voters.len() + 1) { Err(EtcdError::UnhealthyCluster) } else { Ok(()) }
 }
 
@@ -142,7 +142,7 @@ fn check_remove(
     if link(leaving.id) == Link::Down {
         return Ok(());
     }
-    let alive = rest.iter().filter(|m| link(m.id) == Link::Lasting).count();
+    let alive = rest.iter().filter(|m| link(m.id) == Link::Stable).count();
     if alive < quorum(rest.len()) { Err(EtcdError::UnhealthyCluster) } else { Ok(()) }
 }
 
@@ -169,7 +169,7 @@ mod tests {
     #[test]
     fn unstarted_members_block_an_add() {
         let urls = vec!["http://127.0.0.1:9".to_owned()];
-        let all = |_: u64| Link::Lasting;
+        let all = |_: u64| Link::Stable;
         assert_eq!(check_change(&cluster(&[true]), &add(&urls), true, &all), Ok(()));
         let two = cluster(&[true, false]);
         assert_eq!(
@@ -184,14 +184,14 @@ mod tests {
     fn connections_count() {
         let urls = vec!["http://127.0.0.1:9".to_owned()];
         let three = cluster(&[true, true, true]);
-        let two_alive = |id: u64| if id == 3 { Link::Down } else { Link::Lasting };
+        let two_alive = |id: u64| if id == 3 { Link::Down } else { Link::Stable };
         assert_eq!(
             check_change(&three, &add(&urls), true, &two_alive),
             Err(EtcdError::UnhealthyCluster)
         );
         let remove = |id| ChangeCheck::Remove { id };
         assert_eq!(check_change(&three, &remove(3), true, &two_alive), Ok(()));
-        let one_alive = |id: u64| if id == 1 { Link::Lasting } else { Link::Down };
+        let one_alive = |id: u64| if id == 1 { Link::Stable } else { Link::Down };
         assert_eq!(
             check_change(&three, &remove(1), true, &one_alive),
             Err(EtcdError::UnhealthyCluster)
@@ -206,7 +206,7 @@ mod tests {
     #[test]
     fn new_connections_block_a_removal() {
         let three = cluster(&[true, true, true]);
-        let just_started = |id: u64| if id == 1 { Link::Lasting } else { Link::New };
+        let just_started = |id: u64| if id == 1 { Link::Stable } else { Link::New };
         for id in 1..=3 {
             let answer = check_change(&three, &ChangeCheck::Remove { id }, true, &just_started);
             assert_eq!(answer, Err(EtcdError::UnhealthyCluster), "member {id}");
@@ -215,11 +215,11 @@ mod tests {
 
     /// The last member cannot be removed, because no voter would remain.
     #[test]
-    fn the_last_member_stays() {
+    fn last_member_cannot_be_removed() {
         let one = cluster(&[true]);
         let remove = ChangeCheck::Remove { id: 1 };
         assert_eq!(
-            check_change(&one, &remove, true, &|_| Link::Lasting),
+            check_change(&one, &remove, true, &|_| Link::Stable),
             Err(EtcdError::MemberNotEnoughStarted)
         );
     }
@@ -228,7 +228,7 @@ mod tests {
     #[test]
     fn urls_learners_and_promotions() {
         let three = cluster(&[true, true, true]);
-        let all = |_: u64| Link::Lasting;
+        let all = |_: u64| Link::Stable;
         let taken = vec!["http://127.0.0.1:2381".to_owned()];
         assert_eq!(check_change(&three, &add(&taken), true, &all), Err(EtcdError::PeerUrlExists));
         let update = ChangeCheck::Update { id: 1, peer_urls: &taken };

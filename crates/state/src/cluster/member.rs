@@ -79,7 +79,7 @@ mod tests {
 
     /// URLs with a path, without a port or with another scheme are rejected.
     #[test]
-    fn bad_peer_urls_are_refused() {
+    fn invalid_peer_urls_are_rejected() {
         for bad in ["", "127.0.0.1:2380", "http://h", "http://h:1/x", "ftp://h:1", "http://h:p"] {
             assert!(!peer_urls_are_valid(&[bad.to_owned()]), "{bad}");
         }

@@ -1,6 +1,6 @@
 //! The cluster's current and removed members, and its version.
 //!
-//! This module holds what `apply` wrote and validates changes. It does not propose them.
+//! This module holds the state that `apply` wrote and validates changes. It does not propose them.
 
 mod change;
 mod member;

@@ -331,7 +331,7 @@ mod tests {
 
     /// Only a leader lets leases expire, and a renewal moves the deadline.
     #[test]
-    fn deadlines_live_with_the_leader() {
+    fn only_the_leader_tracks_deadlines() {
         let (clock, lessor) = lessor();
         lessor.grant(7, 10).unwrap();
         clock.advance(Duration::from_secs(60));
@@ -350,7 +350,7 @@ mod tests {
 
     /// A new leader starts from the checkpoint, not from the granted TTL, and a checkpoint never adds time.
     #[test]
-    fn checkpoints_bound_the_time_a_new_leader_gives() {
+    fn checkpoints_bound_the_ttl_after_a_leader_change() {
         let (clock, lessor) = lessor();
         lessor.grant(1, 100).unwrap();
         lessor.checkpoint(1, 500);
@@ -423,7 +423,7 @@ mod tests {
 
     /// Invalid grants get the same errors as in etcd.
     #[test]
-    fn bad_grants_are_refused() {
+    fn invalid_grants_are_rejected() {
         let (_, lessor) = lessor();
         assert_eq!(lessor.grant(0, 10), Err(EtcdError::LeaseNotFound));
         assert_eq!(lessor.grant(1, LEASE_TTL_SECONDS_MAX + 1), Err(EtcdError::LeaseTtlTooLarge));

@@ -14,12 +14,12 @@ const NOW: i64 = 1_700_000_000 * SECOND;
 
 /// A state machine with the rows that it has written so far.
 #[derive(Default)]
-struct Bench {
+struct Fixture {
     machine: Machine,
     rows: BTreeMap<Bytes, Bytes>,
 }
 
-impl Bench {
+impl Fixture {
     fn apply(&mut self, request: &Request) -> crate::Outcome {
         let mut rows: Vec<Row> = Vec::new();
         let outcome = self.machine.apply(request, &mut rows);

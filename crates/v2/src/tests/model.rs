@@ -1,7 +1,7 @@
 //! Sends random requests to the state machine and to a model, a linearly searched map of strings. The responses must
 //! match, and a restart must restore the same state from the rows.
 
-use super::{Bench, NOW, SECOND, request};
+use super::{Fixture, NOW, SECOND, request};
 use crate::{Action, Code, Node, Path, Request, action_of};
 use bytes::Bytes;
 use proptest::prelude::*;
@@ -23,7 +23,7 @@ struct Model {
 }
 
 /// The action and the previous entry, or the error code and cause.
-type Answer = Result<(Action, Option<Entry>), (u16, String)>;
+type ModelResult = Result<(Action, Option<Entry>), (u16, String)>;
 
 fn text(bytes: &[u8]) -> String {
     String::from_utf8(bytes.to_vec()).unwrap()
@@ -49,7 +49,7 @@ impl Model {
         self.entries.get(path).cloned().ok_or((100, path.to_owned()))
     }
 
-    fn apply(&mut self, request: &Request) -> Answer {
+    fn apply(&mut self, request: &Request) -> ModelResult {
         let (next, action) = (self.index + 1, action_of(request));
         let mut path = text(&request.path)[2..].to_owned();
         if request.method == "POST" {
@@ -92,10 +92,10 @@ impl Model {
         if !matches!(action_of(request), Action::CompareAndSwap | Action::CompareAndDelete) {
             return None;
         }
-        let (wanted, is) = (text(&request.prev_value), entry.value.clone().unwrap());
+        let (expected, is) = (text(&request.prev_value), entry.value.clone().unwrap());
         let mut parts = Vec::new();
-        if !wanted.is_empty() && wanted != is {
-            parts.push(format!("[{wanted} != {is}]"));
+        if !expected.is_empty() && expected != is {
+            parts.push(format!("[{expected} != {is}]"));
         }
         if request.prev_index != 0 && request.prev_index != entry.modified {
             parts.push(format!("[{} != {}]", request.prev_index, entry.modified));
@@ -118,15 +118,15 @@ impl Model {
             }
             _ => {}
         }
-        let is_made = matches!(action, Action::Set | Action::Create);
+        let is_created = matches!(action, Action::Set | Action::Create);
         let old = before.unwrap_or(bare);
         let keeps = request.refresh == Some(true) && action != Action::Create;
         let value = if keeps { old.value.clone() } else { Some(text(&request.value)) };
-        let is_directory = if is_made { request.is_directory } else { old.value.is_none() };
+        let is_directory = if is_created { request.is_directory } else { old.value.is_none() };
         let entry = Entry {
             value: value.filter(|_| !is_directory),
-            created: if is_made { now } else { old.created },
-            modified: if is_made || !is_directory { now } else { old.modified },
+            created: if is_created { now } else { old.created },
+            modified: if is_created || !is_directory { now } else { old.modified },
             end,
         };
         self.entries.insert(path, entry);
@@ -182,11 +182,11 @@ fn requests() -> impl Strategy<Value = Request> {
 
 proptest! {
     #[test]
-    fn the_machine_does_what_the_model_does(requests in prop::collection::vec(requests(), 1..60)) {
-        let mut bench = Bench::default();
+    fn state_machine_matches_the_model(requests in prop::collection::vec(requests(), 1..60)) {
+        let mut fixture = Fixture::default();
         let mut model = Model { index: 3, ..Model::default() };
         for request in &requests {
-            let outcome = bench.apply(request);
+            let outcome = fixture.apply(request);
             if request.method == "SYNC" {
                 prop_assert_eq!(outcome, Ok(None));
                 model.expire(request.time);
@@ -202,21 +202,21 @@ proptest! {
                 });
                 prop_assert_eq!(answer, model.apply(request), "{:?}", request);
             }
-            for machine in [&bench.machine, &bench.restarted()] {
+            for machine in [&fixture.machine, &fixture.restarted()] {
                 let tree = machine.tree();
                 let found = tree.iter().map(|(path, node)| (text(path.bytes()), entry(node)));
                 prop_assert_eq!(found.collect::<BTreeMap<_, _>>(), model.entries.clone());
-                prop_assert!(tree.index() == model.index || bench.rows.is_empty());
+                prop_assert!(tree.index() == model.index || fixture.rows.is_empty());
             }
         }
     }
 
     /// A listing has all keys that are not hidden, with each directory before its contents.
     #[test]
-    fn lists_show_what_is_there(requests in prop::collection::vec(requests(), 1..40)) {
-        let mut bench = Bench::default();
-        requests.iter().for_each(|request| drop(bench.apply(request)));
-        let tree = bench.machine.tree();
+    fn listings_match_the_tree(requests in prop::collection::vec(requests(), 1..40)) {
+        let mut fixture = Fixture::default();
+        requests.iter().for_each(|request| drop(fixture.apply(request)));
+        let tree = fixture.machine.tree();
         for directory in tree.iter().map(|(path, _)| path.clone()).chain([Path::default()]) {
             for is_recursive in [false, true] {
                 let listed = tree.list(&directory, is_recursive).unwrap().below;
@@ -235,11 +235,11 @@ proptest! {
 /// The root is read-only.
 #[test]
 fn the_root_is_read_only() {
-    let mut bench = Bench::default();
+    let mut fixture = Fixture::default();
     for method in ["PUT", "DELETE"] {
-        let refusal = bench.apply(&request(method, "/")).unwrap_err();
+        let refusal = fixture.apply(&request(method, "/")).unwrap_err();
         assert_eq!((refusal.code, &refusal.cause[..]), (Code::RootIsReadOnly, &b"/"[..]));
     }
-    let made = bench.apply(&request("POST", "/")).unwrap().unwrap();
+    let made = fixture.apply(&request("POST", "/")).unwrap().unwrap();
     assert_eq!(made.node.path, "/00000000000000000004");
 }

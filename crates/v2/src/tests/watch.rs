@@ -1,23 +1,23 @@
 //! Tests of which watchers get which events, both live and from the history.
 
-use super::{Bench, NOW, SECOND, put, request};
+use super::{Fixture, NOW, SECOND, put, request};
 use crate::{Code, Path, Request, Store, Watch, WatchOptions};
 use std::sync::Arc;
 
 /// A state machine and the store that it publishes to.
 struct Published {
-    bench: Bench,
+    fixture: Fixture,
     store: Arc<Store>,
 }
 
 impl Published {
     fn new() -> Published {
-        Published { bench: Bench::default(), store: Arc::default() }
+        Published { fixture: Fixture::default(), store: Arc::default() }
     }
 
     fn apply(&mut self, request: &Request) {
-        self.bench.apply(request).unwrap();
-        self.bench.machine.publish(&self.store);
+        self.fixture.apply(request).unwrap();
+        self.fixture.machine.publish(&self.store);
     }
 
     fn watch(&self, path: &str, is_recursive: bool, is_stream: bool, since: u64) -> Watch {
@@ -43,7 +43,7 @@ fn received(watch: &mut Watch) -> Vec<u64> {
 fn events_reach_matching_watchers() {
     let mut shown = Published::new();
     let mut own = shown.watch("d/x", false, true, 0);
-    let mut folder = shown.watch("d", false, true, 0);
+    let mut dir = shown.watch("d", false, true, 0);
     let mut whole = shown.watch("", true, true, 0);
     let mut hidden = shown.watch("d/_h", true, true, 0);
     let mut first = shown.watch("d", true, false, 0);
@@ -53,11 +53,11 @@ fn events_reach_matching_watchers() {
     }
     shown.apply(&Request { recursive: true, ..request("DELETE", "d") });
     assert_eq!(received(&mut own), [4, 6, 7, 8]);
-    assert_eq!(received(&mut folder), [8]);
+    assert_eq!(received(&mut dir), [8]);
     assert_eq!(received(&mut whole), [4, 6, 7, 8]);
     assert_eq!(received(&mut hidden), [5, 8]);
     assert_eq!((received(&mut first), received(&mut late)), (vec![4], vec![7]));
-    drop((own, folder, whole, hidden, first, late));
+    drop((own, dir, whole, hidden, first, late));
     assert_eq!(shown.store.waiting(), 0);
 }
 
@@ -85,7 +85,7 @@ fn older_events_are_evicted() {
     let mut shown = Published::new();
     (0..1010).for_each(|n| shown.apply(&put("a", &n.to_string())));
     let restarted = Arc::new(Store::default());
-    shown.bench.restarted().replace(&restarted);
+    shown.fixture.restarted().replace(&restarted);
     for store in [&shown.store, &restarted] {
         let options = WatchOptions {
             path: Path::new(b"b"),
@@ -98,7 +98,7 @@ fn older_events_are_evicted() {
         assert_eq!(refusal.cause, "the requested history has been cleared [14/13]");
         assert!(store.watch(WatchOptions { since: 14, ..options }).is_ok());
     }
-    assert_eq!(shown.bench.rows.len(), 1000 + 2);
+    assert_eq!(shown.fixture.rows.len(), 1000 + 2);
 }
 
 /// A watcher that does not read is disconnected, and so is one whose store was replaced.
@@ -109,7 +109,7 @@ fn lagging_watchers_are_disconnected() {
     (0..102).for_each(|n| shown.apply(&put("a", &n.to_string())));
     assert_eq!((received(&mut slow).len(), shown.store.waiting()), (100, 0));
     let mut waiting = shown.watch("a", false, false, 0);
-    shown.bench.machine.replace(&shown.store);
+    shown.fixture.machine.replace(&shown.store);
     let mut context = std::task::Context::from_waker(std::task::Waker::noop());
     assert!(std::pin::pin!(waiting.next()).poll(&mut context).is_ready());
 }

@@ -2,7 +2,7 @@
 //! member is asked first. After that, the replicated state records that the API is in use.
 
 use crate::api::context::Context;
-use crate::api::forward::knows_v2;
+use crate::api::forward::check_v2_support;
 use futures::future::join_all;
 
 /// Checks that v2 entries may be proposed.
@@ -16,6 +16,6 @@ pub async fn check_first_use(context: &Context) -> Result<(), String> {
     let local = context.state.cluster.local_id();
     let members = context.state.cluster.members();
     let others = members.iter().filter(|member| member.id != local);
-    let answers = join_all(others.map(|member| knows_v2(context, member.id))).await;
+    let answers = join_all(others.map(|member| check_v2_support(context, member.id))).await;
     answers.into_iter().collect()
 }

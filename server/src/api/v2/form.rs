@@ -74,10 +74,10 @@ pub fn is_form(content_type: &[u8]) -> Result<bool, Refusal> {
     let text = String::from_utf8_lossy(content_type);
     let mut parts = text.split(';').map(str::trim);
     let kind = parts.next().unwrap_or_default();
-    let is_sound = |part: &str| {
+    let is_well_formed = |part: &str| {
         part.split_once('=').is_some_and(|(name, value)| !name.is_empty() && !value.is_empty())
     };
-    if !parts.filter(|part| !part.is_empty()).all(is_sound) {
+    if !parts.filter(|part| !part.is_empty()).all(is_well_formed) {
         return Err(refused("mime: invalid media parameter"));
     }
     Ok(kind.eq_ignore_ascii_case(FORM))
@@ -131,7 +131,7 @@ mod tests {
 
     /// The messages are Go's.
     #[test]
-    fn broken_forms_are_refused() {
+    fn malformed_forms_are_rejected() {
         for (text, reason) in [
             ("a=%zz1", "invalid URL escape \"%zz\""),
             ("a=%f", "invalid URL escape \"%f\""),

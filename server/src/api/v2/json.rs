@@ -4,7 +4,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use quorate_v2::{Action, Event, Listing, Node, Refusal, seconds_left};
 
-fn word(action: Action) -> &'static str {
+fn action_name(action: Action) -> &'static str {
     match action {
         Action::Get => "get",
         Action::Set => "set",
@@ -138,11 +138,11 @@ pub fn listing(listing: &Listing, now: i64) -> Bytes {
     close(out)
 }
 
-/// Writes an event. With `is_brief`, only its action.
-pub fn event(event: &Event, is_brief: bool) -> Bytes {
-    let mut out = format!("{{\"action\":\"{}\",", word(event.action));
+/// Writes an event. With `omits_values`, only its action.
+pub fn event(event: &Event, omits_values: bool) -> Bytes {
+    let mut out = format!("{{\"action\":\"{}\",", action_name(event.action));
     let nodes = [("node", Some(&event.node)), ("prevNode", event.prev.as_ref())];
-    for (name, node) in nodes.into_iter().filter(|_| !is_brief) {
+    for (name, node) in nodes.into_iter().filter(|_| !omits_values) {
         if let Some(node) = node {
             out.push_str(&format!("\"{name}\":"));
             begin_node(&node.path, node, node.ttl, &mut out);
@@ -189,12 +189,12 @@ mod tests {
     /// An empty directory has no `nodes`, and the root has neither key nor index.
     #[test]
     fn nodes_are_nested() {
-        let folder = Node { is_directory: true, ..Node::default() };
+        let dir = Node { is_directory: true, ..Node::default() };
         let file =
             Node { value: Some("".into()), modified_index: 5, created_index: 4, ..Node::default() };
         let at = |path: &str, node: &Node| (Path::new(path.as_bytes()), node.clone());
-        let below = vec![at("a", &folder), at("a/b", &folder), at("a/b/c", &file), at("d", &file)];
-        let shown = listing(&Listing { node: folder.clone(), below, index: 5 }, 0);
+        let below = vec![at("a", &dir), at("a/b", &dir), at("a/b/c", &file), at("d", &file)];
+        let shown = listing(&Listing { node: dir.clone(), below, index: 5 }, 0);
         let c = r#"{"key":"/a/b/c","value":"","modifiedIndex":5,"createdIndex":4}"#;
         let d = c.replace("/a/b/c", "/d");
         let b = format!(r#"{{"key":"/a/b","dir":true,"nodes":[{c}]}}"#);
@@ -202,7 +202,7 @@ mod tests {
         let root =
             format!("{{\"action\":\"get\",\"node\":{{\"dir\":true,\"nodes\":[{a},{d}]}}}}\n");
         assert_eq!(shown, root);
-        let empty = listing(&Listing { node: folder, below: Vec::new(), index: 5 }, 0);
+        let empty = listing(&Listing { node: dir, below: Vec::new(), index: 5 }, 0);
         assert_eq!(empty, "{\"action\":\"get\",\"node\":{\"dir\":true}}\n");
     }
 

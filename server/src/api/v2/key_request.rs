@@ -23,7 +23,7 @@ pub enum KeyRequest {
     Write {
         request: Box<Request>,
         /// `noValueOnSuccess`: the response may omit the node.
-        is_brief: bool,
+        omits_values: bool,
     },
 }
 
@@ -83,7 +83,7 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRe
     if form.get("prevValue").is_some_and(<[u8]>::is_empty) {
         return Err(refused(Code::PrevValueRequired, "\"prevValue\" cannot be empty"));
     }
-    let is_brief = read.switch("noValueOnSuccess")?;
+    let omits_values = read.switch("noValueOnSuccess")?;
     let has_ttl = form.get("ttl").is_some_and(|ttl| !ttl.is_empty());
     let ttl = if has_ttl { read.number("ttl", Code::TtlIsNoNumber)? } else { None };
     let prev_exist = read.switch_or_none("prevExist", "")?;
@@ -121,19 +121,19 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRe
         prev_value: read.text("prevValue"),
         prev_index,
         prev_exist,
-        expires_at: ttl.map_or(0, |ttl| end_of(now, ttl)),
+        expires_at: ttl.map_or(0, |ttl| expiry_time(now, ttl)),
         recursive,
         time: now,
         refresh,
         ..Request::default()
     };
-    Ok(KeyRequest::Write { request: Box::new(request), is_brief })
+    Ok(KeyRequest::Write { request: Box::new(request), omits_values })
 }
 
 /// The expiry time for a TTL in seconds. Returns 0 (never) on overflow.
-fn end_of(now: i64, ttl: u64) -> i64 {
-    let life = i64::try_from(ttl).ok().and_then(|ttl| ttl.checked_mul(SECOND));
-    life.and_then(|life| now.checked_add(life)).unwrap_or(0)
+fn expiry_time(now: i64, ttl: u64) -> i64 {
+    let ttl_nanos = i64::try_from(ttl).ok().and_then(|ttl| ttl.checked_mul(SECOND));
+    ttl_nanos.and_then(|ttl_nanos| now.checked_add(ttl_nanos)).unwrap_or(0)
 }
 
 fn check_size(path: &Path) -> Result<(), Refusal> {
@@ -191,7 +191,7 @@ mod tests {
 
     /// Writing a path that would create too many rows is rejected, but reading it is not.
     #[test]
-    fn deep_paths_are_refused() {
+    fn deep_paths_are_rejected() {
         let deep = "/a".repeat(NAMES_MAX + 1);
         let form = Form::default();
         assert!(read(&Method::PUT, deep.as_bytes(), &form, 0).is_err());

@@ -3,7 +3,7 @@
 use super::first_use::check_first_use;
 use super::form::{Form, is_form, read_form};
 use super::key_request::{KeyRequest, read};
-use super::response::{Answer, from_status, refusal, success};
+use super::response::{HttpResponse, from_status, refusal, success};
 use super::{auth, json, watch};
 use crate::api::auth_caller::Credentials;
 use crate::api::context::{Context, SharedContext};
@@ -24,24 +24,24 @@ pub fn now(context: &Context) -> i64 {
 }
 
 /// Serves a request for the key at `path`.
-pub async fn answer(
+pub async fn handle(
     context: &SharedContext,
     parts: &mut Parts,
     body: RequestBody,
     path: &[u8],
-) -> Answer {
-    match try_answer(context, parts, body, path).await {
-        Ok(answer) => answer,
+) -> HttpResponse {
+    match try_handle(context, parts, body, path).await {
+        Ok(response) => response,
         Err(refused) => refusal(context, &refused),
     }
 }
 
-async fn try_answer(
+async fn try_handle(
     context: &SharedContext,
     parts: &mut Parts,
     body: RequestBody,
     path: &[u8],
-) -> Result<Answer, Refusal> {
+) -> Result<HttpResponse, Refusal> {
     let form = form(context, parts, body).await?;
     let parsed = read(&parts.method, path, &form, now(context))?;
     drop(form);
@@ -55,9 +55,9 @@ async fn try_answer(
             }
             show(context, path, is_recursive).await
         }
-        KeyRequest::Wait(wish) => watch::answer(context, wish, credentials),
-        KeyRequest::Write { request, is_brief } => {
-            write(context, &credentials, request, is_brief).await
+        KeyRequest::Wait(watch_options) => watch::handle(context, watch_options, credentials),
+        KeyRequest::Write { request, omits_values } => {
+            write(context, &credentials, request, omits_values).await
         }
     }
 }
@@ -74,7 +74,11 @@ async fn form(context: &Context, parts: &Parts, body: RequestBody) -> Result<For
 }
 
 /// A directory can be large, so it is listed on the blocking pool, within the response memory budget.
-async fn show(context: &SharedContext, path: Path, is_recursive: bool) -> Result<Answer, Refusal> {
+async fn show(
+    context: &SharedContext,
+    path: Path,
+    is_recursive: bool,
+) -> Result<HttpResponse, Refusal> {
     let (tree, now) = (context.state.v2.tree(), now(context));
     let is_large = tree.is_directory(&path);
     let list = move || -> Result<_, Refusal> {
@@ -99,8 +103,8 @@ async fn write(
     context: &SharedContext,
     credentials: &Credentials,
     request: Box<Request>,
-    is_brief: bool,
-) -> Result<Answer, Refusal> {
+    omits_values: bool,
+) -> Result<HttpResponse, Refusal> {
     let failed = |status: tonic::Status| from_status(&status);
     // The value is stored twice: in the key and in its event.
     let cost = KEY_OVERHEAD_BYTES + 2 * (request.path.len() + request.value.len());
@@ -120,7 +124,8 @@ async fn write(
     // Only internal requests produce no event.
     let event = event.ok_or_else(|| Refusal::of_request(Code::InvalidForm, ""))?;
     let status = if event.is_creation() { StatusCode::CREATED } else { StatusCode::OK };
-    let is_brief = is_brief && !matches!(event.action, Action::Delete | Action::CompareAndDelete);
-    let body = ResponseBody::page(json::event(&event, is_brief));
+    let omits_values =
+        omits_values && !matches!(event.action, Action::Delete | Action::CompareAndDelete);
+    let body = ResponseBody::page(json::event(&event, omits_values));
     Ok(success(context, status, event.index(), body))
 }

@@ -3,7 +3,7 @@
 
 use super::form::read_body;
 use super::json::{write_text, write_texts};
-use super::response::{Answer, JSON, of_cluster, page};
+use super::response::{HttpResponse, JSON, of_cluster, page};
 use super::{auth, route};
 use crate::api::cluster::ClusterApi;
 use crate::api::context::SharedContext;
@@ -23,7 +23,7 @@ use tonic::Status;
 const BODY_MAX: usize = 64 * 1024;
 
 /// An error response: the status and its message.
-struct Refused(StatusCode, String);
+struct ApiError(StatusCode, String);
 
 /// The body of an add or update request.
 #[derive(Deserialize)]
@@ -42,12 +42,12 @@ fn write_member(id: u64, name: &str, peer: &[String], client: &[String], out: &m
     out.push('}');
 }
 
-fn write_known(member: &Member, out: &mut String) {
+fn write_member_fields(member: &Member, out: &mut String) {
     write_member(member.id, &member.name, &member.peer_urls, &member.client_urls, out);
 }
 
 /// All client URLs in one line.
-pub fn machines(context: &SharedContext) -> Answer {
+pub fn machines(context: &SharedContext) -> HttpResponse {
     let members = context.state.cluster.members();
     let urls: Vec<&str> =
         members.iter().flat_map(|member| &member.client_urls).map(String::as_str).collect();
@@ -55,12 +55,12 @@ pub fn machines(context: &SharedContext) -> Answer {
 }
 
 /// Serves `/v2/members` and its subpaths.
-pub async fn answer(
+pub async fn handle(
     context: &SharedContext,
     parts: &mut Parts,
     body: RequestBody,
     rest: &[u8],
-) -> Answer {
+) -> HttpResponse {
     let name = String::from_utf8_lossy(rest.strip_prefix(b"/").unwrap_or_default()).into_owned();
     let answered = match parts.method {
         Method::GET => read(context, parts, &name).await,
@@ -72,7 +72,7 @@ pub async fn answer(
         Method::DELETE => remove(context, parts, &name).await,
         _ => return route::not_allowed("GET,POST,DELETE,PUT"),
     };
-    let (status, body) = answered.unwrap_or_else(|Refused(status, message)| {
+    let (status, body) = answered.unwrap_or_else(|ApiError(status, message)| {
         let mut out = String::from("{\"message\":");
         write_text(message.as_bytes(), &mut out);
         out.push('}');
@@ -86,12 +86,12 @@ pub async fn answer(
     page(context, status, JSON, body.into())
 }
 
-type Answered = Result<(StatusCode, String), Refused>;
+type ApiResult = Result<(StatusCode, String), ApiError>;
 
-async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> Answered {
+async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResult {
     identify(context, parts).await?;
     let credentials = context.credentials(&auth::call(parts, ()));
-    context.require_user(&credentials).await.map_err(|status| refused(&status))?;
+    context.require_user(&credentials).await.map_err(|status| api_error(&status))?;
     let cluster = &context.state.cluster;
     let mut out = String::new();
     match name {
@@ -99,7 +99,7 @@ async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> Answere
             out.push_str("{\"members\":[");
             for (n, member) in cluster.members().iter().enumerate() {
                 out.push_str(if n > 0 { "," } else { "" });
-                write_known(member, &mut out);
+                write_member_fields(member, &mut out);
             }
             out.push_str("]}\n");
         }
@@ -107,17 +107,17 @@ async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> Answere
             let leader = context.raft.leader().and_then(|id| cluster.member(id));
             let during_election = || "During election".to_owned();
             let leader = leader
-                .ok_or_else(|| Refused(StatusCode::SERVICE_UNAVAILABLE, during_election()))?;
-            write_known(&leader, &mut out);
+                .ok_or_else(|| ApiError(StatusCode::SERVICE_UNAVAILABLE, during_election()))?;
+            write_member_fields(&leader, &mut out);
             out.push('\n');
         }
-        _ => return Err(Refused(StatusCode::NOT_FOUND, "Not found".to_owned())),
+        _ => return Err(ApiError(StatusCode::NOT_FOUND, "Not found".to_owned())),
     }
     Ok((StatusCode::OK, out))
 }
 
-async fn identify(context: &SharedContext, parts: &mut Parts) -> Result<(), Refused> {
-    auth::identify(context, parts).await.map_err(|status| refused(&status))
+async fn identify(context: &SharedContext, parts: &mut Parts) -> Result<(), ApiError> {
+    auth::identify(context, parts).await.map_err(|status| api_error(&status))
 }
 
 /// Returns the validated and sorted peer URLs from the request body.
@@ -125,14 +125,14 @@ async fn requested_urls(
     context: &SharedContext,
     parts: &Parts,
     body: RequestBody,
-) -> Result<Vec<String>, Refused> {
+) -> Result<Vec<String>, ApiError> {
     let kind = parts.headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes).unwrap_or_default();
     let kind = String::from_utf8_lossy(kind);
     if !kind.split(';').next().unwrap_or_default().trim().eq_ignore_ascii_case(JSON) {
         let text = format!("Bad Content-Type {kind}, accept {JSON}");
-        return Err(Refused(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
+        return Err(ApiError(StatusCode::UNSUPPORTED_MEDIA_TYPE, text));
     }
-    let bad = |text: String| Refused(StatusCode::BAD_REQUEST, text);
+    let bad = |text: String| ApiError(StatusCode::BAD_REQUEST, text);
     let body = read_body(body, &context.request_budget, BODY_MAX).await;
     let body = body.map_err(|error| bad(String::from_utf8_lossy(&error.cause).into_owned()))?;
     let request: MemberRequest =
@@ -147,20 +147,21 @@ async fn requested_urls(
     Ok(urls)
 }
 
-async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> Answered {
+async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> ApiResult {
     identify(context, parts).await?;
     let peer_ur_ls = requested_urls(context, parts, body).await?;
     let request = auth::call(parts, MemberAddRequest { peer_ur_ls, is_learner: false });
     let added = ClusterApi::new(context.clone()).member_add(request).await;
-    let member = added.map_err(|status| refused(&status))?.into_inner().member.unwrap_or_default();
+    let member =
+        added.map_err(|status| api_error(&status))?.into_inner().member.unwrap_or_default();
     let mut out = String::new();
     write_member(member.id, &member.name, &member.peer_ur_ls, &member.client_ur_ls, &mut out);
     out.push('\n');
     Ok((StatusCode::CREATED, out))
 }
 
-fn id_of(name: &str) -> Result<u64, Refused> {
-    let unknown = || Refused(StatusCode::NOT_FOUND, format!("No such member: {name}"));
+fn id_of(name: &str) -> Result<u64, ApiError> {
+    let unknown = || ApiError(StatusCode::NOT_FOUND, format!("No such member: {name}"));
     u64::from_str_radix(name, 16).map_err(|_| unknown())
 }
 
@@ -169,51 +170,51 @@ async fn update(
     parts: &mut Parts,
     body: RequestBody,
     name: &str,
-) -> Answered {
+) -> ApiResult {
     identify(context, parts).await?;
     let id = id_of(name)?;
     let peer_ur_ls = requested_urls(context, parts, body).await?;
     let request = auth::call(parts, MemberUpdateRequest { id, peer_ur_ls });
     let updated = ClusterApi::new(context.clone()).member_update(request).await;
-    updated.map_err(|status| about(context, id, &status))?;
+    updated.map_err(|status| member_error(context, id, &status))?;
     Ok((StatusCode::NO_CONTENT, String::new()))
 }
 
-async fn remove(context: &SharedContext, parts: &mut Parts, name: &str) -> Answered {
+async fn remove(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResult {
     identify(context, parts).await?;
     let id = id_of(name)?;
     let request = auth::call(parts, MemberRemoveRequest { id });
     let removed = ClusterApi::new(context.clone()).member_remove(request).await;
-    removed.map_err(|status| about(context, id, &status))?;
+    removed.map_err(|status| member_error(context, id, &status))?;
     Ok((StatusCode::NO_CONTENT, String::new()))
 }
 
 /// Maps an error about a member, using etcd's messages for an unknown or removed one.
-fn about(context: &SharedContext, id: u64, status: &Status) -> Refused {
+fn member_error(context: &SharedContext, id: u64, status: &Status) -> ApiError {
     match status.message() {
-        text if text != EtcdError::MemberNotFound.text() => refused(status),
+        text if text != EtcdError::MemberNotFound.text() => api_error(status),
         _ if context.state.cluster.is_removed(id) => {
-            Refused(StatusCode::GONE, format!("Member permanently removed: {id:x}"))
+            ApiError(StatusCode::GONE, format!("Member permanently removed: {id:x}"))
         }
-        _ => Refused(StatusCode::NOT_FOUND, format!("No such member: {id:x}")),
+        _ => ApiError(StatusCode::NOT_FOUND, format!("No such member: {id:x}")),
     }
 }
 
-fn refused(status: &Status) -> Refused {
+fn api_error(status: &Status) -> ApiError {
     let text = status.message();
     if text == EtcdError::PeerUrlExists.text() {
-        return Refused(StatusCode::CONFLICT, "membership: peerURL exists".to_owned());
+        return ApiError(StatusCode::CONFLICT, "membership: peerURL exists".to_owned());
     }
     if text == EtcdError::MemberExists.text() {
-        return Refused(StatusCode::CONFLICT, "membership: ID exists".to_owned());
+        return ApiError(StatusCode::CONFLICT, "membership: ID exists".to_owned());
     }
     match super::response::from_status(status).code {
         quorate_v2::Code::Unauthorized => {
-            Refused(StatusCode::UNAUTHORIZED, "Insufficient credentials".to_owned())
+            ApiError(StatusCode::UNAUTHORIZED, "Insufficient credentials".to_owned())
         }
         _ => {
             tracing::warn!(reason = text, "membership change refused");
-            Refused(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error".to_owned())
+            ApiError(StatusCode::INTERNAL_SERVER_ERROR, "Internal Server Error".to_owned())
         }
     }
 }

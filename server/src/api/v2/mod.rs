@@ -14,4 +14,4 @@ mod route;
 mod stats;
 mod watch;
 
-pub(super) use route::{answer, is_path};
+pub(super) use route::{handle, is_path};

@@ -11,7 +11,7 @@ use quorate_proto::errors::EtcdError;
 use quorate_v2::{Code, Refusal};
 use tonic::Status;
 
-pub type Answer = Response<ResponseBody>;
+pub type HttpResponse = Response<ResponseBody>;
 
 pub const JSON: &str = "application/json";
 const CLUSTER_ID: HeaderName = HeaderName::from_static("x-etcd-cluster-id");
@@ -32,12 +32,17 @@ fn status(code: Code) -> StatusCode {
 }
 
 /// A response with the cluster ID header.
-pub fn page(context: &Context, status: StatusCode, kind: &'static str, body: Bytes) -> Answer {
+pub fn page(
+    context: &Context,
+    status: StatusCode,
+    kind: &'static str,
+    body: Bytes,
+) -> HttpResponse {
     of_cluster(context, http_endpoints::page(status, kind, body).map(ResponseBody::page))
 }
 
 /// Adds the cluster ID header.
-pub fn of_cluster(context: &Context, mut response: Answer) -> Answer {
+pub fn of_cluster(context: &Context, mut response: HttpResponse) -> HttpResponse {
     let id = format!("{:x}", context.state.cluster.cluster_id());
     if let Ok(id) = HeaderValue::from_str(&id) {
         response.headers_mut().insert(CLUSTER_ID, id);
@@ -46,7 +51,12 @@ pub fn of_cluster(context: &Context, mut response: Answer) -> Answer {
 }
 
 /// The response to a successful keys request.
-pub fn success(context: &Context, status: StatusCode, index: u64, body: ResponseBody) -> Answer {
+pub fn success(
+    context: &Context,
+    status: StatusCode,
+    index: u64,
+    body: ResponseBody,
+) -> HttpResponse {
     let mut response = of_cluster(context, Response::new(body));
     *response.status_mut() = status;
     let headers = response.headers_mut();
@@ -58,7 +68,7 @@ pub fn success(context: &Context, status: StatusCode, index: u64, body: Response
 }
 
 /// The response to a failed keys request.
-pub fn refusal(context: &Context, refusal: &Refusal) -> Answer {
+pub fn refusal(context: &Context, refusal: &Refusal) -> HttpResponse {
     let mut response = page(context, status(refusal.code), JSON, json::refusal(refusal));
     response.headers_mut().insert(INDEX, refusal.index.into());
     response

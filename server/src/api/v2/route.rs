@@ -1,7 +1,7 @@
 //! Paths and methods of the v2 API.
 
 use super::form::unescape;
-use super::response::{Answer, page};
+use super::response::{HttpResponse, page};
 use super::{keys, members, stats};
 use crate::api::context::SharedContext;
 use crate::api::http_endpoints;
@@ -14,28 +14,28 @@ pub fn is_path(path: &str) -> bool {
     path.starts_with("/v2/")
 }
 
-pub async fn answer(context: &SharedContext, request: Request<RequestBody>) -> Answer {
+pub async fn handle(context: &SharedContext, request: Request<RequestBody>) -> HttpResponse {
     let (mut parts, body) = request.into_parts();
     let Ok(path) = unescape(parts.uri.path().as_bytes(), false) else { return bad_path() };
     let clean = cleaned(&path);
     if clean != path {
         return redirect(&parts.method, &clean, &parts.uri);
     }
-    let inside = |folder: &str| {
-        let rest = path.strip_prefix(folder.as_bytes())?;
+    let inside = |dir: &str| {
+        let rest = path.strip_prefix(dir.as_bytes())?;
         (rest.is_empty() || rest[0] == b'/').then_some(rest)
     };
     let is_get = parts.method == Method::GET;
     if let Some(key) = inside("/v2/keys") {
         return match parts.method {
             Method::HEAD | Method::GET | Method::PUT | Method::POST | Method::DELETE => {
-                keys::answer(context, &mut parts, body, key).await
+                keys::handle(context, &mut parts, body, key).await
             }
             _ => not_allowed("HEAD,GET,PUT,POST,DELETE"),
         };
     }
     if let Some(id) = inside("/v2/members") {
-        return members::answer(context, &mut parts, body, id).await;
+        return members::handle(context, &mut parts, body, id).await;
     }
     match &path[..] {
         b"/v2/machines" if is_get || parts.method == Method::HEAD => members::machines(context),
@@ -50,12 +50,12 @@ pub async fn answer(context: &SharedContext, request: Request<RequestBody>) -> A
 }
 
 /// Users exist only in the v3 API. The status is 404 and not 5xx, because old clients hide the message of a server error.
-fn no_users(context: &SharedContext) -> Answer {
+fn no_users(context: &SharedContext) -> HttpResponse {
     let text = r#"{"message":"The v2 auth API is not supported. Enable authentication with the v3 API (etcdctl auth enable); only root can then access v2 keys."}"#;
     page(context, StatusCode::NOT_FOUND, super::response::JSON, Bytes::from_static(text.as_bytes()))
 }
 
-pub fn not_allowed(methods: &'static str) -> Answer {
+pub fn not_allowed(methods: &'static str) -> HttpResponse {
     let mut response =
         http_endpoints::text_page(StatusCode::METHOD_NOT_ALLOWED, "Method Not Allowed\n");
     if !methods.is_empty() {
@@ -65,7 +65,7 @@ pub fn not_allowed(methods: &'static str) -> Answer {
 }
 
 /// Go's response to a malformed path.
-fn bad_path() -> Answer {
+fn bad_path() -> HttpResponse {
     let mut response = http_endpoints::page(
         StatusCode::BAD_REQUEST,
         "text/plain; charset=utf-8",
@@ -82,7 +82,7 @@ fn cleaned(path: &[u8]) -> Vec<u8> {
     [clean.bytes(), slash].concat()
 }
 
-fn redirect(method: &Method, path: &[u8], uri: &Uri) -> Answer {
+fn redirect(method: &Method, path: &[u8], uri: &Uri) -> HttpResponse {
     let mut to = String::new();
     for &byte in path {
         match byte {

@@ -1,7 +1,7 @@
 //! v2 watches (`?wait=true`). The headers are sent immediately, followed by one line per event.
 
 use super::json;
-use super::response::{Answer, success};
+use super::response::{HttpResponse, success};
 use crate::api::auth_caller::Credentials;
 use crate::api::context::SharedContext;
 use bytes::Bytes;
@@ -40,13 +40,13 @@ impl Waiting {
 ///
 /// # Errors
 /// The requested index is no longer in the event history.
-pub fn answer(
+pub fn handle(
     context: &SharedContext,
-    wish: WatchOptions,
+    watch_options: WatchOptions,
     credentials: Credentials,
-) -> Result<Answer, Refusal> {
-    let is_stream = wish.is_stream;
-    let watch = context.state.v2.watch(wish)?;
+) -> Result<HttpResponse, Refusal> {
+    let is_stream = watch_options.is_stream;
+    let watch = context.state.v2.watch(watch_options)?;
     let index = watch.index;
     let context = context.clone();
     let waiting =

@@ -21,9 +21,9 @@ const CHUNK: u64 = 1 << 20;
 pub(super) fn build(layout: &Layout, options: &BackendOptions, stamp: String) -> Result<Origin> {
     let data_dir = layout.data_dir();
     let survivor = Survivor::open_locked(&data_dir).context("failed to read etcd's directory")?;
-    let etcd = refuse_newer(survivor.database())?;
+    let etcd = reject_newer_version(survivor.database())?;
     log_source(&survivor, &etcd, layout);
-    refuse_lost_log(&survivor)?;
+    reject_truncated_wal(&survivor)?;
     check_v2_keys(&survivor, layout)?;
     check_structure(survivor.database())?;
     let look = fingerprint(&layout.member(), &data_dir.wal())?;
@@ -57,7 +57,7 @@ fn log_source(survivor: &Survivor, etcd: &str, layout: &Layout) {
 }
 
 /// Returns the etcd release that wrote the database. Rejects releases newer than this server, whose data it may not understand.
-fn refuse_newer(database: &Database) -> Result<String> {
+fn reject_newer_version(database: &Database) -> Result<String> {
     let row = |name: &str, key: &[u8]| -> Result<Option<String>> {
         let bucket = database.bucket(name).context("failed to read etcd's database")?;
         let value = match bucket {
@@ -92,7 +92,7 @@ fn refuse_newer(database: &Database) -> Result<String> {
 }
 
 /// Rejects a WAL that ends before the applied index. etcd would repair its tail and then never serve.
-fn refuse_lost_log(survivor: &Survivor) -> Result<()> {
+fn reject_truncated_wal(survivor: &Survivor) -> Result<()> {
     let Some(lost) = survivor.lost() else { return Ok(()) };
     refuse!(
         "{lost}. Nothing was changed. Remove this member from the cluster and add it again with an empty data directory. If \

@@ -1,6 +1,6 @@
 //! A damaged etcd directory is rejected on every attempt, before anything is moved.
 
-use super::tests::{etcds_directory, options, original};
+use super::tests::{etcd_data_dir, options, original};
 use super::{Layout, migrate, reject_orphan_wal};
 use quorate_etcd_files::disk::OsDisk;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ fn refused(layout: &Layout) -> String {
 
 /// The error names the row's bucket and key.
 #[test]
-fn a_damaged_row_is_refused_before_the_move() {
+fn corrupt_row_is_rejected_before_the_rename() {
     let revision = [&2_u64.to_be_bytes()[..], b"_"].concat();
     let cases: [(&[u8], &[u8], &str); 3] = [
         (b"\x0a\x01k\x10\x02", b"\x0e", "row 00000000000000025f0000000000000000 of bucket key"),
@@ -43,8 +43,8 @@ fn a_damaged_row_is_refused_before_the_move() {
         (b"\x0a\x04root", b"\x0e", "row 726f6f74 of bucket authUsers"),
     ];
     for (from, to, named) in cases {
-        let folder = tempfile::tempdir().unwrap();
-        let layout = etcds_directory(folder.path(), None);
+        let dir = tempfile::tempdir().unwrap();
+        let layout = etcd_data_dir(dir.path(), None);
         patch(&layout, from, to);
         let error = refused(&layout);
         assert!(error.contains(named), "{error}");
@@ -53,9 +53,9 @@ fn a_damaged_row_is_refused_before_the_move() {
 
 /// A WAL that ends before the database's applied index has lost entries, possibly acknowledged ones.
 #[test]
-fn a_log_that_ends_too_early_is_refused_before_the_move() {
-    let folder = tempfile::tempdir().unwrap();
-    let layout = etcds_directory(folder.path(), None);
+fn truncated_wal_is_rejected_before_the_rename() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = etcd_data_dir(dir.path(), None);
     patch(
         &layout,
         &[&b"consistent_index"[..], &3_u64.to_be_bytes()].concat(),
@@ -68,17 +68,17 @@ fn a_log_that_ends_too_early_is_refused_before_the_move() {
 
 /// No new database may be created next to the WAL, so that the operator can restore etcd's.
 #[test]
-fn a_log_without_its_database_is_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let layout = etcds_directory(folder.path(), None);
+fn wal_without_database_is_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = etcd_data_dir(dir.path(), None);
     reject_orphan_wal(&layout).unwrap();
-    let (db, away) = (layout.member().join("snap").join("db"), folder.path().join("db"));
-    std::fs::rename(&db, &away).unwrap();
+    let (db, moved_db) = (layout.member().join("snap").join("db"), dir.path().join("db"));
+    std::fs::rename(&db, &moved_db).unwrap();
     let was = original(&layout.member(), None);
     let error = reject_orphan_wal(&layout).unwrap_err().to_string();
     assert!(error.contains("requires a database at entry 3"), "{error}");
     assert_eq!(original(&layout.member(), None), was);
-    std::fs::rename(&away, &db).unwrap();
+    std::fs::rename(&moved_db, &db).unwrap();
     migrate(&layout, &options(Arc::new(OsDisk))).unwrap();
     assert!(!layout.is_etcd_dir());
     reject_orphan_wal(&layout).unwrap();

@@ -93,11 +93,11 @@ fn exchange(disk: &dyn Disk, live: &Path, kept: &Path, built: &Path) -> Result<(
 /// A checksum of the names, sizes and modification times of etcd's databases and WAL. It changes whenever etcd writes.
 pub(super) fn fingerprint(member: &Path, wal: &Path) -> Result<u32> {
     let mut crc = 0;
-    for folder in [&member.join("snap"), wal] {
-        let entries = std::fs::read_dir(folder).map_err(failed("list", folder))?;
+    for dir in [&member.join("snap"), wal] {
+        let entries = std::fs::read_dir(dir).map_err(failed("list", dir))?;
         let mut paths = Vec::new();
         for entry in entries {
-            paths.push(entry.map_err(failed("list", folder))?.path());
+            paths.push(entry.map_err(failed("list", dir))?.path());
         }
         paths.sort();
         for path in paths {

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 
 pub(in crate::node) const STAGING: &str = "member.takeover";
 /// Appended to the name of a kept directory, followed by a timestamp.
-const KEPT: &str = ".etcd-";
+const ORIGINAL_INFIX: &str = ".etcd-";
 
 /// Whether this is the name under which a migration keeps etcd's original directory.
 pub(in crate::node) fn is_kept_original(name: &OsStr) -> bool {
@@ -51,13 +51,13 @@ impl Layout {
     /// The WAL has no dedicated directory, or a directory that must be renamed is a mount point.
     pub(super) fn check(&self) -> Result<()> {
         let (member, wal) = (self.member(), self.wal());
-        let is_apart = match &self.log {
+        let is_separate = match &self.log {
             WalLocation::Inside(below) => {
                 !below.as_os_str().is_empty() && !below.starts_with("snap")
             }
             WalLocation::Separate(wal) => !resolve(&member).starts_with(resolve(wal)),
         };
-        if !is_apart {
+        if !is_separate {
             refuse!(
                 "cannot migrate: etcd's WAL in {} is not in a dedicated directory. Stop etcd, move the *.wal files into a \
                  new directory, and pass it as --wal-dir.",
@@ -116,11 +116,11 @@ impl Layout {
     }
 
     pub(super) fn kept_member(&self, stamp: &str) -> PathBuf {
-        with_suffix(&self.member(), &format!("{KEPT}{stamp}"))
+        with_suffix(&self.member(), &format!("{ORIGINAL_INFIX}{stamp}"))
     }
 
     pub(super) fn kept_wal(&self, stamp: &str) -> Option<PathBuf> {
-        self.separate_wal().map(|wal| with_suffix(wal, &format!("{KEPT}{stamp}")))
+        self.separate_wal().map(|wal| with_suffix(wal, &format!("{ORIGINAL_INFIX}{stamp}")))
     }
 
     /// Whether the directory has an etcd database and no Quorate database.

@@ -30,13 +30,13 @@ struct FailingDisk {
 }
 
 impl FailingDisk {
-    fn operate(&self, needs_room: bool) -> io::Result<()> {
+    fn operate(&self, needs_space: bool) -> io::Result<()> {
         if self.left.fetch_sub(1, Ordering::SeqCst) > 0 {
             return Ok(());
         }
         match self.end {
             End::Dead => Err(io::Error::other("the process was killed")),
-            End::Full if needs_room => Err(io::ErrorKind::StorageFull.into()),
+            End::Full if needs_space => Err(io::ErrorKind::StorageFull.into()),
             End::Full => Ok(()),
         }
     }
@@ -117,8 +117,8 @@ pub(super) fn options(disk: Arc<dyn Disk>) -> BackendOptions {
 }
 
 /// A directory as etcd's restore creates it, for a three-member cluster with one key and one user.
-pub(super) fn etcds_directory(folder: &Path, wal: Option<&Path>) -> Layout {
-    let snapshot = folder.join("snapshot");
+pub(super) fn etcd_data_dir(dir: &Path, wal: Option<&Path>) -> Layout {
+    let snapshot = dir.join("snapshot");
     let mut image = ImageWriter::new(Vec::new());
     for keyspace in Keyspace::ALL {
         image.begin_bucket(keyspace.name()).unwrap();
@@ -133,7 +133,7 @@ pub(super) fn etcds_directory(folder: &Path, wal: Option<&Path>) -> Layout {
     }
     let (rows, layout) = image.finish().unwrap();
     std::fs::write(&snapshot, [&layout.head()[..], &rows].concat()).unwrap();
-    let root = folder.join("data");
+    let root = dir.join("data");
     let cluster = "m1=http://a:1,m2=http://b:1,m3=http://c:1";
     let restored = RestoreOptions {
         data_dir: DataDir::new(&root, wal),
@@ -153,18 +153,18 @@ pub(super) fn etcds_directory(folder: &Path, wal: Option<&Path>) -> Layout {
     layout
 }
 
-/// The name, contents and modification time of every file under `folder`.
-fn tree(folder: &Path) -> BTreeMap<PathBuf, (Vec<u8>, std::time::SystemTime)> {
+/// The name, contents and modification time of every file under `dir`.
+fn tree(dir: &Path) -> BTreeMap<PathBuf, (Vec<u8>, std::time::SystemTime)> {
     let mut all = BTreeMap::new();
-    let mut folders = vec![folder.to_owned()];
-    while let Some(next) = folders.pop() {
+    let mut dirs = vec![dir.to_owned()];
+    while let Some(next) = dirs.pop() {
         for path in OsDisk.list(&next).unwrap() {
             if path.is_dir() {
-                folders.push(path);
+                dirs.push(path);
             } else {
                 let about =
                     (std::fs::read(&path).unwrap(), path.metadata().unwrap().modified().unwrap());
-                all.insert(path.strip_prefix(folder).unwrap().to_owned(), about);
+                all.insert(path.strip_prefix(dir).unwrap().to_owned(), about);
             }
         }
     }
@@ -220,9 +220,9 @@ fn roll_back(layout: &Layout, stamp: &str) {
 /// Interrupts the migration after each possible number of operations, then migrates again.
 fn interrupt_at_every_step(end: End, wal_is_separate: bool) {
     // Hundreds of migrations run here. tmpfs is fast, and nothing depends on real syncs.
-    let folder = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
-    let wal = wal_is_separate.then(|| folder.path().join("log"));
-    let layout = etcds_directory(folder.path(), wal.as_deref());
+    let dir = tempfile::tempdir_in("/dev/shm").or_else(|_| tempfile::tempdir()).unwrap();
+    let wal = wal_is_separate.then(|| dir.path().join("log"));
+    let layout = etcd_data_dir(dir.path(), wal.as_deref());
     let was = original(&layout.member(), wal.as_deref());
     let mut interrupted = 0;
     for operations in 0.. {
@@ -268,8 +268,8 @@ fn a_full_disk_changes_nothing() {
 /// If etcd runs again after an interrupted migration, its new writes must not be lost.
 #[test]
 fn a_committed_migration_is_redone_if_etcd_has_run_since() {
-    let folder = tempfile::tempdir().unwrap();
-    let layout = etcds_directory(folder.path(), None);
+    let dir = tempfile::tempdir().unwrap();
+    let layout = etcd_data_dir(dir.path(), None);
     let origin =
         super::build::build(&layout, &options(Arc::new(OsDisk)), "then".to_owned()).unwrap();
     assert!(origin.is_current(&layout).unwrap());
@@ -283,9 +283,9 @@ fn a_committed_migration_is_redone_if_etcd_has_run_since() {
 
 /// A running etcd holds its database's lock, and its directory is left alone.
 #[test]
-fn a_running_etcd_is_left_alone() {
-    let folder = tempfile::tempdir().unwrap();
-    let layout = etcds_directory(folder.path(), None);
+fn running_etcd_is_not_migrated() {
+    let dir = tempfile::tempdir().unwrap();
+    let layout = etcd_data_dir(dir.path(), None);
     let was = original(&layout.member(), None);
     let _running = layout.data_dir().lock().unwrap().unwrap();
     let error = migrate(&layout, &options(Arc::new(OsDisk))).unwrap_err();
@@ -297,18 +297,18 @@ fn a_running_etcd_is_left_alone() {
 /// A WAL inside `member` stays inside however `--wal-dir` spells its path, so both the original and the copy have one.
 #[test]
 fn a_wal_inside_member_is_recognized_under_any_path() {
-    for (place, name) in [
+    for (location, name) in [
         ("member/wal", "data/../data/./member/wal"),
         ("member/wal", "link/member/wal"),
         ("member/wal", "link-to-log"),
         ("member/log/deep", "data/member/log/deep"),
     ] {
-        let folder = tempfile::tempdir().unwrap();
-        let root = folder.path().join("data");
-        etcds_directory(folder.path(), Some(&root.join(place)));
-        std::os::unix::fs::symlink(&root, folder.path().join("link")).unwrap();
-        std::os::unix::fs::symlink(root.join(place), folder.path().join("link-to-log")).unwrap();
-        let wal_dir = folder.path().join(name);
+        let dir = tempfile::tempdir().unwrap();
+        let root = dir.path().join("data");
+        etcd_data_dir(dir.path(), Some(&root.join(location)));
+        std::os::unix::fs::symlink(&root, dir.path().join("link")).unwrap();
+        std::os::unix::fs::symlink(root.join(location), dir.path().join("link-to-log")).unwrap();
+        let wal_dir = dir.path().join(name);
         let layout = Layout::with_wal_dir(&root, Some(&wal_dir));
         let was = original(&layout.member(), None);
         let n_segments = OsDisk.list(&wal_dir).unwrap().len();
@@ -326,11 +326,11 @@ fn a_wal_inside_member_is_recognized_under_any_path() {
 
 /// A WAL that shares its directory with other files cannot be swapped by a rename.
 #[test]
-fn a_log_among_other_files_is_refused() {
+fn wal_among_other_files_is_rejected() {
     for name in ["data", "data/member", "data/member/snap", "."] {
-        let folder = tempfile::tempdir().unwrap();
-        etcds_directory(folder.path(), None);
-        let (root, wal_dir) = (folder.path().join("data"), folder.path().join(name));
+        let dir = tempfile::tempdir().unwrap();
+        etcd_data_dir(dir.path(), None);
+        let (root, wal_dir) = (dir.path().join("data"), dir.path().join(name));
         for segment in OsDisk.list(&root.join("member/wal")).unwrap() {
             std::fs::rename(&segment, wal_dir.join(segment.file_name().unwrap())).unwrap();
         }

@@ -33,7 +33,7 @@ pub struct LeaseRecord {
 }
 
 impl LeaseRecord {
-    pub fn note_end(&mut self) {
+    pub fn record_end(&mut self) {
         self.ended_at.get_or_insert(now());
     }
 
@@ -68,20 +68,20 @@ impl History {
     }
 
     /// A [`lease_key`] is deleted only when its lease ends.
-    pub(super) fn note_deleted(&mut self, key: &[u8]) {
+    pub(super) fn record_deleted(&mut self, key: &[u8]) {
         let id = std::str::from_utf8(key)
             .ok()
             .and_then(|key| key.strip_prefix(LEASE_PREFIX)?.parse().ok());
         if let Some(id) = id {
-            self.lease(id).note_end();
+            self.lease(id).record_end();
         }
     }
 
-    pub fn note_acquired(&mut self, lease: i64, key: Bytes) {
+    pub fn record_acquired(&mut self, lease: i64, key: Bytes) {
         self.holds.push(Hold { lease, key, acquired_at: now(), released_at: u64::MAX });
     }
 
-    pub fn note_released(&mut self, lease: i64) {
+    pub fn record_released(&mut self, lease: i64) {
         self.holds
             .iter_mut()
             .filter(|hold| hold.lease == lease)

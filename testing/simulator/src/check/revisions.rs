@@ -47,7 +47,7 @@ pub async fn record_revisions(machine: usize, state: Arc<State>) {
             if let DeliveryBody::Events { events, .. } = delivery.body {
                 let events = events.decode().expect("the server encoded them");
                 for events in events.chunk_by(|a, b| revision_of(a) == revision_of(b)) {
-                    HISTORY.lock().note_applied(machine, events);
+                    HISTORY.lock().record_applied(machine, events);
                 }
             }
             stream.handed_on();
@@ -83,7 +83,7 @@ impl History {
         revision
     }
 
-    fn note_applied(&mut self, machine: usize, events: &[Event]) {
+    fn record_applied(&mut self, machine: usize, events: &[Event]) {
         let revision = revision_of(&events[0]);
         if let Some(known) = self.revision(revision) {
             if known.events != events {
@@ -113,7 +113,7 @@ impl History {
             if event.r#type() == EventType::Put {
                 pairs.insert(pair.key.clone(), pair.clone());
             } else {
-                self.note_deleted(&pair.key);
+                self.record_deleted(&pair.key);
             }
         }
         self.revisions.push(Revision { events: events.to_vec(), pairs, applied_at: now() });

@@ -17,12 +17,12 @@ pub(super) struct Delivery {
 }
 
 impl History {
-    pub fn note_watched(&mut self, revisions: Range<i64>, events: Vec<Event>) {
+    pub fn record_watched(&mut self, revisions: Range<i64>, events: Vec<Event>) {
         self.deliveries.push(Delivery { time: now(), revisions, events });
     }
 
     /// Returns the revision at which the watcher resumes.
-    pub fn note_watch_compacted(&self, next: i64, compact_revision: i64) -> i64 {
+    pub fn record_watch_compacted(&self, next: i64, compact_revision: i64) -> i64 {
         if compact_revision <= next || compact_revision > self.compacted {
             trace::fail(&format!(
                 "a watch from revision {next} was cancelled as compacted at {compact_revision}"

@@ -11,7 +11,7 @@ pub const ELECTION: u64 = 500;
 /// A member's clock is at most this many thousandths fast or slow.
 pub const CLOCK_DRIFT: u64 = 100;
 
-/// What the seed chooses for all members of a run.
+/// Settings derived from the seed and shared by all members of a run.
 #[derive(Clone, Debug)]
 pub struct Settings {
     flags: Vec<String>,

@@ -12,7 +12,7 @@ use tonic::Status;
 use crate::check::HISTORY;
 use crate::cluster::{CLUSTER, Channel, Machine, call};
 use crate::faults::Nemesis;
-use crate::scenario::PROMPT;
+use crate::scenario::SHORT_TIMEOUT;
 use crate::world::random::{between, chance, pick};
 use crate::world::{self, trace};
 
@@ -24,17 +24,18 @@ pub async fn maintain(nemesis: &Nemesis) {
     loop {
         world::sleep(between(300..=2500)).await;
         let (machine, leader) = (cluster.any(), cluster.leader().unwrap_or_else(|| cluster.any()));
-        nemesis.disturb(pick(&[machine, leader]));
+        nemesis.maybe_inject(pick(&[machine, leader]));
         match between(0..=4) {
             0..=1 => {
                 let revision = HISTORY.lock().choose_compaction();
                 let mut client = KvClient::new(Channel(machine));
                 let compact = client.compact(CompactionRequest { revision, physical: chance(30) });
-                announce(machine, format!("compact at {revision}"), call(PROMPT, compact)).await;
+                announce(machine, format!("compact at {revision}"), call(SHORT_TIMEOUT, compact))
+                    .await;
             }
             2 => {
                 let mut client = MaintenanceClient::new(Channel(machine));
-                let defragment = call(PROMPT, client.defragment(DefragmentRequest {}));
+                let defragment = call(SHORT_TIMEOUT, client.defragment(DefragmentRequest {}));
                 announce(machine, "defragment".to_owned(), defragment).await;
             }
             _ => {
@@ -44,7 +45,7 @@ pub async fn maintain(nemesis: &Nemesis) {
                 announce(
                     leader,
                     format!("move-leader to m{}", machine.number),
-                    call(PROMPT, transfer),
+                    call(SHORT_TIMEOUT, transfer),
                 )
                 .await;
             }
@@ -54,27 +55,29 @@ pub async fn maintain(nemesis: &Nemesis) {
 
 /// Moves the cluster towards one random size after another until it is dropped.
 pub async fn reconfigure(nemesis: &Nemesis) {
-    let mut wanted = 1;
+    let mut target_size = 1;
     loop {
         world::sleep(between(20..=600)).await;
         let machine = CLUSTER.wait().any();
         let mut client = ClusterClient::new(Channel(machine));
-        let list = call(PROMPT, client.member_list(MemberListRequest { linearizable: true }));
+        let list =
+            call(SHORT_TIMEOUT, client.member_list(MemberListRequest { linearizable: true }));
         let Ok(members) = list.await.map(|list| list.members) else { continue };
-        while members.len() == wanted {
-            wanted = pick(&[1, 1, 2, 3, 4, MEMBERS_MAX]);
+        while members.len() == target_size {
+            target_size = pick(&[1, 1, 2, 3, 4, MEMBERS_MAX]);
         }
         if let Some(learner) = members.iter().find(|member| member.is_learner && chance(70)) {
-            nemesis.disturb(CLUSTER.wait().any());
+            nemesis.maybe_inject(CLUSTER.wait().any());
             let promote = client.member_promote(MemberPromoteRequest { id: learner.id });
-            announce(machine, format!("promote {:x}", learner.id), call(PROMPT, promote)).await;
-        } else if members.len() < wanted {
-            nemesis.disturb(CLUSTER.wait().any());
+            announce(machine, format!("promote {:x}", learner.id), call(SHORT_TIMEOUT, promote))
+                .await;
+        } else if members.len() < target_size {
+            nemesis.maybe_inject(CLUSTER.wait().any());
             let (urls, is_learner) =
                 (vec![format!("http://added-at-{}:2380", world::now())], chance(40));
             let add = client.member_add(MemberAddRequest { peer_ur_ls: urls, is_learner });
             let what = if is_learner { "add a learner" } else { "add a voter" };
-            announce(machine, what.to_owned(), call(PROMPT, add)).await;
+            announce(machine, what.to_owned(), call(SHORT_TIMEOUT, add)).await;
         } else {
             remove(machine, &members, nemesis).await;
         }
@@ -85,11 +88,11 @@ async fn remove(through: &'static Machine, members: &[Member], nemesis: &Nemesis
     let leader = CLUSTER.wait().leader().filter(|_| chance(50));
     let id = leader.map_or_else(|| pick(members).id, |leader| leader.member_id);
     if let Some(removed) = CLUSTER.wait().machine(id) {
-        nemesis.disturb(removed);
+        nemesis.maybe_inject(removed);
     }
     let mut client = ClusterClient::new(Channel(through));
     let remove = client.member_remove(MemberRemoveRequest { id });
-    announce(through, format!("remove {id:x}"), call(PROMPT, remove)).await;
+    announce(through, format!("remove {id:x}"), call(SHORT_TIMEOUT, remove)).await;
 }
 
 async fn announce<T>(

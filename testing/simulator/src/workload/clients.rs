@@ -35,7 +35,7 @@ impl Clients {
 }
 
 /// A client's deadline in milliseconds: impatient clients keep the load up, and patient ones outlast a pause.
-pub(super) fn patience() -> u64 {
+pub(super) fn random_timeout() -> u64 {
     pick(&[300, 1000, 3500])
 }
 

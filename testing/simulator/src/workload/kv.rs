@@ -9,10 +9,10 @@ use quorate_proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::clients::{patience, traced};
+use super::clients::{random_timeout, traced};
 use crate::check::{HISTORY, KEYS, KvOutcome, KvRequest, key_range, value_of};
 use crate::cluster::{CLUSTER, Channel, Machine, call};
-use crate::scenario::PROMPT;
+use crate::scenario::SHORT_TIMEOUT;
 use crate::world;
 use crate::world::random::{between, chance, pick};
 
@@ -26,11 +26,11 @@ pub(super) async fn run() {
             6 => KvRequest::Delete(key),
             _ => KvRequest::Swap { key, expected: HISTORY.lock().mod_revision(key) },
         };
-        let result = perform(CLUSTER.wait().any(), request, patience()).await;
+        let result = perform(CLUSTER.wait().any(), request, random_timeout()).await;
         // A stale read is most likely right after a write. These reads run in the background.
         if result.is_ok() && request != KvRequest::Read && chance(30) {
             for machine in CLUSTER.wait().machines() {
-                tokio::spawn(perform(machine, KvRequest::Read, patience()));
+                tokio::spawn(perform(machine, KvRequest::Read, random_timeout()));
             }
         }
     }
@@ -39,8 +39,8 @@ pub(super) async fn run() {
 /// # Errors
 /// The member did not serve a put and a linearizable read promptly.
 pub async fn write_and_read(machine: &'static Machine) -> Result<(), Status> {
-    perform(machine, KvRequest::Put(pick(&KEYS)), PROMPT).await?;
-    perform(machine, KvRequest::Read, PROMPT).await
+    perform(machine, KvRequest::Put(pick(&KEYS)), SHORT_TIMEOUT).await?;
+    perform(machine, KvRequest::Read, SHORT_TIMEOUT).await
 }
 
 async fn perform(machine: &'static Machine, request: KvRequest, limit: u64) -> Result<(), Status> {

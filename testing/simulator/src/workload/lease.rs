@@ -13,10 +13,10 @@ use quorate_proto::etcdserverpb::{
 };
 use tonic::Status;
 
-use super::clients::{patience, traced};
+use super::clients::{random_timeout, traced};
 use crate::check::{HISTORY, lease_key};
 use crate::cluster::{CLUSTER, Channel, Machine, call};
-use crate::scenario::PROMPT;
+use crate::scenario::SHORT_TIMEOUT;
 use crate::world::random::{between, chance};
 use crate::world::{self, now};
 
@@ -34,13 +34,15 @@ pub(super) async fn run() {
             for _ in 0..between(0..=2) {
                 // Some renewals arrive just around the deadline.
                 world::sleep(between(0..=ttl * 1100)).await;
-                drop(lease.renew(any(), patience()).await);
+                drop(lease.renew(any(), random_timeout()).await);
             }
             drop(lease.time_to_live(any()).await);
             if chance(70) && lease.revoke(any()).await.is_ok() {
                 let machines = CLUSTER.wait().machines();
-                join_all(machines.into_iter().map(|machine| lease.renew(machine, patience())))
-                    .await;
+                join_all(
+                    machines.into_iter().map(|machine| lease.renew(machine, random_timeout())),
+                )
+                .await;
             }
         });
         world::sleep(between(200..=900)).await;
@@ -57,7 +59,7 @@ impl Lease {
     pub async fn grant(machine: &'static Machine, ttl: i64) -> Result<Lease, Status> {
         let (id, sent) = (HISTORY.lock().begin_lease(ttl), now());
         let mut client = LeaseClient::new(Channel(machine));
-        let grant = call(PROMPT, client.lease_grant(LeaseGrantRequest { ttl, id }));
+        let grant = call(SHORT_TIMEOUT, client.lease_grant(LeaseGrantRequest { ttl, id }));
         traced(machine, format!("grant lease {id}"), grant, |granted| granted.ttl).await?;
         HISTORY.lock().lease(id).confirmed.push(sent);
         Ok(Lease { id })
@@ -67,7 +69,7 @@ impl Lease {
     pub async fn attach_key(self, machine: &'static Machine) -> Result<(), Status> {
         let put = PutRequest { key: lease_key(self.id), lease: self.id, ..Default::default() };
         let mut client = KvClient::new(Channel(machine));
-        let put = call(PROMPT, client.put(put));
+        let put = call(SHORT_TIMEOUT, client.put(put));
         traced(machine, format!("attach a key to lease {}", self.id), put, |_| "ok").await.map(drop)
     }
 
@@ -91,7 +93,7 @@ impl Lease {
             traced(machine, format!("renew lease {id}"), renewal, |renewed| renewed.ttl).await?.ttl;
         match ttl > 0 {
             true => HISTORY.lock().lease(id).confirmed.push(sent),
-            false => HISTORY.lock().lease(id).note_end(),
+            false => HISTORY.lock().lease(id).record_end(),
         }
         Ok(ttl > 0)
     }
@@ -99,10 +101,12 @@ impl Lease {
     async fn time_to_live(self, machine: &'static Machine) -> Result<(), Status> {
         let (Lease { id }, sent) = (self, now());
         let mut client = LeaseClient::new(Channel(machine));
-        let ask =
-            call(patience(), client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }));
+        let ask = call(
+            random_timeout(),
+            client.lease_time_to_live(LeaseTimeToLiveRequest { id, keys: false }),
+        );
         match traced(machine, format!("TTL of lease {id}"), ask, |left| left.ttl).await?.ttl {
-            -1 => HISTORY.lock().lease(id).note_end(),
+            -1 => HISTORY.lock().lease(id).record_end(),
             _ => HISTORY.lock().lease(id).seen_alive.push(sent),
         }
         Ok(())
@@ -112,9 +116,9 @@ impl Lease {
         let id = self.id;
         HISTORY.lock().lease(id).given_up_at.get_or_insert(now());
         let mut client = LeaseClient::new(Channel(machine));
-        let revoke = call(PROMPT, client.lease_revoke(LeaseRevokeRequest { id }));
+        let revoke = call(SHORT_TIMEOUT, client.lease_revoke(LeaseRevokeRequest { id }));
         traced(machine, format!("revoke lease {id}"), revoke, |_| "ok").await?;
-        HISTORY.lock().lease(id).note_end();
+        HISTORY.lock().lease(id).record_end();
         Ok(())
     }
 }

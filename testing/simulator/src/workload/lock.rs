@@ -11,12 +11,12 @@ use super::Lease;
 use super::clients::traced;
 use crate::check::{HISTORY, LOCK_NAME, LockKind};
 use crate::cluster::{CLUSTER, Channel, Machine, call};
-use crate::scenario::PROMPT;
+use crate::scenario::SHORT_TIMEOUT;
 use crate::world;
 use crate::world::random::{between, chance};
 
 /// Milliseconds for which a contender waits for its turn.
-const QUEUE_PATIENCE: u64 = 5000;
+const QUEUE_TIMEOUT: u64 = 5000;
 
 pub(super) async fn run(kind: LockKind) {
     loop {
@@ -38,7 +38,7 @@ async fn keep_alive(lease: Lease, ttl: u64) {
     let mut machine = CLUSTER.wait().any();
     while chance(95) {
         world::sleep(ttl * 1000 / 3).await;
-        if lease.renew(machine, PROMPT).await.is_err() {
+        if lease.renew(machine, SHORT_TIMEOUT).await.is_err() {
             machine = CLUSTER.wait().any();
         }
     }
@@ -49,9 +49,9 @@ async fn contend(kind: LockKind, lease: Lease) -> Result<(), Status> {
     let machine = CLUSTER.wait().any();
     let what = format!("{kind:?} with lease {}", lease.id);
     let won = traced(machine, what, acquire(kind, machine, lease), |_| "acquired").await?;
-    HISTORY.lock().note_acquired(lease.id, won.key.clone());
+    HISTORY.lock().record_acquired(lease.id, won.key.clone());
     world::sleep(between(50..=1500)).await;
-    HISTORY.lock().note_released(lease.id);
+    HISTORY.lock().record_released(lease.id);
     let machine = CLUSTER.wait().any();
     let what = format!("release with lease {}", lease.id);
     traced(machine, what, release(kind, machine, won), |_| "ok").await
@@ -66,13 +66,13 @@ async fn acquire(
     match kind {
         LockKind::Lock => {
             let mut client = LockClient::new(Channel(machine));
-            let key = call(QUEUE_PATIENCE, client.lock(LockRequest { name, lease })).await?.key;
+            let key = call(QUEUE_TIMEOUT, client.lock(LockRequest { name, lease })).await?.key;
             Ok(LeaderKey { key, ..Default::default() })
         }
         LockKind::Election => {
             let mut client = ElectionClient::new(Channel(machine));
             let campaign = client.campaign(CampaignRequest { name, lease, value: "v".into() });
-            Ok(call(QUEUE_PATIENCE, campaign).await?.leader.unwrap_or_default())
+            Ok(call(QUEUE_TIMEOUT, campaign).await?.leader.unwrap_or_default())
         }
     }
 }
@@ -81,11 +81,11 @@ async fn release(kind: LockKind, machine: &'static Machine, won: LeaderKey) -> R
     match kind {
         LockKind::Lock => {
             let mut client = LockClient::new(Channel(machine));
-            call(PROMPT, client.unlock(UnlockRequest { key: won.key })).await.map(drop)
+            call(SHORT_TIMEOUT, client.unlock(UnlockRequest { key: won.key })).await.map(drop)
         }
         LockKind::Election => {
             let mut client = ElectionClient::new(Channel(machine));
-            call(PROMPT, client.resign(ResignRequest { leader: Some(won) })).await.map(drop)
+            call(SHORT_TIMEOUT, client.resign(ResignRequest { leader: Some(won) })).await.map(drop)
         }
     }
 }

@@ -37,7 +37,7 @@ async fn follow(machine: &'static Machine, next: &mut i64) -> Result<(), Status>
     let mut responses = WatchClient::new(Channel(machine)).watch(requests).await?.into_inner();
     while let Some(response) = responses.message().await? {
         if response.compact_revision > 0 {
-            *next = HISTORY.lock().note_watch_compacted(*next, response.compact_revision);
+            *next = HISTORY.lock().record_watch_compacted(*next, response.compact_revision);
             break;
         }
         if response.created || response.canceled {
@@ -46,7 +46,7 @@ async fn follow(machine: &'static Machine, next: &mut i64) -> Result<(), Status>
         let last = response.events.last().and_then(|event| event.kv.as_ref());
         let progress = response.header.map_or(0, |header| header.revision);
         let reached = last.map_or(progress, |pair| pair.mod_revision);
-        HISTORY.lock().note_watched(*next..reached + 1, response.events);
+        HISTORY.lock().record_watched(*next..reached + 1, response.events);
         *next = (reached + 1).max(*next);
     }
     Ok(())

@@ -83,7 +83,7 @@ fn links() -> Vec<Arc<Link>> {
     streams.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// What both directions of a stream share.
+/// State shared by both directions of a stream.
 struct Link {
     caller: &'static Process,
     callee: &'static Process,
@@ -132,7 +132,7 @@ impl Link {
             && !has(NetFault::Firewall { from: caller, to: callee })
     }
 
-    /// Whether `own` can tell that the stream is broken.
+    /// Whether `own` can detect that the stream is broken.
     fn is_broken_for(&self, own: &Process, peer: &Process) -> bool {
         let is_broken = self.is_reset.load(Relaxed) || peer.is_dead();
         is_broken && self.carries(peer, own) && !has(NetFault::Off(peer.machine))
