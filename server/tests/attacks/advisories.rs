@@ -21,8 +21,8 @@ async fn allowed_without_a_token(program: &Path) -> Vec<&'static str> {
     let nobody = fixture.nobody();
     let alarm = |action| pb::AlarmRequest { action, member_id: 1, alarm: 1 };
     let mut answered = Vec::new();
-    let mut note = |name, is_answered| {
-        if is_answered {
+    let mut note = |name, has_response| {
+        if has_response {
             answered.push(name);
         }
     };
@@ -154,7 +154,12 @@ async fn ghsa_xg4h_6gfc_h4m8_watch_without_end() {
 }
 
 /// A single member. In `flags`, `{}` is replaced by its client port and `{2}` by a second port.
-fn lone(program: &Path, folder: &Path, name: &str, flags: &[String]) -> (Process, u16, u16) {
+fn start_single_node(
+    program: &Path,
+    dir: &Path,
+    name: &str,
+    flags: &[String],
+) -> (Process, u16, u16) {
     let ports = free_ports(3).unwrap();
     let fill = |flag: &String| {
         let flag = flag.replace("{}", &ports[0].to_string());
@@ -163,14 +168,14 @@ fn lone(program: &Path, folder: &Path, name: &str, flags: &[String]) -> (Process
     let peer = format!("http://127.0.0.1:{}", ports[2]);
     let mut arguments = vec![
         format!("--name={name}"),
-        format!("--data-dir={}", folder.join(name).display()),
+        format!("--data-dir={}", dir.join(name).display()),
         format!("--listen-peer-urls={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
         format!("--initial-cluster={name}={peer}"),
         format!("--advertise-client-urls=https://127.0.0.1:{}", ports[0]),
     ];
     arguments.extend(flags.iter().map(fill));
-    let mut process = Process::new(name, folder, program, &arguments);
+    let mut process = Process::new(name, dir, program, &arguments);
     process.start().unwrap();
     process.wait_ready(TIMEOUT).unwrap();
     (process, ports[0], ports[1])
@@ -202,8 +207,8 @@ fn is_served(pki: &Pki, pair: &Pair, grpc: u16, http: u16) -> (bool, bool) {
 /// binary has both the flag and the bug, so the control is that the same certificate is accepted without the list.
 #[test]
 fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let (good, revoked) = (pki.client("good").unwrap(), pki.client("revoked").unwrap());
     let list = pki.revoke("list.pem", &[&revoked]).unwrap();
@@ -215,10 +220,10 @@ fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
         format!("--trusted-ca-file={}", pki.ca().display()),
         "--client-cert-auth".to_owned(),
     ];
-    let (_unlisted, grpc, http) = lone(&ours(), folder.path(), "unlisted", &flags);
+    let (_unlisted, grpc, http) = start_single_node(&ours(), dir.path(), "unlisted", &flags);
     assert_eq!(is_served(&pki, &revoked, grpc, http), (true, true), "the attack does not work");
     flags.push(format!("--client-crl-file={}", list.display()));
-    let (_listed, grpc, http) = lone(&ours(), folder.path(), "listed", &flags);
+    let (_listed, grpc, http) = start_single_node(&ours(), dir.path(), "listed", &flags);
     assert_eq!(is_served(&pki, &good, grpc, http), (true, true));
     assert_eq!(is_served(&pki, &revoked, grpc, http), (false, false));
 }
@@ -226,8 +231,8 @@ fn ghsa_3wh4_j44w_pg92_revoked_certificate_on_the_grpc_listener() {
 /// GHSA-6vch-q96h-7gc3: unfinished TLS handshakes are kept forever. Quorate closes them, but the old etcd does not.
 #[test]
 fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let flags = [
         "--listen-client-urls=https://127.0.0.1:{}".to_owned(),
@@ -239,9 +244,9 @@ fn ghsa_6vch_q96h_7gc3_half_open_handshakes() {
         stream.write_all(&[0x16, 3, 1, 2, 0, 1, 0, 1, 0xfc, 3, 3]).unwrap();
         stream
     };
-    let (_old, port, _) = lone(&old_etcd(), folder.path(), "old", &flags);
+    let (_old, port, _) = start_single_node(&old_etcd(), dir.path(), "old", &flags);
     let mut held = begun(port);
-    let (_ours, port, _) = lone(&ours(), folder.path(), "ours", &flags);
+    let (_ours, port, _) = start_single_node(&ours(), dir.path(), "ours", &flags);
     let mut ended = begun(port);
     ended.set_read_timeout(Some(TIMEOUT)).unwrap();
     // A TLS alert may arrive before the connection closes.

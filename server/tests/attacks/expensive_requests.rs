@@ -24,16 +24,16 @@ async fn until_served<T, F: Future<Output = Result<T, tonic::Status>>>(call: imp
 #[tokio::test]
 async fn the_deepest_transaction_can_be_replayed() {
     let mut fixture = Fixture::start(&ours(), 3, &[]);
-    let mut taken = Vec::new();
+    let mut accepted = Vec::new();
     for levels in 40..=52 {
         for innermost in [pb::TxnRequest::default(), always(vec![Op::RequestPut(put("a", "b"))])] {
             let at = levels % 3;
             if fixture.nobody_at(at).txn(nested(innermost, levels)).await.is_ok() {
-                taken.push(levels);
+                accepted.push(levels);
             }
         }
     }
-    assert!(taken.contains(&40) && !taken.contains(&52), "{taken:?}");
+    assert!(accepted.contains(&40) && !accepted.contains(&52), "{accepted:?}");
     for member in 0..3 {
         fixture.nobody_at(member).put("a", "b").await.unwrap();
     }

@@ -30,16 +30,16 @@ pub fn old_etcd() -> PathBuf {
 /// A cluster without TLS.
 pub struct Fixture {
     pub cluster: Cluster,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Fixture {
     pub fn start(program: &Path, members: usize, extra: &[&str]) -> Fixture {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let mut all = vec!["--bcrypt-cost=4".to_owned()];
         all.extend(extra.iter().map(|flag| (*flag).to_owned()));
-        let plan = Plan { program, members, folder: folder.path(), extra: &all };
-        Fixture { cluster: Cluster::start(&plan).unwrap(), _folder: folder }
+        let plan = Plan { program, members, folder: dir.path(), extra: &all };
+        Fixture { cluster: Cluster::start(&plan).unwrap(), _dir: dir }
     }
 
     /// An anonymous client of a member.

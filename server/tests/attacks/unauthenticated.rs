@@ -107,14 +107,14 @@ async fn first_response(caller: &Caller, path: &str) -> (Option<Code>, String) {
     } else {
         client.streaming(caller.request(unary), path_and_query, Raw).await
     };
-    let said = match answer {
+    let output = match answer {
         Err(status) => Err(status),
         Ok(answer) => {
             let mut stream = answer.into_inner();
             tokio::time::timeout(TIMEOUT, stream.message()).await.unwrap()
         }
     };
-    match said {
+    match output {
         Err(status) => (Some(status.code()), status.message().to_owned()),
         Ok(message) => (None, String::from_utf8_lossy(&message.unwrap_or_default()).into_owned()),
     }
@@ -130,11 +130,11 @@ async fn every_rpc_requires_authentication() {
     let mut open = Vec::new();
     for member in 0..3 {
         let nobody = fixture.nobody_at(member);
-        let stranger =
+        let foreign_token =
             Caller { token: Some("abcdefghijklmnop.1".to_owned()), ..fixture.nobody_at(member) };
         for (who, caller, refusal) in [
             ("nobody", nobody, "etcdserver: user name is empty"),
-            ("stranger", stranger, "etcdserver: invalid auth token"),
+            ("stranger", foreign_token, "etcdserver: invalid auth token"),
         ] {
             for path in &paths {
                 let (code, text) = first_response(&caller, path).await;

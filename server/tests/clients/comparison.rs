@@ -17,9 +17,9 @@ const TRIES: usize = 3;
 
 /// Fails unless every check succeeds on both servers with the same output.
 pub fn compare(client: Client) {
-    if let Some(known) = ProgramOutput::written_down(client).filter(|_| thorough(true, false)) {
+    if let Some(known) = ProgramOutput::load_cached(client).filter(|_| thorough(true, false)) {
         let ours = fixture::run(client, ours());
-        match judge(client, &ours, &known) {
+        match check_outputs(client, &ours, &known) {
             Ok(()) => return,
             Err(report) => println!("once more, with etcd itself, after:\n{report}"),
         }
@@ -46,19 +46,23 @@ fn try_once(client: Client) -> Result<(), String> {
         let ours = fixture::run(client, ours());
         (theirs.join().unwrap(), ours)
     });
-    judge(client, &ours, &theirs)?;
-    theirs.write_down(client);
+    check_outputs(client, &ours, &theirs)?;
+    theirs.save_to_cache(client);
     Ok(())
 }
 
-fn judge(client: Client, ours: &ProgramOutput, theirs: &ProgramOutput) -> Result<(), String> {
+fn check_outputs(
+    client: Client,
+    ours: &ProgramOutput,
+    theirs: &ProgramOutput,
+) -> Result<(), String> {
     let differences = differences(ours, theirs);
     let name = client.name();
     if !differences.is_empty() {
         return Err(format!("{name}:\n{}\n{}", differences.join("\n"), ours.end()));
     }
-    let is_good = |told: &ProgramOutput| {
-        told.is_success && told.lines.iter().all(|line| line.starts_with("ok "))
+    let is_good = |output: &ProgramOutput| {
+        output.is_success && output.lines.iter().all(|line| line.starts_with("ok "))
     };
     if !is_good(theirs) || !is_good(ours) {
         return Err(format!("{name}: {ours:?}\n{theirs:?}"));
@@ -71,25 +75,25 @@ impl ProgramOutput {
     /// The cache file. It is in the program's build directory, whose name changes with its sources.
     fn file(client: Client) -> Option<PathBuf> {
         // `CLIENTS_ONLY` selects a subset of the checks for debugging.
-        let is_whole = std::env::var_os("CLIENTS_ONLY").is_none();
+        let is_full_run = std::env::var_os("CLIENTS_ONLY").is_none();
         let name = format!("said-with-etcd-{:?}", client.measure());
-        client.folder().ok().filter(|_| is_whole).map(|folder| folder.join(name))
+        client.folder().ok().filter(|_| is_full_run).map(|dir| dir.join(name))
     }
 
-    fn written_down(client: Client) -> Option<Self> {
+    fn load_cached(client: Client) -> Option<Self> {
         let text = fs::read_to_string(Self::file(client)?).ok()?;
         let lines = text.lines().map(str::to_owned).collect();
         Some(Self { lines, errors: String::new(), is_success: true })
     }
 
     /// If this fails, the next run uses etcd again.
-    fn write_down(&self, client: Client) {
+    fn save_to_cache(&self, client: Client) {
         let _ = Self::file(client).map(|file| fs::write(file, self.lines.join("\n")));
     }
 }
 
 fn differences(ours: &ProgramOutput, theirs: &ProgramOutput) -> Vec<String> {
-    let set = |told: &ProgramOutput| told.lines.iter().cloned().collect::<BTreeSet<_>>();
+    let set = |output: &ProgramOutput| output.lines.iter().cloned().collect::<BTreeSet<_>>();
     let (here, there) = (set(ours), set(theirs));
     let only = |a: &BTreeSet<String>, b: &BTreeSet<String>, who: &str| {
         a.difference(b).map(|line| format!("{who}: {line}")).collect::<Vec<_>>()

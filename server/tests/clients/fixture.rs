@@ -38,23 +38,23 @@ impl ProgramOutput {
 
 /// Starts three members of `server`, runs the program to its end, and stops everything.
 pub fn run(client: Client, server: &Path) -> ProgramOutput {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     for name in ["machine", "root"] {
         pki.client(name).unwrap();
     }
     let flags = if client == Client::PythonV2 { &FLAGS_OF_V2[..] } else { &FLAGS };
     let extra: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
-    let plan = Plan { program: server, members: 3, folder: folder.path(), extra: &extra };
+    let plan = Plan { program: server, members: 3, folder: dir.path(), extra: &extra };
     let mut fixture = Fixture {
         cluster: Cluster::start_tls(&plan, &pki).unwrap(),
         restored: Vec::new(),
-        folder: folder.path(),
+        dir: dir.path(),
     };
     let mut command = client.command();
     command.arg(format!("--endpoints={}", fixture.cluster.client_urls().join(",")));
-    command.arg(format!("--pki={}", folder.path().join("pki").display()));
-    command.arg(format!("--folder={}", folder.path().display()));
+    command.arg(format!("--pki={}", dir.path().join("pki").display()));
+    command.arg(format!("--folder={}", dir.path().display()));
     if let Some(only) = std::env::var_os("CLIENTS_ONLY") {
         command.arg("--only").arg(only);
     }
@@ -65,13 +65,13 @@ struct Fixture<'a> {
     cluster: Cluster,
     /// etcd members started from restored snapshots.
     restored: Vec<Process>,
-    folder: &'a Path,
+    dir: &'a Path,
 }
 
 impl Fixture<'_> {
     /// Serves the program's requests until it exits.
     fn serve(&mut self, mut command: Command) -> ProgramOutput {
-        let errors = self.folder.join("program.err");
+        let errors = self.dir.join("program.err");
         command.stdin(Stdio::piped()).stdout(Stdio::piped());
         command.stderr(std::fs::File::create(&errors).unwrap());
         let mut program = command.spawn().unwrap();
@@ -112,7 +112,7 @@ impl Fixture<'_> {
     /// Restores a snapshot with etcd's own tool and starts etcd on it.
     fn restore(&mut self, file: &str) -> anyhow::Result<String> {
         let name = format!("restored-{}", self.restored.len());
-        let data_dir = self.folder.join(&name);
+        let data_dir = self.dir.join(&name);
         let ports = free_ports(2)?;
         let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
         let common = [
@@ -122,8 +122,12 @@ impl Fixture<'_> {
             format!("--initial-advertise-peer-urls={peer}"),
         ];
         let mut etcdutl = Command::new(reference(Version::V3_7_4, "etcdutl"));
-        let made = etcdutl.args(["snapshot", "restore", file]).args(&common).output()?;
-        anyhow::ensure!(made.status.success(), "{}", String::from_utf8_lossy(&made.stderr));
+        let restore_output = etcdutl.args(["snapshot", "restore", file]).args(&common).output()?;
+        anyhow::ensure!(
+            restore_output.status.success(),
+            "{}",
+            String::from_utf8_lossy(&restore_output.stderr)
+        );
         let urls = [
             format!("--listen-client-urls={client}"),
             format!("--advertise-client-urls={client}"),
@@ -131,7 +135,7 @@ impl Fixture<'_> {
         ];
         let flags = [&common[..], &urls].concat();
         let etcd = reference(Version::V3_7_4, "etcd");
-        let mut process = Process::new(&name, self.folder, &etcd, &flags);
+        let mut process = Process::new(&name, self.dir, &etcd, &flags);
         process.start()?;
         process.wait_ready(READY_MAX)?;
         self.restored.push(process);

@@ -35,27 +35,27 @@ esac
 "#;
 
 /// The hosts on which the guide is followed.
-pub struct Machines {
-    pub folder: tempfile::TempDir,
+pub struct Hosts {
+    pub dir: tempfile::TempDir,
     pub hosts: [String; 3],
 }
 
-impl Machines {
-    pub fn new() -> Machines {
-        let folder = tempfile::tempdir().unwrap();
+impl Hosts {
+    pub fn new() -> Hosts {
+        let dir = tempfile::tempdir().unwrap();
         for name in ["certs", "store", "bin", "1", "2", "3"] {
-            fs::create_dir(folder.path().join(name)).unwrap();
+            fs::create_dir(dir.path().join(name)).unwrap();
         }
-        let systemctl = folder.path().join("bin/systemctl");
+        let systemctl = dir.path().join("bin/systemctl");
         fs::write(&systemctl, SYSTEMCTL).unwrap();
         fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
         // The guide uses etcd's fixed ports, so concurrent runs need different addresses.
         let [.., high, low] = std::process::id().to_be_bytes();
-        Machines { folder, hosts: [1, 2, 3].map(|n| format!("127.{high}.{low}.{n}")) }
+        Hosts { dir, hosts: [1, 2, 3].map(|n| format!("127.{high}.{low}.{n}")) }
     }
 
-    fn folder(&self, n: usize) -> PathBuf {
-        self.folder.path().join(n.to_string())
+    fn dir(&self, n: usize) -> PathBuf {
+        self.dir.path().join(n.to_string())
     }
 
     fn on_all(&self, one: impl Fn(usize, &str) -> String, between: &str) -> String {
@@ -65,10 +65,10 @@ impl Machines {
 
     /// Runs commands on host `n`.
     pub fn run(&self, n: usize, commands: &str) -> String {
-        let (all, own) = (self.folder.path(), self.folder(n));
+        let (all, own) = (self.dir.path(), self.dir(n));
         let etcdctl = reference(Version::V3_7_4, "etcdctl");
-        let programs = [&all.join("bin"), folder_of(Path::new(SERVER)), folder_of(&etcdctl)];
-        let programs = programs.map(|folder| folder.display().to_string()).join(":");
+        let programs = [&all.join("bin"), dir_of(Path::new(SERVER)), dir_of(&etcdctl)];
+        let programs = programs.map(|dir| dir.display().to_string()).join(":");
         let output = Command::new("bash")
             .args(["-euxo", "pipefail", "-c", commands])
             .env("PATH", format!("{programs}:{}", std::env::var("PATH").unwrap()))
@@ -92,9 +92,9 @@ impl Machines {
     /// Runs a section's commands on the first host, or on all hosts concurrently.
     pub fn follow(&self, heading: &str) {
         for block in shell_blocks(GUIDE, heading) {
-            let machines = if block.note == "each" { 1..=3 } else { 1..=1 };
+            let nodes = if block.note == "each" { 1..=3 } else { 1..=1 };
             thread::scope(|scope| {
-                for n in machines {
+                for n in nodes {
                     let commands = &block.commands;
                     scope.spawn(move || self.run(n, commands));
                 }
@@ -118,40 +118,40 @@ impl Machines {
     /// Sends SIGKILL to every running member.
     fn lose_all(&self) {
         for n in 1..=3 {
-            if let Ok(pid) = fs::read_to_string(self.folder(n).join("pid")) {
+            if let Ok(pid) = fs::read_to_string(self.dir(n).join("pid")) {
                 Command::new("kill").args(["-9", pid.trim()]).output().ok();
             }
         }
     }
 }
 
-fn folder_of(program: &Path) -> &Path {
+fn dir_of(program: &Path) -> &Path {
     program.parent().unwrap()
 }
 
-impl Drop for Machines {
+impl Drop for Hosts {
     fn drop(&mut self) {
         self.lose_all();
     }
 }
 
-/// Installs a cluster, loses it and restores it. Existing watchers are told to list again.
+/// Installs a cluster, loses it and restores it. Existing watchers receive an error that makes them list again.
 #[test]
 fn the_guide_works() {
-    let machines = Machines::new();
-    machines.follow("Three members");
-    machines.follow("Check the cluster's health");
-    machines.etcdctl("put /registry/pods/default/early 1");
-    machines.follow("Backups");
-    let seen = machines.revision();
-    machines.etcdctl("put /registry/pods/default/late 1");
+    let nodes = Hosts::new();
+    nodes.follow("Three members");
+    nodes.follow("Check the cluster's health");
+    nodes.etcdctl("put /registry/pods/default/early 1");
+    nodes.follow("Backups");
+    let seen = nodes.revision();
+    nodes.etcdctl("put /registry/pods/default/late 1");
 
-    machines.lose_all();
-    machines.follow("When the quorum is lost");
-    let pods = machines.etcdctl("get /registry/pods/ --prefix --keys-only");
+    nodes.lose_all();
+    nodes.follow("When the quorum is lost");
+    let pods = nodes.etcdctl("get /registry/pods/ --prefix --keys-only");
     assert_eq!(pods.trim(), "/registry/pods/default/early");
-    assert!(machines.revision() > seen + 1_000_000, "{}", machines.revision());
+    assert!(nodes.revision() > seen + 1_000_000, "{}", nodes.revision());
     let watch = format!("watch /registry/ --prefix --rev {} 2>&1 || true", seen + 1);
-    let informer = machines.etcdctl(&watch);
+    let informer = nodes.etcdctl(&watch);
     assert!(informer.contains("required revision has been compacted"), "{informer}");
 }

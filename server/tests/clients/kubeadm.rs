@@ -6,27 +6,27 @@ use std::path::PathBuf;
 
 use testbed::Client;
 
-use super::guide::{GUIDE, Machines};
+use super::guide::{GUIDE, Hosts};
 
 /// A control plane host.
-struct Plane<'a> {
-    machines: &'a Machines,
+struct ControlPlane<'a> {
+    nodes: &'a Hosts,
     /// Replaces `/etc/kubernetes`.
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
-impl<'a> Plane<'a> {
+impl<'a> ControlPlane<'a> {
     /// Puts the client certificates where the guide says.
-    fn new(machines: &'a Machines) -> Self {
-        let folder = machines.folder.path().join("kubernetes");
-        fs::create_dir_all(folder.join("pki/etcd")).unwrap();
+    fn new(nodes: &'a Hosts) -> Self {
+        let dir = nodes.dir.path().join("kubernetes");
+        fs::create_dir_all(dir.join("pki/etcd")).unwrap();
         let files = ["ca.crt", "apiserver-etcd-client.crt", "apiserver-etcd-client.key"];
         for (from, to) in files.iter().zip(["etcd/ca.crt", files[1], files[2]]) {
-            let from = machines.folder.path().join("certs").join(from);
-            fs::copy(from, folder.join("pki").join(to)).unwrap();
+            let from = nodes.dir.path().join("certs").join(from);
+            fs::copy(from, dir.join("pki").join(to)).unwrap();
         }
-        let plane = Self { machines, folder };
-        fs::write(plane.folder.join("config.yaml"), plane.configuration()).unwrap();
+        let plane = Self { nodes, dir };
+        fs::write(plane.dir.join("config.yaml"), plane.configuration()).unwrap();
         plane
     }
 
@@ -35,14 +35,13 @@ impl<'a> Plane<'a> {
     fn configuration(&self) -> String {
         let (_, rest) = GUIDE.split_once("```yaml\n").unwrap();
         let (manual, _) = rest.split_once("```").unwrap();
-        let (network, folder) =
-            (self.machines.hosts[0].strip_suffix('1').unwrap(), self.folder.display());
+        let (network, dir) = (self.nodes.hosts[0].strip_suffix('1').unwrap(), self.dir.display());
         let manual =
-            manual.replace("10.0.0.", network).replace("/etc/kubernetes", &folder.to_string());
+            manual.replace("10.0.0.", network).replace("/etc/kubernetes", &dir.to_string());
         format!(
             "{manual}kubernetesVersion: v1.37.2\n---\napiVersion: kubeadm.k8s.io/v1beta4\nkind: InitConfiguration\n\
              localAPIEndpoint: {{advertiseAddress: 10.0.0.9}}\n\
-             nodeRegistration: {{name: localhost, criSocket: 'unix://{folder}/none.sock'}}\n"
+             nodeRegistration: {{name: localhost, criSocket: 'unix://{dir}/none.sock'}}\n"
         )
     }
 
@@ -50,15 +49,15 @@ impl<'a> Plane<'a> {
     fn phase(&self, words: &[&str]) -> String {
         let mut kubeadm = Client::Kubeadm.command();
         kubeadm.args(["init", "phase"]).args(words).arg("--dry-run");
-        kubeadm.arg("--config").arg(self.folder.join("config.yaml"));
-        let output = kubeadm.env("KUBEADM_INIT_DRYRUN_DIR", &self.folder).output().unwrap();
+        kubeadm.arg("--config").arg(self.dir.join("config.yaml"));
+        let output = kubeadm.env("KUBEADM_INIT_DRYRUN_DIR", &self.dir).output().unwrap();
         [output.stdout, output.stderr].map(|part| String::from_utf8(part).unwrap()).concat()
     }
 
     /// The API server's etcd flags, converted to etcdctl's.
     fn store_flags(&self) -> String {
         self.phase(&["control-plane", "apiserver"]);
-        let manifest = fs::read_to_string(self.folder.join("kube-apiserver.yaml")).unwrap();
+        let manifest = fs::read_to_string(self.dir.join("kube-apiserver.yaml")).unwrap();
         let flags = manifest.lines().filter_map(|line| line.trim().strip_prefix("- --etcd-"));
         let names = [
             ("cafile", "cacert"),
@@ -77,14 +76,14 @@ impl<'a> Plane<'a> {
 
 #[test]
 fn kubeadm_uses_the_cluster() {
-    let machines = Machines::new();
-    machines.follow("Three members");
-    let plane = Plane::new(&machines);
-    let said = plane.phase(&["preflight", "-v=1"]);
-    let is_looked_at = said.contains("validating the external etcd version");
-    assert!(is_looked_at && !said.contains("ERROR ExternalEtcdVersion"), "{said}");
+    let nodes = Hosts::new();
+    nodes.follow("Three members");
+    let plane = ControlPlane::new(&nodes);
+    let printed = plane.phase(&["preflight", "-v=1"]);
+    let was_checked = printed.contains("validating the external etcd version");
+    assert!(was_checked && !printed.contains("ERROR ExternalEtcdVersion"), "{printed}");
 
     let flags = plane.store_flags();
-    let healthy = machines.run(1, &format!("etcdctl {flags} endpoint health 2>&1"));
+    let healthy = nodes.run(1, &format!("etcdctl {flags} endpoint health 2>&1"));
     assert_eq!(healthy.matches("is healthy").count(), 3, "{flags}: {healthy}");
 }

@@ -14,23 +14,23 @@ use testbed::{Process, free_ports};
 
 use super::fixture::{READY_MAX, SERVER};
 
-const ENDS_WITHIN: Duration = Duration::from_secs(60);
+const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A single-node cluster. A test can override its flags, because the last one wins.
 pub struct SingleNode {
-    folder: TempDir,
+    dir: TempDir,
     flags: Vec<String>,
 }
 
 impl SingleNode {
     pub fn new() -> SingleNode {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(2).unwrap();
         let (client, peer) =
             (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
         let flags = [
             ("name", "m1".to_owned()),
-            ("data-dir", folder.path().join("data").to_string_lossy().into_owned()),
+            ("data-dir", dir.path().join("data").to_string_lossy().into_owned()),
             ("listen-client-urls", client.clone()),
             ("advertise-client-urls", client),
             ("listen-peer-urls", peer.clone()),
@@ -38,7 +38,7 @@ impl SingleNode {
             ("initial-cluster", format!("m1={peer}")),
         ];
         let flags = flags.map(|(flag, value)| format!("--{flag}={value}")).into();
-        SingleNode { folder, flags }
+        SingleNode { dir, flags }
     }
 
     /// The client address.
@@ -49,13 +49,13 @@ impl SingleNode {
     }
 
     pub fn data(&self) -> PathBuf {
-        self.folder.path().join("data")
+        self.dir.path().join("data")
     }
 
     fn process(&self, extra: &[&str]) -> Process {
         let flags: Vec<String> =
             self.flags.iter().cloned().chain(extra.iter().map(|&f| f.to_owned())).collect();
-        Process::new("m1", self.folder.path(), Path::new(SERVER), &flags)
+        Process::new("m1", self.dir.path(), Path::new(SERVER), &flags)
     }
 
     /// Starts the member and waits until it is ready.
@@ -68,9 +68,9 @@ impl SingleNode {
 
     /// A stopped member that has data.
     pub fn with_data() -> SingleNode {
-        let lone = SingleNode::new();
-        lone.run_once();
-        lone
+        let node = SingleNode::new();
+        node.run_once();
+        node
     }
 
     fn run_once(&self) {
@@ -80,34 +80,34 @@ impl SingleNode {
     }
 
     /// Asserts that startup fails and leaves the data unchanged.
-    fn refuses(&self, extra: &[&str], words: &[&str]) {
+    fn assert_fails_unchanged(&self, extra: &[&str], expected: &[&str]) {
         let before = tree(&self.data());
-        self.is_refused(extra, words);
+        self.assert_fails_cleanly(extra, expected);
         assert!(before == tree(&self.data()), "the data have changed");
     }
 
-    /// Asserts that startup fails with one line that contains `words`.
-    pub fn is_refused(&self, extra: &[&str], words: &[&str]) {
-        let text = self.fails(extra, words);
+    /// Asserts that startup fails with one line that contains `expected`.
+    pub fn assert_fails_cleanly(&self, extra: &[&str], expected: &[&str]) {
+        let text = self.fail_before_serving(extra, expected);
         assert!(!text.contains("panicked"), "{text}");
     }
 
     /// The same, but allows other output before that line.
-    fn fails(&self, extra: &[&str], words: &[&str]) -> String {
-        let text = self.ends(extra, words);
+    fn fail_before_serving(&self, extra: &[&str], expected: &[&str]) -> String {
+        let text = self.run_until_failure(extra, expected);
         assert!(!text.contains("ready to serve client requests"), "{text}");
         text
     }
 
     /// The same, but the failure may occur after the member has started serving.
-    fn ends(&self, extra: &[&str], words: &[&str]) -> String {
+    fn run_until_failure(&self, extra: &[&str], expected: &[&str]) -> String {
         let mut process = self.process(extra);
         process.start().unwrap();
         let log = process.log.clone();
         let (sender, ended) = std::sync::mpsc::channel();
         let pid = process.pid().unwrap();
         std::thread::spawn(move || sender.send(process.wait()));
-        let Ok(status) = ended.recv_timeout(ENDS_WITHIN) else {
+        let Ok(status) = ended.recv_timeout(EXIT_TIMEOUT) else {
             Command::new("kill").args(["-9", &pid.to_string()]).status().unwrap();
             panic!("the member is still running:\n{}", fs::read_to_string(log).unwrap());
         };
@@ -117,7 +117,7 @@ impl SingleNode {
         let lines: Vec<String> = text.lines().filter_map(fatal_error).collect();
         let [line] = &lines[..] else { panic!("expected exactly one error line:\n{text}") };
         println!("{line}");
-        for word in words {
+        for word in expected {
             assert!(line.contains(word), "{word:?} is missing in: {line}");
         }
         assert_eq!(repeated(line), None, "repeated in: {line}");
@@ -136,19 +136,20 @@ fn fatal_error(line: &str) -> Option<String> {
 
 /// Finds five consecutive non-numeric words that occur twice, which indicates a repeated cause or hint.
 fn repeated(line: &str) -> Option<String> {
-    let words: Vec<&str> =
+    let expected: Vec<&str> =
         line.split_whitespace().map(|word| word.trim_matches([',', ';', ':', '.'])).collect();
-    let runs: Vec<String> = words.windows(5).map(|run| run.join(" ")).collect();
-    let is_words = |run: &str| !run.contains(|c: char| c.is_ascii_digit());
-    let twice = runs.iter().enumerate().find(|(n, run)| is_words(run) && runs[..*n].contains(run));
+    let runs: Vec<String> = expected.windows(5).map(|run| run.join(" ")).collect();
+    let has_no_digits = |run: &str| !run.contains(|c: char| c.is_ascii_digit());
+    let twice =
+        runs.iter().enumerate().find(|(n, run)| has_no_digits(run) && runs[..*n].contains(run));
     let restarts = line.to_lowercase().matches("restart the member").count();
     twice.map(|(_, run)| run.clone()).or_else(|| (restarts > 1).then(|| "restart".to_owned()))
 }
 
 /// Every file under a directory, with its contents.
-fn tree(folder: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
+fn tree(dir: &Path) -> BTreeMap<PathBuf, Option<Vec<u8>>> {
     let mut all = BTreeMap::new();
-    for entry in fs::read_dir(folder).into_iter().flatten() {
+    for entry in fs::read_dir(dir).into_iter().flatten() {
         let path = entry.unwrap().path();
         if path.is_dir() {
             all.extend(tree(&path));
@@ -167,76 +168,85 @@ fn flip(file: &Path, at: usize) {
     fs::write(file, bytes).unwrap();
 }
 
-fn first_file(folder: &Path, extension: &str) -> PathBuf {
-    let all = tree(folder);
-    let is_wanted = |path: &&PathBuf| path.extension().is_some_and(|found| found == extension);
-    all.keys().find(is_wanted).unwrap_or_else(|| panic!("no .{extension} in {folder:?}")).clone()
+fn first_file(dir: &Path, extension: &str) -> PathBuf {
+    let all = tree(dir);
+    let is_match = |path: &&PathBuf| path.extension().is_some_and(|found| found == extension);
+    all.keys().find(is_match).unwrap_or_else(|| panic!("no .{extension} in {dir:?}")).clone()
 }
 
 #[test]
 fn unknown_flag() {
-    SingleNode::new().refuses(&["--no-such-flag=1"], &["no-such-flag", "--help"]);
+    SingleNode::new().assert_fails_unchanged(&["--no-such-flag=1"], &["no-such-flag", "--help"]);
 }
 
 /// The error names the port, and existing data is unchanged.
 #[test]
 fn used_port() {
-    let lone = SingleNode::with_data();
+    let node = SingleNode::with_data();
     let held = TcpListener::bind("127.0.0.1:0").unwrap();
     let port = held.local_addr().unwrap().port();
     let url = format!("--listen-client-urls=http://127.0.0.1:{port}");
-    lone.refuses(&[&url], &[&port.to_string(), "choose another port"]);
+    node.assert_fails_unchanged(&[&url], &[&port.to_string(), "choose another port"]);
 }
 
 /// `--initial-cluster` lacks this member or lists a different peer URL for it.
 #[test]
 fn mismatched_initial_cluster() {
-    let lone = SingleNode::new();
-    lone.refuses(&["--initial-cluster=other=http://127.0.0.1:1"], &["initial-cluster", "Make"]);
-    lone.refuses(&["--initial-cluster=m1=http://127.0.0.1:1"], &["initial-cluster", "Make"]);
-    assert!(!lone.data().exists(), "a refused start leaves no trace");
+    let node = SingleNode::new();
+    node.assert_fails_unchanged(
+        &["--initial-cluster=other=http://127.0.0.1:1"],
+        &["initial-cluster", "Make"],
+    );
+    node.assert_fails_unchanged(
+        &["--initial-cluster=m1=http://127.0.0.1:1"],
+        &["initial-cluster", "Make"],
+    );
+    assert!(!node.data().exists(), "a refused start leaves no trace");
 }
 
 /// Joining a cluster to which this member was not added creates no files.
 #[test]
 fn wrong_cluster() {
-    let (lone, other) = (SingleNode::new(), SingleNode::new());
+    let (node, other) = (SingleNode::new(), SingleNode::new());
     let mut running = other.process(&[]);
     running.start().unwrap();
     running.wait_ready(READY_MAX).unwrap();
-    let peer = |lone: &SingleNode| {
+    let peer = |node: &SingleNode| {
         let flag =
-            lone.flags.iter().find_map(|flag| flag.strip_prefix("--initial-advertise-peer-urls="));
+            node.flags.iter().find_map(|flag| flag.strip_prefix("--initial-advertise-peer-urls="));
         flag.unwrap().to_owned()
     };
-    let cluster = format!("--initial-cluster=m1={},m2={}", peer(&lone), peer(&other));
-    let words = ["member count is unequal", "member add"];
-    lone.refuses(&[&cluster, "--initial-cluster-state=existing"], &words);
-    assert!(!lone.data().exists(), "a refused start leaves no trace");
+    let cluster = format!("--initial-cluster=m1={},m2={}", peer(&node), peer(&other));
+    let expected = ["member count is unequal", "member add"];
+    node.assert_fails_unchanged(&[&cluster, "--initial-cluster-state=existing"], &expected);
+    assert!(!node.data().exists(), "a refused start leaves no trace");
     assert!(running.is_running());
 }
 
 /// A byte is flipped after the WAL's first frame. The error says where and what to do.
 #[test]
 fn damaged_log() {
-    let lone = SingleNode::with_data();
-    let log = first_file(&lone.data(), "wal");
+    let node = SingleNode::with_data();
+    let log = first_file(&node.data(), "wal");
     // The CRC record takes about the first 16 bytes, and the metadata follows.
     flip(&log, 40);
-    lone.refuses(&[], &[&log.file_name().unwrap().to_string_lossy(), "offset", "Restore"]);
+    node.assert_fails_unchanged(
+        &[],
+        &[&log.file_name().unwrap().to_string_lossy(), "offset", "Restore"],
+    );
 }
 
 /// The database is unreadable.
 #[test]
 fn damaged_state() {
-    let lone = SingleNode::with_data();
-    let files = tree(&lone.data().join("member/snap"));
+    let node = SingleNode::with_data();
+    let files = tree(&node.data().join("member/snap"));
     let state = files.iter().filter(|(_, content)| content.is_some());
     let (state, _) = state.max_by_key(|(_, content)| content.as_ref().map(Vec::len)).unwrap();
     let mut bytes = fs::read(state).unwrap();
     bytes[..4096].fill(0xa5);
     fs::write(state, bytes).unwrap();
-    lone.refuses(&[], &["snap", "restore from a snapshot"]);
+    node.assert_fails_unchanged(&[], &["snap", "restore from a snapshot"]);
 }
 
 /// The WAL and the database are from different clusters. Nothing is lost: the member starts again with its own WAL.
@@ -247,17 +257,17 @@ fn mixed_data_dirs() {
     for _ in 0..2 {
         one.run_once();
     }
-    refuse_log_of(&one, &other);
-    refuse_log_of(&other, &one);
+    assert_rejects_wal_of(&one, &other);
+    assert_rejects_wal_of(&other, &one);
 }
 
-fn refuse_log_of(one: &SingleNode, other: &SingleNode) {
-    let (log, aside) = (one.data().join("member/wal"), one.folder.path().join("wal-aside"));
+fn assert_rejects_wal_of(one: &SingleNode, other: &SingleNode) {
+    let (log, aside) = (one.data().join("member/wal"), one.dir.path().join("wal-aside"));
     fs::rename(&log, &aside).unwrap();
     let mut copy = Command::new("cp");
     copy.arg("-r").arg(other.data().join("member/wal")).arg(&log);
     assert!(copy.status().unwrap().success());
-    one.is_refused(&[], &["does not match", "restore a snapshot"]);
+    one.assert_fails_cleanly(&[], &["does not match", "restore a snapshot"]);
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&aside, &log).unwrap();
     let mut process = one.process(&[]);
@@ -268,21 +278,21 @@ fn refuse_log_of(one: &SingleNode, other: &SingleNode) {
 /// The WAL is missing, as with a forgotten mount. A member that has lost its votes and acknowledgements must not vote.
 #[test]
 fn lost_log() {
-    let lone = SingleNode::with_data();
-    let (log, aside) = (lone.data().join("member/wal"), lone.folder.path().join("wal-aside"));
+    let node = SingleNode::with_data();
+    let (log, aside) = (node.data().join("member/wal"), node.dir.path().join("wal-aside"));
     fs::rename(&log, &aside).unwrap();
-    lone.refuses(&[], &["no WAL", "--wal-dir", "add it again"]);
+    node.assert_fails_unchanged(&[], &["no WAL", "--wal-dir", "add it again"]);
     fs::create_dir(&log).unwrap();
-    lone.refuses(&[], &["no WAL"]);
+    node.assert_fails_unchanged(&[], &["no WAL"]);
 }
 
 /// As in etcd, an existing empty WAL directory is used.
 #[test]
 fn empty_wal_dir() {
-    let lone = SingleNode::new();
-    let log = lone.folder.path().join("log");
+    let node = SingleNode::new();
+    let log = node.dir.path().join("log");
     fs::create_dir(&log).unwrap();
-    let _process = lone.running(&[&format!("--wal-dir={}", log.display())]);
+    let _process = node.running(&[&format!("--wal-dir={}", log.display())]);
     first_file(&log, "wal");
 }
 
@@ -290,44 +300,44 @@ fn empty_wal_dir() {
 /// member must neither vote nor serve.
 #[test]
 fn older_log() {
-    let lone = SingleNode::new();
+    let node = SingleNode::new();
     let starts = |times: usize| {
         for _ in 0..times {
-            let mut process = lone.running(&[]);
+            let mut process = node.running(&[]);
             process.stop(READY_MAX).unwrap();
             fs::remove_file(&process.log).unwrap();
         }
     };
     starts(1);
-    let (log, older) = (lone.data().join("member/wal"), lone.folder.path().join("older"));
+    let (log, older) = (node.data().join("member/wal"), node.dir.path().join("older"));
     let copied = Command::new("cp").arg("-r").args([&log, &older]).status();
     assert!(copied.unwrap().success());
     starts(2);
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&older, &log).unwrap();
-    lone.is_refused(&[], &["has lost its tail", "add it again"]);
+    node.assert_fails_cleanly(&[], &["has lost its tail", "add it again"]);
 }
 
 /// A zeroed sector in the middle of the WAL looks like a torn write. The entries after it were acknowledged, so the member
 /// must not start without them.
 #[test]
 fn zeroed_sector() {
-    let lone = SingleNode::new();
-    let mut process = lone.running(&[]);
+    let node = SingleNode::new();
+    let mut process = node.running(&[]);
     for _ in 0..100 {
-        put_by_json(lone.client());
+        put_by_json(node.client());
     }
     // Long enough for the database to be flushed after the last write.
     std::thread::sleep(Duration::from_secs(1));
     process.kill().unwrap();
     fs::remove_file(&process.log).unwrap();
     let log =
-        fs::read_dir(lone.data().join("member/wal")).unwrap().map(|file| file.unwrap().path());
+        fs::read_dir(node.data().join("member/wal")).unwrap().map(|file| file.unwrap().path());
     let log = log.filter(|path| path.extension().is_some_and(|kind| kind == "wal")).min().unwrap();
     let used = fs::read(&log).unwrap().iter().rposition(|byte| *byte != 0).unwrap();
     let file = fs::OpenOptions::new().write(true).open(&log).unwrap();
     file.write_all_at(&[0; 512], (used / 2 / 512 * 512) as u64).unwrap();
-    lone.is_refused(&[], &["add it again"]);
+    node.assert_fails_cleanly(&[], &["add it again"]);
 }
 
 /// One put, over the JSON gateway.
@@ -344,22 +354,22 @@ pub fn put_by_json(address: &str) {
 /// After an interrupted restore, the member must not start empty in place of the restored data.
 #[test]
 fn interrupted_restore() {
-    let lone = SingleNode::new();
-    fs::create_dir_all(lone.data().join("member.tmp/snap")).unwrap();
-    lone.refuses(&[], &["was interrupted", "restore again"]);
+    let node = SingleNode::new();
+    fs::create_dir_all(node.data().join("member.tmp/snap")).unwrap();
+    node.assert_fails_unchanged(&[], &["was interrupted", "restore again"]);
 }
 
 /// Another running member holds the directory.
 #[test]
 fn data_dir_in_use() {
-    let lone = SingleNode::new();
-    let mut process = lone.running(&[]);
+    let node = SingleNode::new();
+    let mut process = node.running(&[]);
     let ports = free_ports(2).unwrap();
     let [client, peer] = ["client", "peer"].map(|kind| {
         let n = usize::from(kind == "peer");
         format!("--listen-{kind}-urls=http://127.0.0.1:{}", ports[n])
     });
-    let second = lone.process(&[&client, &peer]);
+    let second = node.process(&[&client, &peer]);
     let mut second = second;
     second.start().unwrap();
     assert!(!second.wait().unwrap().success());
@@ -369,15 +379,15 @@ fn data_dir_in_use() {
 /// The file system has no room for the database, which is first written as the member starts serving.
 #[test]
 fn full_disk() {
-    let mut lone = SingleNode::new();
-    let mount = lone.folder.path().join("small");
+    let mut node = SingleNode::new();
+    let mount = node.dir.path().join("small");
     fs::create_dir(&mount).unwrap();
     let mounted =
         Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "none"]).arg(&mount).status();
     assert!(mounted.unwrap().success(), "a full disk is tested as root");
     let _unmount = Unmount(mount.clone());
-    lone.flags.push(format!("--data-dir={}", mount.join("data").display()));
-    let text = lone.ends(&[], &["small", "disk space"]);
+    node.flags.push(format!("--data-dir={}", mount.join("data").display()));
+    let text = node.run_until_failure(&[], &["small", "disk space"]);
     assert!(!text.contains("panicked"), "{text}");
 }
 

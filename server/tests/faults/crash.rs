@@ -43,7 +43,7 @@ async fn acknowledged_writes_survive_kills() {
     load.more_writes(100).await;
     let history = load.stop().await;
     println!("{rounds} rounds, {killed} kills in {:.0?}", start.elapsed());
-    judge(&fixture, &history).await;
+    verify_members(&fixture, &history).await;
     let snapshots = fixture.cluster.members.iter();
     let snapshots = snapshots.map(|member| std::fs::read_to_string(&member.process.log).unwrap());
     let snapshots: usize = snapshots.map(|log| log.matches("applying snapshot").count()).sum();
@@ -71,7 +71,7 @@ fn shorten_logs(fixture: &mut Fixture) {
 }
 
 /// Checks the members' data against the responses that the clients received.
-pub async fn judge(fixture: &Fixture, history: &Arc<History>) {
+pub async fn verify_members(fixture: &Fixture, history: &Arc<History>) {
     let revision = query::members_agree(&fixture.urls).await;
     let mut journals = Vec::new();
     for url in &fixture.urls {
@@ -81,9 +81,9 @@ pub async fn judge(fixture: &Fixture, history: &Arc<History>) {
     assert!(journals[0] == journals[1] && journals[0] == journals[2], "members differ");
     let writes = history.writes();
     journal::holds(&journals[0], &writes).unwrap_or_else(|error| panic!("{error}"));
-    let calls = linearizable::judge(&history.calls());
+    let calls = linearizable::check_histories(&history.calls());
     println!(
-        "{} acknowledged writes, {} calls without an answer, {calls} calls judged, revision {revision}",
+        "{} acknowledged writes, {} calls without a response, {calls} calls checked, revision {revision}",
         writes.len(),
         history.unknown(),
     );

@@ -37,7 +37,7 @@ fn program() -> PathBuf {
 pub struct Fixture {
     pub cluster: Cluster,
     pub urls: Vec<String>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Fixture {
@@ -52,26 +52,26 @@ impl Fixture {
 
     /// Starts members whose syncs can be delayed or blocked with [`Fixture::disk`].
     pub fn with_faulty_disks(members: usize, extra: &[&str]) -> Fixture {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         // The shim compares this prefix with paths from /proc, which have no symbolic links.
-        let root = folder.path().canonicalize().unwrap();
+        let root = dir.path().canonicalize().unwrap();
         let shim = disk::compile_shim(&root);
         let variables =
             [("LD_PRELOAD", shim.to_str().unwrap()), ("DISK_FAULT_DIR", root.to_str().unwrap())];
-        Fixture::start_in(folder, members, extra, &variables)
+        Fixture::start_in(dir, members, extra, &variables)
     }
 
     fn start_in(
-        folder: TempDir,
+        dir: TempDir,
         members: usize,
         extra: &[&str],
         variables: &[(&str, &str)],
     ) -> Fixture {
         let extra: Vec<String> = extra.iter().map(|&flag| flag.to_owned()).collect();
-        let plan = Plan { program: &program(), members, folder: folder.path(), extra: &extra };
+        let plan = Plan { program: &program(), members, folder: dir.path(), extra: &extra };
         let cluster = Cluster::start_with_variables(&plan, variables).unwrap();
         let urls = cluster.client_urls();
-        Fixture { cluster, urls, folder }
+        Fixture { cluster, urls, dir }
     }
 
     pub fn process(&self, n: usize) -> &Process {
@@ -79,7 +79,7 @@ impl Fixture {
     }
 
     pub fn disk(&self, n: usize, component: Component) -> Disk {
-        Disk::new(self.folder.path(), &self.process(n).name, component)
+        Disk::new(self.dir.path(), &self.process(n).name, component)
     }
 
     /// Client URLs of all members except `n`.
@@ -99,7 +99,7 @@ impl Fixture {
         let client_url = unused_url();
         let mut flags = vec![
             format!("--name={name}"),
-            format!("--data-dir={}", self.folder.path().join(&name).display()),
+            format!("--data-dir={}", self.dir.path().join(&name).display()),
             format!("--listen-client-urls={client_url}"),
             format!("--advertise-client-urls={client_url}"),
             format!("--listen-peer-urls={}", new.peer_ur_ls[0]),
@@ -108,7 +108,7 @@ impl Fixture {
             "--initial-cluster-state=existing".to_owned(),
         ];
         flags.extend(extra.iter().map(|&flag| flag.to_owned()));
-        let mut process = Process::new(&name, self.folder.path(), &program(), &flags);
+        let mut process = Process::new(&name, self.dir.path(), &program(), &flags);
         process.start().unwrap();
         self.urls.push(client_url.clone());
         self.cluster.members.push(Member { process, client_url });

@@ -26,7 +26,7 @@ pub enum Operation {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Call {
-    pub act: Operation,
+    pub operation: Operation,
     pub began: Duration,
     /// `None` without a response. The operation may then take effect at any later time or never, and its result is meaningless.
     pub ended: Option<Duration>,
@@ -44,7 +44,7 @@ pub struct Acknowledged {
 pub struct History {
     origin: Instant,
     next_value: AtomicU64,
-    told: Mutex<Recorded>,
+    recorded: Mutex<Recorded>,
 }
 
 #[derive(Default)]
@@ -56,7 +56,7 @@ struct Recorded {
 
 impl Default for History {
     fn default() -> Self {
-        Self { origin: Instant::now(), next_value: AtomicU64::new(1), told: Mutex::default() }
+        Self { origin: Instant::now(), next_value: AtomicU64::new(1), recorded: Mutex::default() }
     }
 }
 
@@ -71,37 +71,41 @@ impl History {
     }
 
     /// Records an operation that has completed or timed out.
-    pub fn record(&self, key: &str, act: Operation, began: Duration, is_answered: bool) {
-        let ended = is_answered.then(|| self.now());
+    pub fn record(&self, key: &str, operation: Operation, began: Duration, has_response: bool) {
+        let ended = has_response.then(|| self.now());
         // A read without a response carries no information.
-        if is_answered || !matches!(act, Operation::Get(_)) {
-            let mut told = self.told.lock();
-            told.calls.entry(key.to_owned()).or_default().push(Call { act, began, ended });
+        if has_response || !matches!(operation, Operation::Get(_)) {
+            let mut recorded = self.recorded.lock();
+            recorded.calls.entry(key.to_owned()).or_default().push(Call {
+                operation,
+                began,
+                ended,
+            });
         }
     }
 
     pub fn acknowledge(&self, key: &str, value: Option<u64>, revision: i64) {
-        self.told.lock().writes.push(Acknowledged { key: key.to_owned(), value, revision });
+        self.recorded.lock().writes.push(Acknowledged { key: key.to_owned(), value, revision });
     }
 
     pub fn lose(&self) {
-        self.told.lock().unknown += 1;
+        self.recorded.lock().unknown += 1;
     }
 
     pub fn acknowledged(&self) -> usize {
-        self.told.lock().writes.len()
+        self.recorded.lock().writes.len()
     }
 
     pub fn unknown(&self) -> usize {
-        self.told.lock().unknown
+        self.recorded.lock().unknown
     }
 
     pub fn writes(&self) -> Vec<Acknowledged> {
-        self.told.lock().writes.clone()
+        self.recorded.lock().writes.clone()
     }
 
     /// The calls on each key.
     pub fn calls(&self) -> BTreeMap<String, Vec<Call>> {
-        self.told.lock().calls.clone()
+        self.recorded.lock().calls.clone()
     }
 }

@@ -49,7 +49,7 @@ pub fn read(answers: &[WatchResponse]) -> Result<Vec<Entry>, String> {
             } else {
                 std::str::from_utf8(&kv.value).ok().and_then(|v| v.parse().ok())
             };
-            let wanted = match (is_delete, alive.get(&key)) {
+            let expected = match (is_delete, alive.get(&key)) {
                 (true, None) => {
                     return Err(format!("{key} is deleted at {revision} but was not there"));
                 }
@@ -57,18 +57,18 @@ pub fn read(answers: &[WatchResponse]) -> Result<Vec<Entry>, String> {
                 (false, None) => (1, revision),
                 (false, Some((version, created))) => (version + 1, *created),
             };
-            if (kv.version, kv.create_revision) != wanted {
+            if (kv.version, kv.create_revision) != expected {
                 let got = (kv.version, kv.create_revision);
                 return Err(format!(
-                    "{key} at {revision}: version and creation {got:?}, not {wanted:?}"
+                    "{key} at {revision}: version and creation {got:?}, not {expected:?}"
                 ));
             }
             if is_delete {
                 alive.remove(&key)
             } else {
-                alive.insert(key.clone(), wanted)
+                alive.insert(key.clone(), expected)
             };
-            let (version, create_revision) = wanted;
+            let (version, create_revision) = expected;
             journal.push(Entry { revision, key, value, version, create_revision });
         }
     }

@@ -15,40 +15,44 @@ const UNSEEN: u64 = 0;
 
 /// The value after an operation, or `None` if its result contradicts the value before.
 fn after(call: &Call, value: Value) -> Option<Value> {
-    let is_answered = call.ended.is_some();
-    match call.act {
+    let has_response = call.ended.is_some();
+    match call.operation {
         Operation::Put(new) => Some(Some(new)),
         Operation::Get(found) => (found == value).then_some(value),
         Operation::Swap { from, to, succeeded } => {
-            let is_so = from == value;
-            (!is_answered || is_so == succeeded).then_some(if is_so { Some(to) } else { value })
+            let value_matches = from == value;
+            (!has_response || value_matches == succeeded).then_some(if value_matches {
+                Some(to)
+            } else {
+                value
+            })
         }
         Operation::Delete { existed } => {
-            (!is_answered || existed == value.is_some()).then_some(None)
+            (!has_response || existed == value.is_some()).then_some(None)
         }
     }
 }
 
 /// A set of calls, by number.
 #[derive(Clone, PartialEq, Eq, Hash)]
-struct Done(Vec<u64>);
+struct CompletedSet(Vec<u64>);
 
-impl Done {
+impl CompletedSet {
     fn has(&self, n: usize) -> bool {
         self.0[n / 64] >> (n % 64) & 1 == 1
     }
 
-    fn with(&self, n: usize) -> Done {
+    fn with(&self, n: usize) -> CompletedSet {
         let mut words = self.0.clone();
         words[n / 64] |= 1 << (n % 64);
-        Done(words)
+        CompletedSet(words)
     }
 }
 
 /// Sorts the operations by start time and replaces every unobserved value with [`UNSEEN`]. Such values are indistinguishable,
 /// so unanswered writes of them are interchangeable.
 fn simplified(calls: &[Call]) -> Vec<Call> {
-    let seen_by = |call: &Call| match call.act {
+    let seen_by = |call: &Call| match call.operation {
         Operation::Get(found) => found,
         Operation::Swap { from, .. } => from,
         Operation::Put(_) | Operation::Delete { .. } => None,
@@ -56,7 +60,7 @@ fn simplified(calls: &[Call]) -> Vec<Call> {
     let seen: HashSet<u64> = calls.iter().filter_map(seen_by).collect();
     let mut calls = calls.to_vec();
     for call in &mut calls {
-        if let Operation::Put(value) | Operation::Swap { to: value, .. } = &mut call.act
+        if let Operation::Put(value) | Operation::Swap { to: value, .. } = &mut call.operation
             && !seen.contains(value)
         {
             *value = UNSEEN;
@@ -70,7 +74,7 @@ fn simplified(calls: &[Call]) -> Vec<Call> {
 /// later, after a deletion.
 fn is_read_only(call: &Call) -> bool {
     use Operation::{Delete, Get, Swap};
-    matches!(call.act, Get(_) | Swap { succeeded: false, .. } | Delete { existed: false })
+    matches!(call.operation, Get(_) | Swap { succeeded: false, .. } | Delete { existed: false })
 }
 
 /// The operations in `left` that can come next, each with the resulting value. The most likely one is last.
@@ -81,17 +85,18 @@ fn next_steps(
     value: Value,
 ) -> Vec<(usize, Value)> {
     // A call that began after another ended cannot come before it.
-    let may_come = left.iter().copied().filter(|n| calls[*n].began <= first_end);
+    let candidates = left.iter().copied().filter(|n| calls[*n].began <= first_end);
     let mut steps: Vec<(usize, Value)> = Vec::new();
-    for n in may_come {
+    for n in candidates {
         let call = &calls[n];
         let Some(new) = after(call, value) else { continue };
         if call.ended.is_some() && is_read_only(call) {
             // A read-only operation can go first without ruling out any other order.
             return vec![(n, new)];
         }
-        let has_twin =
-            |(m, _): &(usize, Value)| calls[*m].ended.is_none() && calls[*m].act == call.act;
+        let has_twin = |(m, _): &(usize, Value)| {
+            calls[*m].ended.is_none() && calls[*m].operation == call.operation
+        };
         // Skip an unanswered operation that changes nothing, and try only the first of several identical ones.
         if call.ended.is_some() || (new != value && !steps.iter().any(has_twin)) {
             steps.push((n, new));
@@ -104,7 +109,7 @@ fn next_steps(
 /// Whether the operations on an initially absent key are linearizable.
 pub fn is_linearizable(calls: &[Call]) -> bool {
     let calls = simplified(calls);
-    let start = (Done(vec![0; calls.len().div_ceil(64)]), None);
+    let start = (CompletedSet(vec![0; calls.len().div_ceil(64)]), None);
     let mut seen = HashSet::from([start.clone()]);
     let mut open = vec![start];
     while let Some((done, value)) = open.pop() {
@@ -124,15 +129,15 @@ pub fn is_linearizable(calls: &[Call]) -> bool {
 }
 
 /// Panics with the first non-linearizable key history. Returns the number of operations checked.
-pub fn judge(histories: &BTreeMap<String, Vec<Call>>) -> usize {
+pub fn check_histories(histories: &BTreeMap<String, Vec<Call>>) -> usize {
     for (key, calls) in histories {
         assert!(is_linearizable(calls), "{key} is not linearizable:\n{calls:#?}");
     }
     histories.values().map(Vec::len).sum()
 }
 
-fn call(act: Operation, began: u64, ended: Option<u64>) -> Call {
-    Call { act, began: Duration::from_millis(began), ended: ended.map(Duration::from_millis) }
+fn call(operation: Operation, began: u64, ended: Option<u64>) -> Call {
+    Call { operation, began: Duration::from_millis(began), ended: ended.map(Duration::from_millis) }
 }
 
 /// Overlapping operations may take effect in any order, and an unanswered one may or may not take effect.
@@ -227,20 +232,20 @@ fn shortcuts_change_no_verdict() {
             .map(|to| {
                 let from = Some(rng.random_range(0..5_u64)).filter(|value| *value > 0);
                 let yes = rng.random_bool(0.5);
-                let act = match rng.random_range(0..6) {
+                let operation = match rng.random_range(0..6) {
                     0 | 1 => Operation::Put(to),
                     2 | 3 => Operation::Get(from),
                     4 => Operation::Swap { from, to, succeeded: yes },
                     _ => Operation::Delete { existed: yes },
                 };
                 let began = rng.random_range(0..12);
-                let is_lost = !matches!(act, Operation::Get(_)) && rng.random_bool(0.2);
-                call(act, began, (!is_lost).then(|| began + rng.random_range(1..8)))
+                let is_lost = !matches!(operation, Operation::Get(_)) && rng.random_bool(0.2);
+                call(operation, began, (!is_lost).then(|| began + rng.random_range(1..8)))
             })
             .collect();
-        let wanted = is_linearizable_brute_force(&calls, 0, None);
-        assert_eq!(is_linearizable(&calls), wanted, "{calls:#?}");
-        verdicts[usize::from(wanted)] += 1;
+        let expected = is_linearizable_brute_force(&calls, 0, None);
+        assert_eq!(is_linearizable(&calls), expected, "{calls:#?}");
+        verdicts[usize::from(expected)] += 1;
     }
     assert!(verdicts.iter().all(|n| *n > 1000), "{verdicts:?}");
 }

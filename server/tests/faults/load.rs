@@ -24,9 +24,9 @@ const CLIENTS: usize = 6;
 /// Keys shared by all clients. Each epoch uses new ones, to keep the histories short.
 const KEYS: usize = 5;
 /// The request timeout.
-const ANSWER_MAX: Duration = Duration::from_millis(1500);
-const REST: Duration = Duration::from_millis(4);
-const REST_AFTER_ERROR: Duration = Duration::from_millis(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_millis(1500);
+const PAUSE: Duration = Duration::from_millis(4);
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(60);
 
 /// A running workload.
 pub struct Load {
@@ -48,7 +48,7 @@ impl Load {
             let client = Client {
                 name,
                 rng: StdRng::seed_from_u64(rng.random()),
-                members: urls.iter().map(|url| query::kv(url, ANSWER_MAX)).collect(),
+                members: urls.iter().map(|url| query::kv(url, RESPONSE_TIMEOUT)).collect(),
                 history: load.history.clone(),
                 last_seen: None,
             };
@@ -65,8 +65,8 @@ impl Load {
     /// Waits until more writes have been acknowledged.
     pub async fn more_writes(&self, n: usize) {
         let before = self.history.acknowledged();
-        let wanted = async || (self.history.acknowledged() >= before + n).then_some(());
-        query::until("acknowledged writes", Duration::from_secs(60), wanted).await;
+        let expected = async || (self.history.acknowledged() >= before + n).then_some(());
+        query::until("acknowledged writes", Duration::from_secs(60), expected).await;
     }
 
     /// Stops the clients after their current request.
@@ -96,18 +96,18 @@ impl Client {
             let epoch = epoch.load(Ordering::Relaxed);
             let key = format!("register/{epoch}/{}", self.rng.random_range(0..KEYS));
             let began = self.history.now();
-            let is_answered = match self.rng.random_range(0..100) {
+            let has_response = match self.rng.random_range(0..100) {
                 0..35 => self.put(&key, began).await,
                 35..65 => self.get(&key, began).await,
                 65..85 => self.swap(key, began).await,
                 85..93 => self.delete(&key, began).await,
                 _ => self.pair(epoch).await,
             };
-            if is_answered.is_err() {
+            if has_response.is_err() {
                 self.history.lose();
             }
             // A dead member fails requests instantly. Back off, because errors alone verify nothing.
-            tokio::time::sleep(if is_answered.is_err() { REST_AFTER_ERROR } else { REST }).await;
+            tokio::time::sleep(if has_response.is_err() { PAUSE_AFTER_ERROR } else { PAUSE }).await;
         }
     }
 
@@ -142,7 +142,7 @@ impl Client {
             Some(value) => (CompareTarget::Value, TargetUnion::Value(value.to_string().into())),
             None => (CompareTarget::Create, TargetUnion::CreateRevision(0)),
         };
-        let is_so = Compare {
+        let value_matches = Compare {
             result: CompareResult::Equal as i32,
             target: target as i32,
             key: key.clone().into(),
@@ -150,7 +150,7 @@ impl Client {
             ..Compare::default()
         };
         let txn = TxnRequest {
-            compare: vec![is_so],
+            compare: vec![value_matches],
             success: vec![put_op(&key, to)],
             failure: Vec::new(),
         };

@@ -13,23 +13,23 @@ use super::bad_start::{SingleNode, put_by_json};
 
 /// A single-node cluster, stopped after some writes.
 fn stopped() -> SingleNode {
-    let lone = SingleNode::new();
-    let mut process = lone.running(&[]);
+    let node = SingleNode::new();
+    let mut process = node.running(&[]);
     for _ in 0..5 {
-        put_by_json(lone.client());
+        put_by_json(node.client());
     }
     process.stop(Duration::from_secs(60)).unwrap();
     std::fs::remove_file(&process.log).unwrap();
-    lone
+    node
 }
 
 /// The WAL lacks the last applied entry. `--force-new-cluster` would append its removals at applied indexes, where they would
 /// never be applied. It fails like any other start, and the error says what to do.
 #[test]
 fn lost_last_entry() {
-    let lone = stopped();
+    let node = stopped();
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let wal = lone.data().join("member/wal");
+    let wal = node.data().join("member/wal");
     let mut reader = Reader::open(&disk, &wal).unwrap();
     let replay = Replay::read(&mut reader).unwrap();
     let from = u64::from(replay.entries.last().unwrap().position.offset);
@@ -38,17 +38,17 @@ fn lost_last_entry() {
     let file = disk.open(path).unwrap();
     file.set_len(from).unwrap();
     file.set_len(length).unwrap();
-    let words = ["has lost its tail", "quoratectl snapshot export"];
-    lone.is_refused(&["--force-new-cluster"], &words);
-    lone.is_refused(&[], &words);
+    let expected = ["has lost its tail", "quoratectl snapshot export"];
+    node.assert_fails_cleanly(&["--force-new-cluster"], &expected);
+    node.assert_fails_cleanly(&[], &expected);
 }
 
 /// A member stops at an entry type from a newer release. Skipping the entry would make its state diverge silently.
 #[test]
 fn entry_of_a_newer_release() {
-    let lone = stopped();
+    let node = stopped();
     let options = Options { prepare_ahead: false, ..Options::default() };
-    let wal = lone.data().join("member/wal");
+    let wal = node.data().join("member/wal");
     let (mut log, replay) = Writer::open(Arc::new(OsDisk), &wal, options).unwrap();
     let header = Some(RequestHeader { id: 777_777, ..RequestHeader::default() });
     let mut data = InternalRaftRequest { header, ..InternalRaftRequest::default() }.encode_to_vec();
@@ -61,5 +61,5 @@ fn entry_of_a_newer_release() {
     log.write().unwrap();
     log.sync().unwrap();
     drop(log);
-    lone.is_refused(&[], &[&format!("entry {index} cannot be applied"), "newer release"]);
+    node.assert_fails_cleanly(&[], &[&format!("entry {index} cannot be applied"), "newer release"]);
 }

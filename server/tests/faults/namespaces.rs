@@ -19,11 +19,11 @@ pub struct IsolatedMember {
 
 /// The members and the two bridges that connect them. Dropping it removes all of them.
 pub struct IsolatedCluster {
-    pub islands: Vec<IsolatedMember>,
+    pub members: Vec<IsolatedMember>,
     pub urls: Vec<String>,
     peer_bridge: String,
     client_bridge: String,
-    _folder: TempDir,
+    _dir: TempDir,
 }
 
 fn run(command: &str) {
@@ -38,24 +38,24 @@ fn run(command: &str) {
 impl IsolatedCluster {
     /// Starts three members and waits until they are ready. `mark` (up to three letters) makes the names unique per test.
     pub fn start(mark: &str) -> IsolatedCluster {
-        let way_out = Command::new("ip").args(["route", "show", "default"]).output().unwrap();
+        let default_route = Command::new("ip").args(["route", "show", "default"]).output().unwrap();
         // Once a bridge is removed, client traffic would be routed to whichever real host has that address.
         assert!(
-            way_out.stdout.is_empty(),
-            "partitions are tested as root, in a network without a way out: `cargo xtask test` makes one"
+            default_route.stdout.is_empty(),
+            "partitions are tested as root, in a network with no default route: `cargo xtask test` creates one"
         );
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         // Interface names are limited to 15 bytes. The process ID also keeps the subnets of concurrent runs apart.
         let id = std::process::id() % 10_000;
         let net = std::process::id() % 200 + 20;
         let third = mark.bytes().map(u32::from).sum::<u32>() % 250;
         let (peer_bridge, client_bridge) = (format!("qp{mark}{id}"), format!("qc{mark}{id}"));
         let mut all = IsolatedCluster {
-            islands: Vec::new(),
+            members: Vec::new(),
             urls: Vec::new(),
             peer_bridge,
             client_bridge,
-            _folder: folder,
+            _dir: dir,
         };
         let (peer, client) = (format!("10.{net}.{third}"), format!("10.{}.{third}", net + 1));
         let initial: Vec<String> =
@@ -82,13 +82,13 @@ impl IsolatedCluster {
                 &url,
             );
             all.urls.push(url);
-            all.islands.push(IsolatedMember { process, namespace, peer_link });
+            all.members.push(IsolatedMember { process, namespace, peer_link });
         }
-        for island in &mut all.islands {
-            island.process.start().unwrap();
+        for isolated in &mut all.members {
+            isolated.process.start().unwrap();
         }
-        for island in &mut all.islands {
-            island.process.wait_ready(READY_MAX).unwrap();
+        for isolated in &mut all.members {
+            isolated.process.wait_ready(READY_MAX).unwrap();
         }
         all
     }
@@ -112,8 +112,8 @@ impl IsolatedCluster {
         peer: &str,
         client: &str,
     ) -> Process {
-        let folder = self._folder.path();
-        let data_dir = folder.join(format!("m{n}"));
+        let dir = self._dir.path();
+        let data_dir = dir.join(format!("m{n}"));
         let flags = [
             ("name", format!("m{n}")),
             ("data-dir", data_dir.to_string_lossy().into_owned()),
@@ -129,24 +129,24 @@ impl IsolatedCluster {
             .into_iter()
             .chain(flags.iter().map(|(flag, value)| format!("--{flag}={value}")))
             .collect();
-        Process::new(&format!("m{n}"), folder, Path::new("ip"), &arguments)
+        Process::new(&format!("m{n}"), dir, Path::new("ip"), &arguments)
     }
 
     /// Drops all packets between the member and its peers.
     pub fn cut_off(&self, n: usize) {
-        run(&format!("ip link set {} nomaster", self.islands[n].peer_link));
+        run(&format!("ip link set {} nomaster", self.members[n].peer_link));
     }
 
     pub fn heal(&self, n: usize) {
-        run(&format!("ip link set {} master {}", self.islands[n].peer_link, self.peer_bridge));
+        run(&format!("ip link set {} master {}", self.members[n].peer_link, self.peer_bridge));
     }
 }
 
 impl Drop for IsolatedCluster {
     fn drop(&mut self) {
-        for island in &mut self.islands {
-            island.process.kill().ok();
-            Command::new("ip").args(["netns", "del", &island.namespace]).output().ok();
+        for isolated in &mut self.members {
+            isolated.process.kill().ok();
+            Command::new("ip").args(["netns", "del", &isolated.namespace]).output().ok();
         }
         for bridge in [&self.peer_bridge, &self.client_bridge] {
             Command::new("ip").args(["link", "del", bridge]).output().ok();

@@ -9,7 +9,7 @@ use super::pause::put;
 use super::{journal, linearizable, query};
 
 /// A member without quorum must fail a request within etcd's timeout (5 s plus two elections), plus a margin.
-const REFUSED_WITHIN: Duration = Duration::from_secs(10);
+const REJECT_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Partitions the leader and then a follower. Each fails writes and linearizable reads in bounded time, and serves serializable
 /// reads. The other two continue, electing a leader if needed. After healing, all members agree, the histories are consistent,
@@ -28,17 +28,18 @@ async fn the_minority_fails_requests_and_the_majority_continues() {
         load.next_epoch();
         load.more_writes(50).await;
         let (leader, term) = query::leader(&all.urls, Duration::from_secs(20)).await;
-        let lonely = if is_leader { leader } else { (leader + 1) % 3 };
+        let minority = if is_leader { leader } else { (leader + 1) % 3 };
         put(&all.urls[leader], "canary", "before").await;
         query::until("the canary key on every member", Duration::from_secs(10), async || {
-            let found = query::get(&all.urls[lonely], "canary", true, REFUSED_WITHIN).await.ok()?;
+            let found =
+                query::get(&all.urls[minority], "canary", true, REJECT_TIMEOUT).await.ok()?;
             (found.as_deref() == Some("before")).then_some(())
         })
         .await;
-        all.cut_off(lonely);
+        all.cut_off(minority);
         let cut = Instant::now();
         let others: Vec<String> =
-            (0..3).filter(|n| *n != lonely).map(|n| all.urls[n].clone()).collect();
+            (0..3).filter(|n| *n != minority).map(|n| all.urls[n].clone()).collect();
         let (_, new_term) = query::leader(&others, Duration::from_secs(20)).await;
         assert_eq!(new_term > term, is_leader, "{term} {new_term}");
         put(&others[0], "canary", "after").await;
@@ -46,15 +47,15 @@ async fn the_minority_fails_requests_and_the_majority_continues() {
             "leader cut off: {is_leader}; the majority writes again after {:.0?}",
             cut.elapsed()
         );
-        refuses(&all.urls[lonely]).await;
+        assert_no_quorum(&all.urls[minority]).await;
         load.more_writes(50).await;
-        all.heal(lonely);
+        all.heal(minority);
         query::until(
             "the healed member's linearizable read",
             Duration::from_secs(30),
             async || {
                 let found =
-                    query::get(&all.urls[lonely], "canary", false, REFUSED_WITHIN).await.ok()?;
+                    query::get(&all.urls[minority], "canary", false, REJECT_TIMEOUT).await.ok()?;
                 assert_eq!(found.as_deref(), Some("after"), "a stale linearizable read");
                 Some(())
             },
@@ -73,25 +74,25 @@ async fn the_minority_fails_requests_and_the_majority_continues() {
         assert!(lived == later, "a watcher of {url} saw another history than the store has");
         journal::holds(&lived, &writes).unwrap_or_else(|error| panic!("{url}: {error}"));
     }
-    let calls = linearizable::judge(&history.calls());
+    let calls = linearizable::check_histories(&history.calls());
     println!(
-        "{} acknowledged writes, {} unknown, {calls} calls judged",
+        "{} acknowledged writes, {} unknown, {calls} calls checked",
         writes.len(),
         history.unknown()
     );
 }
 
 /// Asserts that requests that need a quorum fail in time, and that the others succeed.
-async fn refuses(url: &str) {
+async fn assert_no_quorum(url: &str) {
     let start = Instant::now();
-    let patience = REFUSED_WITHIN + Duration::from_secs(5);
-    let read = query::get(url, "canary", false, patience);
+    let timeout = REJECT_TIMEOUT + Duration::from_secs(5);
+    let read = query::get(url, "canary", false, timeout);
     let request = quorate_proto::etcdserverpb::PutRequest {
         key: "lonely".into(),
         value: "1".into(),
         ..Default::default()
     };
-    let mut kv = query::kv(url, patience);
+    let mut kv = query::kv(url, timeout);
     let read = async { (read.await, start.elapsed()) };
     let write = async { (kv.put(request).await, start.elapsed()) };
     let ((read, read_took), (write, write_took)) = tokio::join!(read, write);
@@ -101,7 +102,7 @@ async fn refuses(url: &str) {
     for refusal in [&read, &write] {
         assert!(refusal.message().starts_with("etcdserver: "), "{refusal:?}");
     }
-    assert!(read_took.max(write_took) <= REFUSED_WITHIN, "{read_took:?} {write_took:?}");
+    assert!(read_took.max(write_took) <= REJECT_TIMEOUT, "{read_took:?} {write_took:?}");
     let stale = query::get(url, "canary", true, Duration::from_secs(2)).await.unwrap();
     assert_eq!(stale.as_deref(), Some("before"), "a serializable read returns the local state");
 }

@@ -56,7 +56,7 @@ async fn woken_leader_serves_no_stale_read() {
     }
     load.more_writes(30).await;
     let history = load.stop().await;
-    crash::judge(&fixture, &history).await;
+    crash::verify_members(&fixture, &history).await;
 }
 
 /// Retries a put until it is acknowledged, because an election may have just ended.

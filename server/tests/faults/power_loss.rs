@@ -145,13 +145,13 @@ fn write(
 
 /// How many acknowledged writes are not in the state at their revision.
 fn missing(state: &State, acknowledged: &[(String, i64)]) -> usize {
-    let is_there = |(key, revision): &&(String, i64)| {
+    let is_present = |(key, revision): &&(String, i64)| {
         let range =
             RangeRequest { key: key.clone().into(), revision: *revision, ..Default::default() };
         let found = state.store().range(&range).ok().and_then(|found| found.kvs.into_iter().next());
         found.is_some_and(|kv| kv.mod_revision == *revision && kv.value == key.as_bytes())
     };
-    acknowledged.len() - acknowledged.iter().filter(is_there).count()
+    acknowledged.len() - acknowledged.iter().filter(is_present).count()
 }
 
 /// Repeatedly starts the member and cuts the power.

@@ -12,7 +12,7 @@ use quorate_proto::etcdserverpb::{
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const MESSAGE_MAX: usize = 256 << 20;
 
 /// A channel that connects lazily and reconnects.
@@ -34,14 +34,14 @@ pub async fn status(url: &str) -> Option<StatusResponse> {
 }
 
 /// Waits for a condition. On timeout, panics with `what`.
-pub async fn until<T>(what: &str, limit: Duration, mut look: impl AsyncFnMut() -> Option<T>) -> T {
+pub async fn until<T>(what: &str, limit: Duration, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
     let start = Instant::now();
     loop {
-        if let Some(found) = look().await {
+        if let Some(found) = poll().await {
             return found;
         }
         assert!(start.elapsed() < limit, "waited {limit:?} for {what}");
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 

@@ -16,7 +16,7 @@ const SLOW_SYNC: Duration = Duration::from_millis(80);
 /// Keeps member `n` the leader for `duration`, or until it has logged `transfers` transfers.
 ///
 /// A loaded host can cause an ordinary election at any time, so leadership is moved back when it is lost.
-async fn lead(fixture: &Fixture, n: usize, duration: Duration, transfers: usize) {
+async fn keep_leadership(fixture: &Fixture, n: usize, duration: Duration, transfers: usize) {
     let start = Instant::now();
     while start.elapsed() < duration {
         let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
@@ -37,12 +37,12 @@ async fn a_leader_with_a_slow_disk_transfers_leadership_once() {
     let start = Instant::now();
     fixture.disk(slow, Component::Wal).slow_down(SLOW_SYNC);
     let _writer = rpc::keep_writing(&fixture.urls[slow]);
-    lead(&fixture, slow, TIMEOUT, 1).await;
+    keep_leadership(&fixture, slow, TIMEOUT, 1).await;
     assert_eq!(fixture.logged(slow, TRANSFERRING).len(), 1, "the slow leader kept leading");
     assert!(start.elapsed() > WINDOW / 2, "transferred after only {:?}", start.elapsed());
     query::leader(&fixture.urls_except(slow), TIMEOUT).await;
 
-    lead(&fixture, slow, 2 * WINDOW, 2).await;
+    keep_leadership(&fixture, slow, 2 * WINDOW, 2).await;
     assert_eq!(fixture.logged(slow, TRANSFERRING).len(), 1, "transferred again too soon");
 }
 
@@ -54,7 +54,7 @@ async fn equally_slow_disks_cause_no_transfer() {
         fixture.disk(n, Component::Wal).slow_down(SLOW_SYNC);
     }
     let _writer = rpc::keep_writing(&fixture.urls[leader]);
-    lead(&fixture, leader, 2 * WINDOW, 1).await;
+    keep_leadership(&fixture, leader, 2 * WINDOW, 1).await;
     for n in 0..3 {
         assert!(fixture.logged(n, TRANSFERRING).is_empty(), "member {n} transferred leadership");
     }

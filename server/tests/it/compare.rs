@@ -684,19 +684,18 @@ async fn differences(ours: &Wire, theirs: &Wire, table: Table) -> (usize, Vec<St
     (n, found)
 }
 
-fn start(program: &Path, folder: &Path) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
-    let plan = Plan { program, members: 1, folder, extra: &[] };
+fn start(program: &Path, dir: &Path) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
+    let plan = Plan { program, members: 1, folder: dir, extra: &[] };
     Cluster::start(&plan).unwrap()
 }
 
 /// More than 200 requests of all kinds get the same answers from Quorate and from etcd 3.7.4.
 #[tokio::test]
-async fn answers_equal_those_of_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let ours =
-        start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), &folder.path().join("quorate"));
-    let theirs = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"));
+async fn responses_match_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), &dir.path().join("quorate"));
+    let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
     let our_wire = Wire::connect(&ours.client_urls()[0]).await;
     let their_wire = Wire::connect(&theirs.client_urls()[0]).await;
     let (mut n, mut found) = (0, Vec::new());

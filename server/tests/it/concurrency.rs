@@ -17,13 +17,13 @@ use tonic::{Request, Response, Status};
 /// Timeout for any single step on a loaded host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn start(program: &Path, folder: &Path, members: usize) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
-    Cluster::start(&Plan { program, members, folder, extra: &[] }).unwrap()
+fn start(program: &Path, dir: &Path, members: usize) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
+    Cluster::start(&Plan { program, members, folder: dir, extra: &[] }).unwrap()
 }
 
-fn ours(folder: &Path, members: usize) -> Cluster {
-    start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), folder, members)
+fn ours(dir: &Path, members: usize) -> Cluster {
+    start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir, members)
 }
 
 /// Clients of the services on one channel.
@@ -57,14 +57,14 @@ impl Client {
         kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
     }
 
-    async fn wait_keys(&self, wanted: &[&str]) {
+    async fn wait_keys(&self, expected: &[&str]) {
         let reached = async {
-            while self.keys().await != wanted {
+            while self.keys().await != expected {
                 tokio::time::sleep(Duration::from_millis(20)).await;
             }
         };
         let reached = tokio::time::timeout(TIMEOUT, reached).await;
-        assert!(reached.is_ok(), "wanted {wanted:?}, there are {:?}", self.keys().await);
+        assert!(reached.is_ok(), "wanted {expected:?}, there are {:?}", self.keys().await);
     }
 }
 
@@ -124,10 +124,10 @@ async fn answers(client: &Client) -> Vec<String> {
 
 /// Codes, messages and headers must all match.
 #[tokio::test]
-async fn answers_equal_those_of_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let quorate = ours(&folder.path().join("quorate"), 1);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"), 1);
+async fn responses_match_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let quorate = ours(&dir.path().join("quorate"), 1);
+    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1);
     let our = answers(&Client::open(&quorate.client_urls()[0]).await).await;
     let their = answers(&Client::open(&etcd.client_urls()[0]).await).await;
     assert!(our.len() > 20);
@@ -140,8 +140,8 @@ async fn answers_equal_those_of_etcd() {
 /// With lease 0 the server grants a 60-second lease and puts its ID in the key.
 #[tokio::test]
 async fn lease_zero_grants_a_sixty_second_lease() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1);
     let client = Client::open(&cluster.client_urls()[0]).await;
     let locked = client.lock().lock(lpb::LockRequest { name: b("n"), lease: 0 }).await.unwrap();
     let key = String::from_utf8(locked.into_inner().key.to_vec()).unwrap();
@@ -154,8 +154,8 @@ async fn lease_zero_grants_a_sixty_second_lease() {
 /// Cancelling a waiting lock or campaign deletes its key, and the next waiter gets its turn.
 #[tokio::test]
 async fn a_cancelled_wait_leaves_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1);
     let client = Client::open(&cluster.client_urls()[0]).await;
     for id in 1..=3 {
         client.grant(id, 500).await;
@@ -191,8 +191,8 @@ async fn a_cancelled_wait_leaves_nothing() {
 /// A waiter whose lease expires before its turn gets etcd's error.
 #[tokio::test]
 async fn an_expired_waiter_gets_an_error() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1);
     let client = Client::open(&cluster.client_urls()[0]).await;
     client.grant(1, 500).await;
     client.grant(2, 500).await;
@@ -212,9 +212,9 @@ async fn an_expired_waiter_gets_an_error() {
 /// An observer sees the leader, its new values, and the next leader.
 #[tokio::test]
 async fn observers_follow_leaders() {
-    let folder = tempfile::tempdir().unwrap();
-    let quorate = ours(&folder.path().join("quorate"), 1);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let quorate = ours(&dir.path().join("quorate"), 1);
+    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1);
     let our = observed(&Client::open(&quorate.client_urls()[0]).await).await;
     let their = observed(&Client::open(&etcd.client_urls()[0]).await).await;
     assert_eq!(our, their);
@@ -255,8 +255,8 @@ async fn next(stream: &mut tonic::Streaming<epb::LeaderResponse>) -> String {
 /// The raft leader is killed while a lock is held. A waiter on another member keeps waiting, and gets the lock when it is released.
 #[tokio::test]
 async fn waiters_outlive_the_leader() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = ours(folder.path(), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = ours(dir.path(), 3);
     let mut leading = None;
     for (n, url) in cluster.client_urls().iter().enumerate() {
         let wire = Wire::connect(url).await;
@@ -278,12 +278,12 @@ async fn waiters_outlive_the_leader() {
     let waiter = lock(2);
     client.wait_keys(&["l/1", "l/2"]).await;
     cluster.members[leading].process.kill().unwrap();
-    let given_back = async {
+    let released = async {
         while client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await.is_err() {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     };
-    tokio::time::timeout(TIMEOUT, given_back).await.unwrap();
+    tokio::time::timeout(TIMEOUT, released).await.unwrap();
     let owned = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap().unwrap();
     assert_eq!(owned.into_inner().key, "l/2");
 }
@@ -291,9 +291,9 @@ async fn waiters_outlive_the_leader() {
 /// A stream that requires a leader ends with etcd's error after three election timeouts without one. A unary request that
 /// requires one fails immediately.
 #[tokio::test]
-async fn streams_that_want_a_leader_end_without_one() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = ours(folder.path(), 3);
+async fn streams_that_require_a_leader_fail_without_one() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = ours(dir.path(), 3);
     let url = cluster.client_urls()[0].clone();
     let wire = Wire::connect(&url).await;
     let requests = tokio_stream::pending::<pb::LeaseKeepAliveRequest>();
@@ -335,9 +335,9 @@ fn etcdctl(endpoints: &str, args: &[&str]) -> Child {
 /// `etcdctl lock` and `etcdctl elect` of etcd 3.7.4 print and exit as they do with etcd.
 #[test]
 fn etcdctl_locks_and_elects() {
-    let folder = tempfile::tempdir().unwrap();
-    let quorate = ours(&folder.path().join("quorate"), 3);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let quorate = ours(&dir.path().join("quorate"), 3);
+    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3);
     let lines: [&[&str]; 4] = [
         &["lock", "l", "echo", "owned"],
         &["lock", "l", "--ttl", "5", "false"],

@@ -14,9 +14,9 @@ pub fn line(args: &str) -> Line {
     Line { args: args.split(' ').map(str::to_owned).collect(), input: "" }
 }
 
-pub fn start(program: &Path, folder: &Path) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
-    Cluster::start(&Plan { program, members: 3, folder, extra: &[] }).unwrap()
+pub fn start(program: &Path, dir: &Path) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
+    Cluster::start(&Plan { program, members: 3, folder: dir, extra: &[] }).unwrap()
 }
 
 /// Runs etcdctl and returns its exit code, standard output and standard error.
@@ -157,10 +157,9 @@ fn lines() -> Vec<Line> {
 /// Every command has the same output and exit code with Quorate as with etcd.
 #[test]
 fn output_equals_that_for_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let ours =
-        start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), &folder.path().join("quorate"));
-    let theirs = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"));
+    let dir = tempfile::tempdir().unwrap();
+    let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), &dir.path().join("quorate"));
+    let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let (our_urls, their_urls) = (ours.client_urls().join(","), theirs.client_urls().join(","));
     let mut found = Vec::new();
@@ -189,20 +188,20 @@ fn output_equals_that_for_etcd() {
     assert!(found.is_empty(), "{} lines differ:\n{}", found.len(), found.join("\n"));
 }
 
-fn expect(program: &Path, endpoints: &str, args: &str, wanted: &str) -> String {
+fn expect(program: &Path, endpoints: &str, args: &str, expected: &str) -> String {
     let (code, out, error) = run(program, endpoints, &line(args));
     // 3.4 prints the healthy result to standard error.
-    let is_there = out.contains(wanted) || error.contains(wanted);
-    assert!(code == 0 && is_there, "{args}: exit {code}, {error}\n{out}");
+    let is_present = out.contains(expected) || error.contains(expected);
+    assert!(code == 0 && is_present, "{args}: exit {code}, {error}\n{out}");
     out
 }
 
 fn drive(etcdctl: PathBuf) {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir.path());
     let urls = cluster.client_urls();
     let all = urls.join(",");
-    let run_line = |args: &str, wanted: &str| expect(&etcdctl, &all, args, wanted);
+    let run_line = |args: &str, expected: &str| expect(&etcdctl, &all, args, expected);
     run_line("put a 1", "OK");
     run_line("get a", "a\n1");
     run_line("del a", "1");
@@ -229,7 +228,7 @@ fn drive(etcdctl: PathBuf) {
     run_line("defrag", "Finished defragmenting");
     let watched = watch_one(&etcdctl, &all);
     assert!(watched.contains("PUT\nwatched\n1"), "watch: {watched}");
-    let file = folder.path().join("snapshot.db");
+    let file = dir.path().join("snapshot.db");
     expect(&etcdctl, &urls[0], &format!("snapshot save {}", file.display()), "");
     assert_eq!(std::fs::metadata(&file).unwrap().len() % 512, 32);
     move_leader(&etcdctl, &all, &members);

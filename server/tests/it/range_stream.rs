@@ -5,9 +5,9 @@ use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use testbed::{Cluster, Plan, Version, reference};
 
-fn start(program: &Path, folder: &Path) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
-    Cluster::start(&Plan { program, members: 1, folder, extra: &[] }).unwrap()
+fn start(program: &Path, dir: &Path) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
+    Cluster::start(&Plan { program, members: 1, folder: dir, extra: &[] }).unwrap()
 }
 
 fn requests() -> Vec<pb::RangeRequest> {
@@ -38,10 +38,10 @@ fn requests() -> Vec<pb::RangeRequest> {
 /// chunk separately, which duplicates keys and inflates the count. Quorate returns one chunk, sorted like `Range`.
 #[tokio::test]
 async fn streams_equal_those_of_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let ours = start(quorate, &folder.path().join("quorate"));
-    let theirs = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"));
+    let ours = start(quorate, &dir.path().join("quorate"));
+    let theirs = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"));
     let our = Wire::connect(&ours.client_urls()[0]).await;
     let their = Wire::connect(&theirs.client_urls()[0]).await;
     // The final rewrites make revision order differ from key order.

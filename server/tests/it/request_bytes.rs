@@ -44,9 +44,9 @@ fn log_of(data_dir: &Path) -> Vec<u8> {
 /// The WAL has the client's bytes on both the leader and a follower. Unknown fields are dropped.
 #[tokio::test]
 async fn a_put_is_logged_as_it_was_sent() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let plan = Plan { program, members: 3, folder: folder.path(), extra: &[] };
+    let plan = Plan { program, members: 3, folder: dir.path(), extra: &[] };
     let mut cluster = Cluster::start(&plan).unwrap();
     let urls = cluster.client_urls();
     let value: Bytes = (0..40_000).map(|n| (n % 251) as u8).collect();
@@ -67,7 +67,7 @@ async fn a_put_is_logged_as_it_was_sent() {
     }
     cluster.stop().unwrap();
     for member in ["m1", "m2", "m3"] {
-        let log = log_of(&folder.path().join(member));
+        let log = log_of(&dir.path().join(member));
         let holds = |bytes: &[u8]| log.windows(bytes.len()).any(|window| window == bytes);
         assert!(sent.iter().all(|message| holds(message)) && holds(&txn));
         assert!(!holds(unknown));

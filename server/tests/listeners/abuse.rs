@@ -1,6 +1,6 @@
 //! Malicious and malformed input. The member must stay up, keep serving and bound its memory.
 
-use super::fixture::{Answer, SingleNode, etcd, etcdctl, ours, run, until};
+use super::fixture::{CommandOutput, SingleNode, etcd, etcdctl, ours, run, until};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -63,31 +63,27 @@ fn after_pings(port: u16, with_call: bool, pings: usize) -> Option<String> {
 /// `--grpc-keepalive-min-time` allows more.
 #[test]
 fn too_many_pings() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let member = SingleNode::plain(&program, folder.path(), kind, &[]);
+        let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         for with_call in [false, true] {
             assert_eq!(after_pings(member.client, with_call, 3), None, "{kind} {with_call}");
-            let told = after_pings(member.client, with_call, 6);
-            assert_eq!(told.as_deref(), Some("11 too_many_pings"), "{kind} {with_call}");
+            let reported = after_pings(member.client, with_call, 6);
+            assert_eq!(reported.as_deref(), Some("11 too_many_pings"), "{kind} {with_call}");
         }
         let lenient = format!("{kind}-lenient");
-        let member = SingleNode::plain(
-            &program,
-            folder.path(),
-            &lenient,
-            &["--grpc-keepalive-min-time=1ns"],
-        );
+        let member =
+            SingleNode::plain(&program, dir.path(), &lenient, &["--grpc-keepalive-min-time=1ns"]);
         assert_eq!(after_pings(member.client, true, 20), None, "{kind}");
     }
 }
 
 /// A flood of useless frames closes its own connection and affects no other.
 #[test]
-fn floods_end_their_own_connection() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+fn floods_close_only_their_connection() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     let headers = call_headers(RANGE, "application/grpc");
     let rapid_reset = |n: u32| {
         let stream = 2 * n + 1;
@@ -159,9 +155,9 @@ fn floods_end_their_own_connection() {
 
 /// A small header block that decompresses to a large one is rejected and not retained.
 #[test]
-fn header_bombs_are_refused() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+fn header_bombs_are_rejected() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     // One long header into the table, then a thousand references to it.
     let mut block = vec![0x40, 1, b'a', 0x7f, 0xe1, 0x1e];
     block.extend_from_slice(&[b'x'; 4064]);
@@ -179,15 +175,15 @@ fn header_bombs_are_refused() {
 /// Garbage, truncated frames, oversized frames and invalid RPCs, on the client and peer ports, with and without TLS.
 #[test]
 fn garbage_input_does_not_affect_other_clients() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let (cert, key) = (
         format!("--cert-file={}", server.cert.display()),
         format!("--key-file={}", server.key.display()),
     );
     let both = "--listen-client-urls=http://127.0.0.1:{client},https://127.0.0.1:{client}";
-    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[both, &cert, &key]);
+    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[both, &cert, &key]);
     let peer = peer_port(&member);
     let headers = call_headers(RANGE, "application/grpc");
     let open = frame(HEADERS, END_HEADERS, 1, &headers);
@@ -237,26 +233,27 @@ fn garbage_input_does_not_affect_other_clients() {
 /// As in etcd, an RPC with a non-gRPC content type gets 415.
 #[test]
 fn other_content_types_are_rejected() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let member = SingleNode::plain(&program, folder.path(), kind, &[]);
+        let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         let flags = ["-sS", "--http2-prior-knowledge", "-o", "/dev/null", "-w", "%{http_code}"];
         let url = format!("http://127.0.0.1:{}{RANGE}", member.client);
         let args = [&flags[..], &["-H", "content-type: text/plain", "-d", "x", &url]].concat();
         let args: Vec<String> = args.iter().map(|arg| (*arg).to_owned()).collect();
         // etcd ends the stream before reading the body, which curl sometimes reports as error 92. Quorate reads it.
-        let is_early = |answer: &Answer| kind == "etcd" && answer.code == 92;
-        let answer = (0..100).map(|_| run(Path::new("curl"), &args)).find(|said| !is_early(said));
-        assert_eq!(answer.unwrap().good(), "415", "{kind}");
+        let is_early = |answer: &CommandOutput| kind == "etcd" && answer.code == 92;
+        let answer =
+            (0..100).map(|_| run(Path::new("curl"), &args)).find(|output| !is_early(output));
+        assert_eq!(answer.unwrap().assert_success(), "415", "{kind}");
     }
 }
 
 /// Unfinished handshakes (GHSA-6vch-q96h-7gc3) and unfinished requests (PR #22143) do not block other clients.
 #[test]
 fn half_open_connections_do_not_block_other_clients() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let (cert, key) = (
         format!("--cert-file={}", server.cert.display()),
@@ -266,8 +263,7 @@ fn half_open_connections_do_not_block_other_clients() {
         "--listen-client-urls=https://127.0.0.1:{client}",
         "--advertise-client-urls=https://127.0.0.1:{client}",
     ];
-    let mut member =
-        SingleNode::plain(&ours(), folder.path(), "m1", &[urls[0], urls[1], &cert, &key]);
+    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[urls[0], urls[1], &cert, &key]);
     let flags = vec![
         format!("--endpoints=https://127.0.0.1:{}", member.client),
         format!("--cacert={}", pki.ca().display()),
@@ -281,10 +277,10 @@ fn half_open_connections_do_not_block_other_clients() {
         }
         held.push(stream);
         if n % 500 == 0 {
-            etcdctl(Version::V3_7_4, &flags, "put a b").good();
+            etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
         }
     }
-    etcdctl(Version::V3_7_4, &flags, "put a b").good();
+    etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     // All but the newest have been closed, and those time out soon.
     until("the half-open connections are closed", || {
         held.retain_mut(|stream| {
@@ -304,8 +300,8 @@ fn half_open_connections_do_not_block_other_clients() {
 /// A thousand requests that stall in their headers do not block other clients.
 #[test]
 fn slow_headers_do_not_block_other_clients() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     let mut held = Vec::new();
     for _ in 0..1000 {
         let mut stream = TcpStream::connect(("127.0.0.1", member.client)).unwrap();
@@ -320,14 +316,14 @@ fn slow_headers_do_not_block_other_clients() {
 /// `quorate_http` covers that with a shorter timeout.
 #[test]
 fn slow_headers_on_the_peer_port_time_out() {
-    let folder = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     let mut stream = TcpStream::connect(("127.0.0.1", peer_port(&member))).unwrap();
     stream.write_all(b"GET /members HTTP/1.1\r\nHost: a\r\nX-Slow: ").unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
-    let mut said = Vec::new();
-    let end = stream.read_to_end(&mut said);
+    let mut output = Vec::new();
+    let end = stream.read_to_end(&mut output);
     let is_end = !matches!(&end, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock);
     assert!(is_end, "still open after a minute");
-    assert!(!String::from_utf8_lossy(&said).contains("200 OK"));
+    assert!(!String::from_utf8_lossy(&output).contains("200 OK"));
 }

@@ -17,13 +17,13 @@ struct Member {
     peer: u16,
 }
 
-fn member(program: &Path, folder: &Path, name: &str, extra: &[String]) -> Member {
+fn member(program: &Path, dir: &Path, name: &str, extra: &[String]) -> Member {
     let ports = free_ports(2).unwrap();
     let (client, peer) = (ports[0], ports[1]);
-    let hosts = folder.join("hosts");
+    let hosts = dir.join("hosts");
     std::fs::write(&hosts, HOSTS).unwrap();
     // No DNS server listens there, so only names in the hosts file resolve.
-    let resolver = folder.join("resolv.conf");
+    let resolver = dir.join("resolv.conf");
     std::fs::write(&resolver, "nameserver 127.0.0.1\noptions timeout:1 attempts:1\n").unwrap();
     let mount = format!(
         "mount --bind {} /etc/hosts && mount --bind {} /etc/resolv.conf && exec \"$0\" \"$@\"",
@@ -32,7 +32,7 @@ fn member(program: &Path, folder: &Path, name: &str, extra: &[String]) -> Member
     );
     let flags = [
         format!("--name={name}"),
-        format!("--data-dir={}", folder.join(name).display()),
+        format!("--data-dir={}", dir.join(name).display()),
         format!("--listen-client-urls=https://127.0.0.1:{client}"),
         format!("--advertise-client-urls=https://127.0.0.1:{client}"),
         format!("--listen-peer-urls=https://127.0.0.1:{peer}"),
@@ -41,7 +41,7 @@ fn member(program: &Path, folder: &Path, name: &str, extra: &[String]) -> Member
     ];
     let words = ["-m", "sh", "-c", &mount, &program.to_string_lossy()].map(str::to_owned);
     let arguments = [&words[..], &flags[..], extra].concat();
-    let mut process = Process::new(name, folder, Path::new("unshare"), &arguments);
+    let mut process = Process::new(name, dir, Path::new("unshare"), &arguments);
     process.start().unwrap();
     process.wait_ready(Duration::from_secs(60)).unwrap();
     Member { _process: process, client, peer }
@@ -59,9 +59,9 @@ fn is_accepted(pki: &Pki, port: u16, page: &str, pair: &Pair) -> bool {
 }
 
 /// Labelled certificates with their names.
-type Named<'a> = &'a [(&'a str, &'a str, &'a [&'a str])];
+type NamedCertificates<'a> = &'a [(&'a str, &'a str, &'a [&'a str])];
 
-const CLIENTS: Named<'_> = &[
+const CLIENTS: NamedCertificates<'_> = &[
     ("the name", "", &["a.example.com"]),
     ("the name in capitals", "", &["A.EXAMPLE.COM"]),
     ("a wildcard over it", "", &["*.example.com"]),
@@ -75,11 +75,11 @@ const CLIENTS: Named<'_> = &[
     ("no name", "someone", &[]),
 ];
 
-const PEERS: Named<'_> = &[
+const PEERS: NamedCertificates<'_> = &[
     ("its address", "", &["127.0.0.1"]),
     ("another address", "", &["10.1.2.3"]),
     ("a name of its address", "", &["node1.cluster.test"]),
-    ("another address and a name of its own", "", &["10.1.2.3", "node1.cluster.test"]),
+    ("another address and a separate name", "", &["10.1.2.3", "node1.cluster.test"]),
     ("a name of another address", "", &["node2.cluster.test"]),
     ("a name that nobody knows", "", &["node3.cluster.test"]),
     ("two names, one of them its own", "", &["node2.cluster.test", "node1.cluster.test"]),
@@ -92,7 +92,7 @@ const PEERS: Named<'_> = &[
     ("no name", "someone", &[]),
 ];
 
-fn issue(pki: &Pki, named: Named<'_>, kind: &str) -> Vec<Pair> {
+fn issue(pki: &Pki, named: NamedCertificates<'_>, kind: &str) -> Vec<Pair> {
     let issue = |(n, (_, common_name, names)): (usize, &(&str, &str, &[&str]))| {
         let file = format!("{kind}{n}");
         pki.issue(&Leaf { file: &file, common_name, names, ..Leaf::default() }).unwrap()
@@ -101,46 +101,48 @@ fn issue(pki: &Pki, named: Named<'_>, kind: &str) -> Vec<Pair> {
 }
 
 /// Whether each certificate is accepted under each rule.
-fn judge(program: &Path, folder: &Path, pki: &Pki) -> BTreeMap<String, bool> {
-    std::fs::create_dir_all(folder).unwrap();
+fn acceptance_matrix(program: &Path, dir: &Path, pki: &Pki) -> BTreeMap<String, bool> {
+    std::fs::create_dir_all(dir).unwrap();
     let (clients, peers) = (issue(pki, CLIENTS, "client"), issue(pki, PEERS, "peer"));
     let tls = pki.server_flags().unwrap();
     let with = |flags: &[&str]| {
         let flags = flags.iter().map(|flag| (*flag).to_owned());
         tls.iter().cloned().chain(flags).collect::<Vec<String>>()
     };
-    let mut judged = BTreeMap::new();
-    let mut note = |rule: &str, port: u16, page: &str, named: Named<'_>, pairs: &[Pair]| {
-        for ((word, ..), pair) in named.iter().zip(pairs) {
-            judged.insert(format!("{rule}: {word}"), is_accepted(pki, port, page, pair));
-        }
-    };
-    let plain = member(program, folder, "plain", &with(&[]));
+    let mut results = BTreeMap::new();
+    let mut note =
+        |rule: &str, port: u16, page: &str, named: NamedCertificates<'_>, pairs: &[Pair]| {
+            for ((word, ..), pair) in named.iter().zip(pairs) {
+                results.insert(format!("{rule}: {word}"), is_accepted(pki, port, page, pair));
+            }
+        };
+    let plain = member(program, dir, "plain", &with(&[]));
     note("any client", plain.client, "/version", CLIENTS, &clients);
     note("any peer", plain.peer, "/members", PEERS, &peers);
     let strict = [
         "--client-cert-allowed-hostname=a.example.com",
         "--peer-cert-allowed-hostname=node1.cluster.test",
     ];
-    let strict = member(program, folder, "strict", &with(&strict));
+    let strict = member(program, dir, "strict", &with(&strict));
     note("client with a name", strict.client, "/version", CLIENTS, &clients);
     note("peer with a name", strict.peer, "/members", PEERS, &peers);
     let lax = [
         "--peer-cert-allowed-hostname=x.test,node1.cluster.test",
         "--peer-skip-client-san-verification",
     ];
-    let lax = member(program, folder, "lax", &with(&lax));
+    let lax = member(program, dir, "lax", &with(&lax));
     note("peer with one of two names, wherever it is", lax.peer, "/members", PEERS, &peers);
-    judged
+    results
 }
 
 /// Both servers accept the same certificates under every rule.
 #[test]
 fn certificate_names_are_checked_as_in_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let judged = |kind: &str, program: PathBuf| judge(&program, &folder.path().join(kind), &pki);
-    let (our, their) = (judged("ours", ours()), judged("etcd", etcd()));
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let results =
+        |kind: &str, program: PathBuf| acceptance_matrix(&program, &dir.path().join(kind), &pki);
+    let (our, their) = (results("ours", ours()), results("etcd", etcd()));
     for (case, is_accepted) in &their {
         println!("{case}: {is_accepted}");
     }

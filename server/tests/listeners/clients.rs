@@ -9,29 +9,32 @@ const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_
 /// With client and peer TLS, every etcdctl release writes and reads through each of three members.
 #[test]
 fn etcdctl_connects_with_a_certificate() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let cluster = secure_cluster(&ours(), 3, folder.path(), &pki);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let cluster = secure_cluster(&ours(), 3, dir.path(), &pki);
     let client = pki.client("root").unwrap();
     for (n, version) in VERSIONS.into_iter().enumerate() {
         for (m, url) in cluster.client_urls().into_iter().enumerate() {
             let flags = flags(&[url], &pki, Some(&client));
             let (key, value) = (format!("k{n}{m}"), format!("v{n}{m}"));
-            assert_eq!(etcdctl(version, &flags, &format!("put {key} {value}")).good(), "OK\n");
-            let read = etcdctl(version, &flags, &format!("get {key}")).good();
+            assert_eq!(
+                etcdctl(version, &flags, &format!("put {key} {value}")).assert_success(),
+                "OK\n"
+            );
+            let read = etcdctl(version, &flags, &format!("get {key}")).assert_success();
             assert_eq!(read, format!("{key}\n{value}\n"));
         }
     }
     let all = flags(&cluster.client_urls(), &pki, Some(&client));
-    let members = etcdctl(Version::V3_7_4, &all, "member list").good();
+    let members = etcdctl(Version::V3_7_4, &all, "member list").assert_success();
     assert_eq!(members.matches("https://127.0.0.1").count(), 6, "{members}");
 }
 
 /// A client without a certificate is rejected only if certificates are required. etcd behaves the same.
 #[test]
 fn a_certificate_is_required_only_if_configured() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
     let (cert, key) = (server.cert.display(), server.key.display());
     for (name, extra, is_served) in [
@@ -52,8 +55,8 @@ fn a_certificate_is_required_only_if_configured() {
             ];
             args.extend(Some(extra.clone()).filter(|extra| !extra.is_empty()));
             let args: Vec<&str> = args.iter().map(String::as_str).collect();
-            let member = SingleNode::new(&program, folder.path(), &format!("{name}-{kind}"), &args)
-                .started();
+            let member =
+                SingleNode::new(&program, dir.path(), &format!("{name}-{kind}"), &args).started();
             let url = format!("https://127.0.0.1:{}", member.client);
             let mut flags = flags(&[url], &pki, None);
             flags[1] = "--dial-timeout=2s".to_owned();
@@ -64,12 +67,12 @@ fn a_certificate_is_required_only_if_configured() {
             }
             if !is_served {
                 let log = member.process.log_text();
-                let told =
+                let reported =
                     log.lines().filter(|l| l.contains("rejected connection on client endpoint"));
-                let told: Vec<_> = told.collect();
-                assert!(!told.is_empty(), "{kind}: {log}");
+                let reported: Vec<_> = reported.collect();
+                assert!(!reported.is_empty(), "{kind}: {log}");
                 let reason = "tls: client didn't provide a certificate";
-                assert!(told.iter().any(|line| line.contains(reason)), "{kind}: {told:?}");
+                assert!(reported.iter().any(|line| line.contains(reason)), "{kind}: {reported:?}");
             }
         }
     }
@@ -78,15 +81,15 @@ fn a_certificate_is_required_only_if_configured() {
 fn curl(args: &[&str]) -> String {
     let args: Vec<String> =
         ["-sS", "--max-time", "20"].iter().chain(args).map(|s| (*s).to_owned()).collect();
-    run(Path::new("curl"), &args).good()
+    run(Path::new("curl"), &args).assert_success()
 }
 
 /// An address listed under both schemes serves plaintext and TLS, with gRPC, HTTP/1.1 and HTTP/2. The metrics port uses TLS
 /// and serves only metrics and health.
 #[test]
 fn one_port_serves_plaintext_and_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
     let metrics = testbed::free_ports(1).unwrap()[0];
     let ca = pki.ca();
@@ -105,14 +108,18 @@ fn one_port_serves_plaintext_and_tls() {
             format!("--listen-metrics-urls=https://localhost:{metrics}"),
         ];
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
         for scheme in ["http", "https"] {
             let url = format!("{scheme}://localhost:{}", member.client);
             let flags = match scheme {
                 "http" => vec![format!("--endpoints={url}")],
                 _ => flags(std::slice::from_ref(&url), &pki, None),
             };
-            assert_eq!(etcdctl(Version::V3_7_4, &flags, "put a b").good(), "OK\n", "{kind}");
+            assert_eq!(
+                etcdctl(Version::V3_7_4, &flags, "put a b").assert_success(),
+                "OK\n",
+                "{kind}"
+            );
             let health = format!("{url}/health");
             let healthy = r#"{"health":"true","reason":""}"#;
             assert_eq!(curl(&["--cacert", ca, "--http1.1", &health]), healthy, "{kind} {scheme}");
@@ -138,8 +145,8 @@ fn one_port_serves_plaintext_and_tls() {
 /// (GHSA-3wh4-j44w-pg92).
 #[test]
 fn grpc_and_http_can_use_separate_ports() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let (good, revoked) = (pki.client("good").unwrap(), pki.client("revoked").unwrap());
     let list = pki.revoke("revoked.crl", &[&revoked]).unwrap();
     let ca = pki.ca();
@@ -157,7 +164,7 @@ fn grpc_and_http_can_use_separate_ports() {
         ];
         args.extend(pki.server_flags().unwrap());
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
         let calls = format!("https://127.0.0.1:{}", member.client);
         let pages = format!("https://127.0.0.1:{http}/health");
         let ask = |pair: &testbed::Pair| {
@@ -171,7 +178,11 @@ fn grpc_and_http_can_use_separate_ports() {
             (put, run(Path::new("curl"), &page))
         };
         let (put, page) = ask(&good);
-        assert_eq!((put, page.good().as_str()), (0, r#"{"health":"true","reason":""}"#), "{kind}");
+        assert_eq!(
+            (put, page.assert_success().as_str()),
+            (0, r#"{"health":"true","reason":""}"#),
+            "{kind}"
+        );
         let (put, page) = ask(&revoked);
         assert!(put != 0 && page.code != 0, "{kind}: {put} {page:?}");
         let log = member.process.log_text();
@@ -191,19 +202,19 @@ fn grpc_and_http_can_use_separate_ports() {
 /// With `--client-cert-auth`, the common name is the user name. root is allowed, and an unknown name is not.
 #[test]
 fn common_names_are_users() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let (root, nobody) = (pki.client("root").unwrap(), pki.client("nobody").unwrap());
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let cluster = secure_cluster(&program, 1, &folder.path().join(kind), &pki);
+        let cluster = secure_cluster(&program, 1, &dir.path().join(kind), &pki);
         let urls = cluster.client_urls();
         let ask =
             |pair, line: &str| etcdctl(Version::V3_7_4, &flags(&urls, &pki, Some(pair)), line);
         for line in ["user add root --no-password", "user grant-role root root", "auth enable"] {
-            ask(&root, line).good();
+            ask(&root, line).assert_success();
         }
-        assert_eq!(ask(&root, "put a b").good(), "OK\n", "{kind}");
+        assert_eq!(ask(&root, "put a b").assert_success(), "OK\n", "{kind}");
         let answer = ask(&nobody, "put a b");
         assert!(answer.err.contains("permission denied"), "{kind}: {answer:?}");
     }

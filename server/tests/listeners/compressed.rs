@@ -15,7 +15,7 @@ use std::path::Path;
 const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
-fn member(program: &Path, folder: &Path, name: &str) -> SingleNode {
+fn member(program: &Path, dir: &Path, name: &str) -> SingleNode {
     let initial = format!("--initial-cluster={name}=http://127.0.0.1:{{peer}}");
     let args = [
         "--listen-client-urls=http://127.0.0.1:{client}",
@@ -24,7 +24,7 @@ fn member(program: &Path, folder: &Path, name: &str) -> SingleNode {
         "--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
         &initial,
     ];
-    SingleNode::new(program, folder, name, &args).started()
+    SingleNode::new(program, dir, name, &args).started()
 }
 
 fn zipped(bytes: &[u8]) -> Vec<u8> {
@@ -43,7 +43,7 @@ fn put(bytes: usize) -> Vec<u8> {
 struct Observed {
     encoding: Option<String>,
     flag: Option<u8>,
-    is_sound: bool,
+    is_valid: bool,
     status: String,
     text: String,
 }
@@ -83,9 +83,9 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) ->
         }
     }
     let trailers = if is_stream { None } else { body.trailers().await.unwrap() };
-    let told = trailers.unwrap_or_else(|| head.clone());
+    let reported = trailers.unwrap_or_else(|| head.clone());
     let flag = bytes.first().copied();
-    let is_sound = match flag {
+    let is_valid = match flag {
         None => false,
         Some(0) => true,
         Some(_) => GzDecoder::new(&bytes[5..]).read_to_end(&mut Vec::new()).is_ok(),
@@ -93,18 +93,17 @@ async fn ask(port: u16, path: &str, headers: &[(&str, &str)], message: Bytes) ->
     Observed {
         encoding: text(&head, "grpc-encoding"),
         flag,
-        is_sound,
-        status: text(&told, "grpc-status").unwrap_or_default(),
-        text: unescaped(&text(&told, "grpc-message").unwrap_or_default()),
+        is_valid,
+        status: text(&reported, "grpc-status").unwrap_or_default(),
+        text: unescaped(&text(&reported, "grpc-message").unwrap_or_default()),
     }
 }
 
 /// Covers valid and invalid compressed requests, and the client's encoding headers.
 #[tokio::test]
-async fn compressed_calls_equal_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) =
-        (member(&ours(), folder.path(), "ours"), member(&etcd(), folder.path(), "etcd"));
+async fn compressed_rpcs_match_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = (member(&ours(), dir.path(), "ours"), member(&etcd(), dir.path(), "etcd"));
     let gzip: &[(&str, &str)] = &[("grpc-encoding", "gzip"), ("grpc-accept-encoding", "gzip")];
     let range = RangeRequest { key: "key".into(), ..RangeRequest::default() }.encode_to_vec();
     let create = WatchCreateRequest { key: "key".into(), ..WatchCreateRequest::default() };
@@ -150,8 +149,8 @@ async fn compressed_calls_equal_etcds() {
 async fn a_client_that_compresses() {
     use quorate_proto::etcdserverpb as pb;
     use tonic::codec::CompressionEncoding::Gzip;
-    let folder = tempfile::tempdir().unwrap();
-    let member = member(&ours(), folder.path(), "m1");
+    let dir = tempfile::tempdir().unwrap();
+    let member = member(&ours(), dir.path(), "m1");
     let url = format!("http://127.0.0.1:{}", member.client);
     let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
     macro_rules! client {

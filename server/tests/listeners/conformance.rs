@@ -14,15 +14,15 @@ const KNOWN: [&str; 3] = [
 
 /// All but three of its 145 tests pass.
 #[test]
-fn http2_is_what_it_should_be() {
-    let folder = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+fn http2_passes_h2spec() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     let mut command = Client::H2spec.command();
     command.arg(format!("--port={}", member.client)).arg("--path=/version");
     let output = command.output().unwrap();
-    let said = String::from_utf8_lossy(&output.stdout);
-    assert!(output.status.success() && said.contains("145 tests, "), "{said}");
-    let (_, failures) = said.split_once("Failures:").unwrap_or_default();
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && printed.contains("145 tests, "), "{printed}");
+    let (_, failures) = printed.split_once("Failures:").unwrap_or_default();
     let failed =
         failures.lines().filter_map(|line| line.trim().strip_prefix("× ")?.split_once(": "));
     let failed: Vec<&str> = failed.map(|(_, name)| name).collect();

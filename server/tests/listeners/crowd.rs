@@ -21,8 +21,8 @@ const LEASES: usize = 30_000;
 /// Concurrent lease grants.
 const LEASE_WORKERS: usize = 500;
 
-fn member(folder: &std::path::Path) -> SingleNode {
-    SingleNode::plain(&ours(), folder, "m1", &[])
+fn member(dir: &std::path::Path) -> SingleNode {
+    SingleNode::plain(&ours(), dir, "m1", &[])
 }
 
 /// Resident memory in bytes.
@@ -44,26 +44,26 @@ fn descriptors() -> usize {
 /// Half of the connections send the HTTP/2 preface, and the rest send nothing.
 #[test]
 fn idle_connections() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let before = resident(&member);
-    let wanted = CONNECTIONS.min(descriptors());
-    let held: Vec<_> = (0..wanted)
+    let expected = CONNECTIONS.min(descriptors());
+    let held: Vec<_> = (0..expected)
         .map(|n| match n % 2 {
             0 => super::wire::Wire::open(member.client).0,
             _ => TcpStream::connect(("127.0.0.1", member.client)).unwrap(),
         })
         .collect();
     let flags = vec![format!("--endpoints=http://127.0.0.1:{}", member.client)];
-    etcdctl(Version::V3_7_4, &flags, "put a b").good();
+    etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     let open = || {
-        let folder = format!("/proc/{}/fd", member.process.pid().unwrap());
-        std::fs::read_dir(folder).unwrap().count()
+        let dir = format!("/proc/{}/fd", member.process.pid().unwrap());
+        std::fs::read_dir(dir).unwrap().count()
     };
-    until("all connections are accepted", || open() > wanted);
-    etcdctl(Version::V3_7_4, &flags, "put a b").good();
-    let each = resident(&member).saturating_sub(before) / wanted as u64;
-    println!("{wanted} idle connections: {} MiB before, {each} bytes each", before >> 20);
+    until("all connections are accepted", || open() > expected);
+    etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
+    let each = resident(&member).saturating_sub(before) / expected as u64;
+    println!("{expected} idle connections: {} MiB before, {each} bytes each", before >> 20);
     assert!(each < 32 << 10, "{each} bytes for an idle connection");
     assert!(member.process.is_running());
     drop(held);
@@ -72,8 +72,8 @@ fn idle_connections() {
 /// All watchers of one key, spread over a few streams, receive a put, and memory stays bounded.
 #[test]
 fn watchers() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let before = resident(&member);
     let runtime = tokio::runtime::Runtime::new().unwrap();
     let url = format!("http://127.0.0.1:{}", member.client);
@@ -82,7 +82,7 @@ fn watchers() {
     let with_all = resident(&member);
     let flags = vec![format!("--endpoints={url}")];
     let start = std::time::Instant::now();
-    etcdctl(Version::V3_7_4, &flags, "put crowd b").good();
+    etcdctl(Version::V3_7_4, &flags, "put crowd b").assert_success();
     for (sender, mut answers) in streams {
         let events = runtime.block_on(async {
             let mut events = 0;
@@ -109,8 +109,8 @@ fn watchers() {
 /// 30,000 leases, some with a key, all survive a crash. Prints the memory per lease.
 #[tokio::test(flavor = "multi_thread")]
 async fn many_leases() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let before = resident(&member);
     let url = format!("http://127.0.0.1:{}", member.client);
     let channel = tonic::transport::Endpoint::new(url).unwrap().connect().await.unwrap();
@@ -148,7 +148,7 @@ async fn many_leases() {
     client.lease_revoke(revoke).await.unwrap();
     let flags = vec![format!("--endpoints=http://127.0.0.1:{}", member.client)];
     let left = etcdctl(Version::V3_7_4, &flags, "get leased/ --prefix --count-only -w fields");
-    assert!(left.good().contains(&format!("\"Count\" : {}", LEASES / 100 - 1)));
+    assert!(left.assert_success().contains(&format!("\"Count\" : {}", LEASES / 100 - 1)));
 }
 
 type Streams = (

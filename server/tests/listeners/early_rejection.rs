@@ -26,7 +26,7 @@ fn frames(port: u16, headers: &[u8]) -> Vec<(u8, bool)> {
 /// headers that are followed by data.
 #[test]
 fn early_rejections_are_trailers_only() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let call = |path: &str, more: &[(&str, &str)]| {
         let more = more.iter().flat_map(|(name, value)| header(name, value));
         call_headers(path, "application/grpc").into_iter().chain(more).collect::<Vec<u8>>()
@@ -38,7 +38,7 @@ fn early_rejections_are_trailers_only() {
     ];
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let member = SingleNode::plain(&program, folder.path(), kind, &[]);
+        let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         for (what, headers) in &calls {
             assert_eq!(frames(member.client, headers), [(HEADERS, true)], "{kind}: {what}");
         }

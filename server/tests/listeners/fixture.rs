@@ -18,28 +18,28 @@ pub fn etcd() -> PathBuf {
 
 /// A program's output and exit code.
 #[derive(Debug)]
-pub struct Answer {
+pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
 }
 
-impl Answer {
+impl CommandOutput {
     /// The output of a program that must have succeeded.
     #[track_caller]
-    pub fn good(self) -> String {
+    pub fn assert_success(self) -> String {
         assert_eq!(self.code, 0, "{self:?}");
         self.out
     }
 }
 
 /// Runs a program to completion without input.
-pub fn run(program: &Path, args: &[String]) -> Answer {
+pub fn run(program: &Path, args: &[String]) -> CommandOutput {
     run_with_input(program, args, "")
 }
 
 /// Runs a program to completion.
-pub fn run_with_input(program: &Path, args: &[String], input: &str) -> Answer {
+pub fn run_with_input(program: &Path, args: &[String], input: &str) -> CommandOutput {
     let mut command = Command::new(program);
     command.env_remove("ETCDCTL_ENDPOINTS").env("ETCDCTL_API", "3").args(args);
     command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
@@ -48,7 +48,7 @@ pub fn run_with_input(program: &Path, args: &[String], input: &str) -> Answer {
     child.stdin.take().unwrap().write_all(input.as_bytes()).ok();
     let output = child.wait_with_output().unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    Answer {
+    CommandOutput {
         code: output.status.code().unwrap_or(-1),
         out: text(&output.stdout),
         err: text(&output.stderr),
@@ -56,7 +56,7 @@ pub fn run_with_input(program: &Path, args: &[String], input: &str) -> Answer {
 }
 
 /// etcdctl with a line of arguments.
-pub fn etcdctl(version: Version, flags: &[String], line: &str) -> Answer {
+pub fn etcdctl(version: Version, flags: &[String], line: &str) -> CommandOutput {
     let words = line.split(' ').map(str::to_owned);
     let args: Vec<String> = flags.iter().cloned().chain(words).collect();
     run(&reference(version, "etcdctl"), &args)
@@ -77,9 +77,9 @@ pub fn flags(endpoints: &[String], pki: &Pki, pair: Option<&Pair>) -> Vec<String
 }
 
 /// A cluster with client and peer TLS.
-pub fn secure_cluster(program: &Path, members: usize, folder: &Path, pki: &Pki) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
-    Cluster::start_tls(&Plan { program, members, folder, extra: &[] }, pki).unwrap()
+pub fn secure_cluster(program: &Path, members: usize, dir: &Path, pki: &Pki) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
+    Cluster::start_tls(&Plan { program, members, folder: dir, extra: &[] }, pki).unwrap()
 }
 
 /// A single member with these flags; `{client}` and `{peer}` in them become free ports.
@@ -90,22 +90,22 @@ pub struct SingleNode {
 
 impl SingleNode {
     /// Prepares the member without starting it.
-    pub fn new(program: &Path, folder: &Path, name: &str, flags: &[&str]) -> SingleNode {
-        std::fs::create_dir_all(folder).unwrap();
+    pub fn new(program: &Path, dir: &Path, name: &str, flags: &[&str]) -> SingleNode {
+        std::fs::create_dir_all(dir).unwrap();
         let ports = free_ports(2).unwrap();
         let (client, peer) = (ports[0], ports[1]);
         let fill = |flag: &&str| {
             flag.replace("{client}", &client.to_string()).replace("{peer}", &peer.to_string())
         };
         let mut arguments =
-            vec![format!("--name={name}"), format!("--data-dir={}", folder.join(name).display())];
+            vec![format!("--name={name}"), format!("--data-dir={}", dir.join(name).display())];
         arguments.extend(flags.iter().map(fill));
-        SingleNode { process: Process::new(name, folder, program, &arguments), client }
+        SingleNode { process: Process::new(name, dir, program, &arguments), client }
     }
 
     /// A running single-node cluster without TLS.
     #[track_caller]
-    pub fn plain(program: &Path, folder: &Path, name: &str, extra: &[&str]) -> SingleNode {
+    pub fn plain(program: &Path, dir: &Path, name: &str, extra: &[&str]) -> SingleNode {
         let initial = format!("--initial-cluster={name}=http://127.0.0.1:{{peer}}");
         let mut args = vec![
             "--listen-client-urls=http://127.0.0.1:{client}",
@@ -115,7 +115,7 @@ impl SingleNode {
             &initial,
         ];
         args.extend(extra);
-        SingleNode::new(program, folder, name, &args).started()
+        SingleNode::new(program, dir, name, &args).started()
     }
 
     /// Starts the member and waits until it is ready.
@@ -128,11 +128,11 @@ impl SingleNode {
 }
 
 /// Lazily starts a single Quorate member named `ours`, then a single etcd member named `etcd`.
-pub fn both(folder: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, SingleNode)> {
+pub fn both(dir: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, SingleNode)> {
     let programs = [("ours", ours()), ("etcd", etcd())];
     programs
         .into_iter()
-        .map(move |(kind, program)| (kind, SingleNode::plain(&program, folder, kind, flags)))
+        .map(move |(kind, program)| (kind, SingleNode::plain(&program, dir, kind, flags)))
 }
 
 /// A value of the member's metrics.

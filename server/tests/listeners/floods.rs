@@ -25,12 +25,12 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 
-fn member(folder: &Path) -> SingleNode {
+fn member(dir: &Path) -> SingleNode {
     let (requests, answers) = (
         format!("--max-request-bytes-in-flight={BUDGET}"),
         format!("--max-answer-bytes-in-flight={BUDGET}"),
     );
-    SingleNode::plain(&ours(), folder, "m1", &[&requests, &answers])
+    SingleNode::plain(&ours(), dir, "m1", &[&requests, &answers])
 }
 
 fn put(key: &str, bytes: usize) -> PutRequest {
@@ -72,7 +72,7 @@ async fn call(port: u16, path: &str, message: &impl Message) -> (String, usize) 
 }
 
 /// Retries until the RPC succeeds.
-async fn until_good(port: u16, path: &str, message: &impl Message) -> usize {
+async fn retry_until_ok(port: u16, path: &str, message: &impl Message) -> usize {
     let start = Instant::now();
     loop {
         match call(port, path, message).await {
@@ -94,8 +94,8 @@ fn is_small(member: &mut SingleNode, after: &str) {
 /// succeed throughout, and large ones again at the end.
 #[tokio::test(flavor = "multi_thread")]
 async fn grpc_requests_that_never_end() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let port = member.client;
     let part = framed(&put("never", 1_400_000)).slice(..900 << 10);
     let mut held = Vec::new();
@@ -112,7 +112,7 @@ async fn grpc_requests_that_never_end() {
     until("most requests are rejected", || refused() > 500);
     assert!(metric(port, "quorate_request_bytes_in_flight") <= BUDGET as u64);
     assert_eq!(call(port, PUT, &put("small", 10)).await.0, "0");
-    until_good(port, PUT, &put("large", 1_400_000)).await;
+    retry_until_ok(port, PUT, &put("large", 1_400_000)).await;
     assert!(metric(port, "quorate_requests_refused_total{reason=\"stalled\"}") > 0);
     is_small(&mut member, "unfinished gRPC requests");
     drop(held);
@@ -124,8 +124,8 @@ async fn grpc_requests_that_never_end() {
 /// RPCs that send only headers count too, because a stream uses memory before its first byte.
 #[tokio::test(flavor = "multi_thread")]
 async fn rpcs_without_a_message() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let port = member.client;
     let client = connect(port, 1 << 20).await;
     let mut held = Vec::new();
@@ -134,7 +134,7 @@ async fn rpcs_without_a_message() {
     }
     let refused = || metric(port, "quorate_requests_refused_total{reason=\"full\"}");
     until("the remaining requests are rejected", || refused() > 3000);
-    until_good(port, PUT, &put("small", 10)).await;
+    retry_until_ok(port, PUT, &put("small", 10)).await;
     is_small(&mut member, "calls without a request");
 }
 
@@ -149,8 +149,8 @@ fn is_refused(socket: &TcpStream) -> bool {
 /// The same for the JSON gateway and WebSockets.
 #[test]
 fn json_that_never_ends() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let port = member.client;
     let connect = || {
         let socket = TcpStream::connect(("127.0.0.1", port)).unwrap();
@@ -202,8 +202,8 @@ fn json_that_never_ends() {
 /// does read is served once they have been dropped.
 #[tokio::test(flavor = "multi_thread")]
 async fn unread_responses() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let port = member.client;
     for n in 0..12 {
         assert_eq!(call(port, PUT, &put(&format!("k{n:02}"), 400_000)).await.0, "0");
@@ -229,16 +229,16 @@ async fn unread_responses() {
         }
         let taken = || metric(port, "quorate_answer_bytes_in_flight");
         until("the budget is full", || taken() as usize > BUDGET - (5 << 20));
-        let whole = until_good(port, "/etcdserverpb.KV/Range", &all()).await;
+        let whole = retry_until_ok(port, "/etcdserverpb.KV/Range", &all()).await;
         assert!(whole > 4_000_000, "{whole}");
-        assert!(until_good(port, "/etcdserverpb.KV/RangeStream", &all()).await > 4_000_000);
+        assert!(retry_until_ok(port, "/etcdserverpb.KV/RangeStream", &all()).await > 4_000_000);
         assert!(metric(port, "quorate_answers_dropped_total") > 0);
         is_small(&mut member, "unread responses");
         drop(greedy);
         unread.iter().for_each(tokio::task::JoinHandle::abort);
     }
     // The previous values of a delete count too, and reach a client that reads them.
-    assert!(until_good(port, "/etcdserverpb.KV/DeleteRange", &delete).await > 400_000);
+    assert!(retry_until_ok(port, "/etcdserverpb.KV/DeleteRange", &delete).await > 400_000);
     until("no response bytes are in flight", || {
         metric(port, "quorate_answer_bytes_in_flight") == 0
     });
@@ -259,14 +259,14 @@ async fn unread_watch_events() {
 
 /// The same with events of almost 3 MB. Building and encoding just one for each of 400 streams would take over 2 GB.
 #[tokio::test(flavor = "multi_thread")]
-async fn large_events_that_nobody_takes() {
+async fn unread_large_events() {
     unread_events(400, 5, 1_400_000, 1 << 30).await;
 }
 
 async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak_max: u64) {
     const WATCH: &str = "/etcdserverpb.Watch/Watch";
-    let folder = tempfile::tempdir().unwrap();
-    let mut member = member(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut member = member(dir.path());
     let port = member.client;
     let mut held = Vec::new();
     // The first window blocks all events, and the second lets a little through.

@@ -11,7 +11,7 @@ use std::time::Duration;
 use testbed::{Leaf, Pki};
 
 /// Path and body. A request without a body is a GET.
-const ASKED: &[(&str, Option<&str>)] = &[
+const REQUESTS: &[(&str, Option<&str>)] = &[
     ("/v3/kv/put", Some(r#"{"key":"Zm9v","value":"YmFy"}"#)),
     ("/v3/kv/range", Some(r#"{"key":"Zm9v","count_only":true}"#)),
     ("/v3/kv/range", Some(r#"{"key":"Zm9v","revision":"99"}"#)),
@@ -35,8 +35,8 @@ fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
     args.push(url);
     let args: Vec<String> = args.into_iter().map(str::to_owned).collect();
     // If there is no response, the empty output is compared.
-    let said = run(Path::new("curl"), &args).out;
-    let lines = said.lines().map(|line| match serde_json::from_str(line) {
+    let output = run(Path::new("curl"), &args).out;
+    let lines = output.lines().map(|line| match serde_json::from_str(line) {
         Ok(serde_json::Value::Object(mut object)) => {
             object.remove("header");
             if let Some(result) = object.get_mut("result").and_then(|result| result.as_object_mut())
@@ -53,8 +53,8 @@ fn answer(flags: &[&str], url: &str, body: Option<&str>) -> String {
 /// With TLS the responses match etcd's, and without TLS they are the same as with it.
 #[test]
 fn the_gateway_speaks_http2() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let ca = pki.ca().display().to_string();
     let mut all = Vec::new();
@@ -71,10 +71,10 @@ fn the_gateway_speaks_http2() {
             format!("--key-file={}", server.key.display()),
         ];
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
         let over = |flags: &[&str], scheme: &str| -> Vec<String> {
             let url = |path: &str| format!("{scheme}://127.0.0.1:{}{path}", member.client);
-            ASKED.iter().map(|(path, body)| answer(flags, &url(path), *body)).collect()
+            REQUESTS.iter().map(|(path, body)| answer(flags, &url(path), *body)).collect()
         };
         let tls = over(&["--cacert", &ca, "--http2"], "https");
         let plain = over(&["--http2-prior-knowledge"], "http");
@@ -83,20 +83,20 @@ fn the_gateway_speaks_http2() {
     let [(our_tls, our_plain), (their_tls, their_plain)] = &all[..] else { unreachable!() };
     for (n, (our, their)) in our_tls.iter().zip(their_tls).enumerate() {
         assert!(their.contains("\n2 ") || their.starts_with("2 "), "no HTTP/2: {their}");
-        assert_eq!(our, their, "{:?}", ASKED[n]);
+        assert_eq!(our, their, "{:?}", REQUESTS[n]);
         // etcd cannot be compared here, because it treats all plaintext HTTP/2 as gRPC.
-        assert_eq!(&our_plain[n], our, "{:?}", ASKED[n]);
+        assert_eq!(&our_plain[n], our, "{:?}", REQUESTS[n]);
         assert!(
             !their_plain[n].contains(" application/json"),
             "{:?}: {}",
-            ASKED[n],
+            REQUESTS[n],
             their_plain[n]
         );
     }
 }
 
 /// Sends the body only after the response headers have arrived. Returns the response's status and body.
-async fn asked_late(client: &SendRequest<Bytes>, path: &str) -> (u16, Bytes) {
+async fn request_with_late_body(client: &SendRequest<Bytes>, path: &str) -> (u16, Bytes) {
     let request = http::Request::post(format!("http://localhost{path}"));
     let request = request.header("content-length", "2").body(()).unwrap();
     let mut client = client.clone().ready().await.unwrap();
@@ -113,9 +113,9 @@ async fn asked_late(client: &SendRequest<Bytes>, path: &str) -> (u16, Bytes) {
 
 /// A request that is rejected because of its headers can still send its body, over HTTP/2 and HTTP/1.1.
 #[test]
-fn refused_requests_may_finish() {
-    let folder = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), folder.path(), "late", &[]);
+fn rejected_requests_may_finish() {
+    let dir = tempfile::tempdir().unwrap();
+    let member = SingleNode::plain(&ours(), dir.path(), "late", &[]);
     let refused = [
         ("/v3/no/such/path", 404),
         ("/nothing", 404),
@@ -126,7 +126,7 @@ fn refused_requests_may_finish() {
     runtime.block_on(async {
         let client = calls::connect(member.client, 1 << 20).await;
         for (path, status) in refused {
-            let (answered, body) = asked_late(&client, path).await;
+            let (answered, body) = request_with_late_body(&client, path).await;
             assert_eq!(answered, status, "{path}: {body:?}");
             assert!(!body.is_empty(), "{path}");
         }
@@ -140,12 +140,12 @@ fn refused_requests_may_finish() {
         line.read_exact(&mut answer).unwrap();
         assert_eq!(answer, *format!("HTTP/1.1 {status}").as_bytes());
         line.write_all(b"{}").unwrap();
-        rest_of_answer(&mut line);
+        rest_of_response(&mut line);
     }
 }
 
 /// Reads a response with a `Content-Length` to its end.
-fn rest_of_answer(line: &mut TcpStream) {
+fn rest_of_response(line: &mut TcpStream) {
     let mut head = Vec::new();
     while !head.ends_with(b"\r\n\r\n") {
         let mut byte = [0];

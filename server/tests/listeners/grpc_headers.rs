@@ -34,7 +34,7 @@ async fn outcome(response: ResponseFuture) -> String {
 fn count(member: &SingleNode, prefix: &str) -> usize {
     let flags = [format!("--endpoints=http://127.0.0.1:{}", member.client)];
     let keys = etcdctl(Version::V3_7_4, &flags, &format!("get {prefix} --prefix --keys-only"));
-    keys.good().split_whitespace().count()
+    keys.assert_success().split_whitespace().count()
 }
 
 fn put() -> Bytes {
@@ -48,14 +48,14 @@ fn watch() -> Bytes {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_expired_lock_or_campaign_leaves_the_queue() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let lock = framed(&LockRequest { name: "lock".into(), lease: 0 });
     let campaign = framed(&CampaignRequest { name: "election".into(), ..Default::default() });
     let cases = [
         ("/v3lockpb.Lock/Lock", "lock/", lock),
         ("/v3electionpb.Election/Campaign", "election/", campaign),
     ];
-    for (kind, member) in both(folder.path(), &[]) {
+    for (kind, member) in both(dir.path(), &[]) {
         let client = connect(member.client, 1 << 20).await;
         for (path, prefix, request) in &cases {
             let call = async |timeout| {
@@ -88,7 +88,7 @@ async fn an_expired_lock_or_campaign_leaves_the_queue() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_kind_of_rpc_ends_at_its_deadline() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let observe = framed(&LeaderRequest { name: "election".into() });
     // Path, request, whether the request is complete, the client's window, and the acceptable outcomes.
     let cases = [
@@ -99,7 +99,7 @@ async fn every_kind_of_rpc_ends_at_its_deadline() {
         // Blocked by flow control in the middle of a message, unless the machine is too slow to get that far.
         (WATCH, watch(), false, 3, &["CANCEL", "4"]),
     ];
-    for (kind, member) in both(folder.path(), &[]) {
+    for (kind, member) in both(dir.path(), &[]) {
         for (path, request, is_complete, window, expected) in cases.clone() {
             let client = connect(member.client, window).await;
             let (response, mut stream) = open(&client, path, TIMEOUT).await;
@@ -119,12 +119,12 @@ async fn every_kind_of_rpc_ends_at_its_deadline() {
 
 #[test]
 fn a_gateway_stream_ends_at_its_deadline() {
-    let folder = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     let url = format!("http://127.0.0.1:{}/v3/watch", member.client);
     let body = r#"{"create_request":{"key":"aw=="}}"#;
     let args = ["-sS", "--max-time", "30", "-H", "Grpc-Timeout: 2S", "-d", body, &url];
-    let text = run(Path::new("curl"), &args.map(str::to_owned)).good();
+    let text = run(Path::new("curl"), &args.map(str::to_owned)).assert_success();
     assert!(text.contains(r#"{"code":4,"message":"context deadline exceeded"}"#), "{text}");
 }
 
@@ -150,8 +150,8 @@ async fn put_with(
 #[tokio::test(flavor = "multi_thread")]
 async fn invalid_rpcs_are_rejected_and_not_executed() {
     const GRPC: &str = "application/grpc";
-    let folder = tempfile::tempdir().unwrap();
-    let members: Vec<_> = both(folder.path(), &[]).collect();
+    let dir = tempfile::tempdir().unwrap();
+    let members: Vec<_> = both(dir.path(), &[]).collect();
     let cases = [
         ("GET", "1H", 405),
         ("PUT", "1H", 405),
@@ -170,7 +170,7 @@ async fn invalid_rpcs_are_rejected_and_not_executed() {
         }
         assert_eq!(statuses[0], statuses[1], "{method} {timeout}");
     }
-    let body = folder.path().join("put");
+    let body = dir.path().join("put");
     std::fs::write(&body, put()).unwrap();
     for (kind, member) in &members {
         let (code, _) = put_with(member.client, "POST", "application/grpc-web", "1H").await;
@@ -186,7 +186,7 @@ async fn invalid_rpcs_are_rejected_and_not_executed() {
             &body,
             &url,
         ];
-        let text = run(Path::new("curl"), &args.map(str::to_owned)).good();
+        let text = run(Path::new("curl"), &args.map(str::to_owned)).assert_success();
         assert_eq!(text, "404 page not found\n", "{kind}");
         assert_eq!(count(member, "k"), 0, "{kind}");
         assert_eq!(put_with(member.client, "POST", "application/grpc+proto", "1H").await.0, 200);

@@ -36,9 +36,9 @@ fn cancel(stream: u32) -> Vec<u8> {
 /// The timeout is longer than the interval, so the connection is silent for a whole interval after each acknowledgement.
 #[test]
 fn keepalive_closes_only_unresponsive_connections() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=3s"];
-    for (kind, member) in both(folder.path(), &flags) {
+    for (kind, member) in both(dir.path(), &flags) {
         let mut wire = Wire::open(member.client);
         wire.send(&open(1, WATCH));
         for _ in 0..3 {
@@ -53,9 +53,9 @@ fn keepalive_closes_only_unresponsive_connections() {
 
 #[test]
 fn a_keepalive_timeout_of_zero_disables_keepalive() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--grpc-keepalive-interval=1s", "--grpc-keepalive-timeout=0s"];
-    for (kind, member) in both(folder.path(), &flags) {
+    for (kind, member) in both(dir.path(), &flags) {
         let mut wire = Wire::established(member.client);
         std::thread::sleep(Duration::from_millis(1500));
         assert!(wire.round_trip().iter().all(|got| got.kind != PING), "{kind}");
@@ -69,8 +69,8 @@ fn many_streams(first: u32) -> Vec<u32> {
 
 #[test]
 fn cancelling_many_reads_keeps_the_connection() {
-    let folder = tempfile::tempdir().unwrap();
-    let plan = Plan { program: &ours(), members: 2, folder: folder.path(), extra: &[] };
+    let dir = tempfile::tempdir().unwrap();
+    let plan = Plan { program: &ours(), members: 2, folder: dir.path(), extra: &[] };
     let mut cluster = Cluster::start(&plan).unwrap();
     cluster.members[1].process.kill().unwrap();
     let (_, port) = cluster.members[0].client_url.rsplit_once(':').unwrap();
@@ -93,8 +93,8 @@ fn cancelling_many_reads_keeps_the_connection() {
 /// clientv3's `KeepAliveOnce` opens a stream, waits for one response and cancels the stream.
 #[test]
 fn one_shot_lease_renewals_keep_the_connection() {
-    let folder = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), folder.path(), "m1", &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
     let mut wire = Wire::established(member.client);
     wire.send(&frame(WINDOW_UPDATE, 0, 0, &(1_u32 << 30).to_be_bytes()));
     let request = framed(&LeaseKeepAliveRequest { id: 1 });
@@ -116,8 +116,8 @@ fn one_shot_lease_renewals_keep_the_connection() {
 /// RFC 7541, section 4.2. nghttp2 closes the connection if the update is missing.
 #[test]
 fn a_smaller_header_table_is_confirmed_in_the_next_header_block() {
-    let folder = tempfile::tempdir().unwrap();
-    for (kind, member) in both(folder.path(), &[]) {
+    let dir = tempfile::tempdir().unwrap();
+    for (kind, member) in both(dir.path(), &[]) {
         let mut wire = Wire::established(member.client);
         wire.send(&[frame(SETTINGS, 0, 0, &[0, 1, 0, 0, 0, 0]), range(1)].concat());
         assert_eq!(wire.expect(HEADERS, kind).payload[0], 0x20, "{kind}: headers");
@@ -127,8 +127,8 @@ fn a_smaller_header_table_is_confirmed_in_the_next_header_block() {
 
 #[test]
 fn data_after_a_reset_by_the_server_is_discarded() {
-    let folder = tempfile::tempdir().unwrap();
-    for (kind, member) in both(folder.path(), &[]) {
+    let dir = tempfile::tempdir().unwrap();
+    for (kind, member) in both(dir.path(), &[]) {
         let mut wire = Wire::established(member.client);
         wire.send(&open(1, "/etcdserverpb.KV/Unknown"));
         wire.expect(RST_STREAM, kind);
@@ -172,12 +172,12 @@ fn send_padded(port: u16, path: &str, message: &[u8], what: &str) {
 /// The padding adds up to more than both windows, on a unary RPC and on a stream.
 #[test]
 fn padding_is_returned_to_the_flow_control_windows() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let key = bytes::Bytes::from(vec![b'k'; 20_000]);
     let range = framed(&RangeRequest { key: key.clone(), ..RangeRequest::default() });
     let create = RequestUnion::CreateRequest(WatchCreateRequest { key, ..Default::default() });
     let watch = framed(&WatchRequest { request_union: Some(create) });
-    for (kind, member) in both(folder.path(), &[]) {
+    for (kind, member) in both(dir.path(), &[]) {
         send_padded(member.client, RANGE, &range, &format!("{kind}, range"));
         send_padded(member.client, WATCH, &watch, &format!("{kind}, watch"));
     }
@@ -211,8 +211,8 @@ fn idle_tls_pings_are_answered(port: u16) -> bool {
 /// etcd applies grpc-go's ping policy under TLS only if the port serves nothing but gRPC.
 #[test]
 fn idle_pings_are_answered_on_a_shared_tls_port() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let cert = format!("--cert-file={}", server.cert.display());
     let key = format!("--key-file={}", server.key.display());
@@ -226,7 +226,7 @@ fn idle_pings_are_answered_on_a_shared_tls_port() {
         if !is_shared {
             flags.push("--listen-client-http-urls=https://127.0.0.1:0");
         }
-        for (kind, member) in both(&folder.path().join(is_shared.to_string()), &flags) {
+        for (kind, member) in both(&dir.path().join(is_shared.to_string()), &flags) {
             assert_eq!(idle_tls_pings_are_answered(member.client), is_shared, "{kind}");
         }
     }
@@ -234,7 +234,7 @@ fn idle_pings_are_answered_on_a_shared_tls_port() {
 
 #[test]
 fn metrics_are_compressed_on_request() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let cases = [
         ("gzip", true),
         ("deflate, gzip;q=0.5", true),
@@ -244,12 +244,12 @@ fn metrics_are_compressed_on_request() {
         ("*", false),
         ("br", false),
     ];
-    for (kind, member) in both(folder.path(), &[]) {
+    for (kind, member) in both(dir.path(), &[]) {
         let url = format!("http://127.0.0.1:{}/metrics", member.client);
         for (accepted, is_compressed) in cases {
             let header = format!("Accept-Encoding: {accepted}");
             let args = ["-sSi", "--compressed", "-H", &header, &url].map(str::to_owned);
-            let text = run(Path::new("curl"), &args).good().to_lowercase();
+            let text = run(Path::new("curl"), &args).assert_success().to_lowercase();
             assert_eq!(
                 text.contains("content-encoding: gzip"),
                 is_compressed,

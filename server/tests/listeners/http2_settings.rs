@@ -24,16 +24,16 @@ fn streams_max(port: u16) -> Option<u32> {
 /// As in etcd, `--max-concurrent-streams` is announced to clients, and the default is practically unlimited.
 #[test]
 fn the_stream_limit_is_announced() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
         for (name, flag) in [("few", &["--max-concurrent-streams=7"][..]), ("many", &[])] {
             let name = format!("{kind}-{name}");
-            let member = SingleNode::plain(&program, folder.path(), &name, flag);
-            let told = streams_max(member.client);
+            let member = SingleNode::plain(&program, dir.path(), &name, flag);
+            let reported = streams_max(member.client);
             match flag.is_empty() {
-                false => assert_eq!(told, Some(7), "{name}"),
-                true => assert!(told.is_none_or(|n| n >= 100_000), "{name}: {told:?}"),
+                false => assert_eq!(reported, Some(7), "{name}"),
+                true => assert!(reported.is_none_or(|n| n >= 100_000), "{name}: {reported:?}"),
             }
         }
     }

@@ -15,12 +15,12 @@ const CALLS: usize = 5;
 /// While dozens of passwords are verified at a high bcrypt cost, other reads and writes finish long before the last login.
 #[tokio::test(flavor = "multi_thread")]
 async fn logins_do_not_delay_other_requests() {
-    let folder = tempfile::tempdir().unwrap();
-    let member = SingleNode::plain(&ours(), folder.path(), "m1", &["--bcrypt-cost=13"]);
+    let dir = tempfile::tempdir().unwrap();
+    let member = SingleNode::plain(&ours(), dir.path(), "m1", &["--bcrypt-cost=13"]);
     let url = format!("http://127.0.0.1:{}", member.client);
     let flags = vec![format!("--endpoints={url}"), "--command-timeout=60s".to_owned()];
-    etcdctl(Version::V3_7_4, &flags, "user add root:rootpw").good();
-    etcdctl(Version::V3_7_4, &flags, "auth enable").good();
+    etcdctl(Version::V3_7_4, &flags, "user add root:rootpw").assert_success();
+    etcdctl(Version::V3_7_4, &flags, "auth enable").assert_success();
     let channel = Endpoint::new(url).unwrap().connect().await.unwrap();
     let login = |name: &str, password: &str| {
         let (mut client, name) = (AuthClient::new(channel.clone()), name.to_owned());

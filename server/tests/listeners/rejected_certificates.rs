@@ -6,9 +6,9 @@ use testbed::{Cluster, Leaf, Pki, Plan, Version};
 /// Certificates that are from an untrusted CA, expired, revoked or server-only are rejected, and the log gives the reason.
 #[test]
 fn clients_with_bad_certificates_are_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let stranger = Pki::new(&folder.path().join("stranger")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let stranger = Pki::new(&dir.path().join("stranger")).unwrap();
     let good = pki.client("good").unwrap();
     let revoked = pki.client("revoked").unwrap();
     let leaf = |file| Leaf { file, names: &[], ..Leaf::default() };
@@ -29,7 +29,7 @@ fn clients_with_bad_certificates_are_rejected() {
         ];
         args.extend(server.iter().cloned());
         let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, folder.path(), kind, &args).started();
+        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
         let url = format!("https://127.0.0.1:{}", member.client);
         let ask = |pair| {
             let mut flags = flags(std::slice::from_ref(&url), &pki, Some(pair));
@@ -37,7 +37,7 @@ fn clients_with_bad_certificates_are_rejected() {
             flags[2] = "--command-timeout=2s".to_owned();
             etcdctl(Version::V3_7_4, &flags, "put a b")
         };
-        ask(&good).good();
+        ask(&good).assert_success();
         for (pair, reason) in [
             (&foreign, "certificate signed by unknown authority"),
             (&expired, "certificate has expired or is not yet valid"),
@@ -47,12 +47,12 @@ fn clients_with_bad_certificates_are_rejected() {
             let answer = ask(pair);
             assert_ne!(answer.code, 0, "{kind}: {:?} was let in: {answer:?}", pair.cert);
             let log = member.process.log_text();
-            let told = log.lines().any(|line| {
+            let reported = log.lines().any(|line| {
                 line.contains("rejected connection on client endpoint") && line.contains(reason)
             });
-            assert!(told, "{kind}: no rejection for {reason:?} in\n{log}");
+            assert!(reported, "{kind}: no rejection for {reason:?} in\n{log}");
         }
-        ask(&good).good();
+        ask(&good).assert_success();
     }
 }
 
@@ -60,9 +60,9 @@ fn clients_with_bad_certificates_are_rejected() {
 /// reject these certificates too.
 #[test]
 fn peers_with_bad_certificates_stay_outside() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let stranger = Pki::new(&folder.path().join("stranger")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let stranger = Pki::new(&dir.path().join("stranger")).unwrap();
     let leaf = |file| Leaf { file, common_name: "member", ..Leaf::default() };
     let revoked = pki.issue(&leaf("revoked")).unwrap();
     let list = pki.revoke("peers.crl", &[&revoked]).unwrap();
@@ -77,7 +77,7 @@ fn peers_with_bad_certificates_stay_outside() {
         vec!["--peer-cert-allowed-cn=member".into(), format!("--peer-crl-file={}", list.display())],
     ]
     .concat();
-    let plan = Plan { program: &program, members: 3, folder: folder.path(), extra: &extra };
+    let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
     let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     for (pair, reason) in [
@@ -103,7 +103,7 @@ fn peers_with_bad_certificates_stay_outside() {
             })
         });
         let flags = flags(&cluster.client_urls()[..2], &pki, Some(&client));
-        etcdctl(Version::V3_7_4, &flags, "put a b").good();
+        etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     }
     let peer = peer_port(&cluster);
     let args = ["-sS", "--max-time", "10", "-k", &format!("https://127.0.0.1:{peer}/members")];
@@ -122,43 +122,43 @@ fn peer_port(cluster: &Cluster) -> String {
 /// A client rejects either server if the host name is not in the server's certificate.
 #[test]
 fn clients_reject_a_server_name_mismatch() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let elsewhere = Leaf { file: "elsewhere", names: &["elsewhere.example"], ..Leaf::default() };
     let elsewhere = pki.issue(&elsewhere).unwrap();
     let program = ours();
     let extra = elsewhere.server_flags(&pki, "");
-    let plan = Plan { program: &program, members: 1, folder: folder.path(), extra: &extra };
+    let plan = Plan { program: &program, members: 1, folder: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     let mut flags = flags(&cluster.client_urls(), &pki, Some(&client));
     flags[2] = "--command-timeout=2s".to_owned();
     assert_ne!(etcdctl(Version::V3_7_4, &flags, "get a").code, 0);
     flags.push("--insecure-skip-tls-verify".to_owned());
-    etcdctl(Version::V3_7_4, &flags, "get a").good();
+    etcdctl(Version::V3_7_4, &flags, "get a").assert_success();
 }
 
 /// As in Go, a self-signed CA certificate can serve as the server certificate, the client certificate and the CA at once.
 #[test]
 fn one_self_signed_certificate_is_enough() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let all = pki.self_signed(&Leaf { file: "ca", ..Leaf::default() }).unwrap();
     let program = ours();
     let extra = [all.server_flags(&pki, ""), all.server_flags(&pki, "peer-")].concat();
-    let plan = Plan { program: &program, members: 3, folder: folder.path(), extra: &extra };
+    let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let flags = flags(&cluster.client_urls(), &pki, Some(&all));
     for version in [Version::V3_7_4, Version::V3_5_1] {
-        assert_eq!(etcdctl(version, &flags, "put a b").good(), "OK\n");
+        assert_eq!(etcdctl(version, &flags, "put a b").assert_success(), "OK\n");
     }
 }
 
 /// A minimal container has no system CAs. That must not turn verification off.
 #[test]
 fn without_any_ca_no_peer_is_trusted() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let pair = pki.issue(&Leaf { file: "peer", ..Leaf::default() }).unwrap();
     let ports = testbed::free_ports(4).unwrap();
     let peer_url = |n: usize| format!("https://127.0.0.1:{}", ports[n]);
@@ -166,7 +166,7 @@ fn without_any_ca_no_peer_is_trusted() {
         let client_url = format!("http://127.0.0.1:{}", ports[n + 2]);
         let flags = [
             format!("--name=m{n}"),
-            format!("--data-dir={}/m{n}", folder.path().display()),
+            format!("--data-dir={}/m{n}", dir.path().display()),
             format!("--listen-client-urls={client_url}"),
             format!("--advertise-client-urls={client_url}"),
             format!("--listen-peer-urls={}", peer_url(n)),
@@ -175,7 +175,7 @@ fn without_any_ca_no_peer_is_trusted() {
             format!("--peer-cert-file={}", pair.cert.display()),
             format!("--peer-key-file={}", pair.key.display()),
         ];
-        let mut member = testbed::Process::new(&format!("m{n}"), folder.path(), &ours(), &flags)
+        let mut member = testbed::Process::new(&format!("m{n}"), dir.path(), &ours(), &flags)
             .with_variable("SSL_CERT_FILE", "/dev/null")
             .with_variable("SSL_CERT_DIR", "/nonexistent");
         member.start().unwrap();

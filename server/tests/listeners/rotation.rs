@@ -7,14 +7,14 @@ use testbed::{Leaf, Pki, Version};
 /// Rotates the certificates, keys and CAs of all members under load, without a failed request. Old and new clients are served
 /// while both CAs are trusted, and only new ones after the old CA is removed. An invalid file is logged and ignored.
 #[test]
-fn authorities_change_without_a_failed_call() {
-    let folder = tempfile::tempdir().unwrap();
-    let old = Pki::new(&folder.path().join("pki")).unwrap();
-    let new = Pki::new(&folder.path().join("new")).unwrap();
-    let cluster = secure_cluster(&ours(), 3, folder.path(), &old);
+fn ca_rotation_fails_no_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let old = Pki::new(&dir.path().join("pki")).unwrap();
+    let new = Pki::new(&dir.path().join("new")).unwrap();
+    let cluster = secure_cluster(&ours(), 3, dir.path(), &old);
     let (old_client, new_client) = (old.client("root").unwrap(), new.client("root").unwrap());
     let ca = old.ca();
-    let both = folder.path().join("both.pem");
+    let both = dir.path().join("both.pem");
     let (old_ca, new_ca) =
         (fs::read_to_string(&ca).unwrap(), fs::read_to_string(new.ca()).unwrap());
     fs::write(&both, format!("{old_ca}{new_ca}")).unwrap();
@@ -25,7 +25,7 @@ fn authorities_change_without_a_failed_call() {
             [flags.into_iter().filter(|f| !f.starts_with("--cacert")).collect(), trusted].concat();
         etcdctl(Version::V3_7_4, &flags, "put a b")
     };
-    put(&old_client).good();
+    put(&old_client).assert_success();
     assert_ne!(put_quick(&cluster.client_urls(), &both, &new_client), 0);
     let traffic = Traffic::start(&cluster.client_urls(), &both, &old_client);
     let replace = |path: &std::path::Path, text: &str| {
@@ -36,28 +36,28 @@ fn authorities_change_without_a_failed_call() {
 
     // 1. Trust both CAs.
     replace(&ca, &format!("{old_ca}{new_ca}"));
-    put(&old_client).good();
-    put(&new_client).good();
+    put(&old_client).assert_success();
+    put(&new_client).assert_success();
 
     // 2. An invalid certificate: the previous one stays in use, and the error is logged once.
-    let server = folder.path().join("pki/server.pem");
+    let server = dir.path().join("pki/server.pem");
     let (server_cert, server_key) =
         (fs::read_to_string(&server).unwrap(), server.with_extension("key"));
     replace(&server, "this is no certificate\n");
-    put(&old_client).good();
+    put(&old_client).assert_success();
     until("the invalid file is reported", || {
-        let told = "TLS files have changed and cannot be used";
-        cluster.members.iter().all(|m| m.process.log_text().contains(told))
+        let reported = "TLS files have changed and cannot be used";
+        cluster.members.iter().all(|m| m.process.log_text().contains(reported))
     });
-    put(&new_client).good();
+    put(&new_client).assert_success();
 
     // 3. Switch the members to certificates from the new CA, replacing the key and the certificate one at a time.
     let next = new.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     replace(&server_key, &fs::read_to_string(&next.key).unwrap());
-    put(&old_client).good();
+    put(&old_client).assert_success();
     replace(&server, &fs::read_to_string(&next.cert).unwrap());
-    put(&old_client).good();
-    put(&new_client).good();
+    put(&old_client).assert_success();
+    put(&new_client).assert_success();
     assert_ne!(server_cert, fs::read_to_string(&server).unwrap());
 
     // 4. Remove the old CA. No request has failed so far.
@@ -65,7 +65,7 @@ fn authorities_change_without_a_failed_call() {
     assert!(calls > 20, "only {calls} requests were made during the rotation");
     let traffic = Traffic::start(&cluster.client_urls(), &both, &new_client);
     replace(&ca, &new_ca);
-    put(&new_client).good();
+    put(&new_client).assert_success();
     assert_ne!(put_quick(&cluster.client_urls(), &both, &old_client), 0);
     let urls = cluster.client_urls();
     for url in &urls {
@@ -75,7 +75,7 @@ fn authorities_change_without_a_failed_call() {
             format!("--cert={}", new_client.cert.display()),
             format!("--key={}", new_client.key.display()),
         ];
-        etcdctl(Version::V3_7_4, &flags, "put a b").good();
+        etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     }
     traffic.stop();
     for member in &cluster.members {

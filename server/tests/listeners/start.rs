@@ -16,12 +16,12 @@ fn openssl(port: u16, args: &[&str]) -> String {
 /// verification are served, and a restart reuses the same certificate.
 #[test]
 fn auto_tls() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
         let mut member = SingleNode::new(
             &program,
-            folder.path(),
+            dir.path(),
             kind,
             &[
                 "--listen-client-urls=https://127.0.0.1:{client}",
@@ -41,14 +41,14 @@ fn auto_tls() {
             let end = text.find("-----END CERTIFICATE-----").unwrap();
             let args = ["x509", "-noout", "-text"].map(str::to_owned);
             let text = format!("{}-----END CERTIFICATE-----\n", &text[start..end]);
-            run_with_input(Path::new("openssl"), &args, &text).good()
+            run_with_input(Path::new("openssl"), &args, &text).assert_success()
         };
         let text = shown(member.client);
         for part in ["Subject: O = etcd", "NIST CURVE: P-521", "IP Address:127.0.0.1", "CA:TRUE"] {
             let loose = text.replace("Subject: O=etcd", "Subject: O = etcd");
             assert!(loose.contains(part), "{kind}: no {part:?} in\n{text}");
         }
-        let fixtures = folder.path().join(kind).join("fixtures");
+        let fixtures = dir.path().join(kind).join("fixtures");
         for file in ["client/cert.pem", "client/key.pem", "peer/cert.pem", "peer/key.pem"] {
             assert!(fixtures.join(file).is_file(), "{kind}: {file}");
         }
@@ -57,13 +57,17 @@ fn auto_tls() {
             "--insecure-skip-tls-verify".to_owned(),
             "--insecure-transport=false".to_owned(),
         ];
-        assert_eq!(etcdctl(Version::V3_7_4, &skip, "put a b").good(), "OK\n", "{kind}");
+        assert_eq!(etcdctl(Version::V3_7_4, &skip, "put a b").assert_success(), "OK\n", "{kind}");
         // The generated certificate is its own CA.
         let trusting = vec![
             skip[0].clone(),
             format!("--cacert={}", fixtures.join("client/cert.pem").display()),
         ];
-        assert_eq!(etcdctl(Version::V3_7_4, &trusting, "put a b").good(), "OK\n", "{kind}");
+        assert_eq!(
+            etcdctl(Version::V3_7_4, &trusting, "put a b").assert_success(),
+            "OK\n",
+            "{kind}"
+        );
         member.process.stop(std::time::Duration::from_secs(30)).unwrap();
         let member = member.started();
         assert_eq!(shown(member.client), text, "{kind}");
@@ -73,8 +77,8 @@ fn auto_tls() {
 /// Three members with self-signed client and peer certificates form a cluster.
 #[test]
 fn members_connect_with_self_signed_certificates() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let program = ours();
     // Override the flags that point to the test's CA.
     let extra = ["", "peer-"].map(|kind| {
@@ -88,8 +92,7 @@ fn members_connect_with_self_signed_certificates() {
         ]
     });
     let extra = extra.concat();
-    let plan =
-        testbed::Plan { program: &program, members: 3, folder: folder.path(), extra: &extra };
+    let plan = testbed::Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
     let cluster = testbed::Cluster::start_tls(&plan, &pki).unwrap();
     for url in cluster.client_urls() {
         let skip = vec![
@@ -97,15 +100,15 @@ fn members_connect_with_self_signed_certificates() {
             "--insecure-skip-tls-verify".to_owned(),
             "--insecure-transport=false".to_owned(),
         ];
-        assert_eq!(etcdctl(Version::V3_7_4, &skip, "put a b").good(), "OK\n");
+        assert_eq!(etcdctl(Version::V3_7_4, &skip, "put a b").assert_success(), "OK\n");
     }
 }
 
 /// The configured TLS versions and cipher suites are enforced, as in etcd.
 #[test]
 fn versions_and_suites() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
     let (cert, key) = (
         format!("--cert-file={}", server.cert.display()),
@@ -131,8 +134,8 @@ fn versions_and_suites() {
                 &key,
             ];
             args.extend(extra);
-            let member = SingleNode::new(&program, folder.path(), &format!("{name}-{kind}"), &args)
-                .started();
+            let member =
+                SingleNode::new(&program, dir.path(), &format!("{name}-{kind}"), &args).started();
             let tries = [
                 &["-tls1_2", "-cipher", "ECDHE-ECDSA-CHACHA20-POLY1305"][..],
                 &["-tls1_3"][..],
@@ -155,11 +158,11 @@ fn versions_and_suites() {
 /// Invalid flags fail startup with etcd's messages.
 #[test]
 fn invalid_flags_fail_with_etcds_messages() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
     let other = pki.issue(&testbed::Leaf { file: "other", ..Default::default() }).unwrap();
-    let data = format!("--data-dir={}", folder.path().join("never").display());
+    let data = format!("--data-dir={}", dir.path().join("never").display());
     let cert = format!("--cert-file={}", server.cert.display());
     let wrong_key = format!("--key-file={}", other.key.display());
     let urls =

@@ -1,10 +1,10 @@
 //! Runs Quorate's tools against TLS clusters: Quorate with client certificates, and etcd with `--auto-tls`.
 
-use super::fixture::{Answer, SingleNode, etcd, ours, run, secure_cluster};
+use super::fixture::{CommandOutput, SingleNode, etcd, ours, run, secure_cluster};
 use testbed::Pki;
 
 /// Runs one of the tools from the server's build directory.
-fn tool(name: &str, args: &[String]) -> Answer {
+fn tool(name: &str, args: &[String]) -> CommandOutput {
     let path = ours().with_file_name(name);
     assert!(
         path.exists(),
@@ -23,38 +23,40 @@ fn all_tools(endpoints: &str, members: usize, access: &[String], store: &std::pa
         args.extend(access.iter().cloned());
         args
     };
-    assert_eq!(tool("quoratectl", &with("put tools work")).good(), "OK\n");
-    assert_eq!(tool("quoratectl", &with("get tools")).good(), "tools\nwork\n");
-    let status = tool("quoratectl", &with("endpoint status")).good();
+    assert_eq!(tool("quoratectl", &with("put tools work")).assert_success(), "OK\n");
+    assert_eq!(tool("quoratectl", &with("get tools")).assert_success(), "tools\nwork\n");
+    let status = tool("quoratectl", &with("endpoint status")).assert_success();
     assert_eq!(status.lines().count(), members, "{status}");
-    let picture = tool("quorate-tui", &with("--once")).good();
+    let screen = tool("quorate-tui", &with("--once")).assert_success();
     for n in 1..=members {
-        assert!(picture.contains(&format!("m{n}")), "{picture}");
+        assert!(screen.contains(&format!("m{n}")), "{screen}");
     }
     let store = format!("--store=file://{}", store.display());
     let backup = [with("backup now"), vec![store.clone()]].concat();
-    tool("quorate-backup-agent", &backup).good();
+    tool("quorate-backup-agent", &backup).assert_success();
     let list = ["list".to_owned(), store];
-    assert!(tool("quorate-backup-agent", &list).good().contains("confirmed") || members == 1);
+    assert!(
+        tool("quorate-backup-agent", &list).assert_success().contains("confirmed") || members == 1
+    );
 }
 
 /// quoratectl, the dashboard and the backup agent connect with a client certificate.
 #[test]
 fn tools_connect_with_a_certificate() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let cluster = secure_cluster(&ours(), 3, folder.path(), &pki);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let cluster = secure_cluster(&ours(), 3, dir.path(), &pki);
     let access = pki.client("root").unwrap().client_flags(&pki);
     let endpoints = cluster.client_urls().join(",");
-    all_tools(&endpoints, 3, &access, &folder.path().join("store"));
+    all_tools(&endpoints, 3, &access, &dir.path().join("store"));
 }
 
 /// etcd's self-signed certificates have P-521 keys and are their own CA. The tools trust one if it is passed as the CA.
 #[test]
 fn tools_trust_etcds_self_signed_certificate() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for program in [ours(), etcd()] {
-        let folder = folder.path().join(if program == ours() { "ours" } else { "etcd" });
+        let dir = dir.path().join(if program == ours() { "ours" } else { "etcd" });
         let args = [
             "--listen-client-urls=https://127.0.0.1:{client}",
             "--advertise-client-urls=https://127.0.0.1:{client}",
@@ -63,10 +65,10 @@ fn tools_trust_etcds_self_signed_certificate() {
             "--initial-cluster=m1=http://127.0.0.1:{peer}",
             "--auto-tls",
         ];
-        let member = SingleNode::new(&program, &folder, "m1", &args).started();
-        let cert = folder.join("m1/fixtures/client/cert.pem");
+        let member = SingleNode::new(&program, &dir, "m1", &args).started();
+        let cert = dir.join("m1/fixtures/client/cert.pem");
         let access = [format!("--cacert={}", cert.display())];
         let endpoint = format!("https://127.0.0.1:{}", member.client);
-        all_tools(&endpoint, 1, &access, &folder.join("store"));
+        all_tools(&endpoint, 1, &access, &dir.join("store"));
     }
 }

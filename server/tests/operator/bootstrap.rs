@@ -1,27 +1,27 @@
 //! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
-use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, lone, ours, start};
+use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, ours, single_node, start};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
 use testbed::{Cluster, Dns, Process, Service, Version, free_ports, reference};
 
-fn member(folder: &Path, name: &str, service: &Cluster) -> SingleNode {
+fn member(dir: &Path, name: &str, service: &Cluster) -> SingleNode {
     let endpoints = service.client_urls().join(",");
     let flags = [format!("--discovery-endpoints={endpoints}"), "--discovery-token=tok".to_owned()];
-    lone(Path::new(SERVER), folder, name, &flags)
+    single_node(Path::new(SERVER), dir, name, &flags)
 }
 
 /// Three members bootstrap through the service. A fourth is rejected, and so is a token without a size.
-async fn discover(service: &Cluster, folder: &Path) {
+async fn discover(service: &Cluster, dir: &Path) {
     let caller = Caller::to(&service.client_urls()[0]).await;
-    let mut early = member(folder, "early", service);
+    let mut early = member(dir, "early", service);
     early.process.start().unwrap();
     let refused = early.process.wait_ready(TIMEOUT).unwrap_err().to_string();
     assert!(refused.contains("discovery: size key not found"), "{refused}");
 
     caller.put("/_etcd/registry/tok/_config/size", "3").await.unwrap();
     let mut members: Vec<SingleNode> =
-        ["a", "b", "c"].into_iter().map(|name| member(folder, name, service)).collect();
+        ["a", "b", "c"].into_iter().map(|name| member(dir, name, service)).collect();
     for member in &mut members {
         member.process.start().unwrap();
     }
@@ -32,12 +32,12 @@ async fn discover(service: &Cluster, folder: &Path) {
     first.put("k", "v").await.unwrap();
     assert_eq!(first.members(true).await.len(), 3);
 
-    let mut fourth = member(folder, "d", service);
+    let mut fourth = member(dir, "d", service);
     fourth.process.start().unwrap();
     let refused = fourth.process.wait_ready(TIMEOUT).unwrap_err().to_string();
     assert!(refused.contains("discovery: cluster is full"), "{refused}");
     assert!(refused.contains("exit status: 1"), "{refused}");
-    assert!(!folder.join("d").exists(), "a refused start leaves a directory");
+    assert!(!dir.join("d").exists(), "a refused start leaves a directory");
 
     // Existing data takes precedence, so the service is not contacted again.
     let restarted = &mut members[1].process;
@@ -49,16 +49,16 @@ async fn discover(service: &Cluster, folder: &Path) {
 /// The discovery service is etcd.
 #[tokio::test]
 async fn discovery_through_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
-    let service = start(&etcd, &folder.path().join("service"), 1, &[]);
-    discover(&service, &folder.path().join("members")).await;
+    let service = start(&etcd, &dir.path().join("service"), 1, &[]);
+    discover(&service, &dir.path().join("members")).await;
 }
 
 /// `--discovery-insecure-skip-tls-verify` accepts a service with an untrusted certificate.
 #[tokio::test]
 async fn discovery_can_skip_tls_verification() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
     let (plain, secure) = (format!("http://{address}"), format!("https://{address}"));
     let flags = [
@@ -66,7 +66,8 @@ async fn discovery_can_skip_tls_verification() {
         format!("--advertise-client-urls={plain}"),
         "--auto-tls".to_owned(),
     ];
-    let mut service = lone(Path::new(SERVER), &folder.path().join("service"), "service", &flags);
+    let mut service =
+        single_node(Path::new(SERVER), &dir.path().join("service"), "service", &flags);
     service.process.start().unwrap();
     service.process.wait_ready(TIMEOUT).unwrap();
     let caller = Caller::to(&plain).await;
@@ -77,7 +78,7 @@ async fn discovery_can_skip_tls_verification() {
         "--discovery-insecure-transport=false".to_owned(),
         "--discovery-insecure-skip-tls-verify".to_owned(),
     ];
-    let mut member = lone(Path::new(SERVER), folder.path(), "a", &flags);
+    let mut member = single_node(Path::new(SERVER), dir.path(), "a", &flags);
     member.process.start().unwrap();
     member.process.wait_ready(TIMEOUT).unwrap();
 }
@@ -85,15 +86,15 @@ async fn discovery_can_skip_tls_verification() {
 /// The discovery service is Quorate. etcd members use it too, with the same registry format.
 #[tokio::test]
 async fn discovery_through_quorate() {
-    let folder = tempfile::tempdir().unwrap();
-    let service = ours(&folder.path().join("service"), 1, &[]);
-    discover(&service, &folder.path().join("members")).await;
+    let dir = tempfile::tempdir().unwrap();
+    let service = ours(&dir.path().join("service"), 1, &[]);
+    discover(&service, &dir.path().join("members")).await;
     let caller = Caller::to(&service.client_urls()[0]).await;
     caller.put("/_etcd/registry/etcd/_config/size", "1").await.unwrap();
     let endpoints = format!("--discovery-endpoints={}", service.client_urls()[0]);
     let flags = [endpoints, "--discovery-token=etcd".to_owned()];
     let etcd = reference(Version::V3_7_4, "etcd");
-    let mut etcd = lone(&etcd, &folder.path().join("etcd"), "real", &flags);
+    let mut etcd = single_node(&etcd, &dir.path().join("etcd"), "real", &flags);
     etcd.process.start().unwrap();
     etcd.process.wait_ready(TIMEOUT).unwrap();
 }
@@ -102,14 +103,14 @@ async fn discovery_through_quorate() {
 /// through it, and a member with neither is rejected.
 #[tokio::test]
 async fn discovery_over_tls() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = testbed::Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = testbed::Pki::new(&dir.path().join("pki")).unwrap();
     let pair = pki.client("member").unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     for (kind, program) in [("etcd", etcd.as_path()), ("ours", Path::new(SERVER))] {
-        let folder = folder.path().join(kind);
-        std::fs::create_dir_all(&folder).unwrap();
-        let plan = testbed::Plan { program, members: 1, folder: &folder, extra: &[] };
+        let dir = dir.path().join(kind);
+        std::fs::create_dir_all(&dir).unwrap();
+        let plan = testbed::Plan { program, members: 1, folder: &dir, extra: &[] };
         let service = Cluster::start_tls(&plan, &pki).unwrap();
         let endpoints = service.client_urls().join(",");
         let etcdctl = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"))
@@ -129,12 +130,12 @@ async fn discovery_over_tls() {
             format!("--discovery-cert={}", pair.cert.display()),
             format!("--discovery-key={}", pair.key.display()),
         ];
-        let mut stranger = lone(Path::new(SERVER), &folder, "stranger", &known);
-        stranger.process.start().unwrap();
+        let mut foreign_member = single_node(Path::new(SERVER), &dir, "stranger", &known);
+        foreign_member.process.start().unwrap();
         let flags = [known.as_slice(), &shown].concat();
         let mut members: Vec<SingleNode> = ["a", "b"]
             .into_iter()
-            .map(|name| lone(Path::new(SERVER), &folder, name, &flags))
+            .map(|name| single_node(Path::new(SERVER), &dir, name, &flags))
             .collect();
         for member in &mut members {
             member.process.start().unwrap();
@@ -150,35 +151,38 @@ async fn discovery_over_tls() {
             .map(|member| member.name)
             .collect();
         assert!(names.len() == 2 && !names.contains(&"stranger".to_owned()), "{kind}: {names:?}");
-        assert!(!stranger.process.log_text().contains("ready to serve"), "{kind}");
-        stranger.process.kill().unwrap();
+        assert!(!foreign_member.process.log_text().contains("ready to serve"), "{kind}");
+        foreign_member.process.kill().unwrap();
     }
 }
 
 /// systemd receives the ready, watchdog and stopping notifications.
 #[test]
 fn systemd_is_notified() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = folder.path().join("notify");
+    let dir = tempfile::tempdir().unwrap();
+    let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let mut member = lone(Path::new(SERVER), folder.path(), "m", &[]);
+    let mut member = single_node(Path::new(SERVER), dir.path(), "m", &[]);
     member.process = member
         .process
         .with_variable("NOTIFY_SOCKET", &path.to_string_lossy())
         .with_variable("WATCHDOG_USEC", "200000");
-    let hear = || {
+    let receive_notification = || {
         let mut buffer = [0; 256];
         let n = socket.recv(&mut buffer).unwrap();
         String::from_utf8_lossy(&buffer[..n]).into_owned()
     };
     member.process.start().unwrap();
-    assert_eq!(hear(), "READY=1");
-    assert_eq!((hear(), hear()), ("WATCHDOG=1".to_owned(), "WATCHDOG=1".to_owned()));
+    assert_eq!(receive_notification(), "READY=1");
+    assert_eq!(
+        (receive_notification(), receive_notification()),
+        ("WATCHDOG=1".to_owned(), "WATCHDOG=1".to_owned())
+    );
     member.process.stop(TIMEOUT).unwrap();
-    let mut last = hear();
+    let mut last = receive_notification();
     while last == "WATCHDOG=1" {
-        last = hear();
+        last = receive_notification();
     }
     assert_eq!(last, "STOPPING=1");
 }
@@ -187,19 +191,19 @@ fn systemd_is_notified() {
 /// system resolver.
 #[tokio::test]
 async fn discovery_through_dns() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let ports = free_ports(6).unwrap();
     let (peers, clients) = ports.split_at(3);
     let host = |n: usize| format!("m{n}.quorate.test");
     let name = "_etcd-server._tcp.quorate.test".to_owned();
     let targets = peers.iter().enumerate().map(|(n, port)| (host(n), *port)).collect();
     let service = Service { name, targets };
-    let dns = Dns::start(folder.path(), "quorate.test", vec![service]).unwrap();
+    let dns = Dns::start(dir.path(), "quorate.test", vec![service]).unwrap();
     let member = |n: usize| {
         let client = format!("http://127.0.0.1:{}", clients[n]);
         let flags = [
             format!("--name=m{n}"),
-            format!("--data-dir={}", folder.path().join(format!("m{n}")).display()),
+            format!("--data-dir={}", dir.path().join(format!("m{n}")).display()),
             format!("--listen-client-urls={client}"),
             format!("--advertise-client-urls={client}"),
             format!("--listen-peer-urls=http://127.0.0.1:{}", peers[n]),
@@ -207,7 +211,7 @@ async fn discovery_through_dns() {
             "--discovery-srv=quorate.test".to_owned(),
         ];
         let arguments = [&dns.arguments(Path::new(SERVER))[..], &flags[..]].concat();
-        Process::new(&format!("m{n}"), folder.path(), Path::new("unshare"), &arguments)
+        Process::new(&format!("m{n}"), dir.path(), Path::new("unshare"), &arguments)
     };
     let mut members: Vec<Process> = (0..3).map(member).collect();
     for member in &mut members {

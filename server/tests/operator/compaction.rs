@@ -11,11 +11,11 @@ const RETENTION: Duration = Duration::from_secs(4);
 const COMPACTIONS: usize = 3;
 
 /// Both programs, one member each.
-fn both(folder: &Path, flags: &[&str]) -> [(&'static str, Cluster); 2] {
+fn both(dir: &Path, flags: &[&str]) -> [(&'static str, Cluster); 2] {
     let etcd = reference(Version::V3_7_4, "etcd");
     [
-        ("ours", start(Path::new(SERVER), &folder.join("ours"), 1, flags)),
-        ("etcd", start(&etcd, &folder.join("etcd"), 1, flags)),
+        ("ours", start(Path::new(SERVER), &dir.join("ours"), 1, flags)),
+        ("etcd", start(&etcd, &dir.join("etcd"), 1, flags)),
     ]
 }
 
@@ -63,9 +63,9 @@ async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)
 /// interval (a tenth of the retention).
 #[tokio::test]
 async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--auto-compaction-mode=periodic", "--auto-compaction-retention=4s"];
-    let clusters = both(folder.path(), &flags);
+    let clusters = both(dir.path(), &flags);
     let watched = clusters.iter().map(|(kind, cluster)| async move {
         let caller = Caller::to(&cluster.client_urls()[0]).await;
         for (age, since) in watch_periodic(kind, &caller).await {
@@ -84,9 +84,9 @@ async fn revision_compaction_keeps_what_etcds_keeps() {
         println!("left out: takes five minutes; QUORATE_SLOW_TESTS=1 lets it run");
         return;
     }
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--auto-compaction-mode=revision", "--auto-compaction-retention=100"];
-    let clusters = both(folder.path(), &flags);
+    let clusters = both(dir.path(), &flags);
     let mut callers = Vec::new();
     for (kind, cluster) in &clusters {
         let caller = Caller::to(&cluster.client_urls()[0]).await;

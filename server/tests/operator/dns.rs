@@ -11,7 +11,7 @@ use testbed::{Dns, Leaf, Pki, Process, Version, free_ports, reference};
 /// A DNS server and up to three members that use it.
 struct Network {
     program: PathBuf,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     dns: Dns,
     ports: Vec<u16>,
     /// Peer TLS flags, if any.
@@ -20,10 +20,10 @@ struct Network {
 
 impl Network {
     fn new(program: &Path) -> Network {
-        let folder = tempfile::tempdir().unwrap();
-        let dns = Dns::start(folder.path(), "quorate.test", Vec::new()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let dns = Dns::start(dir.path(), "quorate.test", Vec::new()).unwrap();
         let ports = free_ports(6).unwrap();
-        Network { program: program.to_owned(), folder, dns, ports, tls: Vec::new() }
+        Network { program: program.to_owned(), dir, dns, ports, tls: Vec::new() }
     }
 
     fn for_both_servers() -> [Network; 2] {
@@ -32,7 +32,7 @@ impl Network {
 
     /// Gives all members one peer certificate with these SANs.
     fn use_tls(&mut self, names: &[&str]) -> Pki {
-        let pki = Pki::new(&self.folder.path().join("pki")).unwrap();
+        let pki = Pki::new(&self.dir.path().join("pki")).unwrap();
         let pair = pki.issue(&Leaf { file: "peer", names, ..Leaf::default() }).unwrap();
         self.tls = pair.server_flags(&pki, "peer-");
         pki
@@ -58,7 +58,7 @@ impl Network {
     fn start(&self, n: usize, advertised: &str, cluster: &str, state: &str) -> Process {
         let flags = vec![
             format!("--name=m{n}"),
-            format!("--data-dir={}", self.folder.path().join(format!("m{n}")).display()),
+            format!("--data-dir={}", self.dir.path().join(format!("m{n}")).display()),
             format!("--listen-client-urls={}", self.client_url(n)),
             format!("--advertise-client-urls={}", self.client_url(n)),
             format!("--listen-peer-urls={}", self.by_address(n)),
@@ -67,8 +67,8 @@ impl Network {
             format!("--initial-cluster-state={state}"),
         ];
         let arguments = [self.dns.arguments(&self.program), flags, self.tls.clone()].concat();
-        let (name, folder) = (format!("m{n}"), self.folder.path());
-        let mut process = Process::new(&name, folder, Path::new("unshare"), &arguments);
+        let (name, dir) = (format!("m{n}"), self.dir.path());
+        let mut process = Process::new(&name, dir, Path::new("unshare"), &arguments);
         process.start().unwrap();
         process
     }
@@ -186,9 +186,9 @@ async fn restore_compares_peer_urls_by_address() {
     member.wait_ready(TIMEOUT).unwrap();
     let mut save = Command::new(reference(Version::V3_7_4, "etcdctl"));
     save.args(["--endpoints", &network.client_url(0), "snapshot", "save", "backup.db"]);
-    assert!(save.env_clear().current_dir(&network.folder).output().unwrap().status.success());
+    assert!(save.env_clear().current_dir(&network.dir).output().unwrap().status.success());
     let mut restore = Command::new("unshare");
-    restore.args(network.dns.arguments(&network.program)).current_dir(&network.folder);
+    restore.args(network.dns.arguments(&network.program)).current_dir(&network.dir);
     restore.args(["restore", "backup.db", "--name=m0", "--initial-cluster", &cluster]);
     restore.args(["--bump-revision=1_000", "--mark-compacted=true"]);
     let output = restore.args(["--initial-advertise-peer-urls", &url]).output().unwrap();

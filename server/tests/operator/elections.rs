@@ -14,15 +14,15 @@ fn programs() -> [(&'static str, PathBuf); 2] {
 /// Without the initial tick advance, three members wait a full election timeout before electing a leader.
 #[test]
 fn without_tick_advance_members_wait_a_full_election_timeout() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let election = Duration::from_secs(4);
     let timeout = format!("--election-timeout={}", election.as_millis());
     std::thread::scope(|scope| {
         for (kind, program) in programs() {
-            let (folder, timeout) = (folder.path().join(kind), &timeout);
+            let (dir, timeout) = (dir.path().join(kind), &timeout);
             scope.spawn(move || {
                 let begun = Instant::now();
-                start(&program, &folder, 3, &[timeout, WAITS]);
+                start(&program, &dir, 3, &[timeout, WAITS]);
                 assert!(begun.elapsed() >= election, "{kind}: {:?}", begun.elapsed());
             });
         }

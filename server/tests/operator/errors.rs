@@ -1,7 +1,7 @@
 //! Provokes every error that etcd's clients know, on Quorate and etcd 3.7.4, and compares codes and messages. Errors that cannot
 //! be provoked are listed with the reason.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, lone, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, single_node, start, until};
 use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
@@ -35,9 +35,9 @@ const UNPROVOKABLE: &[(E, &str)] = &[
 ];
 
 /// Each expected error with the actual response.
-type Said = Vec<(E, String)>;
+type Outcomes = Vec<(E, String)>;
 
-fn told<T>(answer: Result<T, Status>) -> String {
+fn error_text<T>(answer: Result<T, Status>) -> String {
     match answer {
         Ok(_) => "no error".to_owned(),
         Err(status) => format!("{:?}: {}", status.code(), status.message()),
@@ -61,58 +61,59 @@ fn puts(keys: impl IntoIterator<Item = String>) -> pb::TxnRequest {
     pb::TxnRequest { success: keys.into_iter().map(op).collect(), ..Default::default() }
 }
 
-async fn keys(on: &Caller) -> Said {
+async fn keys(on: &Caller) -> Outcomes {
     let mut kv = on.kv();
-    let mut said = Vec::new();
+    let mut outcomes = Vec::new();
     let empty = pb::PutRequest { value: b(""), ..put("missing") };
-    said.push((E::EmptyKey, told(kv.range(range("")).await)));
+    outcomes.push((E::EmptyKey, error_text(kv.range(range("")).await)));
     let missing = pb::PutRequest { ignore_value: true, ..empty };
-    said.push((E::KeyNotFound, told(kv.put(missing).await)));
+    outcomes.push((E::KeyNotFound, error_text(kv.put(missing).await)));
     let with_value = pb::PutRequest { ignore_value: true, ..put("k") };
-    said.push((E::ValueProvided, told(kv.put(with_value).await)));
+    outcomes.push((E::ValueProvided, error_text(kv.put(with_value).await)));
     let with_lease = pb::PutRequest { ignore_lease: true, lease: 5, ..put("k") };
-    said.push((E::LeaseProvided, told(kv.put(with_lease).await)));
+    outcomes.push((E::LeaseProvided, error_text(kv.put(with_lease).await)));
     let many = puts((0..129).map(|n| n.to_string()));
-    said.push((E::TooManyOps, told(kv.txn(many).await)));
+    outcomes.push((E::TooManyOps, error_text(kv.txn(many).await)));
     let twice = puts(["a".to_owned(), "a".to_owned()]);
-    said.push((E::DuplicateKey, told(kv.txn(twice).await)));
+    outcomes.push((E::DuplicateKey, error_text(kv.txn(twice).await)));
     let mut old = Request::new(range("k"));
     let version = MetadataValue::try_from(&b"\xff\xfe"[..]).unwrap();
     old.metadata_mut().insert("client-api-version", version);
-    said.push((E::InvalidClientApiVersion, told(kv.range(old).await)));
+    outcomes.push((E::InvalidClientApiVersion, error_text(kv.range(old).await)));
     let sorted = pb::RangeRequest { sort_order: 9, ..range("k") };
-    said.push((E::InvalidSortOption, told(kv.range(sorted).await)));
+    outcomes.push((E::InvalidSortOption, error_text(kv.range(sorted).await)));
     for _ in 0..5 {
         kv.put(put("k")).await.unwrap();
     }
     kv.compact(pb::CompactionRequest { revision: 4, physical: true }).await.unwrap();
     let past = pb::RangeRequest { revision: 2, ..range("k") };
-    said.push((E::Compacted, told(kv.range(past).await)));
+    outcomes.push((E::Compacted, error_text(kv.range(past).await)));
     let future = pb::RangeRequest { revision: 9999, ..range("k") };
-    said.push((E::FutureRevision, told(kv.range(future).await)));
+    outcomes.push((E::FutureRevision, error_text(kv.range(future).await)));
     let large = pb::PutRequest { value: vec![b'x'; 1_600_000].into(), ..put("k") };
-    said.push((E::RequestTooLarge, told(kv.put(large).await)));
+    outcomes.push((E::RequestTooLarge, error_text(kv.put(large).await)));
     let leased = pb::PutRequest { lease: 999, ..put("k") };
-    said.push((E::LeaseNotFound, told(kv.put(leased).await)));
+    outcomes.push((E::LeaseNotFound, error_text(kv.put(leased).await)));
     let mut lease = LeaseClient::new(on.0.clone());
     let grant = |id, ttl| pb::LeaseGrantRequest { id, ttl };
     lease.lease_grant(grant(7, 100)).await.unwrap();
-    said.push((E::LeaseExists, told(lease.lease_grant(grant(7, 100)).await)));
-    said.push((E::LeaseTtlTooLarge, told(lease.lease_grant(grant(8, 9_000_000_001)).await)));
-    said
+    outcomes.push((E::LeaseExists, error_text(lease.lease_grant(grant(7, 100)).await)));
+    outcomes
+        .push((E::LeaseTtlTooLarge, error_text(lease.lease_grant(grant(8, 9_000_000_001)).await)));
+    outcomes
 }
 
-async fn upkeep(on: &Caller) -> Said {
-    let mut said = Vec::new();
+async fn maintenance_errors(on: &Caller) -> Outcomes {
+    let mut outcomes = Vec::new();
     let mut maintenance = on.maintenance();
     let alarm = |action, alarm| pb::AlarmRequest { action, member_id: 77, alarm };
     for (kind, error) in [(1, E::NoSpace), (2, E::CorruptCluster)] {
         maintenance.alarm(alarm(1, kind)).await.unwrap();
-        said.push((error, told(on.kv().put(put("k")).await)));
+        outcomes.push((error, error_text(on.kv().put(put("k")).await)));
         maintenance.alarm(alarm(2, kind)).await.unwrap();
     }
     let to = |target_id| pb::MoveLeaderRequest { target_id };
-    said.push((E::BadLeaderTransferee, told(maintenance.move_leader(to(99)).await)));
+    outcomes.push((E::BadLeaderTransferee, error_text(maintenance.move_leader(to(99)).await)));
     until("the cluster version", || async {
         let version = pb::DowngradeRequest { action: 0, version: "3.6".to_owned() };
         on.maintenance().downgrade(version).await.ok()
@@ -125,13 +126,13 @@ async fn upkeep(on: &Caller) -> Said {
         (1, "3.6", E::DowngradeInProgress),
     ] {
         let request = pb::DowngradeRequest { action, version: version.to_owned() };
-        said.push((error, told(maintenance.downgrade(request).await)));
+        outcomes.push((error, error_text(maintenance.downgrade(request).await)));
     }
-    said
+    outcomes
 }
 
-async fn members(on: &Caller) -> Said {
-    let mut said = Vec::new();
+async fn members(on: &Caller) -> Outcomes {
+    let mut outcomes = Vec::new();
     let mut cluster = on.cluster();
     let first = on.members(true).await.remove(0);
     let add = |url: &str, is_learner| pb::MemberAddRequest {
@@ -140,25 +141,26 @@ async fn members(on: &Caller) -> Said {
     };
     let remove = |id| pb::MemberRemoveRequest { id };
     let promote = |id| pb::MemberPromoteRequest { id };
-    said.push((E::MemberBadUrls, told(cluster.member_add(add("x", false)).await)));
+    outcomes.push((E::MemberBadUrls, error_text(cluster.member_add(add("x", false)).await)));
     let taken = add(&first.peer_ur_ls[0], false);
-    said.push((E::PeerUrlExists, told(cluster.member_add(taken).await)));
-    said.push((E::MemberNotFound, told(cluster.member_remove(remove(99)).await)));
+    outcomes.push((E::PeerUrlExists, error_text(cluster.member_add(taken).await)));
+    outcomes.push((E::MemberNotFound, error_text(cluster.member_remove(remove(99)).await)));
     let last = remove(first.id);
-    said.push((E::MemberNotEnoughStarted, told(cluster.member_remove(last).await)));
-    said.push((E::MemberNotLearner, told(cluster.member_promote(promote(first.id)).await)));
+    outcomes.push((E::MemberNotEnoughStarted, error_text(cluster.member_remove(last).await)));
+    outcomes
+        .push((E::MemberNotLearner, error_text(cluster.member_promote(promote(first.id)).await)));
     let learner = cluster.member_add(add("http://127.0.0.1:9", true)).await.unwrap();
     let id = learner.into_inner().member.unwrap().id;
-    said.push((E::LearnerNotReady, told(cluster.member_promote(promote(id)).await)));
+    outcomes.push((E::LearnerNotReady, error_text(cluster.member_promote(promote(id)).await)));
     let second = cluster.member_add(add("http://127.0.0.1:10", true)).await;
-    said.push((E::TooManyLearners, told(second)));
+    outcomes.push((E::TooManyLearners, error_text(second)));
     cluster.member_remove(remove(id)).await.unwrap();
-    said
+    outcomes
 }
 
-async fn learner(on: &Caller, program: &Path, folder: &Path) -> Said {
+async fn learner(on: &Caller, program: &Path, dir: &Path) -> Outcomes {
     let first = on.members(true).await.remove(0);
-    let mut second = lone(program, folder, "learner", &[]);
+    let mut second = single_node(program, dir, "learner", &[]);
     let peer_ur_ls = vec![second.peer.clone()];
     let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
     on.cluster().member_add(added).await.unwrap();
@@ -174,24 +176,24 @@ async fn learner(on: &Caller, program: &Path, folder: &Path) -> Said {
     let list = pb::MemberListRequest { linearizable: false };
     let error = E::NotSupportedForLearner;
     vec![
-        (error, told(learner.kv().put(put("k")).await)),
-        (error, told(learner.kv().range(range("k")).await)),
-        (error, told(learner.kv().range(serializable.clone()).await)),
-        (error, told(learner.kv().range_stream(serializable).await)),
-        (error, told(learner.maintenance().status(pb::StatusRequest {}).await)),
-        (error, told(learner.maintenance().hash_kv(pb::HashKvRequest { revision: 0 }).await)),
-        (error, told(learner.maintenance().snapshot(pb::SnapshotRequest {}).await)),
-        (error, told(learner.cluster().member_list(list).await)),
-        (error, told(doctor.check(health).await)),
+        (error, error_text(learner.kv().put(put("k")).await)),
+        (error, error_text(learner.kv().range(range("k")).await)),
+        (error, error_text(learner.kv().range(serializable.clone()).await)),
+        (error, error_text(learner.kv().range_stream(serializable).await)),
+        (error, error_text(learner.maintenance().status(pb::StatusRequest {}).await)),
+        (error, error_text(learner.maintenance().hash_kv(pb::HashKvRequest { revision: 0 }).await)),
+        (error, error_text(learner.maintenance().snapshot(pb::SnapshotRequest {}).await)),
+        (error, error_text(learner.cluster().member_list(list).await)),
+        (error, error_text(doctor.check(health).await)),
     ]
 }
 
-struct Keeper {
+struct AuthSession {
     client: AuthClient<Channel>,
     token: Option<String>,
 }
 
-impl Keeper {
+impl AuthSession {
     fn ask<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
         if let Some(token) = &self.token {
@@ -226,55 +228,65 @@ fn grant(user: &str, role: &str) -> pb::AuthUserGrantRoleRequest {
     pb::AuthUserGrantRoleRequest { user: user.to_owned(), role: role.to_owned() }
 }
 
-async fn rights(on: &Caller) -> Said {
-    let mut said = Vec::new();
-    let mut keeper = Keeper { client: AuthClient::new(on.0.clone()), token: None };
+async fn permission_errors(on: &Caller) -> Outcomes {
+    let mut outcomes = Vec::new();
+    let mut session = AuthSession { client: AuthClient::new(on.0.clone()), token: None };
     let enable = pb::AuthEnableRequest {};
-    said.push((E::AuthenticationIsNotEnabled, told(keeper.log_in("root", "p").await)));
-    said.push((E::RootUserDoesNotExist, told(keeper.client.auth_enable(enable).await)));
-    keeper.client.user_add(user("root")).await.unwrap();
-    said.push((E::RootUserDoesNotHaveRootRole, told(keeper.client.auth_enable(enable).await)));
-    said.push((E::UserNameAlreadyExists, told(keeper.client.user_add(user("root")).await)));
-    said.push((E::UserNameIsEmpty, told(keeper.client.user_add(user("")).await)));
+    outcomes.push((E::AuthenticationIsNotEnabled, error_text(session.log_in("root", "p").await)));
+    outcomes.push((E::RootUserDoesNotExist, error_text(session.client.auth_enable(enable).await)));
+    session.client.user_add(user("root")).await.unwrap();
+    outcomes.push((
+        E::RootUserDoesNotHaveRootRole,
+        error_text(session.client.auth_enable(enable).await),
+    ));
+    outcomes
+        .push((E::UserNameAlreadyExists, error_text(session.client.user_add(user("root")).await)));
+    outcomes.push((E::UserNameIsEmpty, error_text(session.client.user_add(user("")).await)));
     let unknown = pb::AuthUserGetRequest { name: "nobody".to_owned() };
-    said.push((E::UserNameNotFound, told(keeper.client.user_get(unknown).await)));
-    keeper.client.role_add(role("r")).await.unwrap();
-    said.push((E::RoleNameAlreadyExists, told(keeper.client.role_add(role("r")).await)));
-    said.push((E::RoleNameIsEmpty, told(keeper.client.role_add(role("")).await)));
+    outcomes.push((E::UserNameNotFound, error_text(session.client.user_get(unknown).await)));
+    session.client.role_add(role("r")).await.unwrap();
+    outcomes.push((E::RoleNameAlreadyExists, error_text(session.client.role_add(role("r")).await)));
+    outcomes.push((E::RoleNameIsEmpty, error_text(session.client.role_add(role("")).await)));
     let unknown = pb::AuthRoleGetRequest { role: "none".to_owned() };
-    said.push((E::RoleNameNotFound, told(keeper.client.role_get(unknown).await)));
+    outcomes.push((E::RoleNameNotFound, error_text(session.client.role_get(unknown).await)));
     let bare = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm: None };
-    said.push((E::PermissionNotGiven, told(keeper.client.role_grant_permission(bare).await)));
+    outcomes.push((
+        E::PermissionNotGiven,
+        error_text(session.client.role_grant_permission(bare).await),
+    ));
     let revoke = pb::AuthUserRevokeRoleRequest { name: "root".to_owned(), role: "r".to_owned() };
-    said.push((E::RoleIsNotGrantedToTheUser, told(keeper.client.user_revoke_role(revoke).await)));
+    outcomes.push((
+        E::RoleIsNotGrantedToTheUser,
+        error_text(session.client.user_revoke_role(revoke).await),
+    ));
     let revoke =
         pb::AuthRoleRevokePermissionRequest { role: "r".to_owned(), key: b("k"), range_end: b("") };
-    let revoked = keeper.client.role_revoke_permission(revoke).await;
-    said.push((E::PermissionIsNotGrantedToTheRole, told(revoked)));
-    keeper.client.role_add(role("root")).await.unwrap();
-    keeper.client.user_grant_role(grant("root", "root")).await.unwrap();
-    keeper.client.user_add(user("u")).await.unwrap();
-    keeper.client.user_grant_role(grant("u", "r")).await.unwrap();
+    let revoked = session.client.role_revoke_permission(revoke).await;
+    outcomes.push((E::PermissionIsNotGrantedToTheRole, error_text(revoked)));
+    session.client.role_add(role("root")).await.unwrap();
+    session.client.user_grant_role(grant("root", "root")).await.unwrap();
+    session.client.user_add(user("u")).await.unwrap();
+    session.client.user_grant_role(grant("u", "r")).await.unwrap();
     let perm = Some(Permission { perm_type: 0, key: b("k"), range_end: b("") });
     let read = pb::AuthRoleGrantPermissionRequest { name: "r".to_owned(), perm };
-    keeper.client.role_grant_permission(read).await.unwrap();
-    keeper.client.auth_enable(enable).await.unwrap();
-    said.push((E::AuthFailed, told(keeper.log_in("u", "wrong").await)));
-    keeper.log_in("u", "p").await.unwrap();
-    said.push((E::PermissionDenied, told(on.kv().put(keeper.ask(put("k"))).await)));
-    keeper.token = Some("nonsense.1".to_owned());
-    said.push((E::InvalidAuthToken, told(on.kv().put(keeper.ask(put("k"))).await)));
-    keeper.log_in("root", "p").await.unwrap();
-    let delete = keeper.ask(pb::AuthUserDeleteRequest { name: "root".to_owned() });
-    said.push((E::InvalidAuthManagement, told(keeper.client.user_delete(delete).await)));
-    said
+    session.client.role_grant_permission(read).await.unwrap();
+    session.client.auth_enable(enable).await.unwrap();
+    outcomes.push((E::AuthFailed, error_text(session.log_in("u", "wrong").await)));
+    session.log_in("u", "p").await.unwrap();
+    outcomes.push((E::PermissionDenied, error_text(on.kv().put(session.ask(put("k"))).await)));
+    session.token = Some("nonsense.1".to_owned());
+    outcomes.push((E::InvalidAuthToken, error_text(on.kv().put(session.ask(put("k"))).await)));
+    session.log_in("root", "p").await.unwrap();
+    let delete = session.ask(pb::AuthUserDeleteRequest { name: "root".to_owned() });
+    outcomes.push((E::InvalidAuthManagement, error_text(session.client.user_delete(delete).await)));
+    outcomes
 }
 
 /// Kills one of three members, and then a second.
-async fn quorum(program: &Path, folder: &Path) -> Said {
-    let mut cluster = start(program, folder, 3, &[]);
+async fn quorum(program: &Path, dir: &Path) -> Outcomes {
+    let mut cluster = start(program, dir, 3, &[]);
     let urls = cluster.client_urls();
-    let mut said = Vec::new();
+    let mut outcomes = Vec::new();
     let mut following = Vec::new();
     for (n, url) in urls.iter().enumerate() {
         let status = Caller::to(url).await.status().await;
@@ -285,14 +297,14 @@ async fn quorum(program: &Path, folder: &Path) -> Said {
     let (survivor, dying) = (&following[0].1, following[1].0);
     let leading = 3 - following[0].0 - dying;
     let to = pb::MoveLeaderRequest { target_id: 99 };
-    said.push((E::NotLeader, told(survivor.maintenance().move_leader(to).await)));
+    outcomes.push((E::NotLeader, error_text(survivor.maintenance().move_leader(to).await)));
     cluster.members[dying].process.kill().unwrap();
     let leader = Caller::to(&urls[leading]).await;
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:9".to_owned()],
         is_learner: false,
     };
-    said.push((E::UnhealthyCluster, told(leader.cluster().member_add(add).await)));
+    outcomes.push((E::UnhealthyCluster, error_text(leader.cluster().member_add(add).await)));
     cluster.members[leading].process.kill().unwrap();
     until("the end of leadership", || async {
         (survivor.status().await.leader == 0).then_some(())
@@ -300,35 +312,35 @@ async fn quorum(program: &Path, folder: &Path) -> Said {
     .await;
     let mut led = Request::new(pb::StatusRequest {});
     led.metadata_mut().insert("hasleader", "true".parse().unwrap());
-    said.push((E::NoLeader, told(survivor.maintenance().status(led).await)));
+    outcomes.push((E::NoLeader, error_text(survivor.maintenance().status(led).await)));
     // Wait until the timeout is no longer attributed to the leader's failure.
     tokio::time::sleep(std::time::Duration::from_secs(3)).await;
     let list = pb::MemberListRequest { linearizable: true };
-    said.push((E::Timeout, told(survivor.cluster().member_list(list).await)));
-    said
+    outcomes.push((E::Timeout, error_text(survivor.cluster().member_list(list).await)));
+    outcomes
 }
 
-async fn all(program: PathBuf, folder: PathBuf) -> Said {
-    let cluster = start(&program, &folder.join("one"), 1, &[]);
+async fn all(program: PathBuf, dir: PathBuf) -> Outcomes {
+    let cluster = start(&program, &dir.join("one"), 1, &[]);
     let on = Caller::to(&cluster.client_urls()[0]).await;
-    let mut said = keys(&on).await;
-    said.extend(members(&on).await);
-    said.extend(upkeep(&on).await);
-    let second = start(&program, &folder.join("other"), 1, &[]);
+    let mut outcomes = keys(&on).await;
+    outcomes.extend(members(&on).await);
+    outcomes.extend(maintenance_errors(&on).await);
+    let second = start(&program, &dir.join("other"), 1, &[]);
     let other = Caller::to(&second.client_urls()[0]).await;
-    said.extend(learner(&other, &program, &folder.join("learner")).await);
-    said.extend(rights(&on).await);
+    outcomes.extend(learner(&other, &program, &dir.join("learner")).await);
+    outcomes.extend(permission_errors(&on).await);
     drop((cluster, second));
-    said.extend(quorum(&program, &folder.join("three")).await);
-    said
+    outcomes.extend(quorum(&program, &dir.join("three")).await);
+    outcomes
 }
 
 /// Every error in etcd's table either matches etcd's or is listed as impossible to provoke.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn every_error_equals_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let quorate = all(PathBuf::from(SERVER), folder.path().join("quorate"));
-    let etcd = all(reference(Version::V3_7_4, "etcd"), folder.path().join("etcd"));
+    let dir = tempfile::tempdir().unwrap();
+    let quorate = all(PathBuf::from(SERVER), dir.path().join("quorate"));
+    let etcd = all(reference(Version::V3_7_4, "etcd"), dir.path().join("etcd"));
     let (our, their) = tokio::join!(quorate, etcd);
     assert_eq!(our.len(), their.len());
     let mut wrong = Vec::new();
@@ -338,10 +350,10 @@ async fn every_error_equals_etcds() {
         }
     }
     for error in E::ALL {
-        let ends = |(_, said): &&(E, String)| {
-            said.split_once(": ").is_some_and(|(_, text)| text == error.text())
+        let ends = |(_, outcomes): &&(E, String)| {
+            outcomes.split_once(": ").is_some_and(|(_, text)| text == error.text())
         };
-        let is_seen = our.iter().any(|said| ends(&said));
+        let is_seen = our.iter().any(|outcomes| ends(&outcomes));
         let is_out_of_reach = UNPROVOKABLE.iter().any(|(known, _)| known == error);
         if is_seen == is_out_of_reach {
             wrong.push(format!("{error:?}: seen {is_seen}, out of reach {is_out_of_reach}"));

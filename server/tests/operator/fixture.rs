@@ -15,14 +15,14 @@ pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// Timeout for any single step on a loaded host.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
 
-pub fn start(program: &Path, folder: &Path, members: usize, extra: &[&str]) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
+pub fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program, members, folder, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
 }
 
-pub fn ours(folder: &Path, members: usize, extra: &[&str]) -> Cluster {
-    start(Path::new(SERVER), folder, members, extra)
+pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
+    start(Path::new(SERVER), dir, members, extra)
 }
 
 /// A manually configured member, with every flag except those for bootstrap.
@@ -32,31 +32,31 @@ pub struct SingleNode {
     pub peer: String,
 }
 
-pub fn lone(program: &Path, folder: &Path, name: &str, extra: &[String]) -> SingleNode {
-    lone_on(program, folder, name, &free_ports(2).unwrap(), extra)
+pub fn single_node(program: &Path, dir: &Path, name: &str, extra: &[String]) -> SingleNode {
+    single_node_on(program, dir, name, &free_ports(2).unwrap(), extra)
 }
 
 /// The same on these ports: the first for clients, the second for peers.
-pub fn lone_on(
+pub fn single_node_on(
     program: &Path,
-    folder: &Path,
+    dir: &Path,
     name: &str,
     ports: &[u16],
     extra: &[String],
 ) -> SingleNode {
-    std::fs::create_dir_all(folder).unwrap();
+    std::fs::create_dir_all(dir).unwrap();
     let (client, peer) =
         (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
     let mut flags = vec![
         format!("--name={name}"),
-        format!("--data-dir={}", folder.join(name).display()),
+        format!("--data-dir={}", dir.join(name).display()),
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
     ];
     flags.extend_from_slice(extra);
-    SingleNode { process: Process::new(name, folder, program, &flags), client, peer }
+    SingleNode { process: Process::new(name, dir, program, &flags), client, peer }
 }
 
 #[derive(Clone)]
@@ -101,11 +101,11 @@ impl Caller {
     }
 }
 
-/// Polls until `look` returns a value.
-pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut look: impl FnMut() -> F) -> T {
+/// Polls until `poll` returns a value.
+pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut poll: impl FnMut() -> F) -> T {
     let found = async {
         loop {
-            if let Some(found) = look().await {
+            if let Some(found) = poll().await {
                 return found;
             }
             tokio::time::sleep(Duration::from_millis(50)).await;

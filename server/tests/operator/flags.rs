@@ -6,18 +6,13 @@ use std::process::{Command, Stdio};
 use testbed::{Process, Version, free_ports, reference};
 
 /// Runs a program that is expected to exit, and returns its exit code and output.
-fn run(
-    program: &Path,
-    folder: &Path,
-    args: &[&str],
-    environment: &[(&str, &str)],
-) -> (i32, String) {
+fn run(program: &Path, dir: &Path, args: &[&str], environment: &[(&str, &str)]) -> (i32, String) {
     let mut command = Command::new(program);
-    command.current_dir(folder).env_clear().envs(environment.iter().copied()).args(args);
+    command.current_dir(dir).env_clear().envs(environment.iter().copied()).args(args);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     let output = command.spawn().unwrap().wait_with_output().unwrap();
-    let said = [output.stdout, output.stderr].concat();
-    (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&said).into_owned())
+    let printed = [output.stdout, output.stderr].concat();
+    (output.status.code().unwrap_or(-1), String::from_utf8_lossy(&printed).into_owned())
 }
 
 /// An invalid command line, and text that both servers must print. It is empty where etcd prints only its usage.
@@ -84,22 +79,22 @@ const REFUSED: &[(&[&str], &str)] = &[
 /// Both reject the same command lines with the same exit code, and neither creates a data directory.
 #[test]
 fn invalid_command_lines_exit_as_in_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (name, text) in [
         ("bad.yaml", "a: ["),
         ("list.yaml", "client-transport-security:\n- client-cert-auth: true\n"),
         ("map.yaml", "data-dir:\n  path: x\n"),
     ] {
-        std::fs::write(folder.path().join(name), text).unwrap();
+        std::fs::write(dir.path().join(name), text).unwrap();
     }
     let etcd = reference(Version::V3_7_4, "etcd");
     let mut wrong = Vec::new();
     for (args, text) in REFUSED {
-        let (our, our_text) = run(Path::new(SERVER), folder.path(), args, &[]);
-        let (their, their_text) = run(&etcd, folder.path(), args, &[]);
-        std::fs::remove_dir_all(folder.path().join("default.etcd")).ok();
-        let is_said = our_text.contains(text) && their_text.contains(text);
-        if our != their || !is_said {
+        let (our, our_text) = run(Path::new(SERVER), dir.path(), args, &[]);
+        let (their, their_text) = run(&etcd, dir.path(), args, &[]);
+        std::fs::remove_dir_all(dir.path().join("default.etcd")).ok();
+        let is_printed = our_text.contains(text) && their_text.contains(text);
+        if our != their || !is_printed {
             wrong.push(format!("{args:?}: etcd {their}, Quorate {our}: {our_text}"));
         }
     }
@@ -112,7 +107,7 @@ type Start<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)]);
 /// As in etcd, a variable is rejected if its flag is also set or if its value is malformed.
 #[test]
 fn invalid_variables_exit_as_in_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     let cases: [Start<'_>; 3] = [
         (&["--name=y"], &[("ETCD_NAME", "x")]),
@@ -120,15 +115,15 @@ fn invalid_variables_exit_as_in_etcd() {
         (&["--name=q"], &[("ETCD_CONFIG_FILE", "/nonexistent"), ("ETCD_NAME", "z")]),
     ];
     for (args, environment) in cases {
-        let (our, text) = run(Path::new(SERVER), folder.path(), args, environment);
-        let (their, _) = run(&etcd, folder.path(), args, environment);
+        let (our, text) = run(Path::new(SERVER), dir.path(), args, environment);
+        let (their, _) = run(&etcd, dir.path(), args, environment);
         assert_eq!(our, their, "{environment:?}: {text}");
     }
 }
 
 /// Odd settings from real unit files that etcd accepts: arguments, variables and a config file.
-type Typed<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)], &'a str);
-const STARTED: [Typed<'_>; 6] = [
+type Settings<'a> = (&'a [&'a str], &'a [(&'a str, &'a str)], &'a str);
+const STARTED: [Settings<'_>; 6] = [
     (&["--auto-compaction-mode=revision", "--auto-compaction-retention=5m"], &[], ""),
     (&["--advertise-client-urls="], &[], ""),
     (&[], &[("ETCD_LOG_LEVEL", "INFO")], ""),
@@ -143,7 +138,7 @@ fn odd_settings_start_as_with_etcd() {
     let etcd = reference(Version::V3_7_4, "etcd");
     let all = STARTED.iter().flat_map(|typed| [(SERVER.as_ref(), typed), (&*etcd, typed)]);
     for (program, (args, environment, file)) in all {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(2).unwrap();
         let (client, peer) = (ports[0], ports[1]);
         let urls = [
@@ -159,18 +154,18 @@ fn odd_settings_start_as_with_etcd() {
             let given = urls.iter().filter(|(name, _)| !is_given(name));
             flags.extend(given.map(|(name, port)| format!("--{name}=http://127.0.0.1:{port}")));
             flags.push(format!("--initial-cluster=default=http://127.0.0.1:{peer}"));
-            flags.push(format!("--data-dir={}", folder.path().join("data").display()));
+            flags.push(format!("--data-dir={}", dir.path().join("data").display()));
             flags.extend(args.iter().map(|arg| (*arg).to_owned()));
         } else {
             let (mark, rest) =
                 file.split_at(file.len() - file.trim_start_matches('\u{feff}').len());
-            let mut whole = format!("{mark}data-dir: {}\n", folder.path().join("data").display());
+            let mut whole = format!("{mark}data-dir: {}\n", dir.path().join("data").display());
             whole.extend(urls.map(|(name, port)| format!("{name}: http://127.0.0.1:{port}\n")));
-            let path = folder.path().join("etcd.yaml");
+            let path = dir.path().join("etcd.yaml");
             std::fs::write(&path, whole + rest).unwrap();
             flags.push(format!("--config-file={}", path.display()));
         }
-        let mut process = Process::new("typed", folder.path(), program, &flags);
+        let mut process = Process::new("typed", dir.path(), program, &flags);
         for (name, value) in *environment {
             process = process.with_variable(name, value);
         }
@@ -183,10 +178,10 @@ fn odd_settings_start_as_with_etcd() {
 /// rotated file.
 #[tokio::test]
 async fn a_member_runs_from_a_config_file() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let ports = free_ports(2).unwrap();
     let (client, peer) = (ports[0], ports[1]);
-    let at = |name: &str| folder.path().join(name).display().to_string();
+    let at = |name: &str| dir.path().join(name).display().to_string();
     let config = format!(
         "name: 'filed'\ndata-dir: {}\nwal-dir:\nsnapshot-count: 10000\nheartbeat-interval: 100\n\
          listen-peer-urls: http://127.0.0.1:{peer}\nlisten-client-urls: http://127.0.0.1:{client}\n\
@@ -203,10 +198,10 @@ async fn a_member_runs_from_a_config_file() {
         at("data"),
         at("etcd.log"),
     );
-    std::fs::write(folder.path().join("etcd.conf.yml"), config).unwrap();
+    std::fs::write(dir.path().join("etcd.conf.yml"), config).unwrap();
     let args = [format!("--config-file={}", at("etcd.conf.yml")), "--name=flag".to_owned()];
-    let mut process = Process::new("filed", folder.path(), Path::new(SERVER), &args);
-    process.log = folder.path().join("etcd.log");
+    let mut process = Process::new("filed", dir.path(), Path::new(SERVER), &args);
+    process.log = dir.path().join("etcd.log");
     process.start().unwrap();
     process.wait_ready(TIMEOUT).unwrap();
     let log = process.log_text();

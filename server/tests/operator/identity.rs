@@ -13,18 +13,18 @@ fn programs() -> [(&'static str, PathBuf); 2] {
 /// gives a different cluster.
 #[tokio::test]
 async fn ids_match_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let ports = free_ports(2).unwrap();
     let (client, peer) =
         (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
     let mut ids = Vec::new();
     for token in ["etcd-cluster", "another"] {
         for (kind, program) in programs() {
-            let folder = folder.path().join(token).join(kind);
-            std::fs::create_dir_all(&folder).unwrap();
+            let dir = dir.path().join(token).join(kind);
+            std::fs::create_dir_all(&dir).unwrap();
             let flags = [
                 "--name=m1".to_owned(),
-                format!("--data-dir={}", folder.join("data").display()),
+                format!("--data-dir={}", dir.join("data").display()),
                 format!("--listen-client-urls={client}"),
                 format!("--advertise-client-urls={client}"),
                 format!("--listen-peer-urls={peer}"),
@@ -32,7 +32,7 @@ async fn ids_match_etcd() {
                 format!("--initial-cluster=m1={peer}"),
                 format!("--initial-cluster-token={token}"),
             ];
-            let mut process = Process::new("m1", &folder, &program, &flags);
+            let mut process = Process::new("m1", &dir, &program, &flags);
             process.start().unwrap();
             process.wait_ready(TIMEOUT).unwrap();
             let header = Caller::to(&client).await.status().await.header.unwrap();
@@ -55,9 +55,9 @@ async fn value_of(on: &Caller, key: &'static str) -> Option<Vec<u8>> {
 /// cluster can grow again, and stays intact after a restart without the flag.
 #[tokio::test]
 async fn force_new_cluster_keeps_data_and_ids() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for (kind, program) in programs() {
-        let mut cluster = start(Path::new(&program), &folder.path().join(kind), 3, &[]);
+        let mut cluster = start(Path::new(&program), &dir.path().join(kind), 3, &[]);
         let url = cluster.members[0].client_url.clone();
         let before = {
             let caller = Caller::to(&url).await;

@@ -1,6 +1,6 @@
 //! Log lines about peers, startup warnings and fatal errors.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, lone, lone_on, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, single_node, single_node_on, start, until};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -32,8 +32,8 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
 #[tokio::test]
 async fn peer_outages_are_logged_as_by_etcd() {
     for program in both_servers() {
-        let folder = tempfile::tempdir().unwrap();
-        let mut cluster = start(&program, folder.path(), 2, &[]);
+        let dir = tempfile::tempdir().unwrap();
+        let mut cluster = start(&program, dir.path(), 2, &[]);
         let status = Caller::to(&cluster.client_urls()[1]).await.status().await;
         let id = format!("{:x}", status.header.unwrap().member_id);
         let [observer, peer] = &mut cluster.members[..] else { unreachable!() };
@@ -56,12 +56,12 @@ async fn peer_outages_are_logged_as_by_etcd() {
 #[tokio::test]
 async fn a_peer_that_never_responded_is_logged_as_by_etcd() {
     for program in both_servers() {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(3).unwrap();
         let (own, absent) = (ports[1], ports[2]);
         let cluster =
             format!("--initial-cluster=a=http://127.0.0.1:{own},b=http://127.0.0.1:{absent}");
-        let mut member = lone_on(&program, folder.path(), "a", &ports, &[cluster]);
+        let mut member = single_node_on(&program, dir.path(), "a", &ports, &[cluster]);
         let started = Instant::now();
         member.process.start().unwrap();
         let warnings = || {
@@ -81,11 +81,10 @@ async fn a_peer_that_never_responded_is_logged_as_by_etcd() {
 
 /// Runs a member that fails, and returns its stdout, its stderr and the contents of `a.log`.
 fn fail(program: &Path, flags: &[&str]) -> [String; 3] {
-    let folder = tempfile::tempdir().unwrap();
-    let output =
-        Command::new(program).args(flags).env_clear().current_dir(&folder).output().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let output = Command::new(program).args(flags).env_clear().current_dir(&dir).output().unwrap();
     assert_eq!(output.status.code(), Some(1), "{output:?}");
-    let file = std::fs::read(folder.path().join("a.log")).unwrap_or_default();
+    let file = std::fs::read(dir.path().join("a.log")).unwrap_or_default();
     [output.stdout, output.stderr, file].map(|bytes| String::from_utf8(bytes).unwrap())
 }
 
@@ -120,16 +119,16 @@ fn fatal_errors_reach_every_log_target() {
 
 /// kubeadm's plaintext metrics port causes no warning about ignored certificates. A plaintext client port does.
 #[test]
-fn a_plaintext_metrics_port_is_no_reason_to_warn() {
+fn a_plaintext_metrics_port_logs_no_warning() {
     for program in both_servers() {
         for (scheme, expected) in [("https", 0), ("http", 2)] {
-            let folder = tempfile::tempdir().unwrap();
+            let dir = tempfile::tempdir().unwrap();
             let ports = free_ports(2).unwrap();
-            let mut flags = Pki::new(&folder.path().join("pki")).unwrap().server_flags().unwrap();
+            let mut flags = Pki::new(&dir.path().join("pki")).unwrap().server_flags().unwrap();
             flags.retain(|flag| !flag.starts_with("--peer-"));
             flags.push(format!("--listen-client-urls={scheme}://127.0.0.1:{}", ports[0]));
             flags.push(format!("--listen-metrics-urls=http://127.0.0.1:{}", ports[1]));
-            let mut member = lone(&program, folder.path(), "m", &flags);
+            let mut member = single_node(&program, dir.path(), "m", &flags);
             member.process.add_argument(&format!("--initial-cluster=m={}", member.peer));
             member.process.start().unwrap();
             member.process.wait_ready(TIMEOUT).unwrap();

@@ -28,8 +28,8 @@ async fn longest_pause<F: Future<Output = ()>>(
 /// Reads and writes continue during defragmentation. Prints the longest pause and the total duration.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn defragmentation_does_not_block_requests() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1, &[]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
     let value = Bytes::from(vec![b'x'; 100 << 10]);
     for n in 0..600 {
@@ -74,14 +74,14 @@ async fn defragmentation_does_not_block_requests() {
 /// Many clients request a large range and do not read it. Memory stays within the budget, other requests are served, and large
 /// ones succeed again once those clients disconnect.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn floods_of_large_answers_are_held() {
+async fn floods_of_large_responses_are_bounded() {
     const CLIENTS: usize = 48;
-    const ANSWER_BYTES: u64 = 32 << 20;
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1, &["--max-answer-bytes-in-flight=67108864"]);
+    const RESPONSE_BYTES: u64 = 32 << 20;
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1, &["--max-answer-bytes-in-flight=67108864"]);
     let url = cluster.client_urls()[0].clone();
     let caller = Caller::to(&url).await;
-    for n in 0..ANSWER_BYTES >> 20 {
+    for n in 0..RESPONSE_BYTES >> 20 {
         caller.put(&format!("big{n}"), vec![b'x'; 1 << 20]).await.unwrap();
     }
     let usage = || cluster.members[0].process.usage().unwrap().peak_rss_bytes;
@@ -111,8 +111,8 @@ async fn floods_of_large_answers_are_held() {
     let during = usage();
     flood.shutdown().await;
     let whole = caller.kv().range(all).await.unwrap().into_inner();
-    assert_eq!(whole.kvs.len() as u64, ANSWER_BYTES >> 20);
-    let (asked, grown) = (CLIENTS as u64 * ANSWER_BYTES, during.saturating_sub(before));
+    assert_eq!(whole.kvs.len() as u64, RESPONSE_BYTES >> 20);
+    let (asked, grown) = (CLIENTS as u64 * RESPONSE_BYTES, during.saturating_sub(before));
     println!(
         "{CLIENTS} clients asked for {} MiB and read nothing: peak memory grew by {} MiB; {n_small} puts meanwhile",
         asked >> 20,

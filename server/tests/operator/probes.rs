@@ -1,7 +1,7 @@
 //! Probes of a member that is not ready, and foreign files in its data directory. The metrics port must respond and the client
 //! port must accept connections, because a refused probe would cause a restart loop.
 
-use super::fixture::{SERVER, SingleNode, TIMEOUT, lone, lone_on};
+use super::fixture::{SERVER, SingleNode, TIMEOUT, single_node, single_node_on};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
@@ -9,10 +9,10 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::{Version, free_ports, reference};
 
-/// Fetches a page and returns its headers and body. Fails after `patience`.
-fn page(address: &str, path: &str, patience: Duration) -> std::io::Result<String> {
+/// Fetches a page and returns its headers and body. Fails after `timeout`.
+fn page(address: &str, path: &str, timeout: Duration) -> std::io::Result<String> {
     let mut socket = TcpStream::connect(address)?;
-    socket.set_read_timeout(Some(patience))?;
+    socket.set_read_timeout(Some(timeout))?;
     write!(socket, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
     let mut answer = String::new();
     socket.read_to_string(&mut answer)?;
@@ -20,14 +20,14 @@ fn page(address: &str, path: &str, patience: Duration) -> std::io::Result<String
 }
 
 /// Starts only the first of three members, and returns it with its metrics address.
-fn alone(program: &Path, folder: &Path) -> (SingleNode, String) {
+fn start_without_quorum(program: &Path, dir: &Path) -> (SingleNode, String) {
     let ports = free_ports(5).unwrap();
     let metrics = format!("127.0.0.1:{}", ports[2]);
     let peer = |name: &str, port: u16| format!("{name}=http://127.0.0.1:{port}");
     let cluster = [peer("a", ports[1]), peer("b", ports[3]), peer("c", ports[4])].join(",");
     let flags =
         [format!("--listen-metrics-urls=http://{metrics}"), format!("--initial-cluster={cluster}")];
-    let mut member = lone_on(program, folder, "a", &ports, &flags);
+    let mut member = single_node_on(program, dir, "a", &ports, &flags);
     member.process.start().unwrap();
     (member, metrics)
 }
@@ -56,10 +56,10 @@ fn pages(metrics: &str) -> Vec<(String, String)> {
 /// As in etcd, a member without quorum is live but neither ready nor healthy, and reports why. Client requests wait.
 #[test]
 fn a_member_without_quorum_responds_to_probes() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     let both = [(&*etcd, "etcd"), (Path::new(SERVER), "quorate")].map(|(program, name)| {
-        let (member, metrics) = alone(program, &folder.path().join(name));
+        let (member, metrics) = start_without_quorum(program, &dir.path().join(name));
         let seen = pages(&metrics);
         let client = member.client.trim_start_matches("http://");
         let waited = page(client, "/version", Duration::from_secs(1)).unwrap_err();
@@ -73,16 +73,16 @@ fn a_member_without_quorum_responds_to_probes() {
 /// As in etcd, other files next to `member` (a snapshot, a log file, a log directory) cause a warning but never block startup.
 /// The signals that log rotation tools send do not stop the member either.
 #[test]
-fn other_files_in_the_data_directory_are_no_obstacle() {
-    let folder = tempfile::tempdir().unwrap();
-    let data = folder.path().join("a");
+fn unrelated_files_in_the_data_directory_are_ignored() {
+    let dir = tempfile::tempdir().unwrap();
+    let data = dir.path().join("a");
     std::fs::create_dir(&data).unwrap();
     std::fs::write(data.join("snapshot.db"), "kept").unwrap();
     let flags = [
         format!("--wal-dir={}", data.join("wal").display()),
         format!("--log-outputs=stderr,{}", data.join("etcd.log").display()),
     ];
-    let mut member = lone(Path::new(SERVER), folder.path(), "a", &flags);
+    let mut member = single_node(Path::new(SERVER), dir.path(), "a", &flags);
     for _ in 0..2 {
         member.process.start().unwrap();
         member.process.wait_ready(TIMEOUT).unwrap();

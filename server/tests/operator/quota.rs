@@ -1,6 +1,6 @@
 //! A quota holds as much data as in etcd, for any value size.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, lone, ours, start};
+use super::fixture::{Caller, SERVER, TIMEOUT, ours, single_node, start};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use std::io::Write as _;
@@ -11,7 +11,7 @@ use testbed::{Version, reference, thorough};
 /// A quota of 16 MiB.
 const QUOTA: &str = "--quota-backend-bytes=16777216";
 /// Unflushed writes do not count against the quota, so batches of one make the result deterministic.
-const COUNTED_AT_ONCE: &str = "--backend-batch-limit=1";
+const FLUSH_EVERY_WRITE: &str = "--backend-batch-limit=1";
 
 /// The number of values of this size that fit before NOSPACE. Also checks that delete-only transactions still work then,
 /// because Kubernetes deletes only through transactions.
@@ -33,13 +33,13 @@ async fn capacity(url: &str, value: usize) -> usize {
 /// The quota holds as much as etcd's for any value size, although redb rounds a row up to a power-of-two page count.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_values_fill_the_quota_as_in_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
     let all = [35_000, 1_100_000, 10_000, 267_000];
     for &value in thorough(&all[..2], &all) {
-        let place = |who: &str| folder.path().join(format!("{who}{value}"));
-        let quorate = ours(&place("quorate"), 1, &[QUOTA, COUNTED_AT_ONCE]);
-        let etcd = start(&etcd, &place("etcd"), 1, &[QUOTA, COUNTED_AT_ONCE]);
+        let dir_for = |who: &str| dir.path().join(format!("{who}{value}"));
+        let quorate = ours(&dir_for("quorate"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
+        let etcd = start(&etcd, &dir_for("etcd"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
         let ours = capacity(&quorate.client_urls()[0], value).await;
         let theirs = capacity(&etcd.client_urls()[0], value).await;
         println!("16 MiB hold {ours} values of {value} bytes, in etcd {theirs}");
@@ -50,26 +50,26 @@ async fn large_values_fill_the_quota_as_in_etcd() {
 /// A database of large values that fits into the quota still does when it is restored from a snapshot.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_restored_database_fits() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(&folder.path().join("first"), 1, &[QUOTA]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(&dir.path().join("first"), 1, &[QUOTA]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
     let value = Bytes::from(vec![b'x'; 267_000]);
     for n in 0..45 {
         caller.put(&format!("big{n}"), value.clone()).await.unwrap();
     }
-    let path = folder.path().join("snapshot");
+    let path = dir.path().join("snapshot");
     let mut file = std::fs::File::create(&path).unwrap();
     let answer = caller.maintenance().snapshot(pb::SnapshotRequest {}).await.unwrap();
     let mut pieces = answer.into_inner();
     while let Some(piece) = pieces.message().await.unwrap() {
         file.write_all(&piece.blob).unwrap();
     }
-    let mut member = lone(Path::new(SERVER), folder.path(), "m1", &[QUOTA.to_owned()]);
+    let mut member = single_node(Path::new(SERVER), dir.path(), "m1", &[QUOTA.to_owned()]);
     let restored = Command::new(SERVER)
         .args(["restore", path.to_str().unwrap(), "--name=m1"])
         .arg(format!("--initial-cluster=m1={}", member.peer))
         .arg(format!("--initial-advertise-peer-urls={}", member.peer))
-        .arg(format!("--data-dir={}", folder.path().join("m1").display()))
+        .arg(format!("--data-dir={}", dir.path().join("m1").display()))
         .output()
         .unwrap();
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));

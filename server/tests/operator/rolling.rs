@@ -1,6 +1,6 @@
 //! Replaces members one at a time, as when moving to new hosts.
 
-use super::fixture::{Caller, SERVER, lone_on, ours};
+use super::fixture::{Caller, SERVER, ours, single_node_on};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
@@ -15,8 +15,8 @@ const SLOW: [&str; 2] = ["--heartbeat-interval=500", "--election-timeout=5000"];
 /// Five seconds after the last member was ready for clients, the next one may be replaced.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn members_are_replaced_one_after_the_other() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = ours(folder.path(), 3, &SLOW);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = ours(dir.path(), 3, &SLOW);
     let urls = cluster.client_urls();
     let mut added = Vec::new();
     for (old, asked) in [(0, 1), (1, 2)] {
@@ -45,7 +45,7 @@ async fn members_are_replaced_one_after_the_other() {
         let initial = format!("--initial-cluster={}", initial.join(","));
         let flags = [initial.as_str(), "--initial-cluster-state=existing", SLOW[0], SLOW[1]];
         let flags = flags.map(str::to_owned);
-        let mut member = lone_on(Path::new(SERVER), folder.path(), &name, &ports, &flags);
+        let mut member = single_node_on(Path::new(SERVER), dir.path(), &name, &ports, &flags);
         member.process.start().unwrap();
         member.process.wait_ready(Duration::from_secs(60)).unwrap();
         added.push(member);

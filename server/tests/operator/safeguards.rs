@@ -1,6 +1,6 @@
 //! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, lone, ours, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, ours, single_node, start, until};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -40,8 +40,8 @@ fn flip(state: &Path, key: &str) {
 /// leader detects it and raises CORRUPT for that member only, and writes are rejected.
 #[tokio::test]
 async fn damaged_data_is_found() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = ours(folder.path(), 3, &["--corrupt-check-time=500ms"]);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = ours(dir.path(), 3, &["--corrupt-check-time=500ms"]);
     let urls = cluster.client_urls();
     let caller = Caller::to(&urls[0]).await;
     for n in 0..20 {
@@ -49,7 +49,7 @@ async fn damaged_data_is_found() {
     }
     let damaged = Caller::to(&urls[2]).await.status().await.header.unwrap().member_id;
     cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
-    flip(&folder.path().join("m3/member/snap/state"), "k7");
+    flip(&dir.path().join("m3/member/snap/state"), "k7");
 
     let process = &mut cluster.members[2].process;
     process.start().unwrap();
@@ -77,13 +77,13 @@ async fn damaged_data_is_found() {
 /// Compaction hashes are compared too, so the corrupt member is found after the next compaction.
 #[tokio::test]
 async fn damaged_data_is_found_by_compactions() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = [
         "--corrupt-check-time=0",
         "--compact-hash-check-time=300ms",
         "--feature-gates=InitialCorruptCheck=false,CompactHashCheck=true",
     ];
-    let mut cluster = ours(folder.path(), 3, &flags);
+    let mut cluster = ours(dir.path(), 3, &flags);
     let urls = cluster.client_urls();
     let caller = Caller::to(&urls[0]).await;
     for n in 0..20 {
@@ -91,7 +91,7 @@ async fn damaged_data_is_found_by_compactions() {
     }
     let damaged = Caller::to(&urls[2]).await.status().await.header.unwrap().member_id;
     cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
-    flip(&folder.path().join("m3/member/snap/state"), "k7");
+    flip(&dir.path().join("m3/member/snap/state"), "k7");
     cluster.members[2].process.start().unwrap();
     cluster.members[2].process.wait_ready(TIMEOUT).unwrap();
     let compaction = pb::CompactionRequest { revision: 15, physical: true };
@@ -107,9 +107,9 @@ async fn damaged_data_is_found_by_compactions() {
 /// without an operator.
 #[tokio::test]
 async fn nospace_recovers_automatically() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--quota-backend-bytes=16777216", "--nospace-disarm-after=1s"];
-    let cluster = ours(folder.path(), 1, &flags);
+    let cluster = ours(dir.path(), 1, &flags);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
     let value = Bytes::from(vec![b'x'; 512 << 10]);
     let mut n = 0;
@@ -138,12 +138,12 @@ async fn nospace_recovers_automatically() {
 
 /// Validating, enabling and cancelling a downgrade give the same responses, cluster version and storage version as in etcd.
 #[tokio::test]
-async fn downgrades_are_answered_as_by_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+async fn downgrade_responses_match_etcd() {
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--downgrade-check-time=300ms"];
-    let quorate = ours(&folder.path().join("quorate"), 1, &flags);
+    let quorate = ours(&dir.path().join("quorate"), 1, &flags);
     let etcd = reference(Version::V3_7_4, "etcd");
-    let etcd = start(&etcd, &folder.path().join("etcd"), 1, &flags);
+    let etcd = start(&etcd, &dir.path().join("etcd"), 1, &flags);
     let our = downgrade(&Caller::to(&quorate.client_urls()[0]).await).await;
     let their = downgrade(&Caller::to(&etcd.client_urls()[0]).await).await;
     for (our, their) in our.iter().zip(&their) {
@@ -170,34 +170,34 @@ async fn downgrade(caller: &Caller) -> Vec<String> {
         })
         .await
     };
-    let mut said = Vec::new();
-    said.push(reach("3.7.0").await);
+    let mut output = Vec::new();
+    output.push(reach("3.7.0").await);
     for version in ["3.6", "3.6.0", "3.6.9", "3.7", "3.5", "x", "3", "3.6.0.1", ""] {
-        said.push(ask(0, version).await);
+        output.push(ask(0, version).await);
     }
-    said.push(ask(2, "").await);
-    said.push(ask(1, "3.5").await);
-    said.push(ask(1, "3.6").await);
-    said.push(ask(1, "3.6").await);
-    said.push(ask(0, "3.6").await);
-    said.push(reach("3.6.0").await);
-    said.push(ask(0, "3.5").await);
-    said.push(ask(2, "").await);
-    said.push(reach("3.7.0").await);
-    said
+    output.push(ask(2, "").await);
+    output.push(ask(1, "3.5").await);
+    output.push(ask(1, "3.6").await);
+    output.push(ask(1, "3.6").await);
+    output.push(ask(0, "3.6").await);
+    output.push(reach("3.6.0").await);
+    output.push(ask(0, "3.5").await);
+    output.push(ask(2, "").await);
+    output.push(reach("3.7.0").await);
+    output
 }
 
 /// With `--auto-promote-learners`, a learner is promoted once it has started and caught up.
 #[tokio::test]
 async fn learners_are_promoted() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1, &["--auto-promote-learners"]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1, &["--auto-promote-learners"]);
     let caller = Caller::to(&cluster.client_urls()[0]).await;
     for n in 0..50 {
         caller.put(&format!("k{n}"), "v").await.unwrap();
     }
     let first = caller.members(true).await.remove(0);
-    let mut second = lone(Path::new(SERVER), folder.path(), "second", &[]);
+    let mut second = single_node(Path::new(SERVER), dir.path(), "second", &[]);
     let peer_ur_ls = vec![second.peer.clone()];
     let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
     caller.cluster().member_add(added).await.unwrap();

@@ -1,6 +1,6 @@
 //! Certificate files on a file system that hangs.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, lone_on, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, single_node_on, until};
 use std::path::Path;
 use std::process::Command;
 use testbed::{Leaf, Pki, free_ports};
@@ -8,19 +8,19 @@ use testbed::{Leaf, Pki, free_ports};
 /// The member keeps serving, accepts new TLS connections and can be stopped. Opening a FIFO blocks like a dead NFS mount.
 #[tokio::test]
 async fn a_hung_certificate_file_blocks_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let ports = free_ports(3).unwrap();
     let [peer, client] = [1, 2].map(|n| format!("https://127.0.0.1:{}", ports[n]));
     let mut flags = pki.server_flags().unwrap();
     flags.push(format!("--listen-client-urls=http://127.0.0.1:{},{client}", ports[0]));
     flags.push(format!("--listen-peer-urls={peer}"));
-    let mut member = lone_on(Path::new(SERVER), folder.path(), "m", &ports, &flags);
+    let mut member = single_node_on(Path::new(SERVER), dir.path(), "m", &ports, &flags);
     member.process.start().unwrap();
     member.process.wait_ready(TIMEOUT).unwrap();
 
     let cert = flags.iter().find_map(|flag| flag.strip_prefix("--cert-file=")).unwrap();
-    let fifo = folder.path().join("fifo");
+    let fifo = dir.path().join("fifo");
     assert!(Command::new("mkfifo").arg(&fifo).status().unwrap().success());
     std::fs::rename(fifo, cert).unwrap();
     let pair = pki.issue(&Leaf { file: "caller", ..Leaf::default() }).unwrap();

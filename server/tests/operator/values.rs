@@ -1,6 +1,6 @@
 //! Integers, booleans and durations in flags and variables, compared with etcd 3.7.4, and the defaults in `--help`.
 
-use super::fixture::{SERVER, TIMEOUT, lone};
+use super::fixture::{SERVER, TIMEOUT, single_node};
 use quorate_server::config::FLAGS;
 use serde_json::Value;
 use std::path::Path;
@@ -62,13 +62,12 @@ const CASES: &[(&str, &[&str])] = &[
 /// Both servers accept the same values. The listen port is taken, so a valid configuration fails right after parsing.
 #[test]
 fn values_are_accepted_as_by_etcd() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = format!("--listen-peer-urls=http://{}", taken.local_addr().unwrap());
     let outcome = |program: &Path, flag: &str| {
         let mut command = Command::new(program);
-        let output =
-            command.args([&listen, flag]).env_clear().current_dir(&folder).output().unwrap();
+        let output = command.args([&listen, flag]).env_clear().current_dir(&dir).output().unwrap();
         (output.status.code(), String::from_utf8_lossy(&output.stderr).contains("already in use"))
     };
     let etcd = reference(Version::V3_7_4, "etcd");
@@ -89,10 +88,10 @@ fn values_are_accepted_as_by_etcd() {
 #[test]
 fn integers_have_the_same_values_as_in_etcd() {
     for program in [SERVER.into(), reference(Version::V3_7_4, "etcd")] {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let flags =
             ["--snapshot-count=010000", "--backend-batch-limit=-1", "--grpc-keepalive-timeout=-1s"];
-        let member = lone(&program, folder.path(), "m", &flags.map(str::to_owned));
+        let member = single_node(&program, dir.path(), "m", &flags.map(str::to_owned));
         let mut process = (member.process)
             .with_variable("ETCD_INITIAL_CLUSTER", &format!("m={}", member.peer))
             .with_variable("ETCD_QUOTA_BACKEND_BYTES", "8_589_934_592")

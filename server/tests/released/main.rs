@@ -47,13 +47,13 @@ struct Key {
 
 impl Written {
     /// Each member, with its own directory and its original addresses.
-    fn members(&self, folder: &Path) -> Vec<Process> {
+    fn members(&self, dir: &Path) -> Vec<Process> {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
             let name = format!("m{}", i + 1);
             let mut flags = vec![
                 format!("--name={name}"),
-                format!("--data-dir={}", folder.join(&name).display()),
+                format!("--data-dir={}", dir.join(&name).display()),
                 format!("--listen-client-urls={client}"),
                 format!("--advertise-client-urls={client}"),
                 format!("--listen-peer-urls={peer}"),
@@ -64,7 +64,7 @@ impl Written {
             ];
             flags.extend((!self.v2_keys.is_empty()).then(|| "--enable-v2".to_owned()));
             let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-            Process::new(&name, folder, program, &flags)
+            Process::new(&name, dir, program, &flags)
         };
         urls.enumerate().map(member).collect()
     }
@@ -111,15 +111,15 @@ impl Written {
 }
 
 /// Asserts that every key with its revisions, the v2 keys, the KV hash, the lease and the cluster ID are unchanged.
-async fn opens_whole(release: &Path, name: &str) {
+async fn assert_opens_intact(release: &Path, name: &str) {
     let description = fs::read(release.join(format!("{name}.json"))).unwrap();
     let written: Written = serde_json::from_slice(&description).unwrap();
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let archive = release.join(format!("{name}.tar.gz"));
     let mut unpack = Command::new("tar");
-    unpack.arg("-xzf").arg(&archive).arg("-C").arg(folder.path());
+    unpack.arg("-xzf").arg(&archive).arg("-C").arg(dir.path());
     assert!(unpack.status().unwrap().success(), "{}", archive.display());
-    let mut members = written.members(&folder.path().join(name));
+    let mut members = written.members(&dir.path().join(name));
     members.iter_mut().for_each(|member| member.start().unwrap());
     for member in &mut members {
         member.wait_ready(TIMEOUT).unwrap();
@@ -131,7 +131,7 @@ async fn opens_whole(release: &Path, name: &str) {
 
 /// Runs sequentially, because the archives use the same fixed ports.
 #[tokio::test]
-async fn data_of_every_release_opens_whole() {
+async fn data_of_every_release_opens_intact() {
     let releases = testbed::repository().join("testing/released");
     let mut opened = 0;
     for release in fs::read_dir(&releases).unwrap().map(|entry| entry.unwrap().path()) {
@@ -142,7 +142,7 @@ async fn data_of_every_release_opens_whole() {
         let files = fs::read_dir(&release).unwrap().map(|entry| entry.unwrap().path());
         for name in files.filter_map(described) {
             println!("{}: {name}", release.display());
-            opens_whole(&release, &name).await;
+            assert_opens_intact(&release, &name).await;
             opened += 1;
         }
     }

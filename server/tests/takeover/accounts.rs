@@ -25,7 +25,7 @@ async fn connect(urls: &[String], who: Option<(&str, &str)>, limit: Duration) ->
     config.request_timeout = Some(limit);
     // On a loaded host a connection may drop, but a writer must notice a dead member immediately.
     if limit >= READY_MAX {
-        config.patience = Patience::UntilTimeout;
+        config.timeout = Patience::UntilTimeout;
     }
     config.credentials = who.map(|(user, password)| Credentials::Password {
         user: user.to_owned(),
@@ -59,7 +59,7 @@ impl Accounts {
     }
 
     /// Asserts on one member that the accounts are unchanged and that their permissions are enforced.
-    pub async fn hold_at(&self, url: &str, revision: u64) {
+    pub async fn assert_unchanged_at(&self, url: &str, revision: u64) {
         let url = [url.to_owned()];
         let as_user = async |user| client(&url, user, READY_MAX).await;
         let root = as_user(Some("root")).await;

@@ -19,7 +19,7 @@ pub struct Fixture {
     pub version: Version,
     pub cluster: Cluster,
     pub urls: Vec<String>,
-    folder: TempDir,
+    dir: TempDir,
 }
 
 /// The IDs that the members report, which a migration must not change.
@@ -31,24 +31,24 @@ pub struct Identity {
 
 impl Fixture {
     pub fn start(version: Version, extra: &[&str]) -> Fixture {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         // 3.4 logs its ready message only with this logger.
         let extra: Vec<String> =
             ["--logger=zap"].iter().chain(extra).map(|flag| (*flag).to_owned()).collect();
         let program = reference(version, "etcd");
-        let plan = Plan { program: &program, members: 3, folder: folder.path(), extra: &extra };
+        let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
         let cluster = Cluster::start(&plan).unwrap();
         let urls = cluster.client_urls();
-        Fixture { version, cluster, urls, folder }
+        Fixture { version, cluster, urls, dir }
     }
 
     pub fn data_dir(&self, n: usize) -> PathBuf {
-        self.folder.path().join(format!("m{}", n + 1))
+        self.dir.path().join(format!("m{}", n + 1))
     }
 
     /// A path next to the members' directories.
     pub fn file(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     /// Where the migration kept etcd's original directory.
@@ -75,7 +75,7 @@ impl Fixture {
     }
 
     /// Switches all members to the Quorate binary, keeping their command lines.
-    pub fn become_quorate(&mut self) {
+    pub fn switch_to_quorate(&mut self) {
         for member in &mut self.cluster.members {
             member.process.set_program(Path::new(SERVER));
         }
@@ -100,11 +100,11 @@ impl Fixture {
     /// Starts the same etcd on a copy of a dead member's directory, and returns its revision and HashKV. `is_guarded` means that
     /// authentication is enabled.
     pub async fn hash_of_etcd(&self, n: usize, is_guarded: bool) -> (i64, u32) {
-        let copy = self.folder.path().join(format!("copy-{n}"));
+        let copy = self.dir.path().join(format!("copy-{n}"));
         std::fs::remove_dir_all(&copy).ok();
         let copied = Command::new("cp").arg("-r").arg(self.data_dir(n)).arg(&copy).status();
         assert!(copied.unwrap().success());
-        let mut etcd = lone_etcd(self.version, self.folder.path(), &copy, n);
+        let mut etcd = single_node_etcd(self.version, self.dir.path(), &copy, n);
         etcd.process.start().unwrap();
         etcd.process.wait_ready(READY_MAX).unwrap();
         let urls = [etcd.client_url];
@@ -119,7 +119,7 @@ impl Fixture {
 }
 
 /// An etcd member that is forced into a single-node cluster on an existing directory.
-fn lone_etcd(version: Version, folder: &Path, data: &Path, n: usize) -> testbed::Member {
+fn single_node_etcd(version: Version, dir: &Path, data: &Path, n: usize) -> testbed::Member {
     let ports = free_ports(2).unwrap();
     let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
     let flags = [
@@ -133,6 +133,6 @@ fn lone_etcd(version: Version, folder: &Path, data: &Path, n: usize) -> testbed:
         "--force-new-cluster".to_owned(),
         "--logger=zap".to_owned(),
     ];
-    let process = Process::new("lone", folder, &reference(version, "etcd"), &flags);
+    let process = Process::new("lone", dir, &reference(version, "etcd"), &flags);
     testbed::Member { process, client_url: client }
 }

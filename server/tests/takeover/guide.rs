@@ -43,32 +43,32 @@ fn section(title: &str) -> String {
 }
 
 /// The host on which the guide is followed.
-struct Machine {
-    lone: SingleNode,
+struct Host {
+    node: SingleNode,
     units: PathBuf,
     version: Version,
 }
 
-impl Machine {
-    fn new(version: Version) -> Machine {
-        let lone = SingleNode::new();
-        let units = lone.folder.path().join("units");
+impl Host {
+    fn new(version: Version) -> Host {
+        let node = SingleNode::new();
+        let units = node.dir.path().join("units");
         fs::create_dir_all(units.join("bin")).unwrap();
-        fs::create_dir(lone.folder.path().join("backup")).unwrap();
-        let data = format!("--data-dir={}", lone.data.display());
-        let flags: Vec<&str> = lone.flags.iter().map(String::as_str).chain([&*data]).collect();
+        fs::create_dir(node.dir.path().join("backup")).unwrap();
+        let data = format!("--data-dir={}", node.data.display());
+        let flags: Vec<&str> = node.flags.iter().map(String::as_str).chain([&*data]).collect();
         fs::write(units.join("flags"), flags.join("\n") + "\n").unwrap();
         let systemctl = units.join("bin").join("systemctl");
         fs::write(&systemctl, SYSTEMCTL).unwrap();
         fs::set_permissions(&systemctl, fs::Permissions::from_mode(0o755)).unwrap();
         let quorate = units.join("bin").join("quorate-server");
         std::os::unix::fs::symlink(fs::canonicalize(SERVER).unwrap(), quorate).unwrap();
-        Machine { lone, units, version }
+        Host { node, units, version }
     }
 
     fn flag(&self, name: &str) -> &str {
         let prefix = format!("--{name}=");
-        self.lone.flags.iter().find_map(|flag| flag.strip_prefix(&*prefix)).unwrap()
+        self.node.flags.iter().find_map(|flag| flag.strip_prefix(&*prefix)).unwrap()
     }
 
     fn follow(&self, commands: &str) -> String {
@@ -86,12 +86,12 @@ impl Machine {
             .env("ETCD", program("etcd"))
             .env("QUORATE", fs::canonicalize(SERVER).unwrap())
             // Several endpoints, as in a real cluster, because some commands accept only one.
-            .env("ENDPOINTS", format!("{0},{0}", self.lone.url))
-            .env("DATA_DIR", &self.lone.data)
+            .env("ENDPOINTS", format!("{0},{0}", self.node.url))
+            .env("DATA_DIR", &self.node.data)
             .env("NAME", "m1")
             .env("PEER_URL", self.flag("initial-advertise-peer-urls"))
             .env("INITIAL_CLUSTER", self.flag("initial-cluster"))
-            .env("BACKUP", self.lone.folder.path().join("backup"))
+            .env("BACKUP", self.node.dir.path().join("backup"))
             .env("ETCD_RELEASE", release)
             .output()
             .unwrap();
@@ -106,7 +106,7 @@ impl Machine {
     }
 }
 
-impl Drop for Machine {
+impl Drop for Host {
     fn drop(&mut self) {
         for unit in ["etcd", "quorate"] {
             if let Ok(pid) = fs::read_to_string(self.units.join(format!("{unit}.pid"))) {
@@ -118,25 +118,25 @@ impl Drop for Machine {
 
 /// Follows the whole guide: migrates in place, rolls back to the kept directory, migrates by snapshot, and rolls back by snapshot.
 async fn follow_the_guide(version: Version) {
-    let machine = Machine::new(version);
-    machine.follow("systemctl start etcd");
-    machine.lone.put(5).await;
-    let state = machine.lone.state().await;
-    machine.follow(&section("Replace the binary"));
-    assert!(machine.runs_quorate());
-    assert_eq!(machine.lone.state().await, state);
-    machine.follow(&section("Roll back before the first write"));
-    assert!(!machine.runs_quorate());
-    assert_eq!(machine.lone.state().await, state);
-    machine.follow(&section("Migrate with a snapshot"));
-    assert!(machine.runs_quorate());
-    assert_eq!(machine.lone.state().await, state);
-    machine.lone.put(5).await;
-    let state = machine.lone.state().await;
-    machine.follow(&section("Back to etcd"));
-    assert!(!machine.runs_quorate());
-    assert_eq!(machine.lone.state().await, state);
-    assert!(query::get(&machine.lone.url, "k4", false, READY_MAX).await.unwrap().is_some());
+    let host = Host::new(version);
+    host.follow("systemctl start etcd");
+    host.node.put(5).await;
+    let state = host.node.state().await;
+    host.follow(&section("Replace the binary"));
+    assert!(host.runs_quorate());
+    assert_eq!(host.node.state().await, state);
+    host.follow(&section("Roll back before the first write"));
+    assert!(!host.runs_quorate());
+    assert_eq!(host.node.state().await, state);
+    host.follow(&section("Migrate with a snapshot"));
+    assert!(host.runs_quorate());
+    assert_eq!(host.node.state().await, state);
+    host.node.put(5).await;
+    let state = host.node.state().await;
+    host.follow(&section("Back to etcd"));
+    assert!(!host.runs_quorate());
+    assert_eq!(host.node.state().await, state);
+    assert!(query::get(&host.node.url, "k4", false, READY_MAX).await.unwrap().is_some());
 }
 
 #[tokio::test(flavor = "multi_thread")]

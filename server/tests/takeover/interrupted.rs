@@ -16,34 +16,34 @@ const KEYS: usize = 600;
 /// Kills the migration at random times until one completes. The directory stays valid for etcd until then.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_killed_migration_can_be_restarted() {
-    let lone = SingleNode::new();
-    let mut etcd = lone.start(&reference(Version::V3_7_4, "etcd"));
-    lone.put(KEYS).await;
-    let state = lone.state().await;
+    let node = SingleNode::new();
+    let mut etcd = node.start(&reference(Version::V3_7_4, "etcd"));
+    node.put(KEYS).await;
+    let state = node.state().await;
     etcd.kill().unwrap();
     let mut killed = 0;
     for delay in (0..40).map(|n| Duration::from_millis(n * n)) {
-        let mut process = lone.process(Path::new(SERVER));
+        let mut process = node.process(Path::new(SERVER));
         process.start().unwrap();
         std::thread::sleep(delay);
         process.kill().unwrap();
-        killed += usize::from(lone.data.join("member.takeover").exists());
-        if lone.moved() {
+        killed += usize::from(node.data.join("member.takeover").exists());
+        if node.moved() {
             break;
         }
-        assert!(lone.data.join("member/snap/db").is_file());
+        assert!(node.data.join("member/snap/db").is_file());
     }
     assert!(killed > 0, "no migration was interrupted");
-    let _running = lone.start(Path::new(SERVER));
-    assert_eq!(lone.state().await, state);
-    assert!(lone.moved() && !lone.data.join("member.takeover").exists());
+    let _running = node.start(Path::new(SERVER));
+    assert_eq!(node.state().await, state);
+    assert!(node.moved() && !node.data.join("member.takeover").exists());
 }
 
 /// On a full disk, startup fails with a clear error and etcd still runs on the directory. With space, the migration succeeds.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_disk_leaves_etcds_directory_intact() {
-    let mut lone = SingleNode::new();
-    let mount = lone.folder.path().join("small");
+    let mut node = SingleNode::new();
+    let mount = node.dir.path().join("small");
     fs::create_dir(&mount).unwrap();
     let tmpfs = |options: &str| {
         let mut mounted = Command::new("mount");
@@ -53,32 +53,32 @@ async fn a_full_disk_leaves_etcds_directory_intact() {
     // etcd creates 64 MB segments and preallocates the next one.
     tmpfs("size=200m");
     let _unmount = Unmount(mount.clone());
-    lone.data = mount.join("data");
+    node.data = mount.join("data");
     let program = reference(Version::V3_5_1, "etcd");
-    let mut etcd = lone.start(&program);
-    lone.put(400).await;
-    let state = lone.state().await;
+    let mut etcd = node.start(&program);
+    node.put(400).await;
+    let state = node.state().await;
     etcd.kill().unwrap();
     // Leave less space than the migration needs.
     let filler = mount.join("filler");
     let room = rustix::fs::statvfs(&mount).unwrap();
     let room = room.f_bavail * room.f_frsize;
     fs::write(&filler, vec![1; usize::try_from(room).unwrap() - (4 << 20)]).unwrap();
-    let mut process = lone.process(Path::new(SERVER));
+    let mut process = node.process(Path::new(SERVER));
     process.start().unwrap();
     assert!(!process.wait().unwrap().success());
     let log = fs::read_to_string(&process.log).unwrap();
     assert!(log.contains("which is unchanged") && log.contains("pace"), "{log}");
     fs::remove_file(&process.log).unwrap();
-    assert!(!lone.moved() && !lone.data.join("member.takeover").exists());
+    assert!(!node.moved() && !node.data.join("member.takeover").exists());
     fs::remove_file(&filler).unwrap();
 
-    let mut etcd = lone.start(&program);
-    assert_eq!(lone.state().await, state);
+    let mut etcd = node.start(&program);
+    assert_eq!(node.state().await, state);
     etcd.kill().unwrap();
     tmpfs("remount,size=600m");
-    let _running = lone.start(Path::new(SERVER));
-    assert_eq!(lone.state().await, state);
+    let _running = node.start(Path::new(SERVER));
+    assert_eq!(node.state().await, state);
 }
 
 struct Unmount(PathBuf);
@@ -91,16 +91,16 @@ impl Drop for Unmount {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_running_etcd_keeps_its_directory() {
-    let lone = SingleNode::new();
-    let mut etcd = lone.start(&reference(Version::V3_4_23, "etcd"));
-    lone.put(3).await;
+    let node = SingleNode::new();
+    let mut etcd = node.start(&reference(Version::V3_4_23, "etcd"));
+    node.put(3).await;
     let mut other = SingleNode::new();
-    other.data.clone_from(&lone.data);
+    other.data.clone_from(&node.data);
     let mut process = other.process(Path::new(SERVER));
     process.start().unwrap();
     assert!(!process.wait().unwrap().success());
     let log = fs::read_to_string(&process.log).unwrap();
     assert!(log.contains("running etcd") && log.contains("Stop it first"), "{log}");
-    lone.put(3).await;
+    node.put(3).await;
     assert!(etcd.is_running());
 }

@@ -16,15 +16,15 @@ use super::single_node::SingleNode;
 use super::three_members::rounds;
 
 async fn killed(version: Version) {
-    let lone = SingleNode::new();
-    let mut etcd = lone.start(&reference(version, "etcd"));
-    let load = Load::start(std::slice::from_ref(&lone.url), "load", None).await;
+    let node = SingleNode::new();
+    let mut etcd = node.start(&reference(version, "etcd"));
+    let load = Load::start(std::slice::from_ref(&node.url), "load", None).await;
     load.more(rand::rng().random_range(50..400)).await;
     etcd.kill().unwrap();
     let puts = load.stop().await;
 
-    let survivor = Survivor::open(&DataDir::new(&lone.data, None)).unwrap();
-    let target = lone.folder.path().join("rescued");
+    let survivor = Survivor::open(&DataDir::new(&node.data, None)).unwrap();
+    let target = node.dir.path().join("rescued");
     let rescued = rescue(&survivor, TailPolicy::KeepTail, &target).unwrap();
     let database = SnapshotFile::open(&target).unwrap().database().unwrap();
     let mut found = HashMap::new();

@@ -14,9 +14,9 @@ use super::accounts::client;
 use super::query;
 
 const WRITERS: usize = 8;
-const ANSWER_MAX: Duration = Duration::from_secs(2);
-const REST: Duration = Duration::from_millis(2);
-const REST_AFTER_ERROR: Duration = Duration::from_millis(50);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
+const PAUSE: Duration = Duration::from_millis(2);
+const PAUSE_AFTER_ERROR: Duration = Duration::from_millis(50);
 
 /// A put that was acknowledged.
 #[derive(Clone, Debug)]
@@ -41,7 +41,7 @@ impl Load {
         // Only one login per member, because password checks are deliberately slow.
         let mut members = Vec::new();
         for url in urls {
-            members.push(client(from_ref(url), user, ANSWER_MAX).await.kv());
+            members.push(client(from_ref(url), user, RESPONSE_TIMEOUT).await.kv());
         }
         for writer in 0..WRITERS {
             let members = members.clone();
@@ -63,9 +63,9 @@ impl Load {
                         Ok(answer) => {
                             let revision = answer.header.unwrap().revision;
                             puts.lock().push(Put { key, value, revision });
-                            tokio::time::sleep(REST).await;
+                            tokio::time::sleep(PAUSE).await;
                         }
-                        Err(_) => tokio::time::sleep(REST_AFTER_ERROR).await,
+                        Err(_) => tokio::time::sleep(PAUSE_AFTER_ERROR).await,
                     }
                 }
             });
@@ -91,7 +91,7 @@ impl Load {
 }
 
 /// Asserts that this member's local state has every put, with its value and revision.
-pub async fn all_there(url: &str, puts: &[Put]) {
+pub async fn assert_all_present(url: &str, puts: &[Put]) {
     let mut kv = query::kv(url, Duration::from_secs(30));
     let everything = RangeRequest {
         key: vec![0].into(),

@@ -21,22 +21,22 @@ fn run(program: &Path, args: &[&str]) -> String {
 }
 
 /// Restores a snapshot with `quorate-server restore`.
-fn restore_with_ours(snapshot: &Path, lone: &SingleNode, extra: &[&str]) {
-    restore_with(Path::new(SERVER), &["restore"], snapshot, lone, extra);
+fn restore_with_ours(snapshot: &Path, node: &SingleNode, extra: &[&str]) {
+    restore_with(Path::new(SERVER), &["restore"], snapshot, node, extra);
 }
 
 fn restore_with(
     program: &Path,
     words: &[&str],
     snapshot: &Path,
-    lone: &SingleNode,
+    node: &SingleNode,
     extra: &[&str],
 ) {
     let flag = |name: &str| {
         let prefix = format!("--{name}=");
-        lone.flags.iter().find(|flag| flag.starts_with(&prefix)).unwrap().as_str()
+        node.flags.iter().find(|flag| flag.starts_with(&prefix)).unwrap().as_str()
     };
-    let data = format!("--data-dir={}", lone.data.display());
+    let data = format!("--data-dir={}", node.data.display());
     let mut args = words.to_vec();
     args.push(snapshot.to_str().unwrap());
     args.extend(["--name=m1", flag("initial-cluster"), flag("initial-advertise-peer-urls"), &data]);
@@ -58,7 +58,7 @@ fn etcdutl_agrees(path: &Path) {
     }
 }
 
-struct Places {
+struct SnapshotPaths {
     of_etcd: PathBuf,
     of_quorate: PathBuf,
     of_etcd_again: PathBuf,
@@ -67,72 +67,72 @@ struct Places {
 async fn round_trip(version: Version) {
     let name = version.name();
     let program = reference(version, "etcd");
-    let lone = SingleNode::new();
-    let file = |name: &str| lone.folder.path().join(name);
-    let places = Places {
+    let node = SingleNode::new();
+    let file = |name: &str| node.dir.path().join(name);
+    let paths = SnapshotPaths {
         of_etcd: file("of-etcd"),
         of_quorate: file("of-quorate"),
         of_etcd_again: file("of-etcd-again"),
     };
-    let mut etcd = lone.start(&program);
-    fill(&lone.url).await;
-    alarm(&lone.url, AlarmAction::Activate, 0x77).await;
-    let state = lone.state().await;
-    let before = save(&lone.url, &places.of_etcd).await;
+    let mut etcd = node.start(&program);
+    fill(&node.url).await;
+    alarm(&node.url, AlarmAction::Activate, 0x77).await;
+    let state = node.state().await;
+    let before = save(&node.url, &paths.of_etcd).await;
     etcd.kill().unwrap();
-    etcdutl_agrees(&places.of_etcd);
+    etcdutl_agrees(&paths.of_etcd);
 
     // Into Quorate, with both our restore and etcd's.
     let mut ours = None;
     for is_ours in [false, true] {
-        let lone = SingleNode::new();
+        let node = SingleNode::new();
         match (is_ours, version) {
-            (true, _) => restore_with_ours(&places.of_etcd, &lone, &[]),
+            (true, _) => restore_with_ours(&paths.of_etcd, &node, &[]),
             (false, Version::V3_4_23) => {
                 let ctl = reference(version, "etcdctl");
-                restore_with(&ctl, &["snapshot", "restore"], &places.of_etcd, &lone, &[]);
+                restore_with(&ctl, &["snapshot", "restore"], &paths.of_etcd, &node, &[]);
             }
             (false, _) => {
                 let utl = reference(version, "etcdutl");
-                restore_with(&utl, &["snapshot", "restore"], &places.of_etcd, &lone, &[]);
+                restore_with(&utl, &["snapshot", "restore"], &paths.of_etcd, &node, &[]);
             }
         }
-        let process = lone.start(Path::new(SERVER));
-        assert_eq!(lone.state().await, state, "{name}: HashKV after the way there");
-        assert_eq!(alarms(&lone.url).await, [0x77]);
-        assert_eq!(leased_keys(&lone.url).await, ["leased"]);
-        same_rows(&before, &save(&lone.url, &places.of_quorate).await, name);
-        ours = Some((lone, process));
+        let process = node.start(Path::new(SERVER));
+        assert_eq!(node.state().await, state, "{name}: HashKV after the migration");
+        assert_eq!(alarms(&node.url).await, [0x77]);
+        assert_eq!(leased_keys(&node.url).await, ["leased"]);
+        same_rows(&before, &save(&node.url, &paths.of_quorate).await, name);
+        ours = Some((node, process));
     }
     let (quorate, mut process) = ours.unwrap();
     alarm(&quorate.url, AlarmAction::Deactivate, 0x77).await;
     write_more(&quorate.url, 1000).await;
     let state = quorate.state().await;
-    let before = save(&quorate.url, &places.of_quorate).await;
+    let before = save(&quorate.url, &paths.of_quorate).await;
     process.kill().unwrap();
-    etcdutl_agrees(&places.of_quorate);
+    etcdutl_agrees(&paths.of_quorate);
 
     // Back into etcd. An older release starts only on a directory that was created for it.
     let release = name.rsplit_once('.').unwrap().0;
-    let mut ways = vec![Some(format!("--for-etcd={release}"))];
+    let mut export_flags = vec![Some(format!("--for-etcd={release}"))];
     if version == Version::V3_7_4 {
-        ways.push(None);
+        export_flags.push(None);
     }
-    for way in ways {
-        let lone = SingleNode::new();
-        match &way {
-            Some(for_etcd) => restore_with_ours(&places.of_quorate, &lone, &[for_etcd]),
+    for export_flag in export_flags {
+        let node = SingleNode::new();
+        match &export_flag {
+            Some(for_etcd) => restore_with_ours(&paths.of_quorate, &node, &[for_etcd]),
             None => {
                 let utl = reference(version, "etcdutl");
-                restore_with(&utl, &["snapshot", "restore"], &places.of_quorate, &lone, &[]);
+                restore_with(&utl, &["snapshot", "restore"], &paths.of_quorate, &node, &[]);
             }
         }
-        let _etcd = lone.start(&program);
-        assert_eq!(lone.state().await, state, "{name}: HashKV after the way back");
-        assert_eq!(leased_keys(&lone.url).await, ["leased"]);
-        assert!(alarms(&lone.url).await.is_empty());
-        same_rows(&before, &save(&lone.url, &places.of_etcd_again).await, name);
-        query::kv(&lone.url, READY_MAX).put(put_request("after", "all")).await.unwrap();
+        let _etcd = node.start(&program);
+        assert_eq!(node.state().await, state, "{name}: HashKV after the rollback");
+        assert_eq!(leased_keys(&node.url).await, ["leased"]);
+        assert!(alarms(&node.url).await.is_empty());
+        same_rows(&before, &save(&node.url, &paths.of_etcd_again).await, name);
+        query::kv(&node.url, READY_MAX).put(put_request("after", "all")).await.unwrap();
     }
 }
 

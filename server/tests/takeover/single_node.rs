@@ -12,7 +12,7 @@ use super::query;
 const VALUE_BYTES: usize = 16 * 1024;
 
 pub struct SingleNode {
-    pub folder: TempDir,
+    pub dir: TempDir,
     pub data: PathBuf,
     pub flags: Vec<String>,
     pub url: String,
@@ -20,8 +20,8 @@ pub struct SingleNode {
 
 impl SingleNode {
     pub fn new() -> SingleNode {
-        let folder = tempfile::tempdir().unwrap();
-        let data = folder.path().join("data");
+        let dir = tempfile::tempdir().unwrap();
+        let data = dir.path().join("data");
         let ports = free_ports(2).unwrap();
         let [url, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
         let flags = [
@@ -33,14 +33,14 @@ impl SingleNode {
             format!("--initial-advertise-peer-urls={peer}"),
             format!("--initial-cluster=m1={peer}"),
         ];
-        SingleNode { folder, data, flags: flags.into(), url }
+        SingleNode { dir, data, flags: flags.into(), url }
     }
 
     pub fn process(&self, program: &Path) -> Process {
         let data = [format!("--data-dir={}", self.data.display())];
         let flags: Vec<String> = self.flags.iter().chain(&data).cloned().collect();
         // This makes etcd verify its own files at startup.
-        let process = Process::new("m1", self.folder.path(), program, &flags);
+        let process = Process::new("m1", self.dir.path(), program, &flags);
         process.with_variable("ETCD_VERIFY", "all")
     }
 

@@ -18,23 +18,23 @@ use super::single_node::SingleNode;
 
 /// Migrates a single member that has every kind of data and a separate WAL directory.
 async fn everything(version: Version) {
-    let mut lone = SingleNode::new();
-    let wal = lone.folder.path().join("elsewhere").join("wal");
+    let mut node = SingleNode::new();
+    let wal = node.dir.path().join("elsewhere").join("wal");
     fs::create_dir(wal.parent().unwrap()).unwrap();
-    lone.flags.push(format!("--wal-dir={}", wal.display()));
-    let mut etcd = lone.start(&reference(version, "etcd"));
-    fill(&lone.url).await;
-    alarm(&lone.url, AlarmAction::Activate, 0x77).await;
-    let state = lone.state().await;
-    let ran = query::status(&lone.url).await.unwrap();
-    let before = save(&lone.url, &lone.folder.path().join("before")).await;
-    let auth = AuthClient::new(query::channel(&lone.url, READY_MAX));
+    node.flags.push(format!("--wal-dir={}", wal.display()));
+    let mut etcd = node.start(&reference(version, "etcd"));
+    fill(&node.url).await;
+    alarm(&node.url, AlarmAction::Activate, 0x77).await;
+    let state = node.state().await;
+    let etcd_status = query::status(&node.url).await.unwrap();
+    let before = save(&node.url, &node.dir.path().join("before")).await;
+    let auth = AuthClient::new(query::channel(&node.url, READY_MAX));
     auth.clone().auth_enable(AuthEnableRequest {}).await.unwrap();
     etcd.kill().unwrap();
 
-    let _quorate = lone.start(Path::new(SERVER));
+    let _quorate = node.start(Path::new(SERVER));
     // Requests still need a login, with the password that etcd hashed.
-    let mut kv = query::kv(&lone.url, READY_MAX);
+    let mut kv = query::kv(&node.url, READY_MAX);
     kv.put(put_request("k1", "nobody's")).await.unwrap_err();
     let login = |name: &str, password: &str| AuthenticateRequest {
         name: name.to_owned(),
@@ -47,15 +47,25 @@ async fn everything(version: Version) {
     disable.metadata_mut().insert("token", token.parse().unwrap());
     auth.clone().auth_disable(disable).await.unwrap();
 
-    assert_eq!(lone.state().await, state, "{}", version.name());
-    assert_eq!(alarms(&lone.url).await, [0x77]);
-    assert_eq!(leased_keys(&lone.url).await, ["leased"]);
-    let runs = query::status(&lone.url).await.unwrap();
-    assert_eq!(runs.header.unwrap().member_id, ran.header.unwrap().member_id);
+    assert_eq!(node.state().await, state, "{}", version.name());
+    assert_eq!(alarms(&node.url).await, [0x77]);
+    assert_eq!(leased_keys(&node.url).await, ["leased"]);
+    let quorate_status = query::status(&node.url).await.unwrap();
+    assert_eq!(quorate_status.header.unwrap().member_id, etcd_status.header.unwrap().member_id);
     // The term increases, as after any restart.
-    assert!(runs.raft_term > ran.raft_term, "term {} after {}", runs.raft_term, ran.raft_term);
-    assert!(runs.raft_index > ran.raft_index, "{} after {}", runs.raft_index, ran.raft_index);
-    let after = save(&lone.url, &lone.folder.path().join("after")).await;
+    assert!(
+        quorate_status.raft_term > etcd_status.raft_term,
+        "term {} after {}",
+        quorate_status.raft_term,
+        etcd_status.raft_term
+    );
+    assert!(
+        quorate_status.raft_index > etcd_status.raft_index,
+        "{} after {}",
+        quorate_status.raft_index,
+        etcd_status.raft_index
+    );
+    let after = save(&node.url, &node.dir.path().join("after")).await;
     for bucket in ["alarm", "authRoles", "authUsers", "lease"] {
         let [a, b] =
             [&before, &after].map(|f| super::content::rows(&f.database().unwrap(), bucket));
@@ -64,8 +74,8 @@ async fn everything(version: Version) {
     let kept = fs::read_dir(wal.parent().unwrap()).unwrap();
     let names = kept.map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert_eq!(names.filter(|name| name.starts_with("wal.etcd-")).count(), 1);
-    alarm(&lone.url, AlarmAction::Deactivate, 0x77).await;
-    write_more(&lone.url, 20).await;
+    alarm(&node.url, AlarmAction::Deactivate, 0x77).await;
+    write_more(&node.url, 20).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -101,13 +111,13 @@ async fn a_wal_that_starts_at_a_snapshot_is_migrated() {
     .await;
     load.more(50).await;
     fixture.kill(&[0, 1, 2]);
-    fixture.become_quorate();
+    fixture.switch_to_quorate();
     assert_eq!(fixture.identity().await, identity);
     load.more(50).await;
     let puts = load.stop().await;
     query::members_agree(&fixture.urls).await;
     for url in &fixture.urls {
-        super::load::all_there(url, &puts).await;
+        super::load::assert_all_present(url, &puts).await;
         let mut cluster = ClusterClient::new(query::channel(url, READY_MAX));
         let members = cluster.member_list(MemberListRequest::default()).await.unwrap();
         let members = members.into_inner().members;

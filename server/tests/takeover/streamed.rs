@@ -23,14 +23,14 @@ const PAUSES: usize = 5;
 /// The file is valid, its HashKV matches the member's at that revision, and it contains exactly the puts up to that revision.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_under_writes_is_consistent() {
-    let lone = SingleNode::new();
-    let _process = lone.start(Path::new(SERVER));
-    lone.put(KEYS).await;
-    let urls = [lone.url.clone()];
+    let node = SingleNode::new();
+    let _process = node.start(Path::new(SERVER));
+    node.put(KEYS).await;
+    let urls = [node.url.clone()];
     let load = Load::start(&urls, "load", None).await;
     load.more(50).await;
 
-    let mut maintenance = MaintenanceClient::new(query::channel(&lone.url, READY_MAX));
+    let mut maintenance = MaintenanceClient::new(query::channel(&node.url, READY_MAX));
     let mut stream = maintenance.snapshot(SnapshotRequest::default()).await.unwrap().into_inner();
     let mut bytes = Vec::new();
     let mut n = 0;
@@ -42,7 +42,7 @@ async fn a_snapshot_under_writes_is_consistent() {
         }
     }
     let puts = load.stop().await;
-    let path = lone.folder.path().join("streamed.db");
+    let path = node.dir.path().join("streamed.db");
     std::fs::write(&path, bytes).unwrap();
 
     let file = SnapshotFile::open(&path).unwrap();
@@ -57,7 +57,7 @@ async fn a_snapshot_under_writes_is_consistent() {
     let pairs = rows(&database, "key").into_iter().map(|(_, pair)| KeyValue::decode(pair).unwrap());
     let found: HashMap<_, _> = pairs.map(|pair| (pair.key.clone(), pair.mod_revision)).collect();
     for put in &puts {
-        let wanted = (put.revision <= revision).then_some(&put.revision);
-        assert_eq!(found.get(put.key.as_bytes()), wanted, "{put:?} at {revision}");
+        let expected = (put.revision <= revision).then_some(&put.revision);
+        assert_eq!(found.get(put.key.as_bytes()), expected, "{put:?} at {revision}");
     }
 }

@@ -10,7 +10,7 @@ use testbed::Version;
 use super::accounts::{Accounts, client, leader, revision_in};
 use super::content::{LEASE, fill, leased_keys, save};
 use super::fixture::{Fixture, READY_MAX};
-use super::load::{Load, all_there};
+use super::load::{Load, assert_all_present};
 use super::query;
 
 /// Rounds per randomized test. A soak run sets more.
@@ -21,7 +21,7 @@ pub fn rounds() -> usize {
 
 /// The complications to set up before all members are killed.
 #[derive(Clone, Copy, Debug)]
-struct Trouble {
+struct Complications {
     /// One member falls so far behind that it needs a snapshot.
     far_behind: bool,
     /// The leader briefly runs alone, so its log ends with entries that no other member has.
@@ -31,15 +31,15 @@ struct Trouble {
 }
 
 /// The number of combinations of complications. The first round has all of them.
-const TROUBLES: usize = 8;
+const COMBINATIONS: usize = 8;
 
-impl Trouble {
-    fn of_round(round: usize) -> Trouble {
-        let is_in = |bit: usize| (round % TROUBLES) & bit == 0;
-        Trouble { far_behind: is_in(1), tail: is_in(2), guarded: is_in(4) }
+impl Complications {
+    fn for_round(round: usize) -> Complications {
+        let is_in = |bit: usize| (round % COMBINATIONS) & bit == 0;
+        Complications { far_behind: is_in(1), tail: is_in(2), guarded: is_in(4) }
     }
 
-    async fn make(self, fixture: &mut Fixture, load: &Load, root: &Client) {
+    async fn apply(self, fixture: &mut Fixture, load: &Load, root: &Client) {
         let leader = leader(root, &fixture.urls).await;
         let mut others: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
         if self.far_behind {
@@ -56,14 +56,14 @@ impl Trouble {
     }
 }
 
-async fn round(version: Version, trouble: Trouble) {
-    println!("{} with {trouble:?}", version.name());
+async fn round(version: Version, complications: Complications) {
+    println!("{} with {complications:?}", version.name());
     let mut fixture = Fixture::start(version, &[]);
     let identity = fixture.identity().await;
     fill(&fixture.urls[0]).await;
     let root = client(&fixture.urls, Some("root"), READY_MAX).await;
     let mut accounts = None;
-    if trouble.guarded {
+    if complications.guarded {
         // Enabling authentication does not change the revision. Unlike a member's database file, a snapshot is complete.
         let saved = save(&fixture.urls[0], &fixture.file("before")).await;
         let auth_revision = revision_in(&saved.database().unwrap());
@@ -71,22 +71,22 @@ async fn round(version: Version, trouble: Trouble) {
         accounts = Some((Accounts::of(&root).await, auth_revision));
     }
     // The keys are in the range that the user can write.
-    let load = Load::start(&fixture.urls, "k/load", trouble.guarded.then_some("part")).await;
+    let load = Load::start(&fixture.urls, "k/load", complications.guarded.then_some("part")).await;
     load.more(rand::rng().random_range(100..300)).await;
-    trouble.make(&mut fixture, &load, &root).await;
+    complications.apply(&mut fixture, &load, &root).await;
     fixture.kill(&[0, 1, 2]);
-    let (revision, hash) = fixture.hash_of_etcd(0, trouble.guarded).await;
+    let (revision, hash) = fixture.hash_of_etcd(0, complications.guarded).await;
 
     for member in &mut fixture.cluster.members {
         // A member that falls further behind than this needs a snapshot.
         member.process.add_argument("--snapshot-catchup-entries=10");
     }
-    fixture.become_quorate();
+    fixture.switch_to_quorate();
     assert_eq!(fixture.identity().await, identity);
     load.more(100).await;
     if let Some((accounts, auth_revision)) = accounts {
         for url in &fixture.urls {
-            accounts.hold_at(url, auth_revision).await;
+            accounts.assert_unchanged_at(url, auth_revision).await;
         }
         root.auth().disable().await.unwrap();
     }
@@ -95,16 +95,16 @@ async fn round(version: Version, trouble: Trouble) {
     assert!(end >= revision + 100, "{end} after {revision}");
     assert_eq!(query::hashes(&fixture.urls, revision).await, [hash; 3], "HashKV as etcd has it");
     for (n, url) in fixture.urls.iter().enumerate() {
-        all_there(url, &puts).await;
+        assert_all_present(url, &puts).await;
         assert_eq!(leased_keys(url).await, ["leased"]);
         assert!(fixture.kept_original(n).join("snap").join("db").is_file());
     }
-    leases_go_on(&root, &fixture.urls).await;
+    assert_leases_survive(&root, &fixture.urls).await;
     println!("{}: {} acknowledged puts are all there", version.name(), puts.len());
 }
 
 /// A lease that etcd granted can be revoked, which deletes its key on every member.
-async fn leases_go_on(root: &Client, urls: &[String]) {
+async fn assert_leases_survive(root: &Client, urls: &[String]) {
     root.lease().revoke(LEASE).await.unwrap();
     query::same_revision(urls, READY_MAX).await;
     for url in urls {
@@ -115,7 +115,7 @@ async fn leases_go_on(root: &Client, urls: &[String]) {
 
 async fn rounds_of(version: Version) {
     for n in 0..rounds() {
-        round(version, Trouble::of_round(n)).await;
+        round(version, Complications::for_round(n)).await;
     }
 }
 

@@ -52,14 +52,14 @@ impl<'a> Line<'a> {
 
 /// Status, headers and body.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Answer {
+pub struct Response {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
 
-impl Answer {
-    fn read(output: &[u8]) -> Option<Answer> {
+impl Response {
+    fn read(output: &[u8]) -> Option<Response> {
         let text = String::from_utf8_lossy(output).replace("HTTP/1.1 100 Continue\r\n\r\n", "");
         let (head, body) = text.split_once("\r\n\r\n")?;
         let mut lines = head.lines();
@@ -70,7 +70,7 @@ impl Answer {
         };
         let mut headers: Vec<_> = lines.filter_map(header).collect();
         headers.sort();
-        Some(Answer { status, headers, body: body.to_owned() })
+        Some(Response { status, headers, body: body.to_owned() })
     }
 
     pub fn header(&self, name: &str) -> &str {
@@ -118,27 +118,27 @@ pub fn without_times(text: &str) -> String {
 }
 
 /// Sends one request and reads its whole response.
-pub fn ask(url: &str, line: &str) -> Answer {
+pub fn ask(url: &str, line: &str) -> Response {
     try_ask(url, line).unwrap_or_else(|why| panic!("{line}: {why}"))
 }
 
 /// The same, but returns an error if there is no response.
-pub fn try_ask(url: &str, line: &str) -> Result<Answer, String> {
+pub fn try_ask(url: &str, line: &str) -> Result<Response, String> {
     let output = Line::parse(line).curl(url).output().unwrap();
-    let told = || String::from_utf8_lossy(&output.stderr).into_owned();
+    let reported = || String::from_utf8_lossy(&output.stderr).into_owned();
     if output.status.success() {
-        Answer::read(&output.stdout).ok_or_else(told)
+        Response::read(&output.stdout).ok_or_else(reported)
     } else {
-        Err(told())
+        Err(reported())
     }
 }
 
 /// A streaming response. It does not use curl, which holds back the headers until more data arrives.
-pub struct Waiting(TcpStream);
+pub struct StreamingResponse(TcpStream);
 
-impl Waiting {
+impl StreamingResponse {
     /// Sends the request and waits for the response headers.
-    pub fn begin(url: &str, line: &str) -> Waiting {
+    pub fn begin(url: &str, line: &str) -> StreamingResponse {
         let host = url.strip_prefix("http://").unwrap();
         let path = line.strip_prefix("GET ").unwrap();
         let mut stream = TcpStream::connect(host).unwrap();
@@ -153,7 +153,7 @@ impl Waiting {
             head.push(byte[0]);
         }
         assert!(head.starts_with(b"HTTP/1.1 200"), "{}", String::from_utf8_lossy(&head));
-        Waiting(stream)
+        StreamingResponse(stream)
     }
 
     /// Reads events until the server ends the response.

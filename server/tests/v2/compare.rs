@@ -5,10 +5,10 @@ use super::{fixture, requests};
 
 /// Both stores start at the same index, so indexes are compared too.
 #[test]
-fn requests_are_answered_as_by_etcd() {
-    let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ours = fixture::ours(our_folder.path(), 1, &[]);
-    let etcd = fixture::etcd(their_folder.path());
+fn responses_match_etcd() {
+    let (our_dir, their_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ours = fixture::ours(our_dir.path(), 1, &[]);
+    let etcd = fixture::etcd(their_dir.path());
     let lines: Vec<&str> = requests::TABLE.lines().filter(|line| !line.is_empty()).collect();
     let requests: Vec<&&str> = lines.iter().filter(|line| !line.starts_with('#')).collect();
     assert!(requests.len() >= 300, "{}", requests.len());

@@ -40,7 +40,7 @@ user list
 ";
 
 /// A command's output and exit code, with cluster-specific values masked.
-fn said(cluster: &Cluster, line: &str) -> String {
+fn masked_output(cluster: &Cluster, line: &str) -> String {
     let url = &cluster.members[0].client_url;
     let output = Command::new(reference(Version::V3_4_23, "etcdctl"))
         .env("ETCDCTL_API", "2")
@@ -49,7 +49,7 @@ fn said(cluster: &Cluster, line: &str) -> String {
         .output()
         .unwrap();
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
-    let said =
+    let printed =
         format!("{:?}\n{}{}", output.status.code(), text(&output.stdout), text(&output.stderr));
     // IDs derive from addresses, which differ between the clusters.
     let is_own = |word: &str| {
@@ -57,7 +57,7 @@ fn said(cluster: &Cluster, line: &str) -> String {
         let is_id = u64::from_str_radix(word, 16).is_ok_and(|id| id > 1 << 40);
         is_port || is_id || word.contains("127.0.0.1")
     };
-    let words = said.split_inclusive([' ', '\n', ':']).map(|word| {
+    let words = printed.split_inclusive([' ', '\n', ':']).map(|word| {
         let bare = word.trim_end_matches([' ', '\n', ':']);
         if is_own(bare) { "OWN ".to_owned() } else { word.to_owned() }
     });
@@ -66,11 +66,11 @@ fn said(cluster: &Cluster, line: &str) -> String {
 
 #[test]
 fn the_old_etcdctl_sees_no_difference() {
-    let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ours = fixture::ours(our_folder.path(), 1, &[]);
-    let etcd = fixture::etcd(their_folder.path());
+    let (our_dir, their_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ours = fixture::ours(our_dir.path(), 1, &[]);
+    let etcd = fixture::etcd(their_dir.path());
     for line in COMMANDS.lines().filter(|line| !line.is_empty()) {
-        let (our, their) = (said(&ours, line), said(&etcd, line));
+        let (our, their) = (masked_output(&ours, line), masked_output(&etcd, line));
         println!("{line}: {their}");
         if line == "user list" {
             assert!(our.contains("v2 auth API is not supported"), "{our}");

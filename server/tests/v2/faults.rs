@@ -42,9 +42,9 @@ fn keys(url: &str) -> String {
 /// Each member is killed in turn, with a log so short that it needs a snapshot to catch up. Then one is lost permanently.
 #[test]
 fn acknowledged_keys_survive_kills_and_a_lost_member() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let short = ["--snapshot-count=50", "--snapshot-catchup-entries=10"];
-    let mut cluster = ours(folder.path(), 3, &short);
+    let mut cluster = ours(dir.path(), 3, &short);
     let urls = cluster.client_urls();
     let stop = AtomicBool::new(false);
     let acknowledged: BTreeSet<String> = thread::scope(|scope| {

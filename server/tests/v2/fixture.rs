@@ -6,14 +6,14 @@ use testbed::{Cluster, Plan, Version, reference};
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 
 /// A Quorate cluster.
-pub fn ours(folder: &Path, members: usize, extra: &[&str]) -> Cluster {
-    start(Path::new(SERVER), folder, members, extra)
+pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
+    start(Path::new(SERVER), dir, members, extra)
 }
 
 /// A single etcd member, as the reference.
-pub fn etcd(folder: &Path) -> Cluster {
+pub fn etcd(dir: &Path) -> Cluster {
     // 3.4 logs its ready message only with this logger.
-    let cluster = start(&reference(Version::V3_4_23, "etcd"), folder, 1, &["--logger=zap"]);
+    let cluster = start(&reference(Version::V3_4_23, "etcd"), dir, 1, &["--logger=zap"]);
     // etcd keeps writing its own metadata to the same store for a moment.
     let url = &cluster.members[0].client_url;
     while super::client::ask(url, "GET /").header("x-etcd-index") != "3" {
@@ -22,9 +22,9 @@ pub fn etcd(folder: &Path) -> Cluster {
     cluster
 }
 
-fn start(program: &Path, folder: &Path, members: usize, extra: &[&str]) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
+fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
     let extra: Vec<String> =
         ["--enable-v2=true"].iter().chain(extra).map(|&flag| flag.to_owned()).collect();
-    Cluster::start(&Plan { program, members, folder, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
 }

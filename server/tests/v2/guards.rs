@@ -1,6 +1,6 @@
 //! When the v2 API is unavailable, who may use it, and its size limits.
 
-use super::client::{Waiting, ask};
+use super::client::{StreamingResponse, ask};
 use super::fixture::{SERVER, ours};
 use std::path::Path;
 use std::process::Command;
@@ -9,8 +9,8 @@ use testbed::{Cluster, Plan};
 /// The API requires `--enable-v2`, as in etcd since 3.4.
 #[test]
 fn the_v2_api_is_disabled_by_default() {
-    let folder = tempfile::tempdir().unwrap();
-    let plan = Plan { program: Path::new(SERVER), members: 1, folder: folder.path(), extra: &[] };
+    let dir = tempfile::tempdir().unwrap();
+    let plan = Plan { program: Path::new(SERVER), members: 1, folder: dir.path(), extra: &[] };
     let cluster = Cluster::start(&plan).unwrap();
     for line in ["GET /", "PUT /a < value=1", "GET ~/v2/machines", "GET ~/v2/members"] {
         let answer = ask(&cluster.members[0].client_url, line);
@@ -28,11 +28,11 @@ fn call(url: &str, path: &str, body: &str) {
 /// With authentication enabled, only root can access v2 keys. Old clients use basic auth.
 #[test]
 fn with_authentication_only_root_passes() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1, &["--bcrypt-cost=4"]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1, &["--bcrypt-cost=4"]);
     let url = &cluster.members[0].client_url;
     ask(url, "PUT /a < value=1");
-    let stream = Waiting::begin(url, "GET /a?wait=true&stream=true");
+    let stream = StreamingResponse::begin(url, "GET /a?wait=true&stream=true");
     call(url, "user/add", r#"{"name":"root","password":"secret"}"#);
     call(url, "user/add", r#"{"name":"eve","password":"guess"}"#);
     call(url, "role/add", r#"{"name":"root"}"#);
@@ -48,8 +48,8 @@ fn with_authentication_only_root_passes() {
         for user in [None, Some("eve:guess"), Some("root:guess"), Some("nobody:secret")] {
             let answer = by(user, line);
             assert_eq!(answer.status, 401, "{user:?} {line}: {}", answer.body);
-            let is_told = answer.body.contains("\"errorCode\":110") || line.starts_with("HEAD");
-            assert!(is_told, "{}", answer.body);
+            let is_rejected = answer.body.contains("\"errorCode\":110") || line.starts_with("HEAD");
+            assert!(is_rejected, "{}", answer.body);
         }
     }
     assert_eq!(
@@ -72,10 +72,9 @@ fn with_authentication_only_root_passes() {
 /// A v2 entry stops a member that does not support it, so all members are asked before the first one.
 #[test]
 fn the_first_use_needs_all_members() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let extra: [String; 0] = [];
-    let plan =
-        Plan { program: Path::new(SERVER), members: 3, folder: folder.path(), extra: &extra };
+    let plan = Plan { program: Path::new(SERVER), members: 3, folder: dir.path(), extra: &extra };
     let mut cluster = Cluster::start(&plan).unwrap();
     cluster.members[2].process.kill().unwrap();
     // Add the flag later, as in an upgraded cluster.
@@ -112,10 +111,10 @@ fn the_first_use_needs_all_members() {
 /// Large values and deep or long paths are accepted or rejected, and the member keeps running.
 #[test]
 fn oversized_requests_are_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(folder.path(), 1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1, &[]);
     let url = &cluster.members[0].client_url;
-    let file = folder.path().join("form");
+    let file = dir.path().join("form");
     let put = |bytes: usize| {
         std::fs::write(&file, format!("value={}", "x".repeat(bytes))).unwrap();
         ask(url, &format!("PUT /big < @{}", file.display()))
@@ -140,11 +139,11 @@ fn oversized_requests_are_rejected() {
 /// Migration reports the v2 keys that it would drop. With `--enable-v2`, the member does not start.
 #[test]
 fn migration_does_not_drop_v2_keys_silently() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut etcd = super::fixture::etcd(folder.path());
+    let dir = tempfile::tempdir().unwrap();
+    let mut etcd = super::fixture::etcd(dir.path());
     ask(&etcd.members[0].client_url, "PUT /a < value=1");
     etcd.stop().unwrap();
-    let directory = folder.path().join("m1");
+    let directory = dir.path().join("m1");
     let start = |flag: &str| {
         let mut server = Command::new("timeout");
         server.args(["10", SERVER, flag, "--name=m1"]).arg("--data-dir").arg(&directory);

@@ -1,6 +1,6 @@
 //! v2 keys survive a kill, a snapshot, and an export from a stopped member.
 
-use super::client::{Waiting, ask};
+use super::client::{StreamingResponse, ask};
 use super::fixture::{SERVER, ours};
 use quorate_etcd_files::datadir::TailPolicy;
 use quorate_proto::etcdserverpb::SnapshotRequest;
@@ -35,10 +35,10 @@ fn fill(url: &str) {
 /// Keys, indexes, expiry times and history survive SIGKILL. A key that expired during the downtime is deleted.
 #[test]
 fn a_kill_loses_nothing() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     for engine in ["redb", "sled"] {
         let engine = format!("--storage-engine={engine}");
-        let mut cluster = ours(&folder.path().join(&engine[17..]), 1, &[&engine]);
+        let mut cluster = ours(&dir.path().join(&engine[17..]), 1, &[&engine]);
         let url = cluster.members[0].client_url.clone();
         fill(&url);
         let before = ask(&url, ALL);
@@ -48,8 +48,8 @@ fn a_kill_loses_nothing() {
         std::thread::sleep(Duration::from_secs(1));
         process.start().unwrap();
         process.wait_ready(READY_MAX).unwrap();
-        let told = ask(&url, "GET /soon?wait=true&waitIndex=14").body;
-        assert!(told.starts_with("{\"action\":\"expire\""), "{told}");
+        let reported = ask(&url, "GET /soon?wait=true&waitIndex=14").body;
+        assert!(reported.starts_with("{\"action\":\"expire\""), "{reported}");
         let after = ask(&url, ALL);
         assert_eq!(
             super::client::without_times(&after.body),
@@ -72,20 +72,20 @@ async fn save(url: &str, path: &Path) {
 }
 
 /// Starts a member on a restored data directory.
-fn restored(folder: &Path, file: &Path) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
+fn restored(dir: &Path, file: &Path) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
     let extra = ["--enable-v2=true".to_owned()];
-    let plan = Plan { program: Path::new(SERVER), members: 1, folder, extra: &extra };
+    let plan = Plan { program: Path::new(SERVER), members: 1, folder: dir, extra: &extra };
     // Started once only to get its command line.
     let mut cluster = Cluster::start(&plan).unwrap();
     let process = &mut cluster.members[0].process;
     process.kill().unwrap();
-    std::fs::remove_dir_all(folder.join("m1")).unwrap();
+    std::fs::remove_dir_all(dir.join("m1")).unwrap();
     let done = Command::new(SERVER)
         .args(["restore", file.to_str().unwrap(), "--name=m1"])
         .args(["--initial-cluster=m1=http://127.0.0.1:1"])
         .args(["--initial-advertise-peer-urls=http://127.0.0.1:1"])
-        .arg(format!("--data-dir={}", folder.join("m1").display()))
+        .arg(format!("--data-dir={}", dir.join("m1").display()))
         .output()
         .unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
@@ -97,9 +97,9 @@ fn restored(folder: &Path, file: &Path) -> Cluster {
 /// The flag alone writes nothing, so the directory still works with releases that lack the API.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_a_write_leaves_rows() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(&folder.path().join("first"), 1, &[]);
-    let (url, file) = (&cluster.members[0].client_url, folder.path().join("saved.db"));
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(&dir.path().join("first"), 1, &[]);
+    let (url, file) = (&cluster.members[0].client_url, dir.path().join("saved.db"));
     let has_rows = |file: &Path| {
         let bytes = std::fs::read(file).unwrap();
         bytes.windows(10).any(|name| name == b"quorate_v2")
@@ -117,15 +117,15 @@ async fn only_a_write_leaves_rows() {
 /// A snapshot of a running member contains the keys, and a cluster restored from it serves them.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_snapshot_has_the_keys() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = ours(&folder.path().join("first"), 1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(&dir.path().join("first"), 1, &[]);
     let url = &cluster.members[0].client_url;
-    let empty = folder.path().join("empty.db");
+    let empty = dir.path().join("empty.db");
     save(url, &empty).await;
     fill(url);
-    let (before, file) = (ask(url, ALL), folder.path().join("full.db"));
+    let (before, file) = (ask(url, ALL), dir.path().join("full.db"));
     save(url, &file).await;
-    let second = restored(&folder.path().join("second"), &file);
+    let second = restored(&dir.path().join("second"), &file);
     let url = &second.members[0].client_url;
     let after = ask(url, ALL);
     assert_eq!(
@@ -133,7 +133,7 @@ async fn a_snapshot_has_the_keys() {
         super::client::without_times(&before.body)
     );
     assert_eq!(after.header("x-etcd-index"), before.header("x-etcd-index"));
-    let waiting = Waiting::begin(url, "GET /a?wait=true&recursive=true");
+    let waiting = StreamingResponse::begin(url, "GET /a?wait=true&recursive=true");
     ask(url, "PUT /a/b/c < value=3");
     assert!(waiting.rest().contains("\"value\":\"3\""));
 }
@@ -141,18 +141,18 @@ async fn a_snapshot_has_the_keys() {
 /// An export includes the keys that a killed member had only in its WAL.
 #[test]
 fn an_export_has_the_last_keys() {
-    let folder = tempfile::tempdir().unwrap();
-    let first = folder.path().join("first");
+    let dir = tempfile::tempdir().unwrap();
+    let first = dir.path().join("first");
     let mut cluster = ours(&first, 1, &["--backend-batch-interval=1h"]);
     let url = cluster.members[0].client_url.clone();
     fill(&url);
     let before = ask(&url, ALL);
     cluster.members[0].process.kill().unwrap();
-    let file = folder.path().join("rescued.db");
+    let file = dir.path().join("rescued.db");
     let stopped = StoppedMember::new(&first.join("m1"), None, None);
     let exported = stopped.export(TailPolicy::KeepTail, &file).unwrap();
     assert!(exported.rescued.entries > 5, "{exported:?}");
-    let second = restored(&folder.path().join("second"), &file);
+    let second = restored(&dir.path().join("second"), &file);
     let after = ask(&second.members[0].client_url, ALL);
     assert_eq!(
         super::client::without_times(&after.body),

@@ -1,6 +1,6 @@
 //! v2 watches deliver the same events as in etcd: live, from the history, and as streams.
 
-use super::client::{Waiting, ask, without_times};
+use super::client::{StreamingResponse, ask, without_times};
 use super::fixture;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -58,27 +58,28 @@ fn lines(text: &str) -> Vec<String> {
     lines.into_iter().filter(|line| seen.insert(line.clone())).collect()
 }
 
-fn told(cluster: &Cluster) -> Vec<Vec<String>> {
+fn watch_outputs(cluster: &Cluster) -> Vec<Vec<String>> {
     let url = &cluster.members[0].client_url;
-    let streams: Vec<Waiting> = STREAMS.iter().map(|line| Waiting::begin(url, line)).collect();
-    let first = Waiting::begin(url, "GET /w?wait=true&recursive=true");
-    let ahead = Waiting::begin(url, "GET /w/a?wait=true&waitIndex=7");
+    let streams: Vec<StreamingResponse> =
+        STREAMS.iter().map(|line| StreamingResponse::begin(url, line)).collect();
+    let first = StreamingResponse::begin(url, "GET /w?wait=true&recursive=true");
+    let ahead = StreamingResponse::begin(url, "GET /w/a?wait=true&waitIndex=7");
     for line in CHANGES {
         ask(url, line);
     }
     // etcd expires keys within half a second.
     std::thread::sleep(Duration::from_secs(2));
-    let mut told = vec![lines(&first.rest()), lines(&ahead.rest())];
-    told.extend(streams.into_iter().map(|stream| lines(&stream.leave())));
-    told.extend(PAST.iter().map(|line| vec![ask(url, line).seen()]));
-    told
+    let mut outputs = vec![lines(&first.rest()), lines(&ahead.rest())];
+    outputs.extend(streams.into_iter().map(|stream| lines(&stream.leave())));
+    outputs.extend(PAST.iter().map(|line| vec![ask(url, line).seen()]));
+    outputs
 }
 
 #[test]
 fn watches_match_etcd() {
-    let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let ours = told(&fixture::ours(our_folder.path(), 1, &[]));
-    let theirs = told(&fixture::etcd(their_folder.path()));
+    let (our_dir, their_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ours = watch_outputs(&fixture::ours(our_dir.path(), 1, &[]));
+    let theirs = watch_outputs(&fixture::etcd(their_dir.path()));
     let names = ["first", "ahead"].iter().chain(&STREAMS).chain(&PAST);
     for ((name, our), their) in names.zip(&ours).zip(&theirs) {
         println!("{name}: {their:#?}");
@@ -90,25 +91,25 @@ fn watches_match_etcd() {
 /// A stream with an index replays the history and continues. etcd stops after the first event.
 #[test]
 fn a_stream_replays_history_and_continues() {
-    let folder = tempfile::tempdir().unwrap();
-    let ours = fixture::ours(folder.path(), 1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let ours = fixture::ours(dir.path(), 1, &[]);
     let url = &ours.members[0].client_url;
     ask(url, "PUT /a < value=4");
     ask(url, "PUT /a < value=5");
-    let stream = Waiting::begin(url, "GET /a?wait=true&stream=true&waitIndex=4");
+    let stream = StreamingResponse::begin(url, "GET /a?wait=true&stream=true&waitIndex=4");
     ask(url, "PUT /a < value=6");
     std::thread::sleep(Duration::from_millis(500));
-    let told = stream.leave();
+    let outputs = stream.leave();
     let values: Vec<&str> =
-        told.lines().filter_map(|line| line.split("\"value\":\"").nth(1)?.get(..1)).collect();
-    assert_eq!(values, ["4", "5", "6"], "{told}");
+        outputs.lines().filter_map(|line| line.split("\"value\":\"").nth(1)?.get(..1)).collect();
+    assert_eq!(values, ["4", "5", "6"], "{outputs}");
 }
 
 /// A watch on an index that has left the history gets an error with the index to resume from.
 #[test]
 fn the_history_ends_as_with_etcd() {
-    let (our_folder, their_folder) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
-    let clusters = [fixture::ours(our_folder.path(), 1, &[]), fixture::etcd(their_folder.path())];
+    let (our_dir, their_dir) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let clusters = [fixture::ours(our_dir.path(), 1, &[]), fixture::etcd(their_dir.path())];
     let answers = clusters.each_ref().map(|cluster| {
         let url = &cluster.members[0].client_url;
         // One curl for all requests, because a thousand processes would be slow.

@@ -79,7 +79,7 @@ impl Client {
 
     /// The program's source directory.
     pub fn sources(self) -> PathBuf {
-        let folder = match self {
+        let dir = match self {
             Self::Go37 | Self::Go35 => "go",
             Self::Python => "python",
             Self::PythonV2 => "python-v2",
@@ -92,13 +92,13 @@ impl Client {
             Self::K3s => "k3s",
             Self::Grafana => "grafana",
         };
-        repository().join("server/tests/clients").join(folder)
+        repository().join("server/tests/clients").join(dir)
     }
 
     /// Includes a hash of the sources, so that a stale build is never run.
     pub fn folder_name(self) -> Result<String> {
         let mut hash = DefaultHasher::new();
-        hash_folder(&self.sources(), &mut hash)?;
+        hash_dir(&self.sources(), &mut hash)?;
         Ok(format!("{}-{:016x}", self.name(), hash.finish()))
     }
 
@@ -112,8 +112,8 @@ impl Client {
     /// # Panics
     /// If the program has not been built, so that the test cannot pass without running it.
     pub fn command(self) -> Command {
-        let folder = self.folder().expect("read the client's sources");
-        let path = folder.join("client");
+        let dir = self.folder().expect("read the client's sources");
+        let path = dir.join("client");
         assert!(path.exists(), "{} is missing. Run `cargo xtask clients` first.", path.display());
         Command::new(path)
     }
@@ -135,8 +135,8 @@ pub fn prometheus(program: &str) -> PathBuf {
 }
 
 /// Hashes file names and contents in sorted order.
-fn hash_folder(folder: &Path, hash: &mut DefaultHasher) -> Result<()> {
-    let entries = fs::read_dir(folder).with_context(|| folder.display().to_string())?;
+fn hash_dir(dir: &Path, hash: &mut DefaultHasher) -> Result<()> {
+    let entries = fs::read_dir(dir).with_context(|| dir.display().to_string())?;
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<Result<Vec<_>>>()?;
     paths.sort();
     for path in paths {
@@ -145,7 +145,7 @@ fn hash_folder(folder: &Path, hash: &mut DefaultHasher) -> Result<()> {
             continue;
         }
         if path.is_dir() {
-            hash_folder(&path, hash)?;
+            hash_dir(&path, hash)?;
             continue;
         }
         hash.write(path.file_name().unwrap_or_default().as_encoded_bytes());

@@ -42,13 +42,13 @@ struct Behavior {
 
 impl Dns {
     /// Serves `services`, and resolves every host under `domain` to 127.0.0.1. That address has three PTR records:
-    /// `host.first.<domain>`, `host.second.<domain>` and `host.third.<domain>`. The resolver's config is written to `folder`.
-    pub fn start(folder: &Path, domain: &str, services: Vec<Service>) -> anyhow::Result<Dns> {
+    /// `host.first.<domain>`, `host.second.<domain>` and `host.third.<domain>`. The resolver's config is written to `dir`.
+    pub fn start(dir: &Path, domain: &str, services: Vec<Service>) -> anyhow::Result<Dns> {
         let (address, socket) = bind()?;
-        let resolver = folder.join("resolv.conf");
+        let resolver = dir.join("resolv.conf");
         std::fs::write(&resolver, format!("nameserver {address}\n"))?;
         // An entry for 127.0.0.1 would take precedence over the PTR records.
-        let hosts = folder.join("hosts");
+        let hosts = dir.join("hosts");
         std::fs::write(&hosts, "::1 localhost\n")?;
         let dns = Dns { address, resolver, hosts, behavior: Arc::default() };
         let (suffix, behavior) = (format!(".{domain}."), dns.behavior.clone());

@@ -25,7 +25,7 @@ use rcgen::{
 
 /// A CA, and the directory for its files.
 pub struct Pki {
-    folder: PathBuf,
+    dir: PathBuf,
     issuer: Issuer<'static, KeyPair>,
 }
 
@@ -63,24 +63,24 @@ impl Default for Leaf<'_> {
 }
 
 impl Pki {
-    /// Creates a CA in `folder`, creating the directory if needed.
-    pub fn new(folder: &Path) -> Result<Self> {
-        fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    /// Creates a CA in `dir`, creating the directory if needed.
+    pub fn new(dir: &Path) -> Result<Self> {
+        fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
         let mut params = CertificateParams::new(Vec::<String>::new())?;
-        let name = format!("Quorate test authority {}", folder.display());
+        let name = format!("Quorate test authority {}", dir.display());
         params.distinguished_name.push(DnType::CommonName, name);
         params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         let key = KeyPair::generate()?;
         let certificate = params.self_signed(&key)?;
-        fs::write(folder.join("ca.pem"), certificate.pem())?;
-        fs::write(folder.join("ca.key"), key.serialize_pem())?;
-        Ok(Self { folder: folder.to_owned(), issuer: Issuer::new(params, key) })
+        fs::write(dir.join("ca.pem"), certificate.pem())?;
+        fs::write(dir.join("ca.key"), key.serialize_pem())?;
+        Ok(Self { dir: dir.to_owned(), issuer: Issuer::new(params, key) })
     }
 
     /// The path of the CA certificate.
     pub fn ca(&self) -> PathBuf {
-        self.folder.join("ca.pem")
+        self.dir.join("ca.pem")
     }
 
     /// Signs a certificate; files of the same name are replaced.
@@ -112,7 +112,7 @@ impl Pki {
         cert: String,
         key: &KeyPair,
     ) -> Result<Pair> {
-        let path = |ending: &str| self.folder.join(format!("{}.{ending}", leaf.file));
+        let path = |ending: &str| self.dir.join(format!("{}.{ending}", leaf.file));
         let serial = params.serial_number.context("a leaf has a serial")?;
         let pair = Pair { cert: path("pem"), key: path("key"), serial };
         replace(&pair.cert, cert.as_bytes())?;
@@ -137,7 +137,7 @@ impl Pki {
             revoked_certs: revoked.collect(),
             key_identifier_method: KeyIdMethod::Sha256,
         };
-        let path = self.folder.join(file);
+        let path = self.dir.join(file);
         replace(&path, list.signed_by(&self.issuer)?.der())?;
         Ok(path)
     }

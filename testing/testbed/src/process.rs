@@ -16,7 +16,7 @@ const READY: &str = "ready to serve client requests";
 /// etcd 3.4 logs this instead. The source file must match too, because Quorate logs the same text before it is ready.
 const READY_3_4: [&str; 2] = ["embed/serve.go", "serving client traffic"];
 /// The poll interval while waiting.
-const LOOK_EVERY: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A process that can be started repeatedly. Its output goes to a log file.
 pub struct Process {
@@ -30,12 +30,12 @@ pub struct Process {
 }
 
 impl Process {
-    /// Does not start the process. The log is `folder/NAME.log`.
-    pub fn new(name: &str, folder: &Path, program: &Path, arguments: &[String]) -> Self {
+    /// Does not start the process. The log is `dir/NAME.log`.
+    pub fn new(name: &str, dir: &Path, program: &Path, arguments: &[String]) -> Self {
         let words = arguments.iter().map(OsString::from);
         Self {
             name: name.to_owned(),
-            log: folder.join(format!("{name}.log")),
+            log: dir.join(format!("{name}.log")),
             command: std::iter::once(program.into()).chain(words).collect(),
             environment: Vec::new(),
             child: None,
@@ -90,7 +90,7 @@ impl Process {
             if start.elapsed() > limit {
                 bail!("{} was not ready within {limit:?}\n{}", self.name, self.log_end());
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
     }
 
@@ -151,7 +151,7 @@ impl Process {
                 self.kill()?;
                 bail!("{} did not stop within {limit:?} of SIGTERM and was killed", self.name);
             }
-            std::thread::sleep(LOOK_EVERY);
+            std::thread::sleep(POLL_INTERVAL);
         }
         self.child = None;
         Ok(start.elapsed())

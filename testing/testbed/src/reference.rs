@@ -38,7 +38,7 @@ pub fn reference(version: Version, program: &str) -> PathBuf {
 /// The directory with etcd and the other third-party test binaries.
 pub fn reference_home() -> PathBuf {
     match std::env::var_os("QUORATE_REFERENCE_DIR") {
-        Some(folder) => PathBuf::from(folder),
+        Some(dir) => PathBuf::from(dir),
         None => repository().join("target/reference"),
     }
 }

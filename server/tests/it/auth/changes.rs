@@ -1,8 +1,8 @@
 //! Exercises every method and error of the Auth service in one sequence of user and role changes.
 
 use super::pair::{
-    NOBODY, NONSENSE, Pair, STRANGER, Step, add_user, add_user_without_password, auth,
-    change_password, grant, revoke,
+    ANONYMOUS, FOREIGN_TOKEN, MALFORMED_TOKEN, Pair, Step, add_user, add_user_without_password,
+    auth, change_password, grant, revoke,
 };
 use crate::wire::{AuthCall, Call};
 use AuthCall::{
@@ -15,7 +15,7 @@ use quorate_proto::etcdserverpb as pb;
 /// Users and roles while authentication is off.
 fn before() -> Vec<Step> {
     let mut steps = auth(
-        NOBODY,
+        ANONYMOUS,
         vec![
             Status,
             UserList,
@@ -103,7 +103,7 @@ fn before() -> Vec<Step> {
         Call::Auth(Enable),
         Call::Auth(Status),
     ];
-    steps.extend(calls.map(|call| (NOBODY, call)));
+    steps.extend(calls.map(|call| (ANONYMOUS, call)));
     steps
 }
 
@@ -161,7 +161,7 @@ fn logins() -> Vec<Step> {
         ("empty", ""),
         ("empty", "x"),
     ];
-    all.map(|(name, password)| (NOBODY, Call::Auth(Login(name, password)))).into()
+    all.map(|(name, password)| (ANONYMOUS, Call::Auth(Login(name, password)))).into()
 }
 
 /// Root's requests with authentication enabled, including the changes that it may not make to itself.
@@ -194,16 +194,16 @@ fn by_root() -> Vec<Step> {
 
 /// More than 150 requests, covering every Auth error, get the same responses as from etcd.
 #[tokio::test]
-async fn auth_answers_equal_those_of_etcd() {
+async fn auth_responses_match_etcd() {
     let mut pair = Pair::start(&[]).await;
-    pair.ask_all(before()).await;
-    pair.ask_all(logins()).await;
+    pair.send_all(before()).await;
+    pair.send_all(logins()).await;
     pair.login("root", "rootpw").await;
     pair.login("x", "pw").await;
-    for who in [NOBODY, STRANGER, NONSENSE, "x"] {
-        pair.ask_all(forbidden(who)).await;
+    for who in [ANONYMOUS, FOREIGN_TOKEN, MALFORMED_TOKEN, "x"] {
+        pair.send_all(forbidden(who)).await;
     }
-    pair.ask_all(by_root()).await;
+    pair.send_all(by_root()).await;
     // Changing a password or deleting a user invalidates its tokens.
     pair.login("x", "pw").await;
     pair.ask(("root", change_password("x", "pw2"))).await;
@@ -211,11 +211,11 @@ async fn auth_answers_equal_those_of_etcd() {
     assert!(pair.ask(("x", range.clone())).await.contains("invalid auth token"));
     pair.login("x", "pw2").await;
     pair.ask(("x", range.clone())).await;
-    pair.ask_all(auth("root", vec![UserDelete("x"), UserGet("x"), UserList])).await;
+    pair.send_all(auth("root", vec![UserDelete("x"), UserGet("x"), UserList])).await;
     assert!(pair.ask(("x", range.clone())).await.contains("invalid auth token"));
     // Disabling and enabling authentication invalidates all tokens.
-    pair.ask_all(auth("root", vec![Disable, Disable])).await;
-    pair.ask_all(auth(NOBODY, vec![Status, UserDelete("late"), Enable, Status])).await;
+    pair.send_all(auth("root", vec![Disable, Disable])).await;
+    pair.send_all(auth(ANONYMOUS, vec![Status, UserDelete("late"), Enable, Status])).await;
     assert!(pair.ask(("root", Call::Auth(UserList))).await.contains("invalid auth token"));
     pair.finish(150);
 }
@@ -227,9 +227,9 @@ async fn invalid_tokens_are_rejected() {
     use rand::Rng as _;
     let mut pair = Pair::start(&[]).await;
     for call in [add_user("root", "rootpw"), Call::Auth(GrantRole("root", "root"))] {
-        pair.ask((NOBODY, call)).await;
+        pair.ask((ANONYMOUS, call)).await;
     }
-    pair.ask_all(auth(NOBODY, vec![Enable])).await;
+    pair.send_all(auth(ANONYMOUS, vec![Enable])).await;
     pair.login("root", "rootpw").await;
     let (ours, _) = pair.caller("root");
     let good = pb::AuthenticateRequest { name: "root".to_owned(), password: "rootpw".to_owned() };

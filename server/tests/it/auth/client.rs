@@ -23,9 +23,9 @@ fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
 /// The client logs in automatically, logs in again when its token expires, reports permission errors, and keeps its watch.
 #[tokio::test]
 async fn our_client_logs_in() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let cluster = start(program, folder.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
+    let cluster = start(program, dir.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
     let open = client(&cluster, None).await;
     open.auth().user_add("root", Some("rootpw")).await.unwrap();
     open.auth().user_add("u", Some("pw")).await.unwrap();

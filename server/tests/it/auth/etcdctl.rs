@@ -137,10 +137,10 @@ struct Fixture {
     endpoints: String,
 }
 
-fn fixture(program: &Path, folder: &Path, pki: &Pki) -> Fixture {
-    std::fs::create_dir_all(folder).unwrap();
+fn fixture(program: &Path, dir: &Path, pki: &Pki) -> Fixture {
+    std::fs::create_dir_all(dir).unwrap();
     let extra = ["--bcrypt-cost=4".to_owned()];
-    let plan = Plan { program, members: 3, folder, extra: &extra };
+    let plan = Plan { program, members: 3, folder: dir, extra: &extra };
     let cluster = Cluster::start_tls(&plan, pki).unwrap();
     let endpoints = cluster.client_urls().join(",");
     Fixture { _cluster: cluster, endpoints }
@@ -165,11 +165,11 @@ fn quorate() -> PathBuf {
 /// Every command has the same output and exit code.
 #[test]
 fn auth_output_equals_that_for_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let ours = fixture(&quorate(), &folder.path().join("quorate"), &pki);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let ours = fixture(&quorate(), &dir.path().join("quorate"), &pki);
     let etcd = reference(Version::V3_7_4, "etcd");
-    let theirs = fixture(&etcd, &folder.path().join("etcd"), &pki);
+    let theirs = fixture(&etcd, &dir.path().join("etcd"), &pki);
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
     let certificate = certificates(&pki);
     let mut found = Vec::new();
@@ -192,16 +192,16 @@ fn auth_output_equals_that_for_etcd() {
 
 /// Enables, uses and disables authentication with an older etcdctl.
 fn drive(version: Version) {
-    let folder = tempfile::tempdir().unwrap();
-    let pki = Pki::new(&folder.path().join("pki")).unwrap();
-    let fixture = fixture(&quorate(), &folder.path().join("quorate"), &pki);
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let fixture = fixture(&quorate(), &dir.path().join("quorate"), &pki);
     let etcdctl = reference(version, "etcdctl");
     let certificate = certificates(&pki);
-    let expect = |who: &str, text: &'static str, code: i32, wanted: &str| {
+    let expect = |who: &str, text: &'static str, code: i32, expected: &str| {
         let line = with(certificate(who), text, "newpw\n");
         let (got, out, error) = run(&etcdctl, &fixture.endpoints, &line);
-        let said = out.contains(wanted) || error.contains(wanted);
-        assert!(got == code && said, "{who}: {text}: exit {got}\n{out}\n{error}");
+        let output = out.contains(expected) || error.contains(expected);
+        assert!(got == code && output, "{who}: {text}: exit {got}\n{out}\n{error}");
     };
     expect("guest", "user add root:rootpw", 0, "User root created");
     expect("guest", "user add u:pw", 0, "User u created");

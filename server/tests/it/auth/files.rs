@@ -1,6 +1,6 @@
 //! Restores etcd's snapshot into Quorate and the reverse. Authentication must work, and the auth rows must be equal.
 
-use super::pair::{NOBODY, Pair, add_user, add_user_without_password, auth, grant};
+use super::pair::{ANONYMOUS, Pair, add_user, add_user_without_password, auth, grant};
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole, RoleAdd, Status};
 use prost::Message;
@@ -29,11 +29,11 @@ struct Restored {
     url: String,
 }
 
-fn restore(mut tool: Command, server: &Path, folder: &Path, file: &Path) -> Restored {
+fn restore(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Restored {
     let ports = free_ports(2).unwrap();
     let (url, peer) =
         (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
-    let data_dir = folder.join("restored");
+    let data_dir = dir.join("restored");
     tool.arg(file).arg(format!("--data-dir={}", data_dir.display()));
     tool.args(["--name=m", &format!("--initial-cluster=m={peer}")]);
     tool.arg(format!("--initial-advertise-peer-urls={peer}"));
@@ -49,7 +49,7 @@ fn restore(mut tool: Command, server: &Path, folder: &Path, file: &Path) -> Rest
         format!("--initial-cluster=m={peer}"),
         "--bcrypt-cost=4".to_owned(),
     ];
-    let mut process = Process::new("restored", folder, server, &arguments);
+    let mut process = Process::new("restored", dir, server, &arguments);
     process.start().unwrap();
     process.wait_ready(Duration::from_secs(60)).unwrap();
     Restored { _process: process, url }
@@ -106,23 +106,23 @@ async fn snapshots_keep_users_both_ways() {
     let mut pair = Pair::start(&[]).await;
     for call in [add_user("root", "rootpw"), add_user("u", "pw"), add_user_without_password("cert")]
     {
-        pair.ask((NOBODY, call)).await;
+        pair.ask((ANONYMOUS, call)).await;
     }
     let steps = vec![RoleAdd("r"), RoleAdd("w"), GrantRole("root", "root")];
-    pair.ask_all(auth(NOBODY, steps)).await;
+    pair.send_all(auth(ANONYMOUS, steps)).await;
     for call in [
         grant("r", Read, "k", ""),
         grant("w", Readwrite, "a", "b"),
         grant("w", Write, "z", "\0"),
         grant("r", Read, "c", "d"),
     ] {
-        pair.ask((NOBODY, call)).await;
+        pair.ask((ANONYMOUS, call)).await;
     }
     let steps = vec![GrantRole("u", "w"), GrantRole("u", "r"), Enable, Status];
-    pair.ask_all(auth(NOBODY, steps)).await;
+    pair.send_all(auth(ANONYMOUS, steps)).await;
     pair.login("root", "rootpw").await;
-    let folder = tempfile::tempdir().unwrap();
-    let file = |name: &str| -> PathBuf { folder.path().join(name) };
+    let dir = tempfile::tempdir().unwrap();
+    let file = |name: &str| -> PathBuf { dir.path().join(name) };
     let (ours, theirs) = pair.caller("root");
     save(&ours, &file("ours.db")).await;
     save(&theirs, &file("theirs.db")).await;

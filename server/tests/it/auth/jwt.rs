@@ -1,6 +1,6 @@
 //! JWTs are interchangeable between etcd and Quorate, and both detect an outdated one.
 
-use super::pair::{NOBODY, Pair, add_user, auth, grant};
+use super::pair::{ANONYMOUS, Pair, add_user, auth, grant};
 use crate::wire::{AuthCall, Call};
 use AuthCall::{Enable, GrantRole, Login, RoleAdd, UserGet};
 use aws_lc_rs::encoding::{AsDer, Pkcs8V1Der, PublicKeyX509Der};
@@ -15,7 +15,7 @@ use std::path::Path;
 
 /// A key pair as PEM files.
 struct Keys {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
     method: &'static str,
 }
 
@@ -47,14 +47,14 @@ impl Keys {
                 (private.as_ref().to_vec(), public.as_ref().to_vec())
             }
         };
-        let keys = Keys { folder: tempfile::tempdir().unwrap(), method };
+        let keys = Keys { dir: tempfile::tempdir().unwrap(), method };
         std::fs::write(keys.path("priv"), pem("PRIVATE KEY", &private)).unwrap();
         std::fs::write(keys.path("pub"), pem("PUBLIC KEY", &public)).unwrap();
         keys
     }
 
     fn path(&self, name: &str) -> std::path::PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 
     fn flag(&self, with_private: bool) -> String {
@@ -73,12 +73,15 @@ impl Keys {
 
 async fn set_up(pair: &mut Pair) {
     for call in [add_user("root", "rootpw"), add_user("u", "pw")] {
-        pair.ask((NOBODY, call)).await;
+        pair.ask((ANONYMOUS, call)).await;
     }
-    pair.ask_all(auth(NOBODY, vec![RoleAdd("r"), GrantRole("root", "root"), GrantRole("u", "r")]))
-        .await;
-    pair.ask((NOBODY, grant("r", Readwrite, "k", ""))).await;
-    pair.ask_all(auth(NOBODY, vec![Enable])).await;
+    pair.send_all(auth(
+        ANONYMOUS,
+        vec![RoleAdd("r"), GrantRole("root", "root"), GrantRole("u", "r")],
+    ))
+    .await;
+    pair.ask((ANONYMOUS, grant("r", Readwrite, "k", ""))).await;
+    pair.send_all(auth(ANONYMOUS, vec![Enable])).await;
 }
 
 fn put(key: &'static str) -> Call {
@@ -86,7 +89,7 @@ fn put(key: &'static str) -> Call {
 }
 
 /// Each server accepts the other's tokens, and both reject them as outdated after a role change.
-async fn cross(method: &'static str) {
+async fn check_token_exchange(method: &'static str) {
     let keys = Keys::new(method);
     let mut pair = Pair::start(&[&keys.flag(true)]).await;
     set_up(&mut pair).await;
@@ -105,17 +108,17 @@ async fn cross(method: &'static str) {
         // Use each server's tokens on the other.
         pair.swap_tokens();
         for call in &asked {
-            let said = pair.ask(("u", call.clone())).await;
-            assert_eq!(round == "old", said.contains("is old"), "{method} {call:?}: {said}");
+            let output = pair.ask(("u", call.clone())).await;
+            assert_eq!(round == "old", output.contains("is old"), "{method} {call:?}: {output}");
             if round == "old" {
                 break;
             }
         }
         pair.swap_tokens();
-        pair.ask_all(auth("root", vec![RoleAdd("q")])).await;
+        pair.send_all(auth("root", vec![RoleAdd("q")])).await;
     }
     // Root-only queries do not check the auth revision.
-    pair.ask_all(auth("root", vec![UserGet("u")])).await;
+    pair.send_all(auth("root", vec![UserGet("u")])).await;
     pair.login("u", "pw").await;
     pair.ask(("u", put("k"))).await;
     pair.finish(25);
@@ -123,13 +126,13 @@ async fn cross(method: &'static str) {
 
 #[tokio::test]
 async fn rsa_tokens_are_compatible_with_etcd() {
-    cross("PS256").await;
+    check_token_exchange("PS256").await;
 }
 
 /// Uses the largest curve.
 #[tokio::test]
 async fn ecdsa_tokens_are_compatible_with_etcd() {
-    cross("ES512").await;
+    check_token_exchange("ES512").await;
 }
 
 /// A member with only a public key verifies tokens but cannot issue them.
@@ -138,8 +141,8 @@ async fn a_public_key_only_verifies() {
     let keys = Keys::new("EdDSA");
     let mut pair = Pair::start(&[&keys.flag(false)]).await;
     set_up(&mut pair).await;
-    pair.ask((NOBODY, Call::Auth(Login("u", "pw")))).await;
-    pair.ask((NOBODY, Call::Auth(Login("u", "wrong")))).await;
-    pair.ask((NOBODY, put("k"))).await;
+    pair.ask((ANONYMOUS, Call::Auth(Login("u", "pw")))).await;
+    pair.ask((ANONYMOUS, Call::Auth(Login("u", "wrong")))).await;
+    pair.ask((ANONYMOUS, put("k"))).await;
     pair.finish(10);
 }

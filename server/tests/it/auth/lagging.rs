@@ -28,14 +28,14 @@ fn programs() -> [(&'static str, PathBuf); 2] {
 }
 
 /// Retries a change until it succeeds, because an election may be in progress.
-async fn must(wire: &Wire, call: Call) {
+async fn retry_until_ok(wire: &Wire, call: Call) {
     let made = async {
         loop {
-            let said = wire.call(call.clone()).await;
-            if said.contains("header") {
+            let output = wire.call(call.clone()).await;
+            if output.contains("header") {
                 return;
             }
-            assert!(said.contains("Unavailable") || said.contains("old"), "{call:?}: {said}");
+            assert!(output.contains("Unavailable") || output.contains("old"), "{call:?}: {output}");
             tokio::time::sleep(Duration::from_millis(50)).await;
         }
     };
@@ -63,19 +63,19 @@ async fn at_a_lagging_member(
     // Let the write reach the member's socket, so that only the missed entries are ahead of it.
     tokio::time::sleep(Duration::from_millis(100)).await;
     process.signal(Signal::CONT).unwrap();
-    let said = tokio::time::timeout(TIMEOUT, write).await.unwrap().unwrap();
-    let said = if said.contains("header") { "done".to_owned() } else { said };
-    *responses.entry(said).or_default() += 1;
+    let output = tokio::time::timeout(TIMEOUT, write).await.unwrap().unwrap();
+    let output = if output.contains("header") { "done".to_owned() } else { output };
+    *responses.entry(output).or_default() += 1;
 }
 
 /// Only two outcomes are correct: the write succeeds, or the member reports that it was lagging.
-fn judge(all: &[(&str, Responses)]) {
+fn check_responses(all: &[(&str, Responses)]) {
     for (kind, responses) in all {
         println!("{kind}: {responses:?}");
-        for said in responses.keys() {
+        for output in responses.keys() {
             assert!(
-                said == "done" || said.contains("revision of auth store is old"),
-                "{kind}: {said}"
+                output == "done" || output.contains("revision of auth store is old"),
+                "{kind}: {output}"
             );
         }
     }
@@ -87,8 +87,8 @@ fn judge(all: &[(&str, Responses)]) {
 async fn a_token_at_a_member_that_is_behind() {
     let mut all = Vec::new();
     for (kind, program) in programs() {
-        let folder = tempfile::tempdir().unwrap();
-        let cluster = start(&program, folder.path(), 3, &["--bcrypt-cost=4"]);
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = start(&program, dir.path(), 3, &["--bcrypt-cost=4"]);
         let mut wires = Vec::new();
         for url in cluster.client_urls() {
             wires.push(Wire::connect(&url).await);
@@ -96,7 +96,7 @@ async fn a_token_at_a_member_that_is_behind() {
         let at = follower(&wires).await;
         let other = &wires[(at + 1) % 3];
         make_accounts(other).await;
-        must(other, Call::Auth(Enable)).await;
+        retry_until_ok(other, Call::Auth(Enable)).await;
         let root = other.with_token(&other.login("root", "root").await.unwrap());
         let mut responses = Responses::new();
         for round in 0..ROUNDS {
@@ -105,11 +105,12 @@ async fn a_token_at_a_member_that_is_behind() {
                 0 => grant("r", Readwrite, "other", ""),
                 _ => revoke("r", "other", ""),
             };
-            at_a_lagging_member(&cluster, at, must(&root, change), &user, &mut responses).await;
+            at_a_lagging_member(&cluster, at, retry_until_ok(&root, change), &user, &mut responses)
+                .await;
         }
         all.push((kind, responses));
     }
-    judge(&all);
+    check_responses(&all);
 }
 
 /// Creates `root`, and `u`, who has access to key `k` through role `r`.
@@ -122,7 +123,7 @@ async fn make_accounts(wire: &Wire) {
         Call::Auth(GrantRole("root", "root")),
         Call::Auth(GrantRole("u", "r")),
     ] {
-        must(wire, call).await;
+        retry_until_ok(wire, call).await;
     }
 }
 
@@ -141,11 +142,11 @@ async fn secure(url: &str, pki: &Pki, pair: &Pair) -> Wire {
 async fn a_certificate_at_a_member_that_is_behind() {
     let mut all = Vec::new();
     for (kind, program) in programs() {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::new(&folder.path().join("pki")).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let (root, user) = (pki.client("root").unwrap(), pki.client("u").unwrap());
         let extra = ["--bcrypt-cost=4".to_owned()];
-        let plan = Plan { program: &program, members: 3, folder: folder.path(), extra: &extra };
+        let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
         let cluster = Cluster::start_tls(&plan, &pki).unwrap();
         let urls = cluster.client_urls();
         let mut roots = Vec::new();
@@ -158,14 +159,17 @@ async fn a_certificate_at_a_member_that_is_behind() {
         make_accounts(other).await;
         let mut responses = Responses::new();
         for _ in 0..ROUNDS {
-            let enabled = must(other, Call::Auth(Enable));
+            let enabled = retry_until_ok(other, Call::Auth(Enable));
             at_a_lagging_member(&cluster, at, enabled, &user, &mut responses).await;
-            must(other, Call::Auth(Disable)).await;
+            retry_until_ok(other, Call::Auth(Disable)).await;
             // A linearizable read waits until the member has applied the change.
-            must(&user, Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() }))
-                .await;
+            retry_until_ok(
+                &user,
+                Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() }),
+            )
+            .await;
         }
         all.push((kind, responses));
     }
-    judge(&all);
+    check_responses(&all);
 }

@@ -1,6 +1,6 @@
 //! The permission matrix: users × requests × key ranges, with each response compared with etcd's.
 
-use super::pair::{NOBODY, NONSENSE, Pair, STRANGER, Step, add_user, auth, grant};
+use super::pair::{ANONYMOUS, FOREIGN_TOKEN, MALFORMED_TOKEN, Pair, Step, add_user, auth, grant};
 use crate::wire::{AuthCall, Call, b};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
@@ -10,7 +10,7 @@ use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 /// `reader` can read `[a, c)` and `writer` can write it. `mixed` gets its permissions in pieces through two roles, and
 /// `nothing` has no role.
 const USERS: [&str; 8] =
-    [NOBODY, STRANGER, NONSENSE, "root", "reader", "writer", "mixed", "nothing"];
+    [ANONYMOUS, FOREIGN_TOKEN, MALFORMED_TOKEN, "root", "reader", "writer", "mixed", "nothing"];
 
 /// Ranges inside, outside, across and adjacent to the granted one, plus open-ended and reversed ranges.
 const INTERVALS: [(&str, &str); 21] = [
@@ -41,8 +41,8 @@ const INTERVALS: [(&str, &str); 21] = [
 fn setup() -> Vec<Step> {
     use AuthCall::{Enable, GrantRole, RoleAdd};
     let users = ["root", "reader", "writer", "mixed", "nothing"];
-    let mut steps: Vec<Step> = users.iter().map(|name| (NOBODY, add_user(name, name))).collect();
-    steps.extend(auth(NOBODY, ["r", "w", "m1", "m2"].map(RoleAdd).into()));
+    let mut steps: Vec<Step> = users.iter().map(|name| (ANONYMOUS, add_user(name, name))).collect();
+    steps.extend(auth(ANONYMOUS, ["r", "w", "m1", "m2"].map(RoleAdd).into()));
     let grants = [
         grant("r", Read, "a", "c"),
         grant("w", Write, "a", "c"),
@@ -54,14 +54,14 @@ fn setup() -> Vec<Step> {
         grant("m2", Read, "m", "n"),
         grant("m1", Write, "n", "q"),
     ];
-    steps.extend(grants.map(|call| (NOBODY, call)));
+    steps.extend(grants.map(|call| (ANONYMOUS, call)));
     let granted =
         [("root", "root"), ("reader", "r"), ("writer", "w"), ("mixed", "m1"), ("mixed", "m2")];
-    steps.extend(auth(NOBODY, granted.map(|(user, role)| GrantRole(user, role)).into()));
+    steps.extend(auth(ANONYMOUS, granted.map(|(user, role)| GrantRole(user, role)).into()));
     for key in ["a", "b", "c", "k", "n", "p", "z"] {
-        steps.push((NOBODY, put(key)));
+        steps.push((ANONYMOUS, put(key)));
     }
-    steps.extend(auth(NOBODY, vec![Enable]));
+    steps.extend(auth(ANONYMOUS, vec![Enable]));
     steps
 }
 
@@ -198,7 +198,7 @@ fn grant_leases() -> Vec<Step> {
 
 async fn ready() -> Pair {
     let mut pair = Pair::start(&[]).await;
-    pair.ask_all(setup()).await;
+    pair.send_all(setup()).await;
     for user in USERS.iter().filter(|user| user.chars().all(char::is_alphabetic)) {
         if !user.is_empty() {
             pair.login(user, user).await;
@@ -231,19 +231,19 @@ async fn keys_are_guarded_as_by_etcd() {
 async fn everything_else_is_guarded_as_by_etcd() {
     let mut pair = ready().await;
     for who in USERS {
-        pair.ask_all(without_keys().into_iter().map(|call| (who, call)).collect()).await;
+        pair.send_all(without_keys().into_iter().map(|call| (who, call)).collect()).await;
     }
     for who in USERS {
-        pair.ask_all(grant_leases()).await;
-        pair.ask_all(on_leases().into_iter().map(|call| (who, call)).collect()).await;
+        pair.send_all(grant_leases()).await;
+        pair.send_all(on_leases().into_iter().map(|call| (who, call)).collect()).await;
         let revoke = |id| ("root", Call::Revoke(pb::LeaseRevokeRequest { id }));
-        pair.ask_all([50, 51, 52].map(revoke).into()).await;
+        pair.send_all([50, 51, 52].map(revoke).into()).await;
     }
     // The alarm is also reported to users who lack write permission.
     let alarm = |action| ("root", Call::Alarm(pb::AlarmRequest { action, member_id: 1, alarm: 1 }));
     pair.ask(alarm(1)).await;
     for who in USERS {
-        pair.ask_all([put("z"), put("a"), put("")].map(|call| (who, call)).into()).await;
+        pair.send_all([put("z"), put("a"), put("")].map(|call| (who, call)).into()).await;
     }
     pair.ask(alarm(2)).await;
     pair.finish(300);
@@ -253,7 +253,7 @@ async fn everything_else_is_guarded_as_by_etcd() {
 #[tokio::test]
 async fn published_vulnerabilities_are_closed() {
     let mut pair = ready().await;
-    pair.ask_all(grant_leases()).await;
+    pair.send_all(grant_leases()).await;
     let nested = |op: Op| {
         Call::Txn(txn(vec![], vec![Op::RequestTxn(txn(vec![], vec![op], vec![]))], vec![]))
     };
@@ -269,19 +269,23 @@ async fn published_vulnerabilities_are_closed() {
     let (nobody, denied) = ("etcdserver: user name is empty", "etcdserver: permission denied");
     let attacks: Vec<(&'static str, Call, &str)> = vec![
         // GHSA-q8m4-xhhv-38mg: RPCs without an authorization check.
-        (NOBODY, Call::MemberList(false), nobody),
-        (NOBODY, Call::Alarm(pb::AlarmRequest::default()), nobody),
-        (NOBODY, Call::Alarm(pb::AlarmRequest { action: 2, member_id: 0, alarm: 1 }), nobody),
-        (NOBODY, Call::Grant(pb::LeaseGrantRequest { ttl: 10, id: 70 }), nobody),
-        (NOBODY, Call::Revoke(pb::LeaseRevokeRequest { id: 50 }), nobody),
-        (NOBODY, Call::KeepAlive(50), nobody),
-        (NOBODY, Call::TimeToLive(pb::LeaseTimeToLiveRequest { id: 50, keys: false }), nobody),
-        (NOBODY, Call::Leases, nobody),
-        (NOBODY, Call::Compact(pb::CompactionRequest { revision: 2, physical: false }), nobody),
-        (NOBODY, Call::Snapshot, nobody),
-        (NOBODY, Call::Defragment, nobody),
-        (NOBODY, Call::Hash, nobody),
-        (NOBODY, Call::Downgrade(pb::DowngradeRequest { action: 2, version: "".into() }), nobody),
+        (ANONYMOUS, Call::MemberList(false), nobody),
+        (ANONYMOUS, Call::Alarm(pb::AlarmRequest::default()), nobody),
+        (ANONYMOUS, Call::Alarm(pb::AlarmRequest { action: 2, member_id: 0, alarm: 1 }), nobody),
+        (ANONYMOUS, Call::Grant(pb::LeaseGrantRequest { ttl: 10, id: 70 }), nobody),
+        (ANONYMOUS, Call::Revoke(pb::LeaseRevokeRequest { id: 50 }), nobody),
+        (ANONYMOUS, Call::KeepAlive(50), nobody),
+        (ANONYMOUS, Call::TimeToLive(pb::LeaseTimeToLiveRequest { id: 50, keys: false }), nobody),
+        (ANONYMOUS, Call::Leases, nobody),
+        (ANONYMOUS, Call::Compact(pb::CompactionRequest { revision: 2, physical: false }), nobody),
+        (ANONYMOUS, Call::Snapshot, nobody),
+        (ANONYMOUS, Call::Defragment, nobody),
+        (ANONYMOUS, Call::Hash, nobody),
+        (
+            ANONYMOUS,
+            Call::Downgrade(pb::DowngradeRequest { action: 2, version: "".into() }),
+            nobody,
+        ),
         // GHSA-rfx7-8w68-q57q: a transaction inside a transaction.
         ("reader", nested(get("z", "")), denied),
         ("reader", nested(get("a", "\0")), denied),

@@ -10,15 +10,15 @@ use testbed::Cluster;
 
 struct Members {
     cluster: Cluster,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Members {
     fn start(extra: &[&str]) -> Members {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
         let extra = [&["--bcrypt-cost=4"], extra].concat();
-        Members { cluster: start(program, folder.path(), 3, &extra), _folder: folder }
+        Members { cluster: start(program, dir.path(), 3, &extra), _dir: dir }
     }
 
     async fn wire(&self, n: usize) -> Wire {
@@ -84,9 +84,9 @@ async fn a_token_is_valid_on_all_members() {
     for call in [put("k"), range] {
         // As in etcd, a member that has not applied the revocation fails the request because it is lagging.
         let refusal = loop {
-            let said = user.call(call.clone()).await;
-            if !said.contains("revision of auth store is old") {
-                break said;
+            let output = user.call(call.clone()).await;
+            if !output.contains("revision of auth store is old") {
+                break output;
             }
         };
         assert!(refusal.contains("permission denied"), "{refusal}");

@@ -18,8 +18,8 @@ fn proclaimed(value: &str) -> Call {
 }
 
 /// Returns what an observer receives: the leader, and then whatever follows a proclamation made after the revocation.
-async fn responses(program: &Path, folder: &Path) -> (String, Option<String>) {
-    let cluster = start(program, folder, 1, &["--bcrypt-cost=4"]);
+async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
+    let cluster = start(program, dir, 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     for call in [
         add_user("root", "root"),
@@ -55,10 +55,10 @@ async fn responses(program: &Path, folder: &Path) -> (String, Option<String>) {
 /// error, and sends nothing that was written after the revocation.
 #[tokio::test]
 async fn an_observer_ends_when_its_permission_is_revoked() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let our = responses(quorate, &folder.path().join("ours")).await;
-    let their = responses(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd")).await;
+    let our = responses(quorate, &dir.path().join("ours")).await;
+    let their = responses(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd")).await;
     println!("etcd: {their:?}");
     assert_eq!(our.0, "first");
     assert_eq!(our.1.as_deref(), Some("Unknown: election: observe closed early"));

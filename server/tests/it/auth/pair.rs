@@ -9,11 +9,11 @@ use std::path::Path;
 use testbed::{Cluster, Plan, Version, reference};
 
 /// Sends no token. This constant and the next two can be used in place of a user name.
-pub const NOBODY: &str = "";
+pub const ANONYMOUS: &str = "";
 /// Sends a well-formed but unknown token.
-pub const STRANGER: &str = "(stranger)";
+pub const FOREIGN_TOKEN: &str = "(stranger)";
 /// Sends a malformed token.
-pub const NONSENSE: &str = "(nonsense)";
+pub const MALFORMED_TOKEN: &str = "(nonsense)";
 
 /// A user and a request.
 pub type Step = (&'static str, Call);
@@ -24,33 +24,33 @@ pub struct Pair {
     pub theirs: Wire,
     _our_cluster: Cluster,
     _their_cluster: Cluster,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     tokens: HashMap<&'static str, (String, String)>,
     n_asked: usize,
     differences: Vec<String>,
 }
 
-pub fn start(program: &Path, folder: &Path, members: usize, extra: &[&str]) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
+pub fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program, members, folder, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
 }
 
 impl Pair {
     /// Starts one member of each with these flags and cheap passwords.
     pub async fn start(extra: &[&str]) -> Pair {
-        let folder = tempfile::tempdir().unwrap();
+        let dir = tempfile::tempdir().unwrap();
         let extra = [&["--bcrypt-cost=4"], extra].concat();
         let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-        let our_cluster = start(quorate, &folder.path().join("quorate"), 1, &extra);
+        let our_cluster = start(quorate, &dir.path().join("quorate"), 1, &extra);
         let etcd = reference(Version::V3_7_4, "etcd");
-        let their_cluster = start(&etcd, &folder.path().join("etcd"), 1, &extra);
+        let their_cluster = start(&etcd, &dir.path().join("etcd"), 1, &extra);
         Pair {
             ours: Wire::connect(&our_cluster.client_urls()[0]).await,
             theirs: Wire::connect(&their_cluster.client_urls()[0]).await,
             _our_cluster: our_cluster,
             _their_cluster: their_cluster,
-            _folder: folder,
+            _dir: dir,
             tokens: HashMap::new(),
             n_asked: 0,
             differences: Vec::new(),
@@ -73,9 +73,9 @@ impl Pair {
     pub fn caller(&self, who: &str) -> (Wire, Wire) {
         let both = |token: &str| (self.ours.with_token(token), self.theirs.with_token(token));
         match who {
-            NOBODY => (self.ours.clone(), self.theirs.clone()),
-            STRANGER => both("abcdefghijklmnop.1"),
-            NONSENSE => both("nonsense"),
+            ANONYMOUS => (self.ours.clone(), self.theirs.clone()),
+            FOREIGN_TOKEN => both("abcdefghijklmnop.1"),
+            MALFORMED_TOKEN => both("nonsense"),
             user => {
                 let (ours, theirs) = &self.tokens[user];
                 (self.ours.with_token(ours), self.theirs.with_token(theirs))
@@ -87,7 +87,7 @@ impl Pair {
     pub async fn ask(&mut self, (who, call): Step) -> String {
         let (ours, theirs) = self.caller(who);
         let (our, their) = tokio::join!(ours.call(call.clone()), theirs.call(call.clone()));
-        let (our, their) = (steady(&mask(&our)), steady(&mask(&their)));
+        let (our, their) = (mask_ttl(&mask(&our)), mask_ttl(&mask(&their)));
         self.n_asked += 1;
         if our != their {
             let mut request = format!("{call:?}");
@@ -98,7 +98,7 @@ impl Pair {
         our
     }
 
-    pub async fn ask_all(&mut self, steps: Vec<Step>) {
+    pub async fn send_all(&mut self, steps: Vec<Step>) {
         for step in steps {
             self.ask(step).await;
         }
@@ -113,7 +113,7 @@ impl Pair {
 }
 
 /// Masks the remaining TTL of a 1000-second lease, which can tick between the two requests.
-fn steady(text: &str) -> String {
+fn mask_ttl(text: &str) -> String {
     let passing = (940..1000).map(|seconds| format!(" ttl: {seconds},"));
     passing.fold(text.to_owned(), |text, passing| text.replace(&passing, " ttl: 1000,"))
 }

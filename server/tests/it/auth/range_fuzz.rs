@@ -1,6 +1,6 @@
 //! Fuzzes permissions with random ranges and every special form of range end. Quorate and etcd must allow the same requests.
 
-use super::pair::{NOBODY, Pair, add_user, auth, grant, revoke};
+use super::pair::{ANONYMOUS, Pair, add_user, auth, grant, revoke};
 use crate::wire::{AuthCall, Call, b};
 use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
@@ -54,7 +54,7 @@ async fn random_range_permissions_match_etcd() {
     let mut rng = StdRng::seed_from_u64(seed);
     let mut pair = Pair::start(&[]).await;
     for call in [add_user("root", "root"), add_user("u", "u")] {
-        pair.ask((NOBODY, call)).await;
+        pair.ask((ANONYMOUS, call)).await;
     }
     use AuthCall::{Enable, GrantRole, RoleAdd};
     let calls = vec![
@@ -65,7 +65,7 @@ async fn random_range_permissions_match_etcd() {
         GrantRole("u", "s"),
         Enable,
     ];
-    pair.ask_all(auth(NOBODY, calls)).await;
+    pair.send_all(auth(ANONYMOUS, calls)).await;
     pair.login("root", "root").await;
     pair.login("u", "u").await;
     for key in EDGES.iter().filter(|key| !key.is_empty()) {

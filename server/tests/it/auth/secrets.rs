@@ -6,9 +6,9 @@ use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 
-fn files(folder: &Path) -> Vec<std::path::PathBuf> {
+fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();
-    for entry in std::fs::read_dir(folder).unwrap() {
+    for entry in std::fs::read_dir(dir).unwrap() {
         let path = entry.unwrap().path();
         if path.is_dir() { found.extend(files(&path)) } else { found.push(path) }
     }
@@ -21,7 +21,7 @@ fn holds(path: &Path, secret: &str) -> bool {
 }
 
 /// Runs a scenario with correct and wrong passwords. Returns all passwords and tokens that were used.
-async fn live(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
+async fn run_scenario(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
     let passwords =
         ["Secret-root-1", "Secret-user-2", "Secret-wrong-3", "Secret-new-4", "Secret-none-5"];
     let [root, user, wrong, new, none] = passwords;
@@ -56,14 +56,14 @@ async fn live(wire: &Wire) -> (Vec<&'static str>, Vec<String>) {
 }
 
 async fn check(extra: &[&str]) {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
     // Log everything, and treat every request as slow.
-    let talkative =
+    let verbose_flags =
         ["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"];
-    let mut cluster = start(program, folder.path(), 1, &[&talkative, extra].concat());
+    let mut cluster = start(program, dir.path(), 1, &[&verbose_flags, extra].concat());
     let wire = Wire::connect(&cluster.client_urls()[0]).await;
-    let (passwords, tokens) = live(&wire).await;
+    let (passwords, tokens) = run_scenario(&wire).await;
     cluster.stop().unwrap();
     let log = cluster.members[0].process.log.clone();
     let text = std::fs::read_to_string(&log).unwrap();
@@ -75,7 +75,7 @@ async fn check(extra: &[&str]) {
         assert!(!text.contains(secret), "{secret} in the log:\n{text}");
     }
     assert!(!text.contains("$2a$"), "a hash in the log:\n{text}");
-    for path in files(folder.path()) {
+    for path in files(dir.path()) {
         for secret in &passwords {
             assert!(!holds(&path, secret), "{secret} in {}", path.display());
         }

@@ -21,26 +21,26 @@ const NO_USER: &str = "rpc error: code = InvalidArgument desc = etcdserver: user
 
 struct Fixture {
     _cluster: Cluster,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
     open: Wire,
     root: Wire,
 }
 
 /// One stream of watches.
-struct Watching {
+struct WatchStream {
     requests: mpsc::Sender<pb::WatchRequest>,
     answers: Streaming<pb::WatchResponse>,
 }
 
-impl Watching {
-    async fn open(wire: &Wire) -> Watching {
+impl WatchStream {
+    async fn open(wire: &Wire) -> WatchStream {
         let (requests, queue) = mpsc::channel(16);
         let queue = tokio_stream::wrappers::ReceiverStream::new(queue);
         // The response headers arrive with the first message, so create a watch first.
         let create = pb::WatchCreateRequest { key: b("mark"), ..Default::default() };
         requests.send(wrap(create)).await.unwrap();
         let answers = wire.watch_stream(queue).await.unwrap();
-        Watching { requests, answers }
+        WatchStream { requests, answers }
     }
 
     async fn next(&mut self) -> pb::WatchResponse {
@@ -59,7 +59,7 @@ impl Watching {
     }
 
     /// Asserts that the next message cancels this watch for this reason.
-    async fn ends(&mut self, id: i64, reason: &str) {
+    async fn assert_canceled(&mut self, id: i64, reason: &str) {
         let end = self.next().await;
         assert!(end.canceled && end.events.is_empty(), "{end:?}");
         assert_eq!((end.watch_id, end.cancel_reason.as_str()), (id, reason));
@@ -82,9 +82,9 @@ async fn put(wire: &Wire, key: &str) {
 
 /// A member with root and with user `u`, which may read `[k, m)` and `mark`.
 async fn fixture() -> Fixture {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let cluster = start(program, folder.path(), 1, &["--bcrypt-cost=4"]);
+    let cluster = start(program, dir.path(), 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     for call in [
         add_user("root", "rootpw"),
@@ -99,7 +99,7 @@ async fn fixture() -> Fixture {
         ask(&open, call).await;
     }
     let root = open.with_token(&open.login("root", "rootpw").await.unwrap());
-    Fixture { _cluster: cluster, _folder: folder, open, root }
+    Fixture { _cluster: cluster, _dir: dir, open, root }
 }
 
 impl Fixture {
@@ -111,7 +111,7 @@ impl Fixture {
 /// Every way of revoking a permission cancels the watches that depend on it, before any later write is delivered. Other
 /// watches continue.
 #[tokio::test]
-async fn a_watch_ends_with_its_right() {
+async fn revoking_a_permission_cancels_its_watches() {
     let fixture = fixture().await;
     let root = &fixture.root;
     let undo_role = Call::Auth(GrantRole("u", "r"));
@@ -123,7 +123,7 @@ async fn a_watch_ends_with_its_right() {
         (Call::Auth(UserDelete("u")), INVALID, false, vec![add_user("u", "pw"), undo_role]),
     ];
     for (loss, reason, keeps_mark, undo) in cases {
-        let mut watching = Watching::open(&fixture.user().await).await;
+        let mut watching = WatchStream::open(&fixture.user().await).await;
         let mark = watching.next().await;
         assert!(mark.created && !mark.canceled, "{mark:?}");
         let id = watching.watch("k", "m").await;
@@ -135,12 +135,12 @@ async fn a_watch_ends_with_its_right() {
         put(root, "k1").await;
         put(root, "mark").await;
         if keeps_mark {
-            watching.ends(id, reason).await;
+            watching.assert_canceled(id, reason).await;
             let event = watching.next().await;
             assert_eq!((event.watch_id, event.events.len()), (mark.watch_id, 1), "{event:?}");
         } else {
-            let ends = [watching.next().await, watching.next().await];
-            for end in ends {
+            let cancellations = [watching.next().await, watching.next().await];
+            for end in cancellations {
                 assert!(end.canceled && end.cancel_reason == reason, "{loss:?}: {end:?}");
             }
         }
@@ -155,7 +155,7 @@ async fn a_watch_ends_with_its_right() {
 async fn enabling_auth_cancels_anonymous_watches() {
     let fixture = fixture().await;
     ask(&fixture.root, Call::Auth(Disable)).await;
-    let mut watching = Watching::open(&fixture.open).await;
+    let mut watching = WatchStream::open(&fixture.open).await;
     watching.next().await;
     let id = watching.watch("k", "").await;
     for call in [Call::Auth(RoleAdd("new")), grant("new", Read, "k", "")] {
@@ -176,5 +176,5 @@ async fn enabling_auth_cancels_anonymous_watches() {
         .send(wrap(pb::WatchCreateRequest { key: b("k"), ..Default::default() }))
         .await
         .unwrap();
-    watching.ends(-1, NO_USER).await;
+    watching.assert_canceled(-1, NO_USER).await;
 }

@@ -2,12 +2,12 @@
 //! `streams` and `patroni` go deeper.
 
 use super::gateway::both;
-use super::raw::{MASKED, headers_seen};
+use super::raw::{MASKED, normalized_headers};
 use serde_json::Value;
 use std::process::Command;
 
 /// Fields whose values are specific to one cluster.
-const OWN: &[&str] = &["ID", "key", "lease", "name", "peerURLs", "clientURLs"];
+const CLUSTER_SPECIFIC: &[&str] = &["ID", "key", "lease", "name", "peerURLs", "clientURLs"];
 /// Seconds after which curl abandons an endless stream.
 const STREAM_TIME: &str = "8";
 
@@ -36,21 +36,25 @@ fn body(path: &str) -> &'static str {
     }
 }
 
-fn without_own(value: &mut Value) {
+fn mask_cluster_specific(value: &mut Value) {
     match value {
         Value::Object(fields) => {
             for (name, value) in fields {
-                let is_own = OWN.iter().chain(MASKED).any(|own| own == name);
-                if is_own && !value.is_object() { *value = Value::Null } else { without_own(value) }
+                let is_own = CLUSTER_SPECIFIC.iter().chain(MASKED).any(|own| own == name);
+                if is_own && !value.is_object() {
+                    *value = Value::Null
+                } else {
+                    mask_cluster_specific(value)
+                }
             }
         }
-        Value::Array(items) => items.iter_mut().for_each(without_own),
+        Value::Array(items) => items.iter_mut().for_each(mask_cluster_specific),
         _ => {}
     }
 }
 
 /// The status, headers and body that curl received, without cluster-specific values.
-fn called(url: &str, path: &str, body: Option<&str>) -> String {
+fn curl_response(url: &str, path: &str, body: Option<&str>) -> String {
     let mut curl = Command::new("curl");
     curl.args(["-sS", "-i", "--max-time", STREAM_TIME]).arg(format!("{url}{path}"));
     if let Some(body) = body {
@@ -67,28 +71,28 @@ fn called(url: &str, path: &str, body: Option<&str>) -> String {
         .collect();
     if path.ends_with("snapshot") {
         // The snapshot's contents are compared in another test.
-        return format!("{status}\n{}\n{}", headers_seen(&headers), !body.is_empty());
+        return format!("{status}\n{}\n{}", normalized_headers(&headers), !body.is_empty());
     }
     // Go puts one of two kinds of space into these errors, at random.
     let body = body.replace("proto:\u{a0}", "proto: ");
     let lines = body.lines().map(|line| match serde_json::from_str::<Value>(line) {
         Ok(mut value) => {
-            without_own(&mut value);
+            mask_cluster_specific(&mut value);
             value.to_string()
         }
         Err(_) => line.to_owned(),
     });
     let lines: Vec<String> = lines.collect();
-    format!("{status}\n{}\n{}", headers_seen(&headers), lines.join("\n"))
+    format!("{status}\n{}\n{}", normalized_headers(&headers), lines.join("\n"))
 }
 
 /// Both servers get the paths in the same order.
 #[test]
-fn every_path_answers_curl_as_etcd_does() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+fn curl_responses_match_etcd_on_every_path() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let all = |url: &str| -> Vec<String> {
-        paths().into_iter().map(|path| called(url, path, Some(body(path)))).collect()
+        paths().into_iter().map(|path| curl_response(url, path, Some(body(path)))).collect()
     };
     let (our, their) = std::thread::scope(|scope| {
         let our = scope.spawn(|| all(&ours.members[0].client_url));
@@ -104,8 +108,8 @@ fn every_path_answers_curl_as_etcd_does() {
 /// `/debug/vars` has etcd's names and types, except for the Go runtime's.
 #[test]
 fn variables_have_etcds_names() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let page = |url: &str| -> Value {
         let output = Command::new("curl").args(["-sS", &format!("{url}/debug/vars")]).output();
         serde_json::from_slice(&output.unwrap().stdout).unwrap()

@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 use testbed::{Cluster, Plan, Version, reference};
 
 /// A metric, its type, its required labels, and required label values.
-type Wanted =
+type RequiredMetric =
     (&'static str, &'static str, &'static [&'static str], &'static [(&'static str, &'static str)]);
 
 /// Every metric of the mixin. `job`, `instance` and `up` are Prometheus' own.
-const WANTED: &[Wanted] = &[
+const REQUIRED: &[RequiredMetric] = &[
     ("etcd_server_has_leader", "gauge", &[], &[]),
     ("etcd_server_leader_changes_seen_total", "counter", &[], &[]),
     ("etcd_server_proposals_failed_total", "counter", &[], &[]),
@@ -50,7 +50,7 @@ const LEASE: &[(&str, &str)] =
 /// Describes what a scrape lacks.
 fn missing(scrape: &Scrape) -> Vec<String> {
     let mut missing = Vec::new();
-    for (name, kind, labels, values) in WANTED {
+    for (name, kind, labels, values) in REQUIRED {
         match scrape.kinds.get(*name) {
             None => missing.push(format!("{name} is missing")),
             Some(found) => {
@@ -73,14 +73,14 @@ fn missing(scrape: &Scrape) -> Vec<String> {
 
 /// After some requests and the loss of one member, every metric is present. So no panel is empty and no alert lacks its metric.
 #[test]
-fn what_etcds_dashboard_and_alerts_ask_for_is_there() {
-    let folder = tempfile::tempdir().unwrap();
+fn metrics_for_etcds_dashboard_and_alerts_exist() {
+    let dir = tempfile::tempdir().unwrap();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server")).to_owned();
     for (kind, program) in [("ours", quorate), ("etcd", reference(Version::V3_7_4, "etcd"))] {
-        let folder = folder.path().join(kind);
-        std::fs::create_dir_all(&folder).unwrap();
+        let dir = dir.path().join(kind);
+        std::fs::create_dir_all(&dir).unwrap();
         let extra = ["--metrics=extensive".to_owned()];
-        let plan = Plan { program: &program, members: 3, folder: &folder, extra: &extra };
+        let plan = Plan { program: &program, members: 3, folder: &dir, extra: &extra };
         let mut cluster = Cluster::start(&plan).unwrap();
         let url = cluster.members[0].client_url.clone();
         for (path, body) in [

@@ -1,21 +1,21 @@
 //! Sends curl-style requests to every gateway path, and compares status, headers and body with etcd 3.7.4.
 
-use super::raw::{Ask, ask, get, post};
+use super::raw::{HttpRequest, ask, get, post};
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 use testbed::{Cluster, Plan, Version, reference};
 
-type Table = Vec<(&'static str, Ask)>;
+type Table = Vec<(&'static str, HttpRequest)>;
 
 /// One member of each server, with the same flags.
-pub fn both(folder: &Path, extra: &[&str]) -> (Cluster, Cluster) {
+pub fn both(dir: &Path, extra: &[&str]) -> (Cluster, Cluster) {
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
     let start = |program: &Path, name: &str| {
-        let folder = folder.join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        Cluster::start(&Plan { program, members: 1, folder: &folder, extra: &extra }).unwrap()
+        let dir = dir.join(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        Cluster::start(&Plan { program, members: 1, folder: &dir, extra: &extra }).unwrap()
     };
     let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours");
     (ours, start(&reference(Version::V3_7_4, "etcd"), "etcd"))
@@ -133,7 +133,7 @@ fn cluster_and_maintenance() -> Table {
 }
 
 /// Malformed requests and unknown paths.
-fn refusals() -> Table {
+fn rejections() -> Table {
     let put = |body: &str| post("/v3/kv/put", body);
     let mut table = vec![
         ("cut off", put(r#"{"key":"Zm9v""#)),
@@ -187,21 +187,21 @@ fn refusals() -> Table {
 
 /// Covers every path and every kind of invalid request.
 #[test]
-fn answers_equal_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+fn responses_match_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let (ours, etcd) = (&ours.members[0].client_url, &etcd.members[0].client_url);
-    for table in [kv(), leases(), cluster_and_maintenance(), refusals()] {
+    for table in [kv(), leases(), cluster_and_maintenance(), rejections()] {
         compare(ours, etcd, &table);
     }
     for hosts in ["", "Host: a\r\nHost: b\r\n"] {
         let head = format!("GET /version HTTP/1.1\r\n{hosts}\r\n");
-        assert_eq!(said_to(ours, &head), said_to(etcd, &head), "{head:?}");
+        assert_eq!(send_raw(ours, &head), send_raw(etcd, &head), "{head:?}");
     }
 }
 
 /// Sends raw request headers, and returns the status code and the body.
-fn said_to(url: &str, head: &str) -> (String, String) {
+fn send_raw(url: &str, head: &str) -> (String, String) {
     let mut socket = TcpStream::connect(url.trim_start_matches("http://")).unwrap();
     socket.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     socket.write_all(head.as_bytes()).unwrap();
@@ -214,8 +214,8 @@ fn said_to(url: &str, head: &str) -> (String, String) {
 /// With the gateway disabled, its paths behave like any unknown path.
 #[test]
 fn the_gateway_can_be_disabled() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &["--enable-grpc-gateway=false"]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &["--enable-grpc-gateway=false"]);
     let table = vec![
         ("put", post("/v3/kv/put", "{}")),
         ("folder", get("/v3/")),
@@ -227,9 +227,9 @@ fn the_gateway_can_be_disabled() {
 /// An unlisted host gets an error that explains the fix, and only listed origins get CORS headers.
 #[test]
 fn unlisted_hosts_and_origins_are_rejected() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--host-whitelist=good.example,127.0.0.1", "--cors=http://good.example:8080"];
-    let (ours, etcd) = both(folder.path(), &flags);
+    let (ours, etcd) = both(dir.path(), &flags);
     let with = |name: &'static str, value: &str| get("/version").header(name, value);
     let table = vec![
         ("own host", get("/version")),

@@ -74,11 +74,11 @@ fn alarm(cluster: &Cluster, action: u8, alarm: u8) {
 /// Moves the same two three-member clusters through each state in turn.
 #[test]
 fn health_pages_equal_etcds_in_every_state() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let start = |program: &Path, name: &str, extra: &[String]| {
-        let folder = folder.path().join(name);
-        std::fs::create_dir_all(&folder).unwrap();
-        Cluster::start(&Plan { program, members: 3, folder: &folder, extra }).unwrap()
+        let dir = dir.path().join(name);
+        std::fs::create_dir_all(&dir).unwrap();
+        Cluster::start(&Plan { program, members: 3, folder: &dir, extra }).unwrap()
     };
     // Otherwise Quorate would disarm the alarm, because the quota is not really exceeded.
     let stays = ["--nospace-disarm-after=0s".to_owned()];

@@ -24,13 +24,13 @@ fn is_absent(absent: &[String], name: &str) -> bool {
     })
 }
 
-fn start(program: &Path, folder: &Path, members: usize, extra: &[String]) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
-    Cluster::start(&Plan { program, members, folder, extra }).unwrap()
+fn start(program: &Path, dir: &Path, members: usize, extra: &[String]) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
+    Cluster::start(&Plan { program, members, folder: dir, extra }).unwrap()
 }
 
 /// Sends a few requests of every kind, so that each labelled metric gets a value.
-fn use_it(cluster: &Cluster) -> Scrape {
+fn exercise(cluster: &Cluster) -> Scrape {
     let mut all = Scrape::default();
     for member in &cluster.members {
         let url = &member.client_url;
@@ -59,12 +59,12 @@ fn use_it(cluster: &Cluster) -> Scrape {
 /// Three active members expose the same metrics as etcd, except those that `docs/metrics.md` lists as absent.
 #[test]
 fn names_types_labels_and_buckets_are_etcds() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let extra = ["--metrics=extensive".to_owned()];
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let ours = start(quorate, &folder.path().join("ours"), 3, &extra);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &folder.path().join("etcd"), 3, &extra);
-    let (ours, etcd) = (use_it(&ours), use_it(&etcd));
+    let ours = start(quorate, &dir.path().join("ours"), 3, &extra);
+    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3, &extra);
+    let (ours, etcd) = (exercise(&ours), exercise(&etcd));
     let absent = absent();
     let mut differences = Vec::new();
     for (name, kind) in &etcd.kinds {
@@ -94,9 +94,9 @@ fn names_types_labels_and_buckets_are_etcds() {
 /// A fresh member exposes every metric in the reference list with the right type, except those that need an event first.
 #[test]
 fn a_fresh_member_shows_the_reference_list() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let cluster = start(quorate, folder.path(), 1, &[]);
+    let cluster = start(quorate, dir.path(), 1, &[]);
     let scrape = Scrape::of(&cluster.members[0].client_url);
     let absent = absent();
     let mut n = 0;

@@ -10,12 +10,12 @@ use testbed::{Cluster, Plan};
 const TIMEOUT: Duration = Duration::from_secs(60);
 
 /// A metric, its labels, and its minimum increase.
-type Moves = (&'static str, &'static [(&'static str, &'static str)], f64);
+type MetricIncrease = (&'static str, &'static [(&'static str, &'static str)], f64);
 
-fn start(folder: &Path, members: usize, extra: &[&str]) -> Cluster {
+fn start(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    Cluster::start(&Plan { program, members, folder, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
 }
 
 fn ok(url: &str, path: &str, body: &str) {
@@ -24,18 +24,18 @@ fn ok(url: &str, path: &str, body: &str) {
 }
 
 /// Runs the operation and waits until all expected metrics have changed.
-fn moved(url: &str, name: &str, act: impl FnOnce(), moves: &[Moves]) {
+fn check(url: &str, name: &str, operation: impl FnOnce(), increases: &[MetricIncrease]) {
     let before = Scrape::of(url);
-    act();
+    operation();
     let deadline = Instant::now() + TIMEOUT;
     loop {
         let now = Scrape::of(url);
-        let behind: Vec<_> = moves
+        let behind: Vec<_> = increases
             .iter()
             .map(|(metric, labels, by)| {
                 (metric, labels, by, now.value(metric, labels) - before.value(metric, labels))
             })
-            .filter(|(_, _, by, moved)| *moved < **by)
+            .filter(|(_, _, by, increase)| *increase < **by)
             .collect();
         if behind.is_empty() {
             return;
@@ -49,8 +49,8 @@ fn moved(url: &str, name: &str, act: impl FnOnce(), moves: &[Moves]) {
 #[test]
 fn key_operations_update_their_metrics() {
     const PUT: &[(&str, &str)] = &[("grpc_method", "Put")];
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1, &[]);
     let url = &cluster.members[0].client_url;
     let put = |n: usize| {
         for k in 0..n {
@@ -58,7 +58,7 @@ fn key_operations_update_their_metrics() {
             ok(url, "/v3/kv/put", &format!(r#"{{"key":"{key}","value":"dmFsdWU="}}"#));
         }
     };
-    moved(
+    check(
         url,
         "put",
         || put(6),
@@ -89,7 +89,7 @@ fn key_operations_update_their_metrics() {
             ("promhttp_metric_handler_requests_total", &[("code", "200")], 1.0),
         ],
     );
-    moved(
+    check(
         url,
         "range",
         || ok(url, "/v3/kv/range", r#"{"key":"YQ=="}"#),
@@ -100,7 +100,7 @@ fn key_operations_update_their_metrics() {
         ],
     );
     let future = post("/v3/kv/range", r#"{"key":"YQ==","revision":1000}"#);
-    moved(
+    check(
         url,
         "range of the future",
         || drop(ask(url, &future)),
@@ -111,7 +111,7 @@ fn key_operations_update_their_metrics() {
         ],
     );
     let txn = r#"{"success":[{"request_put":{"key":"YQ=="}},{"request_range":{"key":"YQ=="}}]}"#;
-    moved(
+    check(
         url,
         "txn",
         || ok(url, "/v3/kv/txn", txn),
@@ -121,19 +121,19 @@ fn key_operations_update_their_metrics() {
         ],
     );
     let read = r#"{"success":[{"request_range":{"key":"YQ=="}}]}"#;
-    moved(
+    check(
         url,
         "read-only txn",
         || ok(url, "/v3/kv/txn", read),
         &[("etcd_server_request_duration_seconds_count", &[("type", "ReadonlyTxn")], 1.0)],
     );
-    moved(
+    check(
         url,
         "delete",
         || ok(url, "/v3/kv/deleterange", r#"{"key":"Yw=="}"#),
         &[("etcd_mvcc_delete_total", &[], 1.0)],
     );
-    moved(
+    check(
         url,
         "compaction",
         || ok(url, "/v3/kv/compaction", r#"{"revision":7}"#),
@@ -147,7 +147,7 @@ fn key_operations_update_their_metrics() {
         ],
     );
     let versioned = post("/v3/kv/range", "{}").header("Grpc-Metadata-Client-Api-Version", "3.9");
-    moved(
+    check(
         url,
         "client's version",
         || drop(ask(url, &versioned)),
@@ -158,10 +158,10 @@ fn key_operations_update_their_metrics() {
 /// Leases, watches, snapshots, hashes, users, health and alarms.
 #[test]
 fn other_operations_update_their_metrics() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1, &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1, &[]);
     let url = &cluster.members[0].client_url;
-    moved(
+    check(
         url,
         "grant",
         || ok(url, "/v3/lease/grant", r#"{"TTL":600,"ID":7}"#),
@@ -170,7 +170,7 @@ fn other_operations_update_their_metrics() {
             ("etcd_debugging_lease_ttl_total_sum", &[], 600.0),
         ],
     );
-    moved(
+    check(
         url,
         "renew",
         || ok(url, "/v3/lease/keepalive", r#"{"ID":7}"#),
@@ -179,13 +179,13 @@ fn other_operations_update_their_metrics() {
             ("grpc_server_msg_received_total", &[("grpc_method", "LeaseKeepAlive")], 1.0),
         ],
     );
-    moved(
+    check(
         url,
         "revoke",
         || ok(url, "/v3/lease/revoke", r#"{"ID":7}"#),
         &[("etcd_debugging_lease_revoked_total", &[], 1.0)],
     );
-    moved(
+    check(
         url,
         "expiry",
         || ok(url, "/v3/lease/grant", r#"{"TTL":1,"ID":8}"#),
@@ -193,7 +193,7 @@ fn other_operations_update_their_metrics() {
     );
     let mut watch = None;
     let create = post("/v3/watch", r#"{"create_request":{"key":"YQ=="}}"#);
-    moved(
+    check(
         url,
         "watch",
         || watch = Some(send(url, &create)),
@@ -207,7 +207,7 @@ fn other_operations_update_their_metrics() {
             ),
         ],
     );
-    moved(
+    check(
         url,
         "event",
         || ok(url, "/v3/kv/put", r#"{"key":"YQ=="}"#),
@@ -221,7 +221,7 @@ fn other_operations_update_their_metrics() {
             ),
         ],
     );
-    moved(
+    check(
         url,
         "end of a watch",
         || drop(watch.take()),
@@ -241,9 +241,9 @@ fn other_operations_update_their_metrics() {
         ("hash kv", "hashkv", "etcd_mvcc_hash_rev_duration_seconds_count"),
     ] {
         let path = format!("/v3/maintenance/{path}");
-        moved(url, name, || ok(url, &path, "{}"), &[(metric, &[], 1.0)]);
+        check(url, name, || ok(url, &path, "{}"), &[(metric, &[], 1.0)]);
     }
-    moved(
+    check(
         url,
         "role",
         || ok(url, "/v3/auth/role/add", r#"{"name":"r"}"#),
@@ -253,13 +253,13 @@ fn other_operations_update_their_metrics() {
         ],
     );
     let promote = post("/v3/cluster/member/promote", r#"{"ID":1}"#);
-    moved(
+    check(
         url,
         "health",
         || drop(ask(url, &get("/health"))),
         &[("etcd_server_health_success", &[], 1.0)],
     );
-    moved(
+    check(
         url,
         "readyz",
         || drop(ask(url, &get("/readyz"))),
@@ -268,19 +268,19 @@ fn other_operations_update_their_metrics() {
             ("etcd_server_healthchecks_total", &[("type", "readyz"), ("status", "success")], 4.0),
         ],
     );
-    moved(
+    check(
         url,
         "promotion of nobody",
         || drop(ask(url, &promote)),
         &[("etcd_server_learner_promote_failures", &[], 1.0)],
     );
-    moved(
+    check(
         url,
         "alarm",
         || ok(url, "/v3/maintenance/alarm", r#"{"action":1,"alarm":2}"#),
         &[("etcd_debugging_server_alarms", &[("alarm_type", "CORRUPT")], 1.0)],
     );
-    moved(
+    check(
         url,
         "bad health",
         || drop(ask(url, &get("/health"))),
@@ -297,9 +297,9 @@ fn other_operations_update_their_metrics() {
 /// Metrics that need several members: peer traffic, leadership, and a snapshot for a member that fell far behind.
 #[test]
 fn peer_activity_updates_its_metrics() {
-    let folder = tempfile::tempdir().unwrap();
+    let dir = tempfile::tempdir().unwrap();
     let flags = ["--snapshot-count=10", "--snapshot-catchup-entries=5"];
-    let mut cluster = start(folder.path(), 3, &flags);
+    let mut cluster = start(dir.path(), 3, &flags);
     let urls = cluster.client_urls();
     let leads = |url: &str| Scrape::of(url).value("etcd_server_is_leader", &[]) == 1.0;
     let deadline = Instant::now() + TIMEOUT;
@@ -315,7 +315,7 @@ fn peer_activity_updates_its_metrics() {
             ok(url, "/v3/kv/put", r#"{"key":"YQ==","value":"dmFsdWU="}"#);
         }
     };
-    moved(
+    check(
         &urls[leader],
         "traffic of the leader",
         || put(&urls[leader], 5),
@@ -325,7 +325,7 @@ fn peer_activity_updates_its_metrics() {
             ("etcd_network_peer_round_trip_time_seconds_count", &[], 2.0),
         ],
     );
-    moved(
+    check(
         &urls[away],
         "traffic of a follower",
         || put(&urls[leader], 5),
@@ -340,7 +340,7 @@ fn peer_activity_updates_its_metrics() {
     let stop = || {
         cluster.members[away].process.stop(TIMEOUT).unwrap();
     };
-    moved(
+    check(
         &urls[leader],
         "a member that goes",
         stop,
@@ -358,7 +358,7 @@ fn peer_activity_updates_its_metrics() {
         cluster.members[away].process.start().unwrap();
         cluster.members[away].process.wait_ready(TIMEOUT).unwrap();
     };
-    moved(
+    check(
         &urls[leader],
         "a snapshot that goes",
         segments,
@@ -381,7 +381,7 @@ fn peer_activity_updates_its_metrics() {
     let id = other.kinds.get("etcd_server_id").map(|kind| kind.kind.as_str());
     assert_eq!(id, Some("gauge"));
     let kill = || cluster.members[leader].process.kill().unwrap();
-    moved(
+    check(
         &urls[(leader + 2) % 3],
         "a leader that dies",
         kill,
@@ -392,12 +392,12 @@ fn peer_activity_updates_its_metrics() {
 /// Every apply that takes longer than the warning time is counted and logged, without its value.
 #[test]
 fn slow_applies_are_counted_and_logged() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1, &["--warning-apply-duration=1ns"]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1, &["--warning-apply-duration=1ns"]);
     let url = &cluster.members[0].client_url;
     let put = r#"{"key":"a2V5","value":"c2VjcmV0"}"#;
-    moved(url, "put", || ok(url, "/v3/kv/put", put), &[("etcd_server_slow_apply_total", &[], 1.0)]);
-    moved(
+    check(url, "put", || ok(url, "/v3/kv/put", put), &[("etcd_server_slow_apply_total", &[], 1.0)]);
+    check(
         url,
         "range",
         || ok(url, "/v3/kv/range", r#"{"key":"a2V5"}"#),

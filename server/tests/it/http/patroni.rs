@@ -1,7 +1,7 @@
 //! Replays the request sequences of gateway-only clients (Patroni and Python's `etcd3-py`), comparing each step with etcd 3.7.4.
 
 use super::gateway::both;
-use super::raw::{Answer, Ask, ask, get, mask, post, send};
+use super::raw::{HttpRequest, HttpResponse, ask, get, mask, post, send};
 
 /// Sends requests and records the responses.
 struct Client<'a> {
@@ -15,8 +15,8 @@ impl Client<'_> {
         Client { url, token: None, seen: Vec::new() }
     }
 
-    fn ask(&mut self, path: &str, body: &str) -> Answer {
-        let mut request: Ask = post(path, body);
+    fn ask(&mut self, path: &str, body: &str) -> HttpResponse {
+        let mut request: HttpRequest = post(path, body);
         if let Some(token) = &self.token {
             request = request.header("Authorization", token);
         }
@@ -45,8 +45,8 @@ impl Client<'_> {
 /// reads the full state, and keeps one watch on all of it.
 #[test]
 fn patroni_is_served() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let seen = |url: &str| {
         let mut client = Client::new(url);
         client.seen.push(ask(url, &get("/version")).seen());
@@ -86,8 +86,8 @@ fn patroni_is_served() {
 /// Creates users, enables authentication, logs in, gets 401 and 403, and disables it again.
 #[test]
 fn users_are_served() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &["--bcrypt-cost=4"]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &["--bcrypt-cost=4"]);
     let seen = |url: &str| {
         let mut client = Client::new(url);
         for (path, body) in [
@@ -141,8 +141,8 @@ fn users_are_served() {
 /// Includes blocking requests and a stream.
 #[test]
 fn locks_and_elections_are_served() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let seen = |url: &str| {
         let mut client = Client::new(url);
         client.ask("/v3/lease/grant", r#"{"TTL":600,"ID":7}"#);

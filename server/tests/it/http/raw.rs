@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::Duration;
 
 /// The read timeout. Only a stuck server reaches it.
-const ANSWER_TIME: Duration = Duration::from_secs(60);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Headers that clients act on.
 const COMPARED: &[&str] = &[
@@ -35,7 +35,7 @@ pub const MASKED: &[&str] = &[
 ];
 
 #[derive(Clone, Debug)]
-pub struct Ask {
+pub struct HttpRequest {
     pub method: &'static str,
     pub path: String,
     pub headers: Vec<(&'static str, String)>,
@@ -43,21 +43,21 @@ pub struct Ask {
 }
 
 /// A `POST` of a JSON body, as curl's `-d` sends it.
-pub fn post(path: &str, body: &str) -> Ask {
-    Ask { method: "POST", path: path.to_owned(), headers: vec![], body: body.to_owned() }
+pub fn post(path: &str, body: &str) -> HttpRequest {
+    HttpRequest { method: "POST", path: path.to_owned(), headers: vec![], body: body.to_owned() }
 }
 
-pub fn get(path: &str) -> Ask {
-    Ask { method: "GET", path: path.to_owned(), headers: vec![], body: String::new() }
+pub fn get(path: &str) -> HttpRequest {
+    HttpRequest { method: "GET", path: path.to_owned(), headers: vec![], body: String::new() }
 }
 
-impl Ask {
-    pub fn method(mut self, method: &'static str) -> Ask {
+impl HttpRequest {
+    pub fn method(mut self, method: &'static str) -> HttpRequest {
         self.method = method;
         self
     }
 
-    pub fn header(mut self, name: &'static str, value: &str) -> Ask {
+    pub fn header(mut self, name: &'static str, value: &str) -> HttpRequest {
         self.headers.push((name, value.to_owned()));
         self
     }
@@ -74,17 +74,17 @@ pub struct Reply {
 
 /// A complete response.
 #[derive(Clone, Debug)]
-pub struct Answer {
+pub struct HttpResponse {
     pub status: u16,
     pub headers: Vec<(String, String)>,
     pub body: String,
 }
 
 /// Sends a request on a new connection and waits for the response headers.
-pub fn send(url: &str, ask: &Ask) -> Reply {
+pub fn send(url: &str, ask: &HttpRequest) -> Reply {
     let address = url.trim_start_matches("http://");
     let mut socket = TcpStream::connect(address).unwrap();
-    socket.set_read_timeout(Some(ANSWER_TIME)).unwrap();
+    socket.set_read_timeout(Some(RESPONSE_TIMEOUT)).unwrap();
     let mut head = format!("{} {} HTTP/1.1\r\nConnection: close\r\n", ask.method, ask.path);
     if !ask.headers.iter().any(|(name, _)| *name == "Host") {
         head.push_str(&format!("Host: {address}\r\n"));
@@ -110,7 +110,7 @@ pub fn send(url: &str, ask: &Ask) -> Reply {
         let Some((name, value)) = line.trim_end().split_once(':') else { break };
         headers.push((name.to_ascii_lowercase(), value.trim().to_owned()));
     }
-    let find = |wanted: &str| headers.iter().find(|(name, _)| name == wanted);
+    let find = |expected: &str| headers.iter().find(|(name, _)| name == expected);
     let is_chunked = find("transfer-encoding").is_some();
     let length = find("content-length").and_then(|(_, value)| value.parse().ok());
     Reply { status, is_chunked, length, headers, reader }
@@ -144,29 +144,29 @@ impl Reply {
     }
 
     /// Reads the rest of the response.
-    pub fn finish(mut self) -> Answer {
+    pub fn finish(mut self) -> HttpResponse {
         let mut body = String::new();
         while let Some(chunk) = self.chunk() {
             body.push_str(&chunk);
         }
-        Answer { status: self.status, headers: self.headers, body }
+        HttpResponse { status: self.status, headers: self.headers, body }
     }
 }
 
 /// Sends a request and reads the whole response.
-pub fn ask(url: &str, ask: &Ask) -> Answer {
+pub fn ask(url: &str, ask: &HttpRequest) -> HttpResponse {
     send(url, ask).finish()
 }
 
-impl Answer {
+impl HttpResponse {
     /// The status, relevant headers and body, with cluster-specific values masked.
     pub fn seen(&self) -> String {
-        format!("{}\n{}\n{}", self.status, headers_seen(&self.headers), mask(&self.body))
+        format!("{}\n{}\n{}", self.status, normalized_headers(&self.headers), mask(&self.body))
     }
 }
 
 /// The relevant headers, one per line.
-pub fn headers_seen(headers: &[(String, String)]) -> String {
+pub fn normalized_headers(headers: &[(String, String)]) -> String {
     let mut found: Vec<String> = headers
         .iter()
         .filter(|(name, _)| COMPARED.contains(&name.as_str()))

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 const NAME: &str = "etcd_server_request_duration_seconds_count";
 
 /// Requests of all kinds, both valid and rejected.
-const ASKED: &[(&str, &str)] = &[
+const REQUESTS: &[(&str, &str)] = &[
     ("/v3/kv/put", r#"{"key":"Zm9v","value":"YmFy"}"#),
     ("/v3/kv/put", r#"{"value":"YmFy"}"#),
     ("/v3/kv/put", r#"{"key":"Zm9v","lease":"77"}"#),
@@ -70,12 +70,12 @@ fn series(url: &str) -> BTreeMap<String, f64> {
 /// Each request updates the same series as in etcd.
 #[test]
 fn requests_are_measured_as_by_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &["--bcrypt-cost=4"]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &["--bcrypt-cost=4"]);
     let urls = [&ours, &etcd].map(|cluster| cluster.members[0].client_url.clone());
     let mut before = [series(&urls[0]), series(&urls[1])];
     let mut differences = Vec::new();
-    for (path, body) in ASKED {
+    for (path, body) in REQUESTS {
         let moved = [0_usize, 1].map(|n| {
             ask(&urls[n], &post(path, body));
             let now = series(&urls[n]);

@@ -1,20 +1,20 @@
 //! Gateway streams over HTTP: they are flushed line by line, and either side can end them.
 
 use super::gateway::both;
-use super::raw::{ask, headers_seen, mask, post, send};
+use super::raw::{ask, mask, normalized_headers, post, send};
 use std::time::{Duration, Instant};
 
 /// A watch delivers past and new events as in etcd, flushing each line immediately.
 #[test]
 fn watch_equals_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let seen = |url: &str| {
         let put = |body: &str| assert_eq!(ask(url, &post("/v3/kv/put", body)).status, 200);
         put(r#"{"key":"Zm9v","value":"MQ=="}"#);
         let create = r#"{"create_request":{"key":"Zm9v","start_revision":"1","prev_kv":true}}"#;
         let mut watch = send(url, &post("/v3/watch", create));
-        let mut lines = vec![watch.status.to_string(), headers_seen(&watch.headers)];
+        let mut lines = vec![watch.status.to_string(), normalized_headers(&watch.headers)];
         lines.extend(watch.lines(2));
         put(r#"{"key":"Zm9v","value":"Mg=="}"#);
         lines.extend(watch.lines(1));
@@ -27,9 +27,9 @@ fn watch_equals_etcds() {
 
 /// Covers a compacted revision, an empty range and a negative revision.
 #[test]
-fn refused_watches_equal_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+fn rejected_watches_match_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let seen = |url: &str| {
         for value in ["MQ==", "Mg=="] {
             let put = format!(r#"{{"key":"Zm9v","value":"{value}"}}"#);
@@ -53,11 +53,11 @@ fn refused_watches_equal_etcds() {
 
 /// A snapshot through the gateway is a bbolt file followed by its SHA-256.
 #[test]
-fn snapshot_is_whole() {
+fn snapshot_is_complete() {
     use base64::Engine as _;
     use sha2::{Digest, Sha256};
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, _etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, _etcd) = both(dir.path(), &[]);
     let url = &ours.members[0].client_url;
     let mut stream = send(url, &post("/v3/maintenance/snapshot", "{}"));
     let (mut text, mut file) = (String::new(), Vec::new());
@@ -78,8 +78,8 @@ fn snapshot_is_whole() {
 /// A watcher is removed when its client disconnects.
 #[test]
 fn killed_clients_leave_nothing() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, _etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, _etcd) = both(dir.path(), &[]);
     let url = &ours.members[0].client_url;
     let watchers = || {
         let text = ask(url, &super::raw::get("/metrics")).body;

@@ -32,8 +32,8 @@ async fn next(socket: &mut WebSocketStream<TcpStream>) -> String {
 /// One socket carries several watchers, their events, and the cancelling of one of them.
 #[tokio::test(flavor = "multi_thread")]
 async fn watch_over_a_websocket_equals_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let mut seen = Vec::new();
     for url in [&ours.members[0].client_url, &etcd.members[0].client_url] {
         let mut socket = open(url, "/v3/watch").await;
@@ -61,8 +61,8 @@ async fn watch_over_a_websocket_equals_etcds() {
 /// A keep-alive stream renews once per request.
 #[tokio::test(flavor = "multi_thread")]
 async fn keep_alive_over_a_websocket_equals_etcds() {
-    let folder = tempfile::tempdir().unwrap();
-    let (ours, etcd) = both(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let (ours, etcd) = both(dir.path(), &[]);
     let mut seen = Vec::new();
     for url in [&ours.members[0].client_url, &etcd.members[0].client_url] {
         let (target, grant) = (url.clone(), post("/v3/lease/grant", r#"{"TTL":1000,"ID":7}"#));
