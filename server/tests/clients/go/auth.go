@@ -1,6 +1,6 @@
 package main
 
-// Users, roles and permissions, by password and by the CommonName of a certificate.
+// Authentication by password and by certificate CommonName: users, roles and permissions.
 
 import (
 	"fmt"
@@ -11,7 +11,7 @@ import (
 )
 
 var authChecks = []check{
-	{"auth/set-up", authSetUp}, {"auth/enabled", authEnabled}, {"auth/rights", authRights}, {"auth/changes", authChanges},
+	{"auth/set-up", authSetUp}, {"auth/enabled", authEnabled}, {"auth/rights", authPermissions}, {"auth/changes", authChanges},
 	{"auth/names", authNames}, {"auth/disabled", authDisabled},
 }
 
@@ -33,39 +33,39 @@ func authSetUp(s *suite) string {
 	}
 	grant("au/", clientv3.GetPrefixRangeEnd("au/"), clientv3.PermissionType(clientv3.PermReadWrite))
 	grant("ro", "", clientv3.PermissionType(clientv3.PermRead))
-	var rights []string
+	var permissions []string
 	for _, right := range got(s.client.RoleGet(s.ctx, "alice's")).Perm {
-		rights = append(rights, fmt.Sprintf("%s %s-%s", right.PermType, right.Key, right.RangeEnd))
+		permissions = append(permissions, fmt.Sprintf("%s %s-%s", right.PermType, right.Key, right.RangeEnd))
 	}
 	users, roles := got(s.client.UserList(s.ctx)).Users, got(s.client.RoleList(s.ctx)).Roles
 	alice := got(s.client.UserGet(s.ctx, "alice")).Roles
 	_, off := s.client.Authenticate(s.ctx, "alice", "alice's word")
-	// A stream that was opened before, by the certificate of root, is root's afterwards.
-	root := s.byRoot()
+	// A stream opened with root's certificate before auth is enabled must act as root afterwards.
+	root := s.rootClient()
 	defer root.Close()
 	next(s, root.Watch(s.ctx, "before", clientv3.WithCreatedNotify()))
 	got(s.client.AuthEnable(s.ctx))
-	// A read that waited at a member that is behind is judged by what the member has learnt meanwhile.
-	_, stranger := s.client.Get(s.ctx, "au/a")
-	want("a stranger's refusal", stranger, rpctypes.ErrPermissionDenied)
-	// A write is judged by what its member knew when it came, in etcd too.
+	// A read that waits on a lagging member is authorized against the auth state after the member has caught up.
+	_, unknownUser := s.client.Get(s.ctx, "au/a")
+	want("error for an unknown user", unknownUser, rpctypes.ErrPermissionDenied)
+	// A write is authorized against the member's auth state when the request arrives, as in etcd.
 	s.until("root writes", func() bool { _, err := root.Put(s.ctx, "by root", "1"); return err == nil })
 	after := next(s, root.Watch(s.ctx, "after", clientv3.WithCreatedNotify()))
 	want("created", fmt.Sprint(after.Created, after.Err()), "true <nil>")
 	return strings.Join([]string{refused(early), refused(twice), refused(nameless), refused(again), refused(unknown),
-		strings.Join(rights, ","), fmt.Sprint(users, roles, alice), refused(off)}, "; ")
+		strings.Join(permissions, ","), fmt.Sprint(users, roles, alice), refused(off)}, "; ")
 }
 
-// byRoot is a client that may do everything, by its certificate.
-func (s *suite) byRoot() *clientv3.Client { return s.connect(s.root, "", "") }
+// rootClient returns a client that authenticates as root with a certificate.
+func (s *suite) rootClient() *clientv3.Client { return s.connect(s.root, "", "") }
 
-// settle waits until all members have what is committed: one that is behind judges by the rights it knows, and its
-// answer "revision of auth store is old" is for the caller to try again.
+// settle waits until all members have applied the committed entries. A lagging member checks stale permissions, or returns
+// "revision of auth store is old", which the caller would have to retry.
 func (s *suite) settle() {
 	for _, endpoint := range s.endpoints {
 		one := *s
 		one.endpoints = []string{endpoint}
-		root := one.byRoot()
+		root := one.rootClient()
 		got(root.Get(s.ctx, "none"))
 		root.Close()
 	}
@@ -79,7 +79,7 @@ func authEnabled(s *suite) string {
 	root := s.connect(s.machine, "root", "root's word")
 	defer root.Close()
 	got(root.Put(s.ctx, "anywhere", "1"))
-	byName := s.byRoot()
+	byName := s.rootClient()
 	defer byName.Close()
 	answer := got(byName.Get(s.ctx, "anywhere"))
 	want("the library's own error", nobody, rpctypes.ErrPermissionDenied)
@@ -87,10 +87,10 @@ func authEnabled(s *suite) string {
 		string(valueOf(answer))}, "; ")
 }
 
-func authRights(s *suite) string {
+func authPermissions(s *suite) string {
 	alice := s.connect(s.machine, "alice", "alice's word")
 	defer alice.Close()
-	root := s.byRoot()
+	root := s.rootClient()
 	defer root.Close()
 	got(alice.Put(s.ctx, "au/a", "1"))
 	got(alice.Get(s.ctx, "au/", clientv3.WithPrefix()))
@@ -117,8 +117,8 @@ func authRights(s *suite) string {
 	got(root.Put(s.ctx, "secret", "1", clientv3.WithLease(lease.ID)))
 	_, err = alice.Revoke(s.ctx, lease.ID)
 	try("revoke", err)
-	// The library ends the channel with the error, or, when its stream is torn down first, without it; and a member of
-	// etcd that is behind may not know the token yet.
+	// The library normally delivers the error before it closes the channel, but not if the stream is torn down first. Also, a
+	// lagging etcd member may not know the token yet.
 	if denied, isOpen := <-alice.Watch(s.ctx, "secret"); isOpen {
 		refused(denied.Err())
 	}
@@ -133,11 +133,11 @@ func authRights(s *suite) string {
 	return strings.Join(texts, "; ")
 }
 
-// Rights and passwords change while a client is there; its token is made anew by the library.
+// Changes permissions and passwords while a client is connected. The library must refresh its token.
 func authChanges(s *suite) string {
 	alice := s.connect(s.machine, "alice", "alice's word")
 	defer alice.Close()
-	root := s.byRoot()
+	root := s.rootClient()
 	defer root.Close()
 	got(alice.Put(s.ctx, "au/a", "2"))
 	got(root.RoleRevokePermission(s.ctx, "alice's", "au/", clientv3.GetPrefixRangeEnd("au/")))
@@ -165,22 +165,22 @@ func authChanges(s *suite) string {
 	return strings.Join([]string{refused(lost), refused(old), refused(roleless), refused(noRole), refused(noUser), refused(last)}, "; ")
 }
 
-// A certificate's name is a user, and what a password says goes before it.
+// A certificate's CommonName identifies a user. Password authentication takes precedence over it.
 func authNames(s *suite) string {
-	root := s.byRoot()
+	root := s.rootClient()
 	defer root.Close()
-	_, stranger := s.client.Get(s.ctx, "au/a")
+	_, unknownUser := s.client.Get(s.ctx, "au/a")
 	got(root.UserAddWithOptions(s.ctx, "machine", "", &clientv3.UserAddOptions{NoPassword: true}))
 	_, poor := s.client.Get(s.ctx, "au/a")
 	got(root.UserGrantRole(s.ctx, "machine", "root"))
 	s.settle()
 	got(s.client.Put(s.ctx, "au/a", "5"))
 	status := got(s.client.UserList(s.ctx)).Users
-	return strings.Join([]string{refused(stranger), refused(poor), fmt.Sprint(status)}, "; ")
+	return strings.Join([]string{refused(unknownUser), refused(poor), fmt.Sprint(status)}, "; ")
 }
 
 func authDisabled(s *suite) string {
-	root := s.byRoot()
+	root := s.rootClient()
 	defer root.Close()
 	got(root.AuthDisable(s.ctx))
 	s.put("open", "again")

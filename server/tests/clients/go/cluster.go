@@ -1,6 +1,6 @@
 package main
 
-// Members: listed, added as learner and as voter, changed, removed.
+// Membership: list, add (as learner and as voter), update and remove.
 
 import (
 	"fmt"
@@ -21,7 +21,7 @@ func memberList(s *suite) string {
 	return fmt.Sprintf("%d %v", len(answer.Members), len(strings.Join(names, "")))
 }
 
-// retried asks again while members hold the cluster for unhealthy: they do so for seconds after a start.
+// retried retries the call while members consider the cluster unhealthy, which lasts a few seconds after startup.
 func retried[T any](s *suite, call func() (T, error)) T {
 	var value T
 	s.until("the cluster is healthy", func() bool {
@@ -43,15 +43,15 @@ func learner(s *suite) string {
 	_, promoted := s.client.MemberPromote(s.ctx, id)
 	_, second := s.client.MemberAddAsLearner(s.ctx, []string{"https://127.0.0.1:2"})
 	got(s.client.MemberUpdate(s.ctx, id, []string{"https://127.0.0.1:3", "https://127.0.0.1:4"}))
-	var story string
+	var summary string
 	for _, member := range got(s.client.MemberList(s.ctx)).Members {
 		if member.ID == id {
-			story = fmt.Sprintf("%v %q %v %v", member.IsLearner, member.Name, member.PeerURLs, member.ClientURLs)
+			summary = fmt.Sprintf("%v %q %v %v", member.IsLearner, member.Name, member.PeerURLs, member.ClientURLs)
 		}
 	}
 	removed := got(s.client.MemberRemove(s.ctx, id))
 	return fmt.Sprintf("%v %d; %s; %s; %s; %d", added.Member.IsLearner, len(added.Members), refused(promoted),
-		refused(second), story, len(removed.Members))
+		refused(second), summary, len(removed.Members))
 }
 
 func memberRefusals(s *suite) string {

@@ -1,6 +1,6 @@
 package main
 
-// The package concurrency: sessions, mutexes, elections and software transactional memory.
+// The concurrency package: sessions, mutexes, elections and software transactional memory.
 
 import (
 	"context"
@@ -27,7 +27,7 @@ func sessions(s *suite) string {
 	left := got(s.client.TimeToLive(s.ctx, one.Lease()))
 	lease := got(s.client.Grant(s.ctx, 30))
 	two := s.session(concurrency.WithLease(lease.ID))
-	want("lease of our own", two.Lease(), lease.ID)
+	want("custom lease", two.Lease(), lease.ID)
 	must(one.Close())
 	closed(s, one.Done())
 	two.Orphan()
@@ -37,7 +37,7 @@ func sessions(s *suite) string {
 	return fmt.Sprint(left.GrantedTTL, got(s.client.TimeToLive(s.ctx, one.Lease())).TTL)
 }
 
-// Ten sessions each raise a number under one lock: none is lost, and never are two inside.
+// Ten sessions increment a counter under one lock. No increment may be lost, and only one session may hold the lock.
 func mutexes(s *suite) string {
 	var inside int
 	var wait sync.WaitGroup
@@ -94,7 +94,7 @@ func tryLock(s *suite) string {
 	return taken
 }
 
-// A lock whose session ends passes on by itself.
+// The lock passes to the next waiter when the holder's session ends.
 func lockLost(s *suite) string {
 	one, two := s.session(), s.session()
 	defer two.Close()
@@ -129,24 +129,24 @@ func election(s *suite) string {
 	defer cancel()
 	seen := second.Observe(ctx)
 	must(first.Campaign(s.ctx, "one"))
-	story := string(valueOf(observed(next(s, seen))))
+	summary := string(valueOf(observed(next(s, seen))))
 	must(first.Proclaim(s.ctx, "one again"))
-	story += ", " + string(valueOf(observed(next(s, seen))))
+	summary += ", " + string(valueOf(observed(next(s, seen))))
 	elected := make(chan error, 1)
 	go func() { elected <- second.Campaign(s.ctx, "two") }()
 	s.until("the second waits", func() bool { return s.get("ce", clientv3.WithPrefix()).Count == 2 })
 	leader := got(first.Leader(s.ctx))
-	story += "; leads " + string(valueOf(leader))
+	summary += "; leads " + string(valueOf(leader))
 	resumed := concurrency.ResumeElection(one, "ce", first.Key(), first.Rev())
 	must(resumed.Resign(s.ctx))
 	must(next(s, elected))
-	story += ", " + string(valueOf(observed(next(s, seen))))
+	summary += ", " + string(valueOf(observed(next(s, seen))))
 	late := first.Proclaim(s.ctx, "late")
 	must(second.Resign(s.ctx))
-	return refused(nobody) + "; " + story + "; " + refused(late)
+	return refused(nobody) + "; " + summary + "; " + refused(late)
 }
 
-// Money moves between accounts, many at a time, under every isolation.
+// Transfers money between accounts concurrently, at every isolation level.
 func stm(s *suite) string {
 	levels := []concurrency.Isolation{concurrency.SerializableSnapshot, concurrency.Serializable,
 		concurrency.RepeatableReads}
@@ -177,7 +177,7 @@ func stm(s *suite) string {
 		}
 	}
 	got(concurrency.NewSTM(s.client, func(txn concurrency.STM) error {
-		want("revision is told", txn.Rev("stm/1") > 0, true)
+		want("revision is reported", txn.Rev("stm/1") > 0, true)
 		txn.Del("stm/0")
 		return nil
 	}, concurrency.WithIsolation(concurrency.ReadCommitted)))

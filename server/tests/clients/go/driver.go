@@ -1,7 +1,7 @@
 package main
 
-// What a client cannot do itself: the test that started this program kills and starts members, and has real etcd's
-// tools restore a snapshot. A line `ask WHAT` is answered by one line.
+// Requests to the test harness, which kills and starts members and restores snapshots with upstream etcd's tools. The
+// program prints `ask REQUEST` and reads a one-line response.
 
 import (
 	"bufio"
@@ -25,11 +25,11 @@ func (d *driver) ask(what string) string {
 	return answer
 }
 
-// kill is kill -9, and the process is gone when it returns.
+// kill sends SIGKILL to the member and returns after the process has exited.
 func (d *driver) kill(endpoint string) { d.ask("kill " + endpoint) }
 
-// start returns when the member serves again.
+// start returns when the member serves requests again.
 func (d *driver) start(endpoint string) { d.ask("start " + endpoint) }
 
-// restore gives the URL of a fresh real etcd on what real etcdutl made of the snapshot.
+// restore restores the snapshot with upstream etcdutl, starts a new etcd on it, and returns its URL.
 func (d *driver) restore(file string) string { return d.ask("restore " + file) }

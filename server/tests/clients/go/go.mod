@@ -1,5 +1,5 @@
-// Programs of etcd's users, written with Go's clientv3 3.7.4, that the test beside this folder runs against Quorate and
-// against real etcd. `old.mod` builds the same sources with clientv3 3.5.0. Nothing in the workspace links against it.
+// A client program that uses Go's clientv3 3.7.4. The tests in the parent directory run it against Quorate and upstream
+// etcd. `old.mod` builds the same sources with clientv3 3.5.0. Nothing in the workspace links against it.
 module quorate/tests/clients
 
 go 1.26.0

@@ -1,6 +1,6 @@
 package main
 
-// What comes with clientv3 beside the calls themselves: namespaces, mirrors, leasing, ordering, naming, recipes.
+// The helper packages of clientv3: namespace, mirror, leasing, ordering, naming and recipes.
 
 import (
 	"context"
@@ -41,12 +41,12 @@ func namespaces(s *suite) string {
 	outside := s.get("ns/", clientv3.WithPrefix())
 	got(lessor.Revoke(s.ctx, lease.ID))
 	got(kv.Delete(s.ctx, "b"))
-	return fmt.Sprintf("%s; %s; %s; %s", toldEvents(events, base), told(inside.Kvs, base), told(outside.Kvs, base), keys)
+	return fmt.Sprintf("%s; %s; %s; %s", formatEvents(events, base), formatKVs(inside.Kvs, base), formatKVs(outside.Kvs, base), keys)
 }
 
 func mirrors(s *suite) string {
 	base := s.revision()
-	// More than one page of the mirror's thousand.
+	// Write more keys than the mirror's page size of 1,000.
 	for n := range 30 {
 		var operations []clientv3.Op
 		for m := range 100 {
@@ -68,7 +68,7 @@ func mirrors(s *suite) string {
 	}
 	updates := syncer.SyncUpdates(ctx)
 	s.put("mi/new", "1")
-	events := toldEvents(s.events(updates, 1), base)
+	events := formatEvents(s.events(updates, 1), base)
 	cancel()
 	s.clear("mi/")
 	return fmt.Sprintf("%d in %d; %s", count, pages, events)
@@ -85,7 +85,7 @@ func leasings(s *suite) string {
 	s.put("leased", "1")
 	got(one.Get(s.ctx, "leased"))
 	cached := got(one.Get(s.ctx, "leased"))
-	// The other one has to take the lease away before it may write.
+	// The second client must revoke the first client's ownership of the key before it can write.
 	got(two.Put(s.ctx, "leased", "2"))
 	after := got(one.Get(s.ctx, "leased"))
 	txn := got(one.Txn(s.ctx).If(clientv3.Compare(clientv3.Value("leased"), "=", "2")).Then(clientv3.OpPut("leased", "3")).Commit())
@@ -117,7 +117,7 @@ func namings(s *suite) string {
 		endpoints.NewDeleteUpdateOpts("service/echo/1"),
 	}))
 	second := next(s, watch)
-	// The library lists serializably: a member may be behind.
+	// The library lists with a serializable read, so a lagging member may return stale data.
 	s.until("the member has the update", func() bool {
 		list := got(manager.List(s.ctx))
 		return len(list) == 1 && list["service/echo/2"].Addr == "10.0.0.2:80"
@@ -127,22 +127,22 @@ func namings(s *suite) string {
 
 func queues(s *suite) string {
 	queue := recipe.NewQueue(s.client, "qu")
-	for _, word := range []string{"a", "b"} {
-		must(queue.Enqueue(word))
+	for _, part := range []string{"a", "b"} {
+		must(queue.Enqueue(part))
 	}
 	waiting := make(chan string, 1)
-	words := []string{got(queue.Dequeue()), got(queue.Dequeue())}
+	parts := []string{got(queue.Dequeue()), got(queue.Dequeue())}
 	go func() { waiting <- got(queue.Dequeue()) }()
 	must(queue.Enqueue("c"))
-	words = append(words, next(s, waiting))
+	parts = append(parts, next(s, waiting))
 	priority := recipe.NewPriorityQueue(s.client, "pq")
-	for n, word := range []string{"last", "first", "middle"} {
-		must(priority.Enqueue(word, uint16([]int{9, 1, 5}[n])))
+	for n, part := range []string{"last", "first", "middle"} {
+		must(priority.Enqueue(part, uint16([]int{9, 1, 5}[n])))
 	}
 	for range 3 {
-		words = append(words, got(priority.Dequeue()))
+		parts = append(parts, got(priority.Dequeue()))
 	}
-	return strings.Join(words, " ")
+	return strings.Join(parts, " ")
 }
 
 func barriers(s *suite) string {
@@ -153,7 +153,7 @@ func barriers(s *suite) string {
 	taken := barrier.Hold()
 	must(barrier.Release())
 	must(next(s, passed))
-	// Nobody enters before all three are there.
+	// No client may enter until all three have arrived.
 	for range 3 {
 		session := s.session()
 		defer session.Close()
@@ -191,7 +191,7 @@ func rwmutex(s *suite) string {
 func utils(s *suite) string {
 	create := s.client.Txn(s.ctx).If(clientv3util.KeyMissing("ut")).Then(clientv3.OpPut("ut", "1"))
 	first := got(create.Commit()).Succeeded
-	// With a get: a transaction without operations is answered by any member from what it has.
+	// Include a Get, because any member serves a transaction without operations from its local state.
 	exists := got(s.client.Txn(s.ctx).If(clientv3util.KeyExists("ut")).Then(clientv3.OpGet("ut")).Commit()).Succeeded
 	must(s.client.Sync(s.ctx))
 	synced := s.client.Endpoints()

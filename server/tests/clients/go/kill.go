@@ -1,7 +1,7 @@
 package main
 
-// The member that a client is connected to dies by kill -9: watches resume without a gap or a repeat, leases are kept,
-// locks stay locked, calls go on.
+// Kills the member that a client is connected to with SIGKILL. Watches must resume without gaps or duplicates, leases and
+// locks must survive, and requests must continue.
 
 import (
 	"context"
@@ -13,7 +13,7 @@ import (
 
 var killChecks = []check{{"kill/watch", killWatched}, {"kill/leader", killLeader}}
 
-// url is where the member with this id answers.
+// url returns the client URL of the member with this ID.
 func (s *suite) url(id uint64) string {
 	for _, member := range got(s.client.MemberList(s.ctx)).Members {
 		if member.ID == id {
@@ -23,15 +23,15 @@ func (s *suite) url(id uint64) string {
 	panic("a member that is not in the list has answered")
 }
 
-// survive kills a member and writes on; what the watch tells must be what was written. Each check has keys of its own:
-// a watch without a revision may begin before the last delete of another, at a member that is behind.
+// survive kills a member, keeps writing, and checks that the watch delivers exactly those writes. Each check uses a separate
+// prefix: on a lagging member, a watch without a start revision may see the previous check's last delete.
 func survive(s *suite, client *clientv3.Client, watch clientv3.WatchChan, prefix, victim string) string {
 	session := got(concurrency.NewSession(client, concurrency.WithTTL(30), concurrency.WithContext(s.ctx)))
 	mutex := concurrency.NewMutex(session, prefix+"lock")
 	must(mutex.Lock(s.ctx))
 	write := func(from, to int) {
 		for n := from; n < to; n++ {
-			// A write during the kill may have taken place though its answer was lost: by a create it cannot happen twice.
+			// A write may have been applied even if its response was lost. A create-only transaction makes the retry idempotent.
 			key := fmt.Sprintf("%sw/%03d", prefix, n)
 			s.until("a write is answered", func() bool {
 				_, err := client.Txn(s.ctx).If(clientv3.Compare(clientv3.Version(key), "=", 0)).Then(clientv3.OpPut(key, "")).Commit()
@@ -43,10 +43,10 @@ func survive(s *suite, client *clientv3.Client, watch clientv3.WatchChan, prefix
 	s.driver.kill(victim)
 	write(20, 40)
 	events := s.events(watch, 40)
-	story := toldEvents(events, s.revision())
+	summary := formatEvents(events, s.revision())
 	for n, event := range events {
-		want("event of "+story, string(event.Kv.Key), fmt.Sprintf("%sw/%03d", prefix, n))
-		want("order of "+story, n == 0 || event.Kv.ModRevision > events[n-1].Kv.ModRevision, true)
+		want("event of "+summary, string(event.Kv.Key), fmt.Sprintf("%sw/%03d", prefix, n))
+		want("order of "+summary, n == 0 || event.Kv.ModRevision > events[n-1].Kv.ModRevision, true)
 	}
 	s.until("the lock is asked for", func() bool {
 		answer, err := client.Txn(s.ctx).If(mutex.IsOwner()).Commit()
@@ -78,7 +78,7 @@ func killLeader(s *suite) string {
 	defer cancel()
 	watch := client.Watch(ctx, "kill/b/w/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	next(s, watch)
-	// A member that has just come back may not know yet.
+	// A member that has just restarted may not know the leader yet.
 	var leader uint64
 	s.until("the leader is known", func() bool {
 		leader = got(client.Status(s.ctx, s.endpoints[0])).Leader

@@ -1,8 +1,8 @@
 package main
 
-// The requests of a Kubernetes API server, in the exact shapes of its storage layer: compare on ModRevision, one
-// operation per branch, pages of a list at one revision, watches with prev_kv and asked-for progress, and the agreement
-// of several servers on one compaction.
+// The exact requests of the Kubernetes API server's storage layer: transactions that compare ModRevision and have one
+// operation per branch, paginated lists at a fixed revision, watches with prev_kv and progress requests, and compaction
+// coordinated between several API servers.
 
 import (
 	"context"
@@ -19,7 +19,7 @@ var kubernetesChecks = []check{
 	{"kubernetes/compaction", k8sCompaction},
 }
 
-// optimistic is create (revision 0), update, or delete.
+// optimistic performs a conditional create (revision 0), update or delete.
 func (s *suite) optimistic(key string, revision int64, then clientv3.Op, getsOnFailure bool) *clientv3.TxnResponse {
 	txn := s.client.KV.Txn(s.ctx).If(clientv3.Compare(clientv3.ModRevision(key), "=", revision)).Then(then)
 	if getsOnFailure {
@@ -34,7 +34,7 @@ func (s *suite) create(key, value string, options ...clientv3.OpOption) int64 {
 	return answer.Header.Revision
 }
 
-// A server starts: is etcd healthy, which features has it, where are we.
+// The startup requests of an API server: health check, feature detection and current revision.
 func k8sStart(s *suite) string {
 	health := s.get("/registry/health")
 	version := got(s.client.Status(s.ctx, s.endpoints[0])).Version
@@ -55,7 +55,7 @@ func k8sObjects(s *suite) string {
 	past := s.get(key, clientv3.WithLimit(1), clientv3.WithRev(created))
 	deleted := s.optimistic(key, updated.Header.Revision, clientv3.OpDelete(key), true)
 	want("deleted", deleted.Succeeded, true)
-	return fmt.Sprintf("%s; %s; %d %d", told(one.Kvs, base), told(past.Kvs, base),
+	return fmt.Sprintf("%s; %s; %d %d", formatKVs(one.Kvs, base), formatKVs(past.Kvs, base),
 		deleted.Responses[0].GetResponseDeleteRange().Deleted, deleted.Header.Revision-base)
 }
 
@@ -69,12 +69,12 @@ func k8sConflict(s *suite) string {
 	none := s.optimistic(key+"x", 5, clientv3.OpPut(key+"x", "2"), true)
 	want("revision stands still", none.Header.Revision, created)
 	return fmt.Sprintf("%v %d; %v %s; %v %s; %v %d", again.Succeeded, len(again.Responses),
-		stale.Succeeded, told(stale.Responses[0].GetResponseRange().Kvs, base),
-		gone.Succeeded, told(gone.Responses[0].GetResponseRange().Kvs, base),
+		stale.Succeeded, formatKVs(stale.Responses[0].GetResponseRange().Kvs, base),
+		gone.Succeeded, formatKVs(gone.Responses[0].GetResponseRange().Kvs, base),
 		none.Succeeded, len(none.Responses[0].GetResponseRange().Kvs))
 }
 
-// Pages at the revision of the first one, while objects come and go.
+// Lists all pages at the revision of the first page, while objects are created and deleted.
 func k8sList(s *suite) string {
 	prefix := "/registry/configmaps/"
 	for n := range 25 {
@@ -103,7 +103,8 @@ func k8sList(s *suite) string {
 	return fmt.Sprintf("%s; now %d", strings.Join(pages, "; "), count.Count)
 }
 
-// The watch cache: a list, a watch from its revision, bookmarks by progress, and consistent reads by asked-for progress.
+// The watch cache lists, then watches from the list's revision. It uses progress notifications for bookmarks and progress
+// requests for consistent reads.
 func k8sWatch(s *suite) string {
 	prefix := "/registry/secrets/"
 	s.create(prefix+"a", "1")
@@ -120,7 +121,7 @@ func k8sWatch(s *suite) string {
 	events := s.events(watch, 3)
 	must(watcher.RequestProgress(ctx))
 	latest := s.create("/registry/other/a", "1")
-	// Revisions never go back, and progress comes to what was written elsewhere.
+	// Revisions must never decrease, and progress must reach the revision of writes outside the watched range.
 	var seen int64
 	for seen < latest {
 		answer := next(s, watch)
@@ -132,11 +133,11 @@ func k8sWatch(s *suite) string {
 			must(watcher.RequestProgress(ctx))
 		}
 	}
-	return toldEvents(events, base)
+	return formatEvents(events, base)
 }
 
 func k8sLeases(s *suite) string {
-	// Events hang on a lease, many on one.
+	// Many Kubernetes events share one lease.
 	lease := got(s.client.Grant(s.ctx, 3600))
 	for n := range 5 {
 		s.create(fmt.Sprintf("/registry/events/default/%d", n), "e", clientv3.WithLease(lease.ID))
@@ -145,7 +146,7 @@ func k8sLeases(s *suite) string {
 	return fmt.Sprint(s.get("/registry/events/", clientv3.WithPrefix(), clientv3.WithCountOnly()).Count)
 }
 
-// Each server tries to write the time and revision of the next compaction; who succeeds compacts at the last revision.
+// Each API server tries to write the time and revision of the next compaction. The winner compacts at the previous revision.
 func (s *suite) compactRound(time, revision int64) (int64, int64, error) {
 	const key = "compact_rev_key"
 	answer := got(s.client.KV.Txn(s.ctx).If(clientv3.Compare(clientv3.Version(key), "=", time)).Then(

@@ -1,6 +1,6 @@
 package main
 
-// Put, get, range, txn, delete, compact, and what is refused.
+// Put, get, range, txn, delete, compact, and rejected requests.
 
 import (
 	"context"
@@ -19,17 +19,17 @@ var kvChecks = []check{
 	{"kv/refused", refusals}, {"kv/cancelled", cancelled},
 }
 
-// told writes keys with everything that is the same in every run.
-func told(kvs []*mvccpb.KeyValue, base int64) string {
-	var words []string
+// formatKVs formats key-value pairs deterministically, with revisions relative to base.
+func formatKVs(kvs []*mvccpb.KeyValue, base int64) string {
+	var parts []string
 	for _, kv := range kvs {
-		words = append(words, fmt.Sprintf("%s=%s/c%+d/m%+d/v%d", kv.Key, kv.Value,
+		parts = append(parts, fmt.Sprintf("%s=%s/c%+d/m%+d/v%d", kv.Key, kv.Value,
 			kv.CreateRevision-base, kv.ModRevision-base, kv.Version))
 	}
-	return strings.Join(words, " ")
+	return strings.Join(parts, " ")
 }
 
-// revision is the store's now.
+// revision returns the store's current revision.
 func (s *suite) revision() int64 {
 	return got(s.client.Get(s.ctx, "none")).Header.Revision
 }
@@ -59,7 +59,7 @@ func putGet(s *suite) string {
 	if h := answer.Header; h.ClusterId == 0 || h.MemberId == 0 || h.RaftTerm == 0 {
 		panic(fmt.Sprintf("header %v", h))
 	}
-	return told(s.get("kv/a").Kvs, base) + "; before: " + told(old.Kvs, base)
+	return formatKVs(s.get("kv/a").Kvs, base) + "; before: " + formatKVs(old.Kvs, base)
 }
 
 func putOptions(s *suite) string {
@@ -76,7 +76,7 @@ func putOptions(s *suite) string {
 	_, ignored := s.client.Put(s.ctx, "po/none", "", clientv3.WithIgnoreValue())
 	_, unknown := s.client.Put(s.ctx, "po/b", "", clientv3.WithLease(4711))
 	got(s.client.Revoke(s.ctx, lease.ID))
-	return told([]*mvccpb.KeyValue{second.PrevKv, third.PrevKv}, base) + "; " + refused(ignored) + "; " + refused(unknown)
+	return formatKVs([]*mvccpb.KeyValue{second.PrevKv, third.PrevKv}, base) + "; " + refused(ignored) + "; " + refused(unknown)
 }
 
 func ranges(s *suite) string {
@@ -99,7 +99,7 @@ func ranges(s *suite) string {
 	max := s.get("r/", clientv3.WithPrefix(), clientv3.WithMaxCreateRev(base+2))
 	var parts []string
 	for _, r := range []*clientv3.GetResponse{page, between, from, past, min, max} {
-		parts = append(parts, fmt.Sprintf("%s (%d %v)", told(r.Kvs, base), r.Count, r.More))
+		parts = append(parts, fmt.Sprintf("%s (%d %v)", formatKVs(r.Kvs, base), r.Count, r.More))
 	}
 	return strings.Join(parts, "; ")
 }
@@ -116,11 +116,11 @@ func orders(s *suite) string {
 	for _, target := range targets {
 		for _, order := range []clientv3.SortOrder{clientv3.SortAscend, clientv3.SortDescend} {
 			r := s.get("o/", clientv3.WithPrefix(), clientv3.WithSort(target, order), clientv3.WithLimit(2))
-			parts = append(parts, told(r.Kvs, base))
+			parts = append(parts, formatKVs(r.Kvs, base))
 		}
 	}
 	first := append(clientv3.WithFirstCreate(), clientv3.WithPrefix())
-	parts = append(parts, told(s.get("o/", first...).Kvs, base), told(s.get("o/", clientv3.WithLastKey()...).Kvs, base))
+	parts = append(parts, formatKVs(s.get("o/", first...).Kvs, base), formatKVs(s.get("o/", clientv3.WithLastKey()...).Kvs, base))
 	return strings.Join(parts, "; ")
 }
 
@@ -144,7 +144,7 @@ func txns(s *suite) string {
 	want("a read raises no revision", no.Header.Revision, yes.Header.Revision)
 	_, twice := s.client.Txn(s.ctx).Then(clientv3.OpPut("t/x", "1"), clientv3.OpPut("t/x", "2")).Commit()
 	_, overlap := s.client.Txn(s.ctx).Then(clientv3.OpPut("t/x", "1"), clientv3.OpDelete("t/", clientv3.WithPrefix())).Commit()
-	return told(yes.Responses[1].GetResponseRange().Kvs, base) + "; " + told(no.Responses[0].GetResponseRange().Kvs, base) +
+	return formatKVs(yes.Responses[1].GetResponseRange().Kvs, base) + "; " + formatKVs(no.Responses[0].GetResponseRange().Kvs, base) +
 		"; " + refused(twice) + "; " + refused(overlap)
 }
 
@@ -157,7 +157,7 @@ func nestedTxn(s *suite) string {
 	want("inner", answer.Responses[0].GetResponseTxn().Succeeded, true)
 	by := got(s.client.Do(s.ctx, clientv3.OpTxn(nil, []clientv3.Op{clientv3.OpGet("n/a")}, nil)))
 	want("by Do", len(by.Txn().Responses), 1)
-	return told(answer.Responses[2].GetResponseRange().Kvs, base)
+	return formatKVs(answer.Responses[2].GetResponseRange().Kvs, base)
 }
 
 func deletes(s *suite) string {
@@ -172,8 +172,8 @@ func deletes(s *suite) string {
 	s.put("d/a", "anew")
 	rest := s.get("d/", clientv3.WithPrefix())
 	s.clear("d/")
-	return fmt.Sprintf("%d %d %d; %s; %s; %s", one.Deleted, none.Deleted, two.Deleted, told(one.PrevKvs, base),
-		told(two.PrevKvs, base), told(rest.Kvs, base))
+	return fmt.Sprintf("%d %d %d; %s; %s; %s", one.Deleted, none.Deleted, two.Deleted, formatKVs(one.PrevKvs, base),
+		formatKVs(two.PrevKvs, base), formatKVs(rest.Kvs, base))
 }
 
 func compacts(s *suite) string {

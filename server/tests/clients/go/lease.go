@@ -1,6 +1,6 @@
 package main
 
-// Leases: granted, kept alive, revoked, run out.
+// Leases: grant, keep-alive, revoke and expiry.
 
 import (
 	"context"
@@ -23,7 +23,7 @@ func leaseGrant(s *suite) string {
 	s.put("l/b", "2", clientv3.WithLease(lease.ID))
 	left := got(s.client.TimeToLive(s.ctx, lease.ID, clientv3.WithAttachedKeys()))
 	want("time left", left.TTL > 490 && left.TTL <= 500, true)
-	// etcd tells them in no order.
+	// etcd returns the keys in no particular order.
 	sort.Slice(left.Keys, func(a, b int) bool { return string(left.Keys[a]) < string(left.Keys[b]) })
 	bare := got(s.client.TimeToLive(s.ctx, lease.ID))
 	want("leases", len(got(s.client.Leases(s.ctx)).Leases)-before, 1)
@@ -38,11 +38,11 @@ func leaseKeepAlive(s *suite) string {
 	once := got(s.client.KeepAliveOnce(s.ctx, lease.ID))
 	ctx, cancel := context.WithCancel(s.ctx)
 	alive := got(s.client.KeepAlive(ctx, lease.ID))
-	// Past twice its time to live, and only because it is kept.
+	// Keep-alives must keep the lease alive for more than twice its TTL.
 	end := time.Now().Add(4500 * time.Millisecond)
 	answers := 0
 	for time.Now().Before(end) {
-		want("the time that is given anew", next(s, alive).TTL, lease.TTL)
+		want("renewed TTL", next(s, alive).TTL, lease.TTL)
 		answers++
 	}
 	want("still there", s.get("ka/a").Count, 1)
@@ -68,7 +68,7 @@ func leaseRevoke(s *suite) string {
 	_, once := s.client.KeepAliveOnce(s.ctx, lease.ID)
 	left := got(s.client.TimeToLive(s.ctx, lease.ID))
 	go func() { <-alive }()
-	return fmt.Sprintf("%s; %s; %s; %d %d", toldEvents(events, base), refused(again), refused(once), left.TTL, left.GrantedTTL)
+	return fmt.Sprintf("%s; %s; %s; %d %d", formatEvents(events, base), refused(again), refused(once), left.TTL, left.GrantedTTL)
 }
 
 func leaseExpiry(s *suite) string {
@@ -79,7 +79,7 @@ func leaseExpiry(s *suite) string {
 	watch := s.client.Watch(ctx, "le/", clientv3.WithPrefix(), clientv3.WithRev(base+1), clientv3.WithPrevKV())
 	s.put("le/a", "1", clientv3.WithLease(lease.ID))
 	s.put("le/b", "2", clientv3.WithLease(lease.ID))
-	return toldEvents(s.events(watch, 4), base)
+	return formatEvents(s.events(watch, 4), base)
 }
 
 func leaseUnknown(s *suite) string {

@@ -1,6 +1,5 @@
-// Program go-client uses a cluster as users of Go's clientv3 do, and asserts by itself what it gets. It prints one line
-// per check, without anything that differs from run to run (no ids, no addresses, no times), so that two runs against
-// two servers can be compared. It knows nothing of Quorate.
+// Command go-client tests a cluster through Go's clientv3. It prints one line per check. The output is deterministic (no
+// IDs, addresses or times), so runs against two servers can be compared. The program contains nothing specific to Quorate.
 package main
 
 import (
@@ -17,21 +16,21 @@ import (
 	"go.uber.org/zap"
 )
 
-// How long one check may take on a machine that does other things too.
+// Timeout for one check, long enough for a loaded host.
 const checkMax = 60 * time.Second
 
-// suite is what every check works with.
+// suite holds the state that all checks share.
 type suite struct {
 	ctx       context.Context
 	client    *clientv3.Client
 	endpoints []string
-	// A certificate whose CommonName is no user's, and one of the user "root".
+	// Client certificates: one whose CommonName matches no user, and one for the user "root".
 	machine, root *tls.Config
-	folder        string
+	dir           string
 	driver        *driver
 }
 
-// check is a named piece of use; what it returns is printed and compared.
+// check is a named scenario. Its result is printed and compared.
 type check struct {
 	name string
 	run  func(*suite) string
@@ -39,13 +38,13 @@ type check struct {
 
 func main() {
 	endpoints := flag.String("endpoints", "", "client URLs of all members, comma separated")
-	pki := flag.String("pki", "", "folder with ca.pem, client-machine.pem, client-root.pem and their .key files")
-	folder := flag.String("folder", "", "folder for files of this run")
+	pki := flag.String("pki", "", "directory with ca.pem, client-machine.pem, client-root.pem and their .key files")
+	dir := flag.String("folder", "", "working directory for this run")
 	only := flag.String("only", "", "only checks whose name begins so")
 	flag.Parse()
 
 	s := &suite{
-		endpoints: strings.Split(*endpoints, ","), folder: *folder, driver: newDriver(),
+		endpoints: strings.Split(*endpoints, ","), dir: *dir, driver: newDriver(),
 		machine: certificate(*pki, "machine"), root: certificate(*pki, "root"),
 	}
 	s.ctx = context.Background()
@@ -68,7 +67,7 @@ func main() {
 	}
 }
 
-// runOne prints the line of one check. Its keys are gone afterwards, unless it wants to be followed.
+// runOne runs one check, prints its result line, and reports whether it passed.
 func (s *suite) runOne(c check) (good bool) {
 	ctx, cancel := context.WithTimeout(context.Background(), checkMax)
 	defer cancel()
@@ -96,7 +95,7 @@ func certificate(pki, name string) *tls.Config {
 	return config
 }
 
-// connect makes a client of all members; without a name it is nobody's.
+// connect returns a client for all members. If name is empty, the client does not log in.
 func (s *suite) connect(config *tls.Config, name, password string) *clientv3.Client {
 	client, err := s.tryConnect(config, name, password)
 	must(err)
@@ -110,7 +109,7 @@ func (s *suite) tryConnect(config *tls.Config, name, password string) (*clientv3
 	})
 }
 
-// at makes a client of one member.
+// at returns a client for a single member.
 func (s *suite) at(endpoint string) *clientv3.Client {
 	one := *s
 	one.endpoints = []string{endpoint}
@@ -123,20 +122,20 @@ func must(err error) {
 	}
 }
 
-// got gives back the first of two when the second is no error.
+// got returns the value, or fails the check if err is not nil.
 func got[T any](value T, err error) T {
 	must(err)
 	return value
 }
 
-// want ends the check when two things differ as they are printed.
+// want fails the check if the two values are formatted differently.
 func want(what string, is, should any) {
 	if fmt.Sprint(is) != fmt.Sprint(should) {
 		panic(fmt.Sprintf("%s is %v, not %v", what, is, should))
 	}
 }
 
-// refused ends the check unless the call failed; it gives the error's text.
+// refused returns the error message, or fails the check if the call succeeded.
 func refused(err error) string {
 	if err == nil {
 		panic("the call was not refused")
@@ -144,7 +143,7 @@ func refused(err error) string {
 	return err.Error()
 }
 
-// until asks again until the answer is yes.
+// until polls until the condition is true.
 func (s *suite) until(what string, ask func() bool) {
 	for !ask() {
 		select {
@@ -155,7 +154,7 @@ func (s *suite) until(what string, ask func() bool) {
 	}
 }
 
-// next gives what comes from a channel, and ends the check when nothing does.
+// next receives a value from the channel, or fails the check if none arrives.
 func next[T any](s *suite, from <-chan T) T {
 	select {
 	case value, open := <-from:
@@ -168,7 +167,7 @@ func next[T any](s *suite, from <-chan T) T {
 	}
 }
 
-// closed ends the check when a channel is not closed in time.
+// closed fails the check if the channel is not closed in time.
 func closed[T any](s *suite, done <-chan T) {
 	for {
 		select {

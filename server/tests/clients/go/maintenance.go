@@ -1,6 +1,6 @@
 package main
 
-// Status, hashes, alarms, defragmentation, leadership, and a snapshot that real etcd restores.
+// Status, hashes, alarms, defragmentation, leadership transfer, and a snapshot that upstream etcd restores.
 
 import (
 	"crypto/sha256"
@@ -33,7 +33,7 @@ func status(s *suite) string {
 	return fmt.Sprint(version, " ", len(leaders), "; ", refused(nowhere))
 }
 
-// All members have the same keys at one revision.
+// All members must report the same hash at the same revision.
 func hashes(s *suite) string {
 	revision := s.put("hash", "1").Header.Revision
 	all := map[string]bool{}
@@ -101,7 +101,7 @@ func snapshots(s *suite) string {
 	must(stream.Close())
 	sum := sha256.Sum256(bytes[:len(bytes)-32])
 	want("checksum", string(sum[:]), string(bytes[len(bytes)-32:]))
-	path := s.folder + "/snapshot.db"
+	path := s.dir + "/snapshot.db"
 	must(os.WriteFile(path, bytes, 0o600))
 
 	restored := got(clientv3.New(clientv3.Config{Endpoints: []string{s.driver.restore(path)}}))

@@ -2,7 +2,7 @@
 
 package main
 
-// What clientv3 3.7 has and 3.5 has not: the Kubernetes interface, streamed ranges, snapshots with a version, downgrade.
+// Features of clientv3 3.7 that 3.5 lacks: the Kubernetes interface, streamed ranges, versioned snapshots and downgrade.
 
 import (
 	"fmt"
@@ -75,5 +75,5 @@ func newAuthStatus(s *suite) string {
 	return fmt.Sprint(status.Enabled, status.AuthRevision)
 }
 
-// observed is what an election tells; clientv3 3.5 tells it in another type.
+// observed normalizes the result of Election.Observe, which has a different type in clientv3 3.5.
 func observed(answer *clientv3.GetResponse) *clientv3.GetResponse { return answer }

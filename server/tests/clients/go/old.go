@@ -2,11 +2,11 @@
 
 package main
 
-// What is otherwise with clientv3 3.5: nothing beyond what both versions have.
+// Replaces new.go for clientv3 3.5, which runs only the checks that both versions support.
 
 import clientv3 "go.etcd.io/etcd/client/v3"
 
 var newChecks []check
 
-// observed is what an election tells; clientv3 3.7 tells it in another type.
+// observed normalizes the result of Election.Observe, which has a different type in clientv3 3.7.
 func observed(answer clientv3.GetResponse) *clientv3.GetResponse { return &answer }

@@ -1,5 +1,5 @@
-// The sources of this folder with clientv3 3.5.0: `go build -modfile=old.mod -tags old`.
-// `go mod tidy` sees through build tags: move `new.go` away before it.
+// Builds this directory with clientv3 3.5.0: `go build -modfile=old.mod -tags old`.
+// `go mod tidy` ignores build tags, so move `new.go` away before running it.
 module quorate/tests/clients
 
 go 1.26

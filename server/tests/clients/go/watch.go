@@ -1,6 +1,6 @@
 package main
 
-// Watches: what they tell, in which order, and how they end.
+// Watches: events, ordering and cancellation.
 
 import (
 	"context"
@@ -27,20 +27,20 @@ func (s *suite) events(watch clientv3.WatchChan, count int) []*clientv3.Event {
 	return events
 }
 
-func toldEvents(events []*clientv3.Event, base int64) string {
-	var words []string
+func formatEvents(events []*clientv3.Event, base int64) string {
+	var parts []string
 	for _, event := range events {
-		word := fmt.Sprintf("%v %s=%.20s/c%+d/m%+d/v%d", event.Type, event.Kv.Key, event.Kv.Value,
+		part := fmt.Sprintf("%v %s=%.20s/c%+d/m%+d/v%d", event.Type, event.Kv.Key, event.Kv.Value,
 			event.Kv.CreateRevision-base, event.Kv.ModRevision-base, event.Kv.Version)
 		if event.Kv.CreateRevision == 0 {
-			word = fmt.Sprintf("%v %s/m%+d", event.Type, event.Kv.Key, event.Kv.ModRevision-base)
+			part = fmt.Sprintf("%v %s/m%+d", event.Type, event.Kv.Key, event.Kv.ModRevision-base)
 		}
 		if event.PrevKv != nil {
-			word += fmt.Sprintf(" was %s", event.PrevKv.Value)
+			part += fmt.Sprintf(" was %s", event.PrevKv.Value)
 		}
-		words = append(words, word)
+		parts = append(parts, part)
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(parts, ", ")
 }
 
 func watchEvents(s *suite) string {
@@ -56,7 +56,7 @@ func watchEvents(s *suite) string {
 	got(s.client.Delete(s.ctx, "w/a"))
 	events := s.events(watch, 3)
 	want("create and modify", fmt.Sprint(events[0].IsCreate(), events[1].IsModify()), "true true")
-	return toldEvents(events, base)
+	return formatEvents(events, base)
 }
 
 func watchHistory(s *suite) string {
@@ -68,7 +68,7 @@ func watchHistory(s *suite) string {
 	defer cancel()
 	watch := s.client.Watch(ctx, "h/a", clientv3.WithRev(base+2))
 	s.put("h/a", "now")
-	return toldEvents(s.events(watch, 5), base)
+	return formatEvents(s.events(watch, 5), base)
 }
 
 func watchFilters(s *suite) string {
@@ -81,8 +81,8 @@ func watchFilters(s *suite) string {
 	s.put("f/a", "1")
 	s.put("f/b", "2")
 	s.clear("f/")
-	return toldEvents(s.events(puts, 2), base) + "; " + toldEvents(s.events(deletes, 2), base) + "; " +
-		toldEvents(s.events(from, 2), base)
+	return formatEvents(s.events(puts, 2), base) + "; " + formatEvents(s.events(deletes, 2), base) + "; " +
+		formatEvents(s.events(from, 2), base)
 }
 
 func watchTxn(s *suite) string {
@@ -93,7 +93,7 @@ func watchTxn(s *suite) string {
 	got(s.client.Txn(s.ctx).Then(clientv3.OpPut("wt/a", "1"), clientv3.OpPut("wt/b", "2"), clientv3.OpPut("wt/c", "3")).Commit())
 	answer := next(s, watch)
 	want("events of one txn come together", len(answer.Events), 3)
-	return toldEvents(answer.Events, base)
+	return formatEvents(answer.Events, base)
 }
 
 func watchProgress(s *suite) string {
@@ -102,17 +102,17 @@ func watchProgress(s *suite) string {
 	watch := s.client.Watch(ctx, "p/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	next(s, watch)
 	base := s.put("q/elsewhere", "").Header.Revision
-	// A member that is behind may tell of an earlier revision; a client asks again.
+	// A lagging member may report an earlier revision, so request progress again.
 	asked := 0
-	for told := int64(0); told < base; asked++ {
+	for reported := int64(0); reported < base; asked++ {
 		must(s.client.RequestProgress(ctx))
 		answer := next(s, watch)
 		want("progress", answer.IsProgressNotify(), true)
-		told = answer.Header.Revision
+		reported = answer.Header.Revision
 	}
 	notified := s.client.Watch(clientv3.WithRequireLeader(ctx), "p/", clientv3.WithPrefix(), clientv3.WithProgressNotify())
 	answer := next(s, notified)
-	want("progress by itself", answer.IsProgressNotify(), true)
+	want("periodic progress", answer.IsProgressNotify(), true)
 	want("of this revision", answer.Header.Revision, base)
 	return fmt.Sprint("asked ", asked > 0)
 }
@@ -139,7 +139,7 @@ func watchFragments(s *suite) string {
 	events := s.events(watch, 4)
 	want("length", len(events[3].Kv.Value), len(large))
 	s.clear("wf/")
-	return toldEvents(events, base)
+	return formatEvents(events, base)
 }
 
 func watchMany(s *suite) string {
@@ -154,7 +154,7 @@ func watchMany(s *suite) string {
 	watches = append(watches, other.Watch(ctx, "wm/a", clientv3.WithRev(base+1)))
 	s.put("wm/a", "1")
 	for _, watch := range watches {
-		want("event", toldEvents(s.events(watch, 1), base), "PUT wm/a=1/c+1/m+1/v1")
+		want("event", formatEvents(s.events(watch, 1), base), "PUT wm/a=1/c+1/m+1/v1")
 	}
 	must(other.Close())
 	closed(s, watches[100])

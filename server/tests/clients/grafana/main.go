@@ -1,4 +1,4 @@
-// Reads a dashboard as Grafana's own schema has it: fields that Grafana does not know, and values that it does not take, are errors.
+// Validates a dashboard against Grafana's schema. Unknown fields and invalid values are errors.
 package main
 
 import (
@@ -21,10 +21,10 @@ func check(path string) error {
 	if err != nil {
 		return err
 	}
-	// What panels and queries hold depends on their kind.
+	// The schema of a panel or query depends on its plugin type.
 	plugins.RegisterDefaultPlugins()
 	read := dashboard.Dashboard{}
-	// An error without text is a list of none.
+	// An error with an empty message is an empty list of errors.
 	if err := read.UnmarshalJSONStrict(text); err != nil && err.Error() != "" {
 		return err
 	}

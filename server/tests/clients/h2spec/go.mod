@@ -1,4 +1,5 @@
-// h2spec's tests of HTTP/2, which `server/tests/listeners/conformance.rs` runs. Nothing in the workspace links against it.
+// The h2spec HTTP/2 conformance tests, run by `server/tests/listeners/conformance.rs`. Nothing in the workspace links
+// against it.
 module quorate/tests/h2spec
 
 go 1.26.0

@@ -1,4 +1,4 @@
-// Command client runs the tests of h2spec on a port of this machine, and names each that fails.
+// Command client runs the h2spec tests against a local port and prints the name of each failing test.
 package main
 
 import (

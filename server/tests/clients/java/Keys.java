@@ -29,8 +29,8 @@ final class Keys {
         GetResponse then = Suite.got(kv.get(Suite.bytes("kv/a"), GetOption.builder().withRevision(base + 1).build()));
         GetResponse stale = Suite.got(kv.get(Suite.bytes("kv/a"), GetOption.builder().withSerializable(true).build()));
         Suite.want("serializable", stale.getCount() <= 1, true);
-        return Suite.text(second.getPrevKv().getValue()) + " " + Suite.told(then.getKvs(), base) + " "
-            + Suite.told(suite.getAll("kv/a").getKvs(), base);
+        return Suite.text(second.getPrevKv().getValue()) + " " + Suite.formatKvs(then.getKvs(), base) + " "
+            + Suite.formatKvs(suite.getAll("kv/a").getKvs(), base);
     }
 
     private static String ranges(Suite suite) throws Exception {
@@ -45,11 +45,11 @@ final class Keys {
             for (GetOption.SortOrder order : List.of(GetOption.SortOrder.ASCEND, GetOption.SortOrder.DESCEND)) {
                 GetOption page = GetOption.builder().isPrefix(true).withSortField(target).withSortOrder(order).withLimit(2).build();
                 GetResponse answer = Suite.got(kv.get(Suite.bytes("r/"), page));
-                parts.add(Suite.told(answer.getKvs(), base) + " " + answer.isMore() + " " + answer.getCount());
+                parts.add(Suite.formatKvs(answer.getKvs(), base) + " " + answer.isMore() + " " + answer.getCount());
             }
         }
         GetOption some = GetOption.builder().withRange(Suite.bytes("r/5")).withMinModRevision(base + 4).withKeysOnly(true).build();
-        parts.add(Suite.told(Suite.got(kv.get(Suite.bytes("r/2"), some)).getKvs(), base));
+        parts.add(Suite.formatKvs(Suite.got(kv.get(Suite.bytes("r/2"), some)).getKvs(), base));
         GetOption count = GetOption.builder().isPrefix(true).withCountOnly(true).build();
         parts.add(String.valueOf(Suite.got(kv.get(Suite.bytes("r/"), count)).getCount()));
         return String.join("; ", parts);
@@ -81,8 +81,8 @@ final class Keys {
         TxnResponse bad = Suite.got(kv.txn().If(is("t/a", Cmp.Op.EQUAL, CmpTarget.value(Suite.bytes("1"))))
             .Then(put("t/a", "wrong")).Else(get("t/a"), get("t/b")).commit());
         String twice = Suite.refused(kv.txn().Then(put("t/x", "1"), put("t/x", "2")).commit());
-        String seen = Suite.told(good.getGetResponses().get(0).getKvs(), base);
-        String other = Suite.told(bad.getGetResponses().get(1).getKvs(), base);
+        String seen = Suite.formatKvs(good.getGetResponses().get(0).getKvs(), base);
+        String other = Suite.formatKvs(bad.getGetResponses().get(1).getKvs(), base);
         return good.isSucceeded() + " " + seen + " " + good.getTxnResponses().get(0).isSucceeded() + "; " + bad.isSucceeded() + " "
             + other + "; " + twice;
     }
@@ -96,7 +96,7 @@ final class Keys {
         DeleteResponse one = Suite.got(kv.delete(Suite.bytes("d/a"), DeleteOption.builder().withPrevKV(true).build()));
         DeleteResponse none = Suite.got(kv.delete(Suite.bytes("d/a")));
         DeleteResponse rest = Suite.got(kv.delete(Suite.bytes("d/"), DeleteOption.builder().isPrefix(true).build()));
-        return Suite.told(one.getPrevKvs(), base) + " " + none.getDeleted() + " " + rest.getDeleted() + " "
+        return Suite.formatKvs(one.getPrevKvs(), base) + " " + none.getDeleted() + " " + rest.getDeleted() + " "
             + suite.getAll("d/").getCount();
     }
 

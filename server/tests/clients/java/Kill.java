@@ -14,8 +14,8 @@ import java.util.concurrent.LinkedBlockingQueue;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Every member in turn dies by kill -9 and comes back: the watch resumes without a gap or a repeat, the lease is kept, and
- * writes go on.
+ * Kills each member in turn with SIGKILL and restarts it. The watch must resume without gaps or duplicates, the lease must
+ * survive, and writes must continue.
  */
 final class Kill {
     static final Suite.Checks CHECKS = new Suite.Checks().with("kill/every-member", Kill::everyMember);
@@ -45,8 +45,8 @@ final class Kill {
     }
 
     /**
-     * A watch that is opened again where jetcd gives up. It does so, on any server, when the connection ends just while something is
-     * written to it: gRPC then says UNKNOWN, and jetcd resumes only after UNAVAILABLE and INTERNAL.
+     * A watch that reopens itself when jetcd gives up. This happens with any server if the connection closes during a write:
+     * gRPC then reports UNKNOWN, and jetcd resumes only after UNAVAILABLE and INTERNAL.
      */
     private static final class Followed implements AutoCloseable {
         final BlockingQueue<WatchEvent> queue = new LinkedBlockingQueue<>();
@@ -62,7 +62,7 @@ final class Kill {
         }
 
         private void open() {
-            watcher = client.watch(Suite.bytes("kill/"), Waits.from(next).build(), this::take, error -> { }, this::completed);
+            watcher = client.watch(Suite.bytes("kill/"), WatchesAndLeases.from(next).build(), this::take, error -> { }, this::completed);
         }
 
         private void take(WatchResponse answer) {
@@ -89,7 +89,7 @@ final class Kill {
         return String.format("kill/%02d", n);
     }
 
-    /** A write may have taken place though its answer was lost: by a create it cannot happen twice. */
+    /** A write may have been applied even if its response was lost. A create-only transaction makes the retry idempotent. */
     private static void write(Client client, long lease, int from, int to) throws Exception {
         for (int n = from; n < to; n++) {
             var key = Suite.bytes(name(n));

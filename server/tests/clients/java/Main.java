@@ -4,47 +4,48 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 
 /**
- * Uses a cluster as users of Java's jetcd do, and asserts by itself what it gets. It prints one line per check, without
- * anything that differs from run to run, so that two runs against two servers can be compared. It knows nothing of Quorate.
+ * Tests a cluster through Java's jetcd. It prints one line per check. The output is deterministic, so runs against two
+ * servers can be compared. The program contains nothing specific to Quorate.
  */
 final class Main {
     private Main() {}
 
-    public static void main(String[] words) throws Exception {
+    public static void main(String[] args) throws Exception {
         Map<String, String> flags = new TreeMap<>();
-        for (int n = 0; n < words.length; n++) {
-            String[] parts = words[n].split("=", 2);
-            flags.put(parts[0], parts.length == 2 ? parts[1] : words[++n]);
+        for (int n = 0; n < args.length; n++) {
+            String[] parts = args[n].split("=", 2);
+            flags.put(parts[0], parts.length == 2 ? parts[1] : args[++n]);
         }
         Suite suite = new Suite(flags);
         boolean hasFailed = false;
         for (Map<String, Suite.Check> group : java.util.List.of(
-                Keys.CHECKS, Waits.CHECKS, Turns.CHECKS, Traffic.CHECKS, Members.CHECKS, Kill.CHECKS, Rights.CHECKS)) {
+                Keys.CHECKS, WatchesAndLeases.CHECKS, LocksAndElections.CHECKS, Traffic.CHECKS,
+                Members.CHECKS, Kill.CHECKS, AuthChecks.CHECKS)) {
             for (Map.Entry<String, Suite.Check> check : group.entrySet()) {
                 if (check.getKey().startsWith(flags.getOrDefault("--only", ""))) {
-                    hasFailed |= !isGood(suite, check.getKey(), check.getValue());
+                    hasFailed |= !runCheck(suite, check.getKey(), check.getValue());
                 }
             }
         }
-        // Threads of the library's connections would keep the process.
+        // The library's connection threads would otherwise keep the process alive.
         System.exit(hasFailed ? 1 : 0);
     }
 
-    private static boolean isGood(Suite suite, String name, Suite.Check check) {
+    private static boolean runCheck(Suite suite, String name, Suite.Check check) {
         long start = System.nanoTime();
-        // On a thread of its own: a check that waits in vain must end as well.
-        CompletableFuture<String> story = new CompletableFuture<>();
+        // Run the check on a separate thread, so that it times out even if it blocks.
+        CompletableFuture<String> summary = new CompletableFuture<>();
         Thread thread = new Thread(() -> {
             try {
-                story.complete(check.run(suite));
+                summary.complete(check.run(suite));
             } catch (Throwable why) {
-                story.completeExceptionally(why);
+                summary.completeExceptionally(why);
             }
         }, name);
         thread.setDaemon(true);
         thread.start();
         try {
-            System.out.println("ok " + name + ": " + story.get(Suite.CHECK_MAX_S, TimeUnit.SECONDS));
+            System.out.println("ok " + name + ": " + summary.get(Suite.CHECK_MAX_S, TimeUnit.SECONDS));
             return true;
         } catch (Exception why) {
             why.printStackTrace();

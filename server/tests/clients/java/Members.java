@@ -45,7 +45,7 @@ final class Members {
             .collect(Collectors.toList());
         Suite.want("client URLs", urls, suite.endpoints.stream().sorted().collect(Collectors.toList()));
         AtomicReference<Member> added = new AtomicReference<>();
-        // Members hold a cluster for unhealthy for seconds after a start.
+        // For a few seconds after startup, members reject membership changes because they consider the cluster unhealthy.
         Suite.until(() -> {
             added.set(Suite.got(cluster.addMember(List.of(URI.create("https://127.0.0.1:1")), true)).getMember());
             return true;
@@ -64,7 +64,7 @@ final class Members {
         long now = suite.revision();
         AtomicReference<HashKVResponse> first = new AtomicReference<>();
         for (String url : suite.endpoints) {
-            // A member that is behind knows the revision a moment later.
+            // A lagging member may not have the revision yet.
             Suite.until(() -> {
                 HashKVResponse hash = Suite.got(suite.client.getMaintenanceClient().hashKV(url, now));
                 first.compareAndSet(null, hash);
@@ -99,10 +99,10 @@ final class Members {
         byte[] content = stream.toByteArray();
         byte[] digest = MessageDigest.getInstance("SHA-256").digest(Arrays.copyOf(content, content.length - 32));
         Suite.want("checksum", Arrays.equals(digest, Arrays.copyOfRange(content, content.length - 32, content.length)), true);
-        Path path = Path.of(suite.folder, "snapshot.db");
+        Path path = Path.of(suite.dir, "snapshot.db");
         Files.write(path, content);
         try (Client restored = Client.builder().endpoints(suite.ask("restore " + path)).build()) {
-            return Suite.told(Suite.got(restored.getKVClient().get(Suite.bytes("snapshot"))).getKvs(), base);
+            return Suite.formatKvs(Suite.got(restored.getKVClient().get(Suite.bytes("snapshot"))).getKvs(), base);
         }
     }
 

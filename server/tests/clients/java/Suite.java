@@ -18,17 +18,17 @@ import java.util.concurrent.ExecutionException;
 import java.util.concurrent.TimeUnit;
 import java.util.stream.Collectors;
 
-/** What every check works with: clients, small assertions, and the one who kills members for us. */
+/** Shared test support: clients, assertions, and requests to the test harness, which kills and starts members. */
 final class Suite {
-    /** How long one check may take on a machine that does other things too. */
+    /** Timeout for one check, long enough for a loaded host. */
     static final int CHECK_MAX_S = 60;
 
-    /** A named piece of use; what it returns is printed and compared. */
+    /** A named scenario. Its result is printed and compared. */
     interface Check {
         String run(Suite suite) throws Exception;
     }
 
-    /** Checks in the order in which they are to run. */
+    /** Checks in execution order. */
     static final class Checks extends java.util.LinkedHashMap<String, Check> {
         private static final long serialVersionUID = 1;
 
@@ -38,13 +38,13 @@ final class Suite {
         }
     }
 
-    /** Something that may fail. */
-    interface Question {
+    /** A condition that may throw. */
+    interface Condition {
         boolean ask() throws Exception;
     }
 
     final List<String> endpoints;
-    final String folder;
+    final String dir;
     final Client client;
     private final String pki;
     private final BufferedReader answers = new BufferedReader(new InputStreamReader(System.in, StandardCharsets.UTF_8));
@@ -52,17 +52,17 @@ final class Suite {
     Suite(Map<String, String> flags) throws Exception {
         endpoints = List.of(flags.get("--endpoints").split(","));
         pki = flags.getOrDefault("--pki", "");
-        folder = flags.get("--folder");
+        dir = flags.get("--folder");
         client = connect(endpoints, "machine");
     }
 
-    /** A client with the certificate of that CommonName, where the members speak TLS. */
+    /** Returns a client. If the members use TLS, it presents the certificate with this CommonName. */
     Client connect(List<String> urls, String name) throws Exception {
         return builder(urls, name).build();
     }
 
-    /** A client that has signed in. */
-    Client signedIn(String user, String password) throws Exception {
+    /** Returns a client that authenticates with a password. */
+    Client loggedIn(String user, String password) throws Exception {
         return builder(endpoints, "machine").user(bytes(user)).password(bytes(password)).build();
     }
 
@@ -86,7 +86,7 @@ final class Suite {
         got(client.getKVClient().put(bytes(key), bytes(value)));
     }
 
-    /** The value, or `null`. */
+    /** Returns the key's value, or `null` if the key does not exist. */
     String get(String key) throws Exception {
         GetResponse answer = got(client.getKVClient().get(bytes(key)));
         return answer.getKvs().isEmpty() ? null : text(answer.getKvs().get(0).getValue());
@@ -96,7 +96,7 @@ final class Suite {
         return got(client.getKVClient().get(bytes(prefix), GetOption.builder().isPrefix(true).build()));
     }
 
-    /** One line out, one line in: the test that started us does what a client cannot. */
+    /** Asks the test harness to do something that a client cannot. The request and the response are one line each. */
     String ask(String what) throws IOException {
         System.out.println("ask " + what);
         String answer = answers.readLine();
@@ -124,8 +124,8 @@ final class Suite {
         return value;
     }
 
-    /** Pairs with everything that is the same in every run. */
-    static String told(List<KeyValue> pairs, long base) {
+    /** Formats key-value pairs deterministically, with revisions relative to `base`. */
+    static String formatKvs(List<KeyValue> pairs, long base) {
         return pairs.stream().map(pair -> String.format("%s=%s/c%+d/m%+d/v%d", text(pair.getKey()), text(pair.getValue()),
             pair.getCreateRevision() - base, pair.getModRevision() - base, pair.getVersion())).collect(Collectors.joining(" "));
     }
@@ -136,7 +136,7 @@ final class Suite {
         }
     }
 
-    /** The words of a call that must fail. */
+    /** Returns the error message of a call that must fail. */
     static String refused(CompletableFuture<?> call) throws Exception {
         try {
             got(call);
@@ -150,15 +150,15 @@ final class Suite {
         return why.getClass().getSimpleName() + " " + why.getMessage();
     }
 
-    /** Asks again until the answer is yes; a failure is a no. */
-    static void until(Question question) throws Exception {
+    /** Polls until the condition is true. An error counts as false. */
+    static void until(Condition condition) throws Exception {
         while (true) {
             try {
-                if (question.ask()) {
+                if (condition.ask()) {
                     return;
                 }
             } catch (ExecutionException why) {
-                // Members that are starting refuse for a while.
+                // Members reject requests while they start.
             }
             Thread.sleep(50);
         }

@@ -8,10 +8,10 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 
-/** Large answers and many calls at once, all on one connection: what HTTP/2 has to share out. */
+/** Large responses and many concurrent requests on one connection, to exercise HTTP/2 multiplexing and flow control. */
 final class Traffic {
     static final Suite.Checks CHECKS = new Suite.Checks().with("traffic/large", Traffic::large).with("traffic/many", Traffic::many)
-        .with("traffic/given-up", Traffic::givenUp).with("traffic/tidy", Traffic::tidy);
+        .with("traffic/given-up", Traffic::cancelledWatches).with("traffic/tidy", Traffic::cleanUp);
     private static final int MIB = 1 << 20;
     private static final GetOption ALL = GetOption.builder().isPrefix(true).build();
 
@@ -34,7 +34,7 @@ final class Traffic {
         for (CompletableFuture<?> put : puts) {
             Suite.got(put);
         }
-        // Their sum is past what a connection may have under way.
+        // The total size exceeds the connection's flow-control window.
         List<CompletableFuture<GetResponse>> answers = new ArrayList<>();
         for (int n = 0; n < 3; n++) {
             answers.add(kv.get(Suite.bytes("big/"), ALL));
@@ -68,12 +68,12 @@ final class Traffic {
         return Suite.got(kv.delete(Suite.bytes("at-once/"), DeleteOption.builder().isPrefix(true).build())).getDeleted() + " keys";
     }
 
-    /** Watches that are closed while megabytes of events are on their way leave the connection as it was for the others. */
-    private static String givenUp(Suite suite) throws Exception {
+    /** Closing watches with megabytes of events in flight must not affect other streams on the connection. */
+    private static String cancelledWatches(Suite suite) throws Exception {
         Client client = ofOne(suite);
         long first = Suite.got(client.getKVClient().get(Suite.bytes("big/a"))).getKvs().get(0).getModRevision();
         for (int round = 0; round < 20; round++) {
-            var watcher = client.getWatchClient().watch(Suite.bytes("big/"), Waits.from(first).build(), answer -> {});
+            var watcher = client.getWatchClient().watch(Suite.bytes("big/"), WatchesAndLeases.from(first).build(), answer -> {});
             Thread.sleep(5L * round);
             watcher.close();
         }
@@ -81,7 +81,7 @@ final class Traffic {
         return Suite.got(client.getKVClient().get(Suite.bytes("after"))).getKvs().get(0).getValue().size() + " bytes";
     }
 
-    private static String tidy(Suite suite) throws Exception {
+    private static String cleanUp(Suite suite) throws Exception {
         Suite.got(suite.client.getKVClient().delete(Suite.bytes("big/"), DeleteOption.builder().isPrefix(true).build()));
         return suite.getAll("big/").getCount() + " left";
     }

@@ -1,4 +1,4 @@
-<!-- Says only which library there is to bring; `javac` does the rest. -->
+<!-- Only declares the dependency to download. The sources are compiled with `javac`. -->
 <project xmlns="http://maven.apache.org/POM/4.0.0">
   <modelVersion>4.0.0</modelVersion>
   <groupId>client</groupId>

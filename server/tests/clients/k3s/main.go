@@ -1,5 +1,5 @@
-// What k3s does with its --datastore flags, by the library that it does it with: it finds out that such endpoints need no kine, and keeps the
-// cluster's authorities below /bootstrap, each change only over what was read.
+// Reproduces how k3s uses its --datastore flags, with the same library. It detects that the endpoints do not need kine, then
+// stores the cluster's CAs under /bootstrap. Each update is conditional on the revision that was read.
 package main
 
 import (

@@ -1,4 +1,4 @@
-// Program kubeadm is kubeadm itself, made of the module that its releases are made of.
+// Command kubeadm is upstream kubeadm, built from the same module as its releases.
 package main
 
 import (

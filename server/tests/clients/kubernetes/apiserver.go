@@ -1,7 +1,8 @@
 package main
 
-// An API server: apiextensions-apiserver, one of the three that kube-apiserver chains, with the storage layer, the watch
-// cache and the health checks that all of them have. Left out is what asks other servers: users, admission, priorities.
+// Runs apiextensions-apiserver, one of the three servers that kube-apiserver chains. It has the same storage layer, watch
+// cache and health checks as the others. Features that call other servers are disabled: authentication, admission and
+// request priorities.
 
 import (
 	"context"
@@ -22,7 +23,7 @@ import (
 	"k8s.io/client-go/rest"
 )
 
-// newStore is what --etcd-servers, --etcd-cafile, --etcd-certfile and --etcd-keyfile say.
+// newStore returns the equivalent of --etcd-servers, --etcd-cafile, --etcd-certfile and --etcd-keyfile.
 func newStore(endpoints []string, pki string) storagebackend.TransportConfig {
 	return storagebackend.TransportConfig{
 		ServerList: endpoints, TrustedCAFile: filepath.Join(pki, "ca.pem"),
@@ -30,17 +31,17 @@ func newStore(endpoints []string, pki string) storagebackend.TransportConfig {
 	}
 }
 
-// directly makes a client that goes past the API servers.
-func directly(store storagebackend.TransportConfig) *clientv3.Client {
+// directClient returns an etcd client that bypasses the API servers.
+func directClient(store storagebackend.TransportConfig) *clientv3.Client {
 	info := transport.TLSInfo{CertFile: store.CertFile, KeyFile: store.KeyFile, TrustedCAFile: store.TrustedCAFile}
 	return got(clientv3.New(clientv3.Config{
 		Endpoints: store.ServerList, TLS: got(info.ClientConfig()), DialTimeout: 20 * time.Second,
 	}))
 }
 
-// serve starts an API server on a free port of the loopback interface and gives what its clients need.
+// serve starts an API server on a free loopback port and returns its client configuration.
 func serve(ctx context.Context, store storagebackend.TransportConfig) *rest.Config {
-	// Without it every page comes from the store, and none from what the server remembers.
+	// Disable this feature so that every page is read from the store, not from the watch cache.
 	must(utilfeature.DefaultMutableFeatureGate.Set("ListFromCacheSnapshot=false"))
 	o := options.NewCustomResourceDefinitionsServerOptions(os.Stderr, os.Stderr)
 	with := o.RecommendedOptions

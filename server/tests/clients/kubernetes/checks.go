@@ -21,7 +21,7 @@ import (
 )
 
 const (
-	// So many objects are made at first, by so many clients at a time.
+	// The number of initial objects, and the number of concurrent clients that create them.
 	nObjects = 300
 	nWriters = 8
 	pageSize = 50
@@ -29,18 +29,18 @@ const (
 
 var widgets = schema.GroupVersionResource{Group: "example.com", Version: "v1", Resource: "widgets"}
 
-// suite is what every check works with.
+// suite holds the state that all checks share.
 type suite struct {
 	ctx     context.Context
 	store   storagebackend.TransportConfig
 	answers *bufio.Reader
-	// Two API servers on one store, as in a control plane of two machines.
+	// Two API servers share one store, as in a two-node control plane.
 	servers [2]*rest.Config
 	clients [2]dynamic.NamespaceableResourceInterface
 	watch   *watch
-	// The version of the list with which the pages began.
+	// The resource version of the paginated list.
 	early string
-	// Where the pages can be taken up again.
+	// A continue token of that list.
 	token string
 }
 
@@ -62,7 +62,7 @@ func widget(name string, size int64) *unstructured.Unstructured {
 	}}
 }
 
-// create goes on until the object is there: of a write that fails while a member dies nobody knows whether it took place.
+// create retries until the object exists, because the outcome of a write that fails while a member is killed is unknown.
 func (s *suite) create(namespace, name string) {
 	s.until(name+" is made", func() bool {
 		_, err := s.in(namespace).Create(s.ctx, widget(name, 0), metav1.CreateOptions{})
@@ -70,7 +70,7 @@ func (s *suite) create(namespace, name string) {
 	})
 }
 
-// createMany makes objects name-000, name-001 ..., several at a time.
+// createMany creates the objects name-000, name-001, ... concurrently.
 func (s *suite) createMany(namespace, name string, n int) {
 	numbers, failures := make(chan int, n), make(chan any, nWriters)
 	for number := range n {
@@ -98,7 +98,7 @@ func (s *suite) createMany(namespace, name string, n int) {
 	}
 }
 
-// define waits for healthy servers, makes a kind of objects and begins to watch it.
+// define waits until the servers are healthy, defines a custom resource, and starts watching it.
 func define(s *suite) string {
 	keeps := true
 	anything := &v1.JSONSchemaProps{Type: "object", XPreserveUnknownFields: &keeps}
@@ -141,7 +141,8 @@ func objects(s *suite) string {
 	return fmt.Sprint(len(list.Items))
 }
 
-// twoServers has one server list at once what the other has just acknowledged: it asks the store how far its cache must be.
+// twoServers checks that one server immediately lists a write that the other has acknowledged. To do so, the server asks the
+// store which revision its cache must reach.
 func twoServers(s *suite) string {
 	for n := range 20 {
 		name := fmt.Sprintf("seen-%02d", n)
@@ -152,9 +153,9 @@ func twoServers(s *suite) string {
 	return "at once"
 }
 
-// pages reads a list in pages while objects come: it stays the list of its first page.
+// pages reads a paginated list while objects are created. All pages must come from the first page's snapshot.
 func pages(s *suite) string {
-	var story []string
+	var summary []string
 	next := metav1.ListOptions{Limit: pageSize}
 	for {
 		page := got(s.in("blue").List(s.ctx, next))
@@ -163,21 +164,21 @@ func pages(s *suite) string {
 			left = *remaining
 		}
 		last := page.Items[len(page.Items)-1].GetName()
-		story = append(story, fmt.Sprintf("%d to %s, %d left", len(page.Items), last, left))
+		summary = append(summary, fmt.Sprintf("%d to %s, %d left", len(page.Items), last, left))
 		if s.early == "" {
 			s.early, s.token = page.GetResourceVersion(), page.GetContinue()
 		}
 		want("version of the page", page.GetResourceVersion(), s.early)
 		next.Continue = page.GetContinue()
 		if next.Continue == "" {
-			return strings.Join(story, "; ")
+			return strings.Join(summary, "; ")
 		}
 		s.create("blue", last+"-late")
 	}
 }
 
-// exactly lists what there was at a version.
-func (s *suite) exactly(version string) (*unstructured.UnstructuredList, error) {
+// listAt lists the objects at exactly this resource version.
+func (s *suite) listAt(version string) (*unstructured.UnstructuredList, error) {
 	return s.in("blue").List(s.ctx, metav1.ListOptions{
 		ResourceVersion: version, ResourceVersionMatch: metav1.ResourceVersionMatchExact})
 }
@@ -201,13 +202,13 @@ func conflicts(s *suite) string {
 
 func collection(s *suite) string {
 	must(s.in("green").DeleteCollection(s.ctx, metav1.DeleteOptions{}, metav1.ListOptions{}))
-	then := got(s.exactly(s.early))
+	then := got(s.listAt(s.early))
 	return fmt.Sprint(len(got(s.in("green").List(s.ctx, metav1.ListOptions{})).Items), " left; earlier ", len(then.Items))
 }
 
-// memberKilled writes on while the leader is killed, and once it is back.
+// memberKilled keeps writing while the leader is killed and after it has restarted.
 func memberKilled(s *suite) string {
-	client := directly(s.store)
+	client := directClient(s.store)
 	defer client.Close()
 	leader := leaderOf(s.ctx, client)
 	var writing sync.WaitGroup
@@ -226,7 +227,7 @@ func memberKilled(s *suite) string {
 	return fmt.Sprint(len(got(s.in("red").List(s.ctx, metav1.ListOptions{})).Items))
 }
 
-// leaderOf gives the client URL of the leader.
+// leaderOf returns the leader's client URL.
 func leaderOf(ctx context.Context, client *clientv3.Client) string {
 	id := got(client.Status(ctx, client.Endpoints()[0])).Leader
 	for _, member := range got(client.MemberList(ctx)).Members {
@@ -237,9 +238,9 @@ func leaderOf(ctx context.Context, client *clientv3.Client) string {
 	panic("no member leads")
 }
 
-// compaction takes the two steps that an API server takes five minutes apart: it notes a revision, then compacts there.
+// compaction records a revision, then compacts at it. An API server performs these two steps five minutes apart.
 func compaction(s *suite) string {
-	client := directly(s.store)
+	client := directClient(s.store)
 	defer client.Close()
 	time, revision, _, err := etcd3.Compact(s.ctx, client, 0, 0)
 	must(err)
@@ -247,11 +248,11 @@ func compaction(s *suite) string {
 	must(err)
 	want("compacted at", compacted, revision)
 
-	_, gone := s.exactly(s.early)
+	_, gone := s.listAt(s.early)
 	_, expired := s.in("blue").List(s.ctx, metav1.ListOptions{Limit: pageSize, Continue: s.token})
 	status, isStatus := expired.(errors.APIStatus)
 	want("an answer of the server", isStatus, true)
-	// The answer has a token with which the rest can be had, as it is now.
+	// The error contains a continue token that lists the remaining objects at the current revision.
 	rest := got(s.in("blue").List(s.ctx, metav1.ListOptions{Continue: status.Status().Continue}))
 	return fmt.Sprintf("%s, %s; then %d from %s", errors.ReasonForError(gone), errors.ReasonForError(expired),
 		len(rest.Items), rest.Items[0].GetName())

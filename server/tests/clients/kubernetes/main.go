@@ -1,6 +1,6 @@
-// Program kubernetes-client runs two API servers of Kubernetes on a cluster, in its own process, and uses them as
-// controllers do. It asserts by itself what it gets, and prints one line per check without anything that differs from run
-// to run, so that two runs on two stores can be compared. It knows nothing of Quorate.
+// Command kubernetes-client runs two in-process Kubernetes API servers on a cluster and uses them as controllers do. It
+// prints one line per check. The output is deterministic, so runs against two servers can be compared. The program contains
+// nothing specific to Quorate.
 package main
 
 import (
@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// How long one check may take on a machine that does other things too.
+// Timeout for one check, long enough for a loaded host.
 const checkMax = 60 * time.Second
 
 var checks = []struct {
@@ -36,19 +36,19 @@ func main() {
 	s.start(ctx)
 	for _, check := range checks {
 		start := time.Now()
-		story, err := s.try(check.run)
+		summary, err := s.try(check.run)
 		fmt.Fprintf(os.Stderr, "%s took %v\n", check.name, time.Since(start))
 		if err != nil {
-			// Each builds on what those before it have left.
+			// Each check depends on the state left by the previous ones.
 			fmt.Printf("FAILED %s: %v\n", check.name, err)
 			os.Exit(1)
 		}
-		fmt.Printf("ok %s: %s\n", check.name, story)
+		fmt.Printf("ok %s: %s\n", check.name, summary)
 	}
 }
 
-// try turns the panic by which a check ends early into an error.
-func (s *suite) try(run func(*suite) string) (story string, err error) {
+// try runs a check and converts its panic, if any, into an error.
+func (s *suite) try(run func(*suite) string) (summary string, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), checkMax)
 	defer cancel()
 	s.ctx = ctx
@@ -60,7 +60,7 @@ func (s *suite) try(run func(*suite) string) (story string, err error) {
 	return run(s), nil
 }
 
-// ask has the test that started this program kill or start a member.
+// ask asks the test harness to kill or start a member.
 func (s *suite) ask(what string) {
 	fmt.Println("ask " + what)
 	if answer := got(s.answers.ReadString('\n')); answer != "done\n" {
@@ -68,7 +68,7 @@ func (s *suite) ask(what string) {
 	}
 }
 
-// got gives back the first of two when the second is no error.
+// got returns the value, or fails the check if err is not nil.
 func got[T any](value T, err error) T {
 	if err != nil {
 		panic(err)
@@ -82,7 +82,7 @@ func want(what string, is, should any) {
 	}
 }
 
-// until asks again until the answer is yes.
+// until polls until the condition is true.
 func (s *suite) until(what string, ask func() bool) {
 	for !ask() {
 		select {

@@ -1,7 +1,7 @@
 package main
 
-// One watch over everything that the other checks do, kept up as informers keep theirs: for some seconds at a time, each
-// time from the last version that was seen.
+// A watch that runs during all other checks. Like an informer, it reconnects every few seconds and resumes from the last
+// resource version that it saw.
 
 import (
 	"context"
@@ -15,20 +15,20 @@ import (
 )
 
 const (
-	// An API server sends a bookmark two seconds before the end.
+	// An API server sends a bookmark two seconds before the watch times out.
 	watchSeconds = 4
-	// The object with which the watch ends.
-	lastOne = "the-last"
+	// The name of the sentinel object that ends the watch.
+	sentinelName = "the-last"
 )
 
 type watch struct {
 	client dynamic.ResourceInterface
-	// The version up to which everything has been told.
+	// All events up to this resource version have been received.
 	version int64
-	// What the events add up to: versions by namespace and name.
+	// The state built from the events: resource versions by namespace and name.
 	state map[string]string
 	count map[apiwatch.EventType]int
-	// Has the outcome once the last object was seen, or something was wrong. Until then the rest belongs to the watch.
+	// Receives the result after the sentinel object or an error. Until then, only the watch may access the other fields.
 	done chan error
 }
 
@@ -64,7 +64,7 @@ func (w *watch) once() (isOver bool, err error) {
 		if !isObject || event.Type == apiwatch.Error {
 			return false, fmt.Errorf("instead of an event: %v", event.Object)
 		}
-		if err := w.take(event.Type, object); err != nil || object.GetName() == lastOne {
+		if err := w.take(event.Type, object); err != nil || object.GetName() == sentinelName {
 			return true, err
 		}
 	}
@@ -92,9 +92,9 @@ func (w *watch) take(kind apiwatch.EventType, object *unstructured.Unstructured)
 	return nil
 }
 
-// watched ends the watch; what it has told must add up to the list.
+// watched stops the watch and checks that the state built from its events equals a fresh list.
 func watched(s *suite) string {
-	s.create("blue", lastOne)
+	s.create("blue", sentinelName)
 	select {
 	case err := <-s.watch.done:
 		must(err)

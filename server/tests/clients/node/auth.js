@@ -1,4 +1,4 @@
-// Users, roles and permissions. Last: who is nobody can do nothing once they are on.
+// Users, roles and permissions. These checks run last, because anonymous clients are rejected while auth is enabled.
 'use strict';
 
 const { Range } = require('etcd3');
@@ -11,10 +11,10 @@ async function setUp({ client, ...suite }) {
     await client.user(name).addRole(name);
   }
   await client.role('alice').grant({ permission: 'Readwrite', range: Range.prefix('au/') });
-  const words = [await refused(client.user('alice').create('x')), await refused(client.user('bob').addRole('root'))];
+  const rejections = [await refused(client.user('alice').create('x')), await refused(client.user('bob').addRole('root'))];
   const [right] = await client.role('alice').permissions();
   await client.auth.authEnable();
-  return `${right.permission} ${right.range.start} ${right.range.end}; ${words.join('; ')}`;
+  return `${right.permission} ${right.range.start} ${right.range.end}; ${rejections.join('; ')}`;
 }
 
 async function passwords(suite) {
@@ -22,14 +22,14 @@ async function passwords(suite) {
   const root = as('root', "root's word");
   await until(() => root.put('anywhere').value('1').then(() => true));
   const byCertificate = suite.connect({ name: 'root' });
-  const words = [
+  const rejections = [
     await refused(suite.client.get('au/a')), await refused(as('alice', 'wrong').get('au/a')),
     await refused(as('bob', 'wrong').get('au/a')),
   ];
-  return `${await byCertificate.get('anywhere')}; ${words.join('; ')}`;
+  return `${await byCertificate.get('anywhere')}; ${rejections.join('; ')}`;
 }
 
-async function rights(suite) {
+async function accessControl(suite) {
   const root = suite.connect({ auth: { username: 'root', password: "root's word" } });
   const alice = suite.connect({ auth: { username: 'alice', password: "alice's word" } });
   await until(() => alice.put('au/a').value('1').then(() => true));
@@ -38,12 +38,12 @@ async function rights(suite) {
   await root.put('au/b').value('2');
   want('event', (await seen).key, 'au/b');
   await watcher.cancel();
-  const words = [
+  const rejections = [
     await refused(alice.get('secret')), await refused(alice.put('secret').value('1')),
     await refused(alice.delete().all()), await refused(alice.user('eve').create('x')),
     await refused(alice.watch().key('secret').create()),
   ];
-  return words.join('; ');
+  return rejections.join('; ');
 }
 
 async function disabled(suite) {
@@ -52,4 +52,4 @@ async function disabled(suite) {
   return suite.client.get('open').string();
 }
 
-module.exports = { setUp, passwords, rights, disabled };
+module.exports = { setUp, passwords, accessControl, disabled };

@@ -1,7 +1,7 @@
 // Keys: put, get, ranges, transactions, deletes, compaction.
 'use strict';
 
-const { refused, told, want } = require('./suite');
+const { refused, formatKvs, want } = require('./suite');
 
 async function putGet({ client }) {
   const first = await client.put('kv/a').value('1');
@@ -13,7 +13,7 @@ async function putGet({ client }) {
   const touched = await refused(client.put('kv/none').touch());
   const revision = first.header.revision;
   const then = await client.get('kv/a').revision(revision);
-  return `${before.value} ${then} ${told((await client.get('kv/a').exec()).kvs, Number(revision))}; ${touched}`;
+  return `${before.value} ${then} ${formatKvs((await client.get('kv/a').exec()).kvs, Number(revision))}; ${touched}`;
 }
 
 async function ranges(suite) {
@@ -25,7 +25,7 @@ async function ranges(suite) {
   for (const target of ['Key', 'Version', 'Create', 'Mod', 'Value']) {
     for (const order of ['Ascend', 'Descend']) {
       const page = await client.getAll().prefix('r/').sort(target, order).limit(2).exec();
-      parts.push(`${told(page.kvs, base)} ${page.more} ${page.count}`);
+      parts.push(`${formatKvs(page.kvs, base)} ${page.more} ${page.count}`);
     }
   }
   const some = await client.getAll().inRange({ start: 'r/2', end: 'r/5' }).strings();
@@ -49,11 +49,11 @@ async function transactions(suite) {
     .then(client.put('t/x').value('1'), client.put('t/x').value('2')).commit());
   const kinds = good.responses.map((answer) => answer.response);
   const [seen, other] = [good.responses[1].response_range, bad.responses[0].response_range];
-  return `${good.succeeded} ${kinds} ${told(seen.kvs, base)}; ${bad.succeeded} ${told(other.kvs, base)}; ${twice}`;
+  return `${good.succeeded} ${kinds} ${formatKvs(seen.kvs, base)}; ${bad.succeeded} ${formatKvs(other.kvs, base)}; ${twice}`;
 }
 
-// Ten programs raise a number without a lock; whoever comes too late begins again.
-async function software({ client }) {
+// Ten workers increment a counter without a lock. A transaction that conflicts is retried.
+async function softwareTransactions({ client }) {
   await client.put('stm').value(0);
   const raise = () => client.stm({ retries: 100 }).transact(async (tx) => {
     await tx.put('stm').value((await tx.get('stm').number()) + 1);
@@ -69,7 +69,7 @@ async function deletes(suite) {
   const one = await client.delete().key('d/a').getPrevious();
   const none = await client.delete().key('d/a');
   const rest = await client.delete().prefix('d/');
-  return `${told(one, base)} ${none.deleted} ${rest.deleted} ${await client.getAll().prefix('d/').count()}`;
+  return `${formatKvs(one, base)} ${none.deleted} ${rest.deleted} ${await client.getAll().prefix('d/').count()}`;
 }
 
 async function compaction(suite) {
@@ -78,20 +78,20 @@ async function compaction(suite) {
   await client.put('c/a').value('2');
   const now = await suite.revision();
   await client.kv.compact({ revision: now, physical: true });
-  const words = [
+  const rejections = [
     await refused(client.kv.compact({ revision: now })), await refused(client.kv.compact({ revision: now + 1000 })),
     await refused(client.get('c/a').revision(now - 1)),
   ];
-  return `${words.join('; ')}; ${await client.get('c/a').revision(now)}`;
+  return `${rejections.join('; ')}; ${await client.get('c/a').revision(now)}`;
 }
 
 async function refusals({ client }) {
   const many = Array.from({ length: 129 }, (_, n) => client.put(`many/${n}`).value(''));
-  const words = [
+  const rejections = [
     await refused(client.put('').value('x')), await refused(client.put('large').value('x'.repeat(1700 * 1024))),
     await refused(client.if('many', 'Version', '==', 0).then(...many).commit()),
   ];
-  return words.join('; ');
+  return rejections.join('; ');
 }
 
-module.exports = { putGet, ranges, transactions, software, deletes, compaction, refusals };
+module.exports = { putGet, ranges, transactions, softwareTransactions, deletes, compaction, refusals };

@@ -1,5 +1,5 @@
-// Every member in turn dies by kill -9 and comes back: the watch resumes without a gap or a repeat, the lease is kept, and
-// writes go on.
+// Kills each member in turn with SIGKILL and restarts it. The watch must resume without gaps or duplicates, the lease must
+// survive, and writes must continue.
 'use strict';
 
 const { refused, until, want } = require('./suite');
@@ -13,7 +13,7 @@ async function everyMember(suite) {
   watcher.on('put', (pair) => seen.push(String(pair.key))).on('disconnected', () => breaks++);
   const names = Array.from({ length: 60 }, (_, n) => `kill/${String(n).padStart(2, '0')}`);
   const id = await lease.grant();
-  // A write may have taken place though its answer was lost: by a create it cannot happen twice.
+  // A write may have been applied even if its response was lost. A create-only transaction makes the retry idempotent.
   const write = (name) => until(async () => {
     await client.if(name, 'Version', '==', 0).then(client.put(name).value('').lease(id)).commit();
     return true;
@@ -32,16 +32,16 @@ async function everyMember(suite) {
   return `${seen.length} without a gap, ${await client.getAll().prefix('kill/').count()} left`;
 }
 
-// Without a majority a call ends by its deadline, not by waiting.
+// Without quorum, a request must fail at its deadline instead of hanging.
 async function majority(suite) {
   const [last, ...others] = suite.endpoints;
   for (const url of others) await suite.ask(`kill ${url}`);
   const client = suite.at(last);
-  const words = await refused(client.put('alone').value('').options({ deadline: Date.now() + 2000 }));
+  const rejection = await refused(client.put('alone').value('').options({ deadline: Date.now() + 2000 }));
   const stale = await client.get('none').serializable(true);
   for (const url of others) await suite.ask(`start ${url}`);
   await until(() => client.put('together').value('1').then(() => true));
-  return `${words.split(' ')[0]}; ${stale}; ${await client.get('together')}`;
+  return `${rejection.split(' ')[0]}; ${stale}; ${await client.get('together')}`;
 }
 
 module.exports = { everyMember, majority };

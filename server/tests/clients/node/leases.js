@@ -1,9 +1,9 @@
-// Leases, which the library keeps alive by itself.
+// Leases. The library sends keep-alives automatically.
 'use strict';
 
 const { delay, refused, until, want } = require('./suite');
 
-async function whole({ client }) {
+async function lifecycle({ client }) {
   const lease = client.lease(500, { autoKeepAlive: false });
   await lease.put('l/a').value('1');
   await client.put('l/b').value('2').lease(lease.grant());
@@ -13,14 +13,14 @@ async function whole({ client }) {
   const refreshed = await lease.keepaliveOnce();
   const isListed = (await client.leaseClient.leaseLeases()).leases.some((one) => one.ID === id);
   await lease.revoke();
-  const words = [await refused(client.leaseClient.leaseRevoke({ ID: id })), await refused(client.put('l/x').value('').lease(4712))];
+  const rejections = [await refused(client.leaseClient.leaseRevoke({ ID: id })), await refused(client.put('l/x').value('').lease(4712))];
   const dead = await client.leaseClient.leaseTimeToLive({ ID: id });
   const keys = left.keys.map(String).sort();
-  return `${left.grantedTTL} ${keys} ${refreshed.TTL} ${isListed} ${await client.get('l/a')} ${dead.TTL}; ${words.join('; ')}`;
+  return `${left.grantedTTL} ${keys} ${refreshed.TTL} ${isListed} ${await client.get('l/a')} ${dead.TTL}; ${rejections.join('; ')}`;
 }
 
-// Past twice its time to live, and only because it is kept.
-async function kept({ client }) {
+// Keep-alives must keep the lease alive for more than twice its TTL.
+async function keepAlive({ client }) {
   const lease = client.lease(2);
   let count = 0;
   lease.on('keepaliveSucceeded', () => count++);
@@ -41,4 +41,4 @@ async function expiry({ client }) {
   return `${there}, then gone`;
 }
 
-module.exports = { whole, kept, expiry };
+module.exports = { lifecycle, keepAlive, expiry };

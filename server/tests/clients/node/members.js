@@ -4,7 +4,7 @@
 const crypto = require('crypto');
 const fs = require('fs');
 const { AlarmAction, AlarmType, Etcd3 } = require('etcd3');
-const { refused, told, until, want } = require('./suite');
+const { refused, formatKvs, until, want } = require('./suite');
 
 async function status({ client }) {
   const found = await client.maintenance.status();
@@ -18,7 +18,7 @@ async function membership(suite) {
   const { client } = suite;
   const { members } = await client.cluster.memberList({});
   want('client URLs', members.flatMap((member) => member.clientURLs).sort(), [...suite.endpoints].sort());
-  // Members hold a cluster for unhealthy for seconds after a start.
+  // For a few seconds after startup, members reject membership changes because they consider the cluster unhealthy.
   let added;
   await until(async () => { added = await client.cluster.memberAdd({ peerURLs: ['https://127.0.0.1:1'] }); return true; });
   const { ID } = added.member;
@@ -48,10 +48,10 @@ async function moveLeader(suite) {
   const { leader } = await suite.client.maintenance.status();
   const at = (member) => suite.at(member.clientURLs[0]);
   const [old, next] = [members.find((member) => member.ID === leader), members.find((member) => member.ID !== leader)];
-  const words = await refused(at(next).maintenance.moveLeader({ targetID: next.ID }));
+  const rejection = await refused(at(next).maintenance.moveLeader({ targetID: next.ID }));
   await at(old).maintenance.moveLeader({ targetID: next.ID });
   await until(async () => (await at(next).maintenance.status()).leader === next.ID);
-  return words;
+  return rejection;
 }
 
 async function snapshot(suite) {
@@ -67,7 +67,7 @@ async function snapshot(suite) {
   fs.writeFileSync(path, content);
   const restored = new Etcd3({ hosts: await suite.ask(`restore ${path}`) });
   want('number of keys', await restored.getAll().all().count(), await client.getAll().all().count());
-  return told((await restored.get('snapshot').exec()).kvs, base);
+  return formatKvs((await restored.get('snapshot').exec()).kvs, base);
 }
 
 async function defragment(suite) {

@@ -1,4 +1,4 @@
-// What every check works with: clients, small assertions, and the one who kills members for us.
+// Shared test support: clients, assertions, and requests to the test harness, which kills and starts members.
 'use strict';
 
 const fs = require('fs');
@@ -6,7 +6,7 @@ const readline = require('readline');
 const { noop } = require('cockatiel');
 const { Etcd3 } = require('etcd3');
 
-// How long one check may take on a machine that does other things too.
+// Timeout for one check, long enough for a loaded host.
 const CHECK_MAX = 60_000;
 
 class Suite {
@@ -18,7 +18,7 @@ class Suite {
     this.client = this.connect();
   }
 
-  // A client of all members, with the certificate of that CommonName where the members speak TLS.
+  // Returns a client for all members. If they use TLS, it presents the certificate with this CommonName.
   connect({ hosts = this.endpoints, name = 'machine', auth, faultHandling } = {}) {
     const file = (path) => fs.readFileSync(`${this.pki}/${path}`);
     const credentials = this.pki && {
@@ -28,7 +28,7 @@ class Suite {
     return new Etcd3({ hosts, auth, grpcOptions, faultHandling, ...(credentials && { credentials }) });
   }
 
-  // A client of one member that tells of each failure instead of trying again, or of calling that member failed.
+  // Returns a client for a single member. Retries and the circuit breaker are disabled, so every failure is reported.
   at(url) {
     return this.connect({ hosts: [url], faultHandling: { host: () => noop, global: noop } });
   }
@@ -37,7 +37,7 @@ class Suite {
     return Number((await this.client.get('none').exec()).header.revision);
   }
 
-  // One line out, one line in: the test that started us does what a client cannot.
+  // Asks the test harness to do something that a client cannot. The request and the response are one line each.
   async ask(what) {
     console.log(`ask ${what}`);
     const { value } = await this.answers.next();
@@ -46,8 +46,8 @@ class Suite {
   }
 }
 
-// Pairs with everything that is the same in every run.
-function told(pairs, base) {
+// Formats key-value pairs deterministically, with revisions relative to `base`.
+function formatKvs(pairs, base) {
   const from = (revision) => `+${Number(revision) - base}`;
   const word = (pair) => `${pair.key}=${pair.value}/c${from(pair.create_revision)}/m${from(pair.mod_revision)}/v${pair.version}`;
   return pairs.map(word).join(' ');
@@ -57,7 +57,7 @@ function want(what, found, expected) {
   if (String(found) !== String(expected)) throw new Error(`${what} is ${found}, not ${expected}`);
 }
 
-// The words of a call that must fail, with the library's name for the failure.
+// Returns the error type and message of a call that must fail.
 async function refused(call) {
   try {
     await call;
@@ -69,9 +69,9 @@ async function refused(call) {
 
 const delay = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
-// Asks again until the answer is yes; a failure is a no.
+// Polls until the condition is true. An error counts as false.
 async function until(ask) {
   while (!(await Promise.resolve().then(ask).catch(() => false))) await delay(50);
 }
 
-module.exports = { CHECK_MAX, Suite, delay, refused, told, until, want };
+module.exports = { CHECK_MAX, Suite, delay, refused, formatKvs, until, want };

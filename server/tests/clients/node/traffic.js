@@ -1,4 +1,4 @@
-// Large answers and many calls at once, all on one connection: what HTTP/2 has to share out.
+// Large responses and many concurrent requests on one connection, to exercise HTTP/2 multiplexing and flow control.
 'use strict';
 
 const { want } = require('./suite');
@@ -8,7 +8,7 @@ const letter = (n) => String.fromCharCode(97 + n);
 
 async function large(suite) {
   const client = suite.at(suite.endpoints[0]);
-  // Their sum is past what a connection may have under way.
+  // The total size exceeds the connection's flow-control window.
   await Promise.all(Array.from({ length: 12 }, (_, n) => client.put(`big/${letter(n)}`).value(letter(n).repeat(MIB))));
   const answers = await Promise.all([1, 2, 3].map(() => client.getAll().prefix('big/').strings()));
   for (const answer of answers) {
@@ -28,8 +28,8 @@ async function many(suite) {
   return `${(await client.delete().prefix('at-once/')).deleted} keys`;
 }
 
-// Calls that are given up half-way, in both directions, leave the connection as it was for those that follow.
-async function givenUp(suite) {
+// Cancelling requests mid-transfer, in either direction, must not affect later requests on the connection.
+async function cancelledRequests(suite) {
   const client = suite.at(suite.endpoints[0]);
   const value = Buffer.alloc(MIB, 'x');
   await client.put('after').value(value);
@@ -53,9 +53,9 @@ async function givenUp(suite) {
   return `${after.length} bytes`;
 }
 
-async function tidy({ client }) {
+async function cleanUp({ client }) {
   await client.delete().prefix('big/');
   return client.getAll().prefix('big/').count();
 }
 
-module.exports = { large, many, givenUp, tidy };
+module.exports = { large, many, cancelledRequests, cleanUp };

@@ -1,9 +1,9 @@
-// Watches: events, history, many on one stream, and what has been compacted.
+// Watches: events, history, multiplexing and compaction.
 'use strict';
 
 const { refused, until, want } = require('./suite');
 
-// Collects what a watch tells, in words that are the same in every run.
+// Collects a watch's events and formats them deterministically.
 function listen(watcher, base) {
   const seen = [];
   const word = (kind) => (pair, previous) => {
@@ -54,7 +54,7 @@ async function filters(suite) {
   return seen.join('; ');
 }
 
-// They share one stream; each has the events of its key alone.
+// The watches share one stream. Each must receive only the events for its key.
 async function hundred(suite) {
   const { client } = suite;
   const base = await suite.revision();
@@ -68,7 +68,7 @@ async function hundred(suite) {
   return `${seen.flat().length} events`;
 }
 
-// The watch ends with an error; its user reads anew and watches on from there.
+// The watch fails with a compaction error. The caller reads again and watches from the new revision.
 async function compacted(suite) {
   const { client } = suite;
   await client.put('wc').value('1');
@@ -76,26 +76,26 @@ async function compacted(suite) {
   const now = await suite.revision();
   await client.kv.compact({ revision: now });
   const late = client.watch().key('wc').startRevision(now - 1).watcher();
-  const words = await refused(new Promise((resolve, reject) => late.on('error', reject).on('end', resolve)));
-  const anew = await client.get('wc').exec();
-  const base = Number(anew.header.revision);
+  const rejection = await refused(new Promise((resolve, reject) => late.on('error', reject).on('end', resolve)));
+  const reread = await client.get('wc').exec();
+  const base = Number(reread.header.revision);
   const watcher = await client.watch().key('wc').startRevision(base + 1).create();
   const seen = listen(watcher, base);
   await client.put('wc').value('3');
   await until(() => seen.length === 1);
   await watcher.cancel();
-  return `${words}; ${anew.kvs[0].value}; ${seen}`;
+  return `${rejection}; ${reread.kvs[0].value}; ${seen}`;
 }
 
-// Members tell the revision of a watch that has no events.
+// Members report the revision of an idle watch.
 async function progress(suite) {
   const { client } = suite;
   const watcher = await client.watch().key('wp/none').create();
-  let told = 0;
-  watcher.on('data', (answer) => { told = Number(answer.header.revision); });
+  let reported = 0;
+  watcher.on('data', (answer) => { reported = Number(answer.header.revision); });
   await client.put('wp/other').value('');
   const now = await suite.revision();
-  await until(() => told >= now);
+  await until(() => reported >= now);
   await watcher.cancel();
   return 'came';
 }

@@ -1,4 +1,4 @@
-"""Users, roles and permissions. The library only signs in; the calls that set up rights go by its own generated stubs."""
+"""Users, roles and permissions. The library only supports login, so the setup uses its generated gRPC stubs."""
 
 from typing import Any
 
@@ -9,7 +9,7 @@ from suite import Suite, refused, want
 
 
 def call(client: Any, method: str, request: str = "", **fields: object) -> object:
-    """One call of the service Auth with a client's credentials."""
+    """Calls an Auth RPC with the client's credentials."""
     message = getattr(etcdrpc, f"Auth{request or method}Request")(**fields)
     return getattr(etcdrpc.AuthStub(client.channel), method)(
         message, 20, credentials=client.call_credentials, metadata=client.metadata)
@@ -41,28 +41,28 @@ def passwords(suite: Suite) -> str:
     return f"{nobody}; {wrong}; {unknown}"
 
 
-def rights(suite: Suite) -> str:
+def permissions(suite: Suite) -> str:
     alice = suite.connect(member=1, user="alice", password="alice's word")
     root = suite.connect(name="root")
     alice.put("au/a", "1")
     t = alice.transactions
-    words = [
+    rejections = [
         refused(alice.get, "secret"), refused(alice.put, "secret", "1"), refused(alice.delete_prefix, "a"),
         refused(alice.transaction, compare=[t.version("secret") == 0], success=[], failure=[]),
         refused(call, alice, "UserAdd", name="eve", password="x"), refused(alice.defragment),
     ]
     lock = root.lock("held")
     want("root's lock", lock.acquire(), True)
-    words.append(refused(alice.lock("held").acquire))
+    rejections.append(refused(alice.lock("held").acquire))
     lock.release()
     events, cancel = alice.watch_prefix("au/")
     root.put("au/b", "2")
     want("event", next(events).key, b"au/b")
     cancel()
     call(root, "UserChangePassword", name="alice", password="another")
-    words.append(refused(suite.connect, user="alice", password="alice's word"))
+    rejections.append(refused(suite.connect, user="alice", password="alice's word"))
     want("with the new one", suite.connect(user="alice", password="another").get("au/a")[0], b"1")
-    return "; ".join(words)
+    return "; ".join(rejections)
 
 
 def disabled(suite: Suite) -> str:
@@ -72,4 +72,4 @@ def disabled(suite: Suite) -> str:
     return suite.client.get("open")[0]
 
 
-CHECKS = [("auth/set-up", set_up), ("auth/passwords", passwords), ("auth/rights", rights), ("auth/disabled", disabled)]
+CHECKS = [("auth/set-up", set_up), ("auth/passwords", passwords), ("auth/rights", permissions), ("auth/disabled", disabled)]

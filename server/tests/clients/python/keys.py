@@ -1,6 +1,6 @@
 """Keys: put, get, ranges, transactions, deletes, compaction."""
 
-from suite import Suite, refused, told, want
+from suite import Suite, refused, format_kvs, want
 
 
 def put_get(suite: Suite) -> str:
@@ -15,7 +15,7 @@ def put_get(suite: Suite) -> str:
     want("serializable", etcd.get("kv/a", serializable=True)[0], b"2")
     response = etcd.get_response("kv/a")
     want("header", all([response.header.cluster_id, response.header.member_id, response.header.raft_term]), True)
-    return told([etcd.get("kv/a")], base)
+    return format_kvs([etcd.get("kv/a")], base)
 
 
 def conditional(suite: Suite) -> str:
@@ -39,7 +39,7 @@ def ranges(suite: Suite) -> str:
     want("count of a range", etcd.get_range_response("r/2", "r/5").count, 3)
     every = len(list(etcd.get_all()))
     want("everything", etcd.get_all_response().count, every)
-    return "; ".join(told(part, base) for part in parts)
+    return "; ".join(format_kvs(part, base) for part in parts)
 
 
 def transactions(suite: Suite) -> str:
@@ -57,7 +57,7 @@ def transactions(suite: Suite) -> str:
         compare=[t.value("t/a") == "1"], success=[t.put("t/a", "wrong")], failure=[t.get("t/a"), t.get("t/", range_end="t0")])
     twice = refused(etcd.transaction, compare=[], success=[t.put("t/x", "1"), t.put("t/x", "2")], failure=[])
     want("inner", etcd.get("t/b")[0], b"inner")
-    return f"{good} {told(answers[1], base)}; {bad} {told(other[0], base)} {told(other[1], base)}; {twice}"
+    return f"{good} {format_kvs(answers[1], base)}; {bad} {format_kvs(other[0], base)} {format_kvs(other[1], base)}; {twice}"
 
 
 def deletes(suite: Suite) -> str:

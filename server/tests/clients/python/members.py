@@ -6,7 +6,7 @@ from typing import Any
 
 import etcd3
 
-from suite import Suite, refused, told, until, want
+from suite import Suite, refused, format_kvs, until, want
 
 
 def status(suite: Suite) -> str:
@@ -51,11 +51,11 @@ def snapshot(suite: Suite) -> str:
     host, port = suite.ask(f"restore {path}").removeprefix("http://").split(":")
     restored = etcd3.client(host=host, port=int(port), timeout=20)
     want("all pairs", restored.get_all_response().kvs, etcd.get_all_response().kvs)
-    return told([restored.get("snapshot")], base)
+    return format_kvs([restored.get("snapshot")], base)
 
 
 def healthy(call: Callable[..., Any], *arguments: object) -> Any:
-    """Members hold a cluster for unhealthy for seconds after a start; the library calls that a failed connection."""
+    """Retries while members consider the newly started cluster unhealthy. The library reports that as a connection failure."""
     answer = []
 
     def ask() -> bool:

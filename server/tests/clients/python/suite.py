@@ -1,4 +1,4 @@
-"""What every check works with: clients of each member, small assertions, and the one who kills members for us."""
+"""Shared test support: clients, assertions, and requests to the test harness, which kills and starts members."""
 
 import argparse
 import sys
@@ -9,7 +9,7 @@ from typing import Any
 import etcd3
 import grpc
 
-# How long anything may take on a machine that does other things too.
+# Timeout for any wait, long enough for a loaded host.
 WAIT_MAX = 60
 
 
@@ -21,7 +21,7 @@ class Suite:
         self.client = self.connect()
 
     def connect(self, member: int = 0, name: str = "machine", **more: object) -> Any:
-        """A client of one member, with the certificate of that CommonName."""
+        """Returns a client for a single member that presents the certificate with this CommonName."""
         host, port = self.endpoints[member].removeprefix("https://").split(":")
         return etcd3.client(
             host=host, port=int(port), ca_cert=f"{self.pki}/ca.pem", timeout=20,
@@ -32,7 +32,7 @@ class Suite:
 
     @staticmethod
     def ask(what: str) -> str:
-        """One line out, one line in: the test that started us does what a client cannot."""
+        """Asks the test harness to do something that a client cannot. The request and the response are one line each."""
         print(f"ask {what}", flush=True)
         answer = sys.stdin.readline().strip()
         if answer.startswith("cannot"):
@@ -40,8 +40,8 @@ class Suite:
         return answer
 
 
-def told(pairs: Iterable[tuple[bytes, Any]], base: int) -> str:
-    """Pairs with all that is the same in every run."""
+def format_kvs(pairs: Iterable[tuple[bytes, Any]], base: int) -> str:
+    """Formats key-value pairs deterministically, with revisions relative to `base`."""
     return " ".join(
         f"{meta.key.decode()}={value.decode()}/c{meta.create_revision - base:+}/m{meta.mod_revision - base:+}/v{meta.version}"
         for value, meta in pairs)
@@ -53,7 +53,7 @@ def want(what: str, found: object, expected: object) -> None:
 
 
 def refused(call: Callable[..., object], *arguments: object, **named: object) -> str:
-    """The words of a call that must fail, with the library's name for the failure."""
+    """Returns the error type and message of a call that must fail."""
     try:
         call(*arguments, **named)
     except grpc.RpcError as error:

@@ -1,4 +1,4 @@
-//! Users, roles and permissions, by password and by the CommonName of a certificate.
+//! Authentication by password and by certificate CommonName: users, roles and permissions.
 
 use etcd_client::{
     DeleteOptions, GetOptions, Permission, PermissionType, PutOptions, RoleRevokePermissionOptions,
@@ -11,7 +11,7 @@ use crate::watches::take;
 pub async fn run(suite: &Suite) {
     suite.check("auth/set-up", set_up(suite)).await;
     suite.check("auth/enabled", enabled(suite)).await;
-    suite.check("auth/rights", rights(suite)).await;
+    suite.check("auth/rights", permissions(suite)).await;
     suite.check("auth/changes", changes(suite)).await;
     suite.check("auth/disabled", disabled(suite)).await;
 }
@@ -60,7 +60,7 @@ async fn enabled(suite: &Suite) -> Outcome {
     Ok(format!("{nobody}; {wrong}; {unknown}; {nameless}"))
 }
 
-async fn rights(suite: &Suite) -> Outcome {
+async fn permissions(suite: &Suite) -> Outcome {
     let mut alice = suite.connect("machine", Some(("alice", "alice's word"))).await?;
     let mut root = suite.connect("root", None).await?;
     alice.put("au/a", "1", None).await?;
@@ -69,7 +69,7 @@ async fn rights(suite: &Suite) -> Outcome {
     let lease = root.lease_grant(600, None).await?.id();
     root.put("secret", "1", Some(PutOptions::new().with_lease(lease))).await?;
     let (open, hidden) = (TxnOp::get("au/a", None), TxnOp::get("secret", None));
-    let mut words = vec![
+    let mut rejections = vec![
         refused(alice.put("ro", "1", None).await)?,
         refused(alice.get("wo1", None).await)?,
         refused(alice.get("au/", Some(GetOptions::new().with_from_key())).await)?,
@@ -81,7 +81,7 @@ async fn rights(suite: &Suite) -> Outcome {
         refused(alice.lock("elsewhere", None).await)?,
         alice.status().await?.version().to_owned(),
     ];
-    words.push(match alice.watch("secret", None).await {
+    rejections.push(match alice.watch("secret", None).await {
         Ok(mut stream) => {
             let answer = stream.message().await?.ok_or("the watch has ended")?;
             format!("{} {}", answer.canceled(), answer.cancel_reason())
@@ -91,7 +91,7 @@ async fn rights(suite: &Suite) -> Outcome {
     let mut stream = alice.watch("au/", Some(WatchOptions::new().with_prefix())).await?;
     root.put("au/b", "2", None).await?;
     want("an event", take(&mut stream, 1).await?.len(), 1)?;
-    Ok(words.join("; "))
+    Ok(rejections.join("; "))
 }
 
 async fn changes(suite: &Suite) -> Outcome {
@@ -99,20 +99,20 @@ async fn changes(suite: &Suite) -> Outcome {
     let mut root = suite.connect("root", None).await?;
     let revoke = RoleRevokePermissionOptions::new().with_prefix();
     root.role_revoke_permission("alice's", "au/", Some(revoke)).await?;
-    let mut words = vec![refused(alice.put("au/a", "2", None).await)?];
+    let mut rejections = vec![refused(alice.put("au/a", "2", None).await)?];
     root.user_change_password("alice", "another").await?;
-    words.push(refused(suite.connect("machine", Some(("alice", "alice's word"))).await)?);
+    rejections.push(refused(suite.connect("machine", Some(("alice", "alice's word"))).await)?);
     alice.update_user(Some(("alice".to_owned(), "another".to_owned()))).await?;
     alice.put("wo1", "2", None).await?;
     alice.refresh_token().await?;
     root.user_revoke_role("alice", "alice's").await?;
-    words.push(refused(alice.put("wo1", "3", None).await)?);
+    rejections.push(refused(alice.put("wo1", "3", None).await)?);
     root.role_delete("alice's").await?;
-    words.push(refused(root.role_get("alice's").await)?);
+    rejections.push(refused(root.role_get("alice's").await)?);
     root.user_delete("alice").await?;
-    words.push(refused(root.user_get("alice").await)?);
-    words.push(refused(root.user_delete("root").await)?);
-    Ok(words.join("; "))
+    rejections.push(refused(root.user_get("alice").await)?);
+    rejections.push(refused(root.user_delete("root").await)?);
+    Ok(rejections.join("; "))
 }
 
 async fn disabled(suite: &Suite) -> Outcome {

@@ -1,11 +1,11 @@
-//! Keys: put, get, ranges, streams, transactions, deletes, compaction, and a prefix that is a namespace.
+//! Keys: put, get, ranges, streams, transactions, deletes, compaction and namespaces.
 
 use etcd_client::{
     CompactionOptions, Compare, CompareOp, DeleteOptions, GetOptions, KvClientPrefix, PutOptions,
     SortOrder, SortTarget, Txn, TxnOp, TxnOpResponse,
 };
 
-use crate::suite::{Outcome, Suite, refused, text, told, want};
+use crate::suite::{Outcome, Suite, format_kvs, refused, text, want};
 
 pub async fn run(suite: &Suite) {
     suite.check("kv/put-get", put_get(suite)).await;
@@ -24,7 +24,7 @@ async fn put_get(suite: &Suite) -> Outcome {
     let first = etcd.put("kv/a", "1", None).await?;
     want("revision", first.header().map_or(0, |header| header.revision()), base + 1)?;
     let second = etcd.put("kv/a", "2", Some(PutOptions::new().with_prev_key())).await?;
-    let before = told(second.prev_key().map(std::slice::from_ref).unwrap_or_default(), base);
+    let before = format_kvs(second.prev_key().map(std::slice::from_ref).unwrap_or_default(), base);
     etcd.put(b"kv/\x00\xff", b"\x00\x01\xfe", None).await?;
     let binary = etcd.get(b"kv/\x00\xff", None).await?;
     want("binary", format!("{:?}", binary.kvs()[0].value()), "[0, 1, 254]")?;
@@ -36,7 +36,11 @@ async fn put_get(suite: &Suite) -> Outcome {
     let serial = etcd.get("kv/a", Some(GetOptions::new().with_serializable())).await?;
     want("serializable", serial.count(), 1)?;
     let now = etcd.get("kv/a", None).await?;
-    Ok(format!("{}; before {before}; past {}", told(now.kvs(), base), told(past.kvs(), base)))
+    Ok(format!(
+        "{}; before {before}; past {}",
+        format_kvs(now.kvs(), base),
+        format_kvs(past.kvs(), base)
+    ))
 }
 
 async fn put_options(suite: &Suite) -> Outcome {
@@ -82,7 +86,12 @@ async fn ranges(suite: &Suite) -> Outcome {
     let mut parts = Vec::new();
     for (key, options) in asked {
         let answer = etcd.get(key, Some(options)).await?;
-        parts.push(format!("{} ({} {})", told(answer.kvs(), base), answer.count(), answer.more()));
+        parts.push(format!(
+            "{} ({} {})",
+            format_kvs(answer.kvs(), base),
+            answer.count(),
+            answer.more()
+        ));
     }
     Ok(parts.join("; "))
 }
@@ -127,11 +136,11 @@ async fn txn(suite: &Suite) -> Outcome {
             TxnOp::txn(inner),
         ]);
     let good = etcd.txn(good).await?;
-    let mut words = vec![good.succeeded().to_string()];
+    let mut results = vec![good.succeeded().to_string()];
     for answer in good.op_responses() {
-        words.push(match answer {
+        results.push(match answer {
             TxnOpResponse::Put(_) => "put".to_owned(),
-            TxnOpResponse::Get(got) => told(got.kvs(), base),
+            TxnOpResponse::Get(got) => format_kvs(got.kvs(), base),
             TxnOpResponse::Delete(gone) => format!("{} deleted", gone.deleted()),
             TxnOpResponse::Txn(inner) => format!("inner {}", inner.succeeded()),
         });
@@ -146,7 +155,12 @@ async fn txn(suite: &Suite) -> Outcome {
     };
     let twice = [TxnOp::put("t/x", "1", None), TxnOp::put("t/x", "2", None)];
     let twice = refused(etcd.txn(Txn::new().and_then(twice)).await)?;
-    Ok(format!("{}; {} {}; {twice}", words.join(", "), bad.succeeded(), told(other.kvs(), base)))
+    Ok(format!(
+        "{}; {} {}; {twice}",
+        results.join(", "),
+        bad.succeeded(),
+        format_kvs(other.kvs(), base)
+    ))
 }
 
 async fn deletes(suite: &Suite) -> Outcome {
@@ -159,7 +173,7 @@ async fn deletes(suite: &Suite) -> Outcome {
     let two = etcd.delete("d/b", Some(DeleteOptions::new().with_range("d/d"))).await?;
     let rest = etcd.delete("d/", Some(DeleteOptions::new().with_prefix())).await?;
     let counts = [&one, &none, &two, &rest].map(|answer| answer.deleted());
-    Ok(format!("{counts:?} {}", told(one.prev_kvs(), base)))
+    Ok(format!("{counts:?} {}", format_kvs(one.prev_kvs(), base)))
 }
 
 async fn compaction(suite: &Suite) -> Outcome {
@@ -194,6 +208,6 @@ async fn namespace(suite: &Suite) -> Outcome {
     let prefix = Some(GetOptions::new().with_prefix());
     let outside = suite.client.kv_client().get("ns/", prefix).await?;
     let gone = inside.delete("a", None).await?;
-    let (here, outside) = (told(here.kvs(), base), told(outside.kvs(), base));
+    let (here, outside) = (format_kvs(here.kvs(), base), format_kvs(outside.kvs(), base));
     Ok(format!("{here}; {outside}; {}", gone.deleted()))
 }

@@ -1,5 +1,5 @@
-//! The member that a client is connected to dies by kill -9. The library does not resume a watch by itself; its user
-//! does, at whichever member answers, from where it ended: no gap, no repeat. Leases and locks live on.
+//! Kills the member that a client is connected to with SIGKILL. The library does not resume watches, so the caller resumes
+//! on any available member. There must be no gaps or duplicates, and leases and locks must survive.
 
 use std::time::Duration;
 
@@ -9,7 +9,7 @@ use etcd_client::{
 
 use crate::suite::{Outcome, Suite, ask, text, until, want};
 
-/// A write that cannot happen twice is tried this long before it is tried again: one to the dead member may hang.
+/// Timeout for one attempt of an idempotent write. A request to the killed member may hang.
 const TRY_MAX: Duration = Duration::from_secs(2);
 
 pub async fn run(suite: &Suite) {
@@ -31,7 +31,7 @@ async fn write(suite: &Suite, numbers: std::ops::Range<usize>, lease: i64) {
     }
 }
 
-/// What a user of the library writes: take events until there are enough, and go on elsewhere when the stream breaks.
+/// Collects `count` events and resumes on another member if the stream fails, as an application would.
 async fn resume(suite: &Suite, stream: &mut WatchStream, seen: &mut Vec<Event>, count: usize) {
     while seen.len() < count {
         if let Ok(Some(answer)) = stream.message().await {
@@ -66,7 +66,7 @@ async fn killed(suite: &Suite) -> Outcome {
         want("event", key, format!("kill/w/{n:03}"))?;
     }
     ask(&format!("start {victim}"))?;
-    // The member that came back has all of it.
+    // The restarted member must have all the writes.
     let back = suite.at(victim).await?;
     let held = back.kv_client().get(lock.key(), None).await?.count();
     let left = back.lease_client().time_to_live(lease, None).await?.granted_ttl();

@@ -31,14 +31,14 @@ async fn status(suite: &Suite) -> Outcome {
     Ok(format!("{version} {storage} {quota} {errors:?} {} {downgrade:?}", found.is_learner()))
 }
 
-/// All members have the same keys at one revision.
+/// All members must report the same hash at the same revision.
 async fn hashes(suite: &Suite) -> Outcome {
     suite.client.kv_client().put("hash", "1", None).await?;
     let revision = suite.revision().await?;
     let mut found = Vec::new();
     for url in &suite.arguments.endpoints {
         let client = suite.at(url).await?;
-        // A linearizable read: the member has the revision.
+        // A linearizable read ensures that the member has applied the revision.
         client.kv_client().get("hash", None).await?;
         let answer = client.maintenance_client().hash_kv(revision).await?;
         want("hash revision", answer.hash_revision(), revision)?;
@@ -78,7 +78,7 @@ async fn defragment(suite: &Suite) -> Outcome {
     Ok("all".to_owned())
 }
 
-/// A client of the leader, and the id and URL of a member that does not lead.
+/// Returns a client for the leader, and the ID and URL of a follower.
 async fn leader_and_other(suite: &Suite) -> Result<(Client, u64, String), Error> {
     let leader = suite.client.maintenance_client().status().await?.leader();
     let members = suite.client.cluster_client().member_list().await?;
@@ -128,7 +128,7 @@ async fn snapshot(suite: &Suite) -> Outcome {
 
 async fn learner(suite: &Suite) -> Outcome {
     let mut etcd = suite.client.clone();
-    // Members hold a cluster for unhealthy for seconds after a start.
+    // For a few seconds after startup, members reject membership changes because they consider the cluster unhealthy.
     let id = loop {
         let options = Some(MemberAddOptions::new().with_is_learner());
         match etcd.member_add(["https://127.0.0.1:1"], options).await {
@@ -144,14 +144,14 @@ async fn learner(suite: &Suite) -> Outcome {
     let list = etcd.member_list().await?;
     let found = list.members().iter().find(|member| member.id() == id).ok_or("not in the list")?;
     let urls = (found.peer_urls(), found.client_urls());
-    let story = format!("{} {:?} {urls:?}", found.is_learner(), found.name());
+    let summary = format!("{} {:?} {urls:?}", found.is_learner(), found.name());
     let removed = etcd.member_remove(id).await?.members().len();
     let none = refused(etcd.member_remove(id).await)?;
     let unknown = refused(etcd.member_update(4711, ["https://127.0.0.1:3".to_owned()]).await)?;
-    Ok(format!("{promoted}; {story}; {removed}; {none}; {unknown}"))
+    Ok(format!("{promoted}; {summary}; {removed}; {none}; {unknown}"))
 }
 
-/// Endpoints come and go under a client.
+/// Adds and removes the endpoints of a connected client.
 async fn endpoints(suite: &Suite) -> Outcome {
     let urls = &suite.arguments.endpoints;
     let mut client = suite.at(&urls[0]).await?;

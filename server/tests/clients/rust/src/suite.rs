@@ -1,4 +1,4 @@
-//! What every check works with: clients, small assertions, and the one who kills members for us.
+//! Shared test support: clients, assertions, and requests to the test harness, which kills and starts members.
 
 use std::fmt::Display;
 use std::io::{BufRead, Write};
@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use etcd_client::{Certificate, Client, ConnectOptions, Error, Identity, KeyValue, TlsOptions};
 
-/// How long one check may take on a machine that does other things too.
+/// Timeout for one check, long enough for a loaded host.
 const CHECK_MAX: Duration = Duration::from_secs(60);
 
-/// What a check gives: words to print, or why it failed.
+/// A check's result: the text to print, or the reason for the failure.
 pub type Outcome = Result<String, Box<dyn std::error::Error + Send + Sync>>;
 
-/// The command line.
+/// The command-line arguments.
 pub struct Arguments {
     pub endpoints: Vec<String>,
     pub pki: String,
@@ -22,11 +22,11 @@ pub struct Arguments {
 }
 
 impl Arguments {
-    /// Flags are `--name=value`.
+    /// Parses flags of the form `--name=value`.
     pub fn read() -> Arguments {
-        let words: Vec<String> = std::env::args().skip(1).collect();
+        let raw_args: Vec<String> = std::env::args().skip(1).collect();
         let flag = |name: &str| {
-            let found = words.iter().find_map(|word| word.strip_prefix(&format!("--{name}=")));
+            let found = raw_args.iter().find_map(|arg| arg.strip_prefix(&format!("--{name}=")));
             found.unwrap_or_default().to_owned()
         };
         let endpoints = flag("endpoints").split(',').map(str::to_owned).collect();
@@ -34,7 +34,7 @@ impl Arguments {
     }
 }
 
-/// The cluster, and a client of all its members that nobody has signed in with.
+/// The cluster, and a client for all members that is not logged in.
 pub struct Suite {
     pub arguments: Arguments,
     pub client: Client,
@@ -48,7 +48,7 @@ impl Suite {
         Suite { arguments, client, has_failed: AtomicBool::new(false) }
     }
 
-    /// A client of all members with the certificate of this CommonName.
+    /// Returns a client for all members that presents the certificate with this CommonName.
     pub async fn connect(&self, name: &str, user: Option<(&str, &str)>) -> Result<Client, Error> {
         let client = connect(&self.arguments, &self.arguments.endpoints, name, user).await?;
         if user.is_some() {
@@ -57,7 +57,7 @@ impl Suite {
         Ok(client)
     }
 
-    /// Waits until all members have what is committed: one of etcd that is behind knows no token made elsewhere.
+    /// Waits until all members have applied the committed entries. A lagging etcd member rejects tokens issued by others.
     async fn settle(&self) -> Result<(), Error> {
         for url in &self.arguments.endpoints {
             let root = connect(&self.arguments, &[url.clone()], "root", None).await?;
@@ -66,18 +66,18 @@ impl Suite {
         Ok(())
     }
 
-    /// A client of one member.
+    /// Returns a client for a single member.
     pub async fn at(&self, url: &str) -> Result<Client, Error> {
         connect(&self.arguments, &[url.to_owned()], "machine", None).await
     }
 
-    /// Prints the line of one check.
+    /// Runs one check and prints its result line.
     pub async fn check(&self, name: &str, check: impl Future<Output = Outcome>) {
         if !name.starts_with(&self.arguments.only) {
             return;
         }
         let why = match tokio::time::timeout(CHECK_MAX, check).await {
-            Ok(Ok(words)) => return println!("ok {name}: {words}"),
+            Ok(Ok(summary)) => return println!("ok {name}: {summary}"),
             Ok(Err(why)) => why.to_string(),
             Err(_) => "it took too long".to_owned(),
         };
@@ -89,7 +89,7 @@ impl Suite {
         self.has_failed.load(Ordering::Relaxed)
     }
 
-    /// The store's revision now.
+    /// Returns the store's current revision.
     pub async fn revision(&self) -> Result<i64, Error> {
         let answer = self.client.kv_client().get("none", None).await?;
         Ok(answer.header().map_or(0, |header| header.revision()))
@@ -120,7 +120,7 @@ async fn connect(
     Client::connect(endpoints, Some(options)).await
 }
 
-/// One line out, one line in: the test that started us does what a client cannot.
+/// Asks the test harness to do something that a client cannot. The request and the response are one line each.
 pub fn ask(what: &str) -> Result<String, String> {
     println!("ask {what}");
     std::io::stdout().flush().map_err(|error| error.to_string())?;
@@ -130,27 +130,27 @@ pub fn ask(what: &str) -> Result<String, String> {
     if answer.starts_with("cannot") { Err(answer) } else { Ok(answer) }
 }
 
-/// Pairs with everything that is the same in every run.
-pub fn told(pairs: &[KeyValue], base: i64) -> String {
-    let word = |pair: &KeyValue| {
+/// Formats key-value pairs deterministically, with revisions relative to `base`.
+pub fn format_kvs(pairs: &[KeyValue], base: i64) -> String {
+    let arg = |pair: &KeyValue| {
         let (key, value) = (text(pair.key()), text(pair.value()));
         let (created, changed) = (pair.create_revision() - base, pair.mod_revision() - base);
         format!("{key}={value}/c{created:+}/m{changed:+}/v{}", pair.version())
     };
-    pairs.iter().map(word).collect::<Vec<_>>().join(" ")
+    pairs.iter().map(arg).collect::<Vec<_>>().join(" ")
 }
 
 pub fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// Fails unless two things are written alike.
+/// Fails if the two values are formatted differently.
 pub fn want(what: &str, found: impl Display, expected: impl Display) -> Result<(), String> {
     let (found, expected) = (found.to_string(), expected.to_string());
     if found == expected { Ok(()) } else { Err(format!("{what} is {found}, not {expected}")) }
 }
 
-/// The code and words of a call that must fail.
+/// Returns the status code and message of a call that must fail.
 pub fn refused<T>(outcome: Result<T, Error>) -> Result<String, String> {
     match outcome {
         Ok(_) => Err("the call was not refused".to_owned()),
@@ -159,7 +159,7 @@ pub fn refused<T>(outcome: Result<T, Error>) -> Result<String, String> {
     }
 }
 
-/// Calls again until the call succeeds with yes.
+/// Polls until the call returns `Ok(true)`.
 pub async fn until(mut call: impl AsyncFnMut() -> Result<bool, Error>) {
     while !matches!(call().await, Ok(true)) {
         tokio::time::sleep(Duration::from_millis(50)).await;

@@ -1,4 +1,4 @@
-//! Watches, many on one stream, and leases.
+//! Watches, including several on one stream, and leases.
 
 use std::time::{Duration, Instant};
 
@@ -31,7 +31,7 @@ pub async fn take(stream: &mut WatchStream, count: usize) -> Result<Vec<Event>, 
     Ok(events)
 }
 
-fn told(events: &[Event], base: i64) -> String {
+fn format_events(events: &[Event], base: i64) -> String {
     let word = |event: &Event| {
         let Some(pair) = event.kv() else { return "no pair".to_owned() };
         let kind = if event.event_type() == EventType::Put { "PUT" } else { "DELETE" };
@@ -51,21 +51,21 @@ async fn events(suite: &Suite) -> Outcome {
     etcd.put("w/a", "2", None).await?;
     etcd.put("x", "", None).await?;
     etcd.delete("w/a", None).await?;
-    Ok(told(&take(&mut stream, 3).await?, base))
+    Ok(format_events(&take(&mut stream, 3).await?, base))
 }
 
 async fn one_stream(suite: &Suite) -> Outcome {
     let (mut etcd, base) = (suite.client.clone(), suite.revision().await?);
     let at = || WatchOptions::new().with_prefix().with_start_revision(base + 1);
-    // The library waits for the first watch; those that are added answer on the stream.
+    // The library waits until the first watch is created. Responses for additional watches arrive on the stream.
     let mut stream = etcd.watch("os/", Some(at().with_watch_id(7))).await?;
     stream.watch("os/", Some(at().with_filters([WatchFilterType::NoPut]).with_watch_id(8))).await?;
     stream.watch("os/", Some(at().with_watch_id(7))).await?;
-    let mut story = Vec::new();
-    while story.len() < 3 {
+    let mut summary = Vec::new();
+    while summary.len() < 3 {
         let answer = stream.message().await?.ok_or("the stream has ended")?;
         let (id, reason) = (answer.watch_id(), answer.cancel_reason());
-        story.push(format!("{id} {} {} {reason}", answer.created(), answer.canceled()));
+        summary.push(format!("{id} {} {} {reason}", answer.created(), answer.canceled()));
     }
     etcd.put("os/a", "1", None).await?;
     etcd.delete("os/", Some(DeleteOptions::new().with_prefix())).await?;
@@ -73,8 +73,8 @@ async fn one_stream(suite: &Suite) -> Outcome {
     seen.sort_by_key(|event| event.kv().map(|pair| pair.mod_revision()));
     stream.cancel(8).await?;
     let ended = stream.message().await?.ok_or("the stream has ended")?;
-    story.push(format!("{} {}", ended.watch_id(), ended.canceled()));
-    Ok(format!("{}; {}", story.join(", "), told(&seen, base)))
+    summary.push(format!("{} {}", ended.watch_id(), ended.canceled()));
+    Ok(format!("{}; {}", summary.join(", "), format_events(&seen, base)))
 }
 
 async fn progress(suite: &Suite) -> Outcome {
@@ -82,17 +82,17 @@ async fn progress(suite: &Suite) -> Outcome {
     let mut stream = etcd.watch("p/", Some(WatchOptions::new().with_prefix())).await?;
     etcd.put("q", "", None).await?;
     let now = suite.revision().await?;
-    let mut told = 0;
-    while told < now {
+    let mut reported = 0;
+    while reported < now {
         stream.request_progress().await?;
         let answer = stream.message().await?.ok_or("the watch has ended")?;
         want("no events", answer.events().len(), 0)?;
-        told = answer.header().map_or(0, |header| header.revision());
+        reported = answer.header().map_or(0, |header| header.revision());
     }
     let options = WatchOptions::new().with_progress_notify();
     let mut stream = etcd.watch("p", Some(options)).await?;
     let answer = stream.message().await?.ok_or("the watch has ended")?;
-    Ok(format!("by itself {}", answer.events().is_empty()))
+    Ok(format!("periodic {}", answer.events().is_empty()))
 }
 
 async fn compacted(suite: &Suite) -> Outcome {
@@ -121,7 +121,7 @@ async fn fragments(suite: &Suite) -> Outcome {
     let mut stream = etcd.watch("wf/", Some(options)).await?;
     let events = take(&mut stream, 3).await?;
     etcd.delete("wf/", Some(DeleteOptions::new().with_prefix())).await?;
-    Ok(told(&events, base))
+    Ok(format_events(&events, base))
 }
 
 async fn leases(suite: &Suite) -> Outcome {
@@ -156,12 +156,12 @@ async fn keep_alive(suite: &Suite) -> Outcome {
     let lease = etcd.lease_grant(2, None).await?;
     etcd.put("ka", "", Some(PutOptions::new().with_lease(lease.id()))).await?;
     let (mut keeper, mut answers) = etcd.lease_keep_alive(lease.id()).await?;
-    // Past twice its time to live, and only because it is kept.
+    // Keep-alives must keep the lease alive for more than twice its TTL.
     let start = Instant::now();
     while start.elapsed() < Duration::from_millis(4500) {
         keeper.keep_alive().await?;
         let answer = answers.message().await?.ok_or("the stream has ended")?;
-        want("time given anew", answer.ttl(), lease.ttl())?;
+        want("renewed TTL", answer.ttl(), lease.ttl())?;
         tokio::time::sleep(Duration::from_millis(400)).await;
     }
     let there = etcd.get("ka", None).await?.count();
@@ -178,5 +178,5 @@ async fn expiry(suite: &Suite) -> Outcome {
     let options = WatchOptions::new().with_prefix().with_start_revision(base + 1);
     let mut stream = etcd.watch("le/", Some(options)).await?;
     etcd.put("le/a", "", Some(PutOptions::new().with_lease(lease))).await?;
-    Ok(told(&take(&mut stream, 2).await?, base))
+    Ok(format_events(&take(&mut stream, 2).await?, base))
 }

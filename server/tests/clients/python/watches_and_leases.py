@@ -1,6 +1,6 @@
-"""Watches, leases and locks, and what becomes of them when the member that serves them is killed.
+"""Watches, leases and locks, including their behavior when the member that serves them is killed.
 
-The library cannot send a watch's filters (it assigns to a repeated field), so there is no check of them.
+Watch filters are not checked, because the library cannot send them (it assigns to a repeated field).
 """
 
 import queue
@@ -15,10 +15,10 @@ from etcd3 import events as kinds
 from suite import WAIT_MAX, Suite, refused, until, want
 
 
-def told_events(events: Iterable[Any], base: int) -> str:
-    words = {kinds.PutEvent: "PUT", kinds.DeleteEvent: "DELETE"}
+def format_events(events: Iterable[Any], base: int) -> str:
+    type_names = {kinds.PutEvent: "PUT", kinds.DeleteEvent: "DELETE"}
     return ", ".join(
-        f"{words[type(event)]} {event.key.decode()}={event.value.decode()}/m{event.mod_revision - base:+}"
+        f"{type_names[type(event)]} {event.key.decode()}={event.value.decode()}/m{event.mod_revision - base:+}"
         + (f" was {event.prev_value.decode()}" if event.prev_value else "") for event in events)
 
 
@@ -33,7 +33,7 @@ def watch_events(suite: Suite) -> str:
     etcd.put("w/a", "2")
     etcd.put("x/other", "")
     etcd.delete("w/a")
-    seen = told_events(take(events, 3), base)
+    seen = format_events(take(events, 3), base)
     cancel()
     want("nothing after the cancel", list(events), [])
     return seen
@@ -45,7 +45,7 @@ def watch_history(suite: Suite) -> str:
         etcd.put("h/a", str(n))
     events, cancel = etcd.watch("h/a", start_revision=base + 2)
     etcd.put("h/a", "now")
-    seen = told_events(take(events, 5), base)
+    seen = format_events(take(events, 5), base)
     cancel()
     return seen
 
@@ -58,7 +58,7 @@ def watch_responses(suite: Suite) -> str:
     response = next(responses)
     cancel()
     want("revision", response.header.revision, base + 1)
-    return told_events(response.events, base)
+    return format_events(response.events, base)
 
 
 def watch_callbacks(suite: Suite) -> str:
@@ -70,7 +70,7 @@ def watch_callbacks(suite: Suite) -> str:
     first, second = came.get(timeout=WAIT_MAX), came.get(timeout=WAIT_MAX)
     etcd.cancel_watch(one)
     etcd.cancel_watch(two)
-    return f"{told_events(first.events, base)}; {told_events(second.events, base)}; {two - one}"
+    return f"{format_events(first.events, base)}; {format_events(second.events, base)}; {two - one}"
 
 
 def watch_progress(suite: Suite) -> str:
@@ -78,7 +78,7 @@ def watch_progress(suite: Suite) -> str:
     came: queue.Queue[Any] = queue.Queue()
     watch = etcd.add_watch_callback("wp/none", came.put, progress_notify=True)
     now = suite.revision()
-    until("progress comes by itself", lambda: came.get(timeout=WAIT_MAX).header.revision >= now)
+    until("periodic progress arrives", lambda: came.get(timeout=WAIT_MAX).header.revision >= now)
     etcd.cancel_watch(watch)
     return "came"
 
@@ -90,7 +90,7 @@ def watch_once(suite: Suite) -> str:
     timer.start()
     event = etcd.watch_prefix_once("wo/", timeout=WAIT_MAX)
     timer.join()
-    return f"{timeout}; {told_events([event], base)}"
+    return f"{timeout}; {format_events([event], base)}"
 
 
 def leases(suite: Suite) -> str:
@@ -122,18 +122,18 @@ def lease_expiry(suite: Suite) -> str:
     events, cancel = etcd.watch_prefix("le/", start_revision=base + 1)
     lease = etcd.lease(1)
     etcd.put("le/a", "1", lease=lease)
-    seen = told_events(take(events, 2), base)
+    seen = format_events(take(events, 2), base)
     cancel()
     return seen
 
 
-def lease_kept(suite: Suite) -> str:
+def lease_keep_alive(suite: Suite) -> str:
     etcd = suite.client
     lease = etcd.lease(2)
     etcd.put("lk/a", "1", lease=lease)
     end = time.monotonic() + 4.5
     while time.monotonic() < end:
-        want("time given anew", lease.refresh()[0].TTL, lease.ttl)
+        want("renewed TTL", lease.refresh()[0].TTL, lease.ttl)
         time.sleep(0.4)
     there = etcd.get("lk/a")[0]
     lease.revoke()
@@ -159,7 +159,7 @@ def locks(suite: Suite) -> str:
     return f"{released} {waiting} {third.release()} {third.release()}"
 
 
-# Each writer takes the lock, reads, writes; no step is lost.
+# Each writer increments a counter under the lock. No increment may be lost.
 def lock_counts(suite: Suite) -> str:
     suite.client.put("lc/number", "0")
 
@@ -179,7 +179,7 @@ def lock_counts(suite: Suite) -> str:
     return suite.client.get("lc/number")[0]
 
 
-# The library does not resume a watch by itself; its user does, at another member, from where it ended.
+# The library does not resume watches. The caller resumes on another member, after the last revision that it received.
 def killed(suite: Suite) -> str:
     base = suite.revision()
     victim = suite.connect(1)
@@ -228,5 +228,5 @@ def put_once(etcd: Any, key: str, lease: Any) -> bool:
 CHECKS = [("watch/events", watch_events), ("watch/history", watch_history), ("watch/responses", watch_responses),
           ("watch/callbacks", watch_callbacks), ("watch/progress", watch_progress), ("watch/once", watch_once),
           ("lease/whole", leases), ("lease/with-id", lease_with_id),
-          ("lease/expiry", lease_expiry), ("lease/kept", lease_kept), ("lock/held", locks), ("lock/counts", lock_counts),
+          ("lease/expiry", lease_expiry), ("lease/kept", lease_keep_alive), ("lock/held", locks), ("lock/counts", lock_counts),
           ("kill/watch", killed)]

@@ -9,12 +9,15 @@ import java.util.List;
 import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.LinkedBlockingQueue;
 
-/** Users, roles and permissions. Last: who is nobody can do nothing once they are on. */
-final class Rights {
-    static final Suite.Checks CHECKS = new Suite.Checks().with("auth/set-up", Rights::setUp).with("auth/passwords", Rights::passwords)
-        .with("auth/rights", Rights::rights).with("auth/disabled", Rights::disabled);
+/** Users, roles and permissions. These checks run last, because anonymous clients are rejected while auth is enabled. */
+final class AuthChecks {
+    static final Suite.Checks CHECKS = new Suite.Checks()
+        .with("auth/set-up", AuthChecks::setUp)
+        .with("auth/passwords", AuthChecks::passwords)
+        .with("auth/rights", AuthChecks::checkPermissions)
+        .with("auth/disabled", AuthChecks::disabled);
 
-    private Rights() {}
+    private AuthChecks() {}
 
     private static String setUp(Suite suite) throws Exception {
         Auth auth = suite.client.getAuthClient();
@@ -33,24 +36,24 @@ final class Rights {
     }
 
     private static String passwords(Suite suite) throws Exception {
-        Client root = suite.signedIn("root", "root's word");
+        Client root = suite.loggedIn("root", "root's word");
         Suite.until(() -> Suite.got(root.getKVClient().put(Suite.bytes("anywhere"), Suite.bytes("1"))) != null);
         Client byCertificate = suite.connect(suite.endpoints, "root");
         long count = Suite.got(byCertificate.getKVClient().get(Suite.bytes("anywhere"))).getCount();
         String nobody = Suite.refused(suite.client.getKVClient().get(Suite.bytes("au/a")));
-        String wrong = Suite.refused(suite.signedIn("alice", "wrong").getKVClient().get(Suite.bytes("au/a")));
-        String unknown = Suite.refused(suite.signedIn("bob", "wrong").getKVClient().get(Suite.bytes("au/a")));
+        String wrong = Suite.refused(suite.loggedIn("alice", "wrong").getKVClient().get(Suite.bytes("au/a")));
+        String unknown = Suite.refused(suite.loggedIn("bob", "wrong").getKVClient().get(Suite.bytes("au/a")));
         return count + "; " + nobody + "; " + wrong + "; " + unknown;
     }
 
-    private static String rights(Suite suite) throws Exception {
-        Client client = suite.signedIn("alice", "alice's word");
+    private static String checkPermissions(Suite suite) throws Exception {
+        Client client = suite.loggedIn("alice", "alice's word");
         KV alice = client.getKVClient();
-        KV root = suite.signedIn("root", "root's word").getKVClient();
+        KV root = suite.loggedIn("root", "root's word").getKVClient();
         Suite.until(() -> Suite.got(alice.put(Suite.bytes("au/a"), Suite.bytes("1"))) != null);
         BlockingQueue<WatchEvent> queue = new LinkedBlockingQueue<>();
         long now = Suite.got(alice.get(Suite.bytes("au/a"))).getHeader().getRevision();
-        WatchOption option = Waits.from(now + 1).build();
+        WatchOption option = WatchesAndLeases.from(now + 1).build();
         try (var watcher = client.getWatchClient().watch(Suite.bytes("au/"), option, answer -> queue.addAll(answer.getEvents()))) {
             Suite.until(() -> Suite.got(root.put(Suite.bytes("au/b"), Suite.bytes("2"))) != null);
             Suite.want("event", Suite.text(Suite.next(queue).getKeyValue().getKey()), "au/b");

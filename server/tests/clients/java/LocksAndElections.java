@@ -9,12 +9,14 @@ import java.util.concurrent.BlockingQueue;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.LinkedBlockingQueue;
 
-/** The services Lock and Election. */
-final class Turns {
-    static final Suite.Checks CHECKS = new Suite.Checks().with("lock/held", Turns::held).with("lock/counts", Turns::counts)
-        .with("election/whole", Turns::election);
+/** The Lock and Election services. */
+final class LocksAndElections {
+    static final Suite.Checks CHECKS = new Suite.Checks()
+        .with("lock/held", LocksAndElections::held)
+        .with("lock/counts", LocksAndElections::counts)
+        .with("election/whole", LocksAndElections::election);
 
-    private Turns() {}
+    private LocksAndElections() {}
 
     private static String held(Suite suite) throws Exception {
         Lock lock = suite.client.getLockClient();
@@ -25,7 +27,7 @@ final class Turns {
         var waiting = lock.lock(Suite.bytes("lh"), two);
         Thread.sleep(200);
         boolean isEarly = waiting.isDone();
-        // A lock whose lease ends passes on by itself.
+        // The lock passes to the next waiter when the holder's lease ends.
         Suite.got(lease.revoke(one));
         ByteSequence second = Suite.got(waiting).getKey();
         Suite.got(lock.unlock(second));
@@ -33,7 +35,7 @@ final class Turns {
         return Suite.text(first).startsWith("lh/") + " " + isEarly + " " + suite.getAll("lh/").getCount() + "; " + dead;
     }
 
-    /** Five programs raise a number under one lock: none is lost. */
+    /** Five workers increment a counter under one lock. No increment may be lost. */
     private static String counts(Suite suite) throws Exception {
         suite.put("lc", "0");
         List<CompletableFuture<Void>> programs = new ArrayList<>();
@@ -83,15 +85,15 @@ final class Turns {
                 seen.add("completed");
             }
         });
-        List<String> story = new ArrayList<>(List.of(Suite.next(seen)));
+        List<String> summary = new ArrayList<>(List.of(Suite.next(seen)));
         Suite.got(election.proclaim(leader, Suite.bytes("one again")));
-        story.add(Suite.next(seen));
+        summary.add(Suite.next(seen));
         var waiting = election.campaign(name, two, Suite.bytes("two"));
         Suite.got(election.resign(leader));
         var second = Suite.got(waiting).getLeader();
-        story.add(Suite.next(seen));
+        summary.add(Suite.next(seen));
         String late = Suite.refused(election.proclaim(leader, Suite.bytes("late")));
         Suite.got(election.resign(second));
-        return nobody + "; " + story + "; " + late;
+        return nobody + "; " + summary + "; " + late;
     }
 }

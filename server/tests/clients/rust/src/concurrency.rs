@@ -1,4 +1,4 @@
-//! The services Lock and Election.
+//! The Lock and Election services.
 
 use etcd_client::{
     Compare, CompareOp, LeaderKey, LockOptions, ProclaimOptions, ResignOptions, Txn, TxnOp,
@@ -19,7 +19,7 @@ async fn held(suite: &Suite) -> Outcome {
     let is_prefixed = text(first.key()).starts_with("lh/");
     let mut other = suite.client.clone();
     let waiting = tokio::spawn(async move { other.lock("lh", None).await });
-    // A lock whose lease ends passes on by itself.
+    // The lock passes to the next waiter when the holder's lease ends.
     etcd.lease_revoke(lease).await?;
     let second = waiting.await??;
     etcd.unlock(second.key()).await?;
@@ -28,7 +28,7 @@ async fn held(suite: &Suite) -> Outcome {
     Ok(format!("{is_prefixed} {left}; {}", refused(dead)?))
 }
 
-/// Five tasks raise a number under one lock: none is lost.
+/// Five tasks increment a counter under one lock. No increment may be lost.
 async fn counts(suite: &Suite) -> Outcome {
     suite.client.kv_client().put("lc", "0", None).await?;
     let mut tasks = Vec::new();
@@ -59,11 +59,11 @@ async fn election(suite: &Suite) -> Outcome {
     want("lease", leader.lease(), one)?;
     want("name", text(leader.name()), "el")?;
     let mut seen = etcd.observe("el").await?;
-    let mut story = Vec::new();
+    let mut summary = Vec::new();
     let mut look = async || -> Result<(), String> {
         let answer = seen.message().await.map_err(|error| error.to_string())?;
         let answer = answer.ok_or("the observation has ended")?;
-        story.push(answer.kv().map(|pair| text(pair.value())).unwrap_or_default());
+        summary.push(answer.kv().map(|pair| text(pair.value())).unwrap_or_default());
         Ok(())
     };
     look().await?;
@@ -78,5 +78,5 @@ async fn election(suite: &Suite) -> Outcome {
     let now = etcd.leader("el").await?.kv().map(|pair| text(pair.value())).unwrap_or_default();
     let late = refused(etcd.proclaim("late", proclaim(&leader)).await)?;
     etcd.resign(Some(ResignOptions::new().with_leader(second))).await?;
-    Ok(format!("{nobody}; {story:?}; {now}; {late}"))
+    Ok(format!("{nobody}; {summary:?}; {now}; {late}"))
 }

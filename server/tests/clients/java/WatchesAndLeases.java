@@ -19,32 +19,38 @@ import java.util.concurrent.atomic.AtomicInteger;
 import java.util.stream.Collectors;
 
 /** Watches and leases. */
-final class Waits {
-    static final Suite.Checks CHECKS = new Suite.Checks().with("watch/events", Waits::events).with("watch/history", Waits::history)
-        .with("watch/filters", Waits::filters).with("watch/hundred", Waits::hundred).with("watch/compacted", Waits::compacted)
-        .with("watch/progress", Waits::progress).with("lease/whole", Waits::whole).with("lease/kept", Waits::kept)
-        .with("lease/expiry", Waits::expiry);
+final class WatchesAndLeases {
+    static final Suite.Checks CHECKS = new Suite.Checks()
+        .with("watch/events", WatchesAndLeases::events)
+        .with("watch/history", WatchesAndLeases::history)
+        .with("watch/filters", WatchesAndLeases::filters)
+        .with("watch/hundred", WatchesAndLeases::hundred)
+        .with("watch/compacted", WatchesAndLeases::compacted)
+        .with("watch/progress", WatchesAndLeases::progress)
+        .with("lease/whole", WatchesAndLeases::leaseLifecycle)
+        .with("lease/kept", WatchesAndLeases::leaseKeepAlive)
+        .with("lease/expiry", WatchesAndLeases::expiry);
 
-    private Waits() {}
+    private WatchesAndLeases() {}
 
     static WatchOption.Builder from(long revision) {
         return WatchOption.builder().withRevision(revision).isPrefix(true);
     }
 
-    private static String told(WatchEvent event, long base) {
+    private static String formatEvent(WatchEvent event, long base) {
         var pair = event.getKeyValue();
         String was = event.getPrevKV().getVersion() == 0 ? "" : " was " + Suite.text(event.getPrevKV().getValue());
         return String.format("%s %s=%s/m%+d%s", event.getEventType(), Suite.text(pair.getKey()), Suite.text(pair.getValue()),
             pair.getModRevision() - base, was);
     }
 
-    /** The next events of a watch, in words that are the same in every run. */
+    /** Takes the next events of a watch and formats them deterministically. */
     private static String take(BlockingQueue<WatchEvent> queue, int count, long base) throws Exception {
-        List<String> words = new ArrayList<>();
-        while (words.size() < count) {
-            words.add(told(Suite.next(queue), base));
+        List<String> formatted = new ArrayList<>();
+        while (formatted.size() < count) {
+            formatted.add(formatEvent(Suite.next(queue), base));
         }
-        return String.join(", ", words);
+        return String.join(", ", formatted);
     }
 
     private static String events(Suite suite) throws Exception {
@@ -89,7 +95,7 @@ final class Waits {
         }
     }
 
-    /** Each is a stream of its own, and all are on one connection. */
+    /** Each watch uses a separate stream, and all streams share one connection. */
     private static String hundred(Suite suite) throws Exception {
         long base = suite.revision();
         Watch watch = suite.client.getWatchClient();
@@ -111,7 +117,7 @@ final class Waits {
         return queues.size() + " watches";
     }
 
-    /** The watch ends with an error; its user reads anew and watches on from there. */
+    /** The watch fails with a compaction error. The caller reads again and watches from the new revision. */
     private static String compacted(Suite suite) throws Exception {
         KV kv = suite.client.getKVClient();
         Watch watch = suite.client.getWatchClient();
@@ -121,17 +127,17 @@ final class Waits {
         Suite.got(kv.compact(now));
         BlockingQueue<Throwable> failures = new LinkedBlockingQueue<>();
         watch.watch(Suite.bytes("wc"), from(now - 1).build(), answer -> {}, failures::add);
-        String words = Suite.reason(Suite.next(failures)).replace(String.valueOf(now), "NOW");
-        var anew = suite.getAll("wc");
-        long base = anew.getHeader().getRevision();
+        String formatted = Suite.reason(Suite.next(failures)).replace(String.valueOf(now), "NOW");
+        var reread = suite.getAll("wc");
+        long base = reread.getHeader().getRevision();
         BlockingQueue<WatchEvent> queue = new LinkedBlockingQueue<>();
         try (Watch.Watcher watcher = watch.watch(Suite.bytes("wc"), from(base + 1).build(), answer -> queue.addAll(answer.getEvents()))) {
             suite.put("wc", "3");
-            return words + "; " + Suite.text(anew.getKvs().get(0).getValue()) + "; " + take(queue, 1, base);
+            return formatted + "; " + Suite.text(reread.getKvs().get(0).getValue()) + "; " + take(queue, 1, base);
         }
     }
 
-    /** Members tell the revision of a watch that has no events, by themselves and when they are asked. */
+    /** Members report the revision of an idle watch, both periodically and on request. */
     private static String progress(Suite suite) throws Exception {
         Watch watch = suite.client.getWatchClient();
         BlockingQueue<WatchResponse> queue = new LinkedBlockingQueue<>();
@@ -146,7 +152,7 @@ final class Waits {
         }
     }
 
-    private static String whole(Suite suite) throws Exception {
+    private static String leaseLifecycle(Suite suite) throws Exception {
         Lease lease = suite.client.getLeaseClient();
         KV kv = suite.client.getKVClient();
         var granted = Suite.got(lease.grant(500));
@@ -166,8 +172,8 @@ final class Waits {
             + "; " + again + "; " + unknown;
     }
 
-    /** Past twice its time to live, and only because it is kept. */
-    private static String kept(Suite suite) throws Exception {
+    /** Keep-alives must keep the lease alive for more than twice its TTL. */
+    private static String leaseKeepAlive(Suite suite) throws Exception {
         Lease lease = suite.client.getLeaseClient();
         long id = Suite.got(lease.grant(2)).getID();
         Suite.got(suite.client.getKVClient().put(Suite.bytes("lk"), Suite.bytes("here"), PutOption.builder().withLeaseId(id).build()));

@@ -1,4 +1,4 @@
-// Locks and elections, which the library makes of leases, transactions and watches.
+// Locks and elections, which the library builds from leases, transactions and watches.
 'use strict';
 
 const { refused, until } = require('./suite');
@@ -11,7 +11,7 @@ async function lock({ client }) {
   return `${taken}; ${value}`;
 }
 
-// Five programs raise a number under one lock: none is lost.
+// Five workers increment a counter under one lock. No increment may be lost.
 async function counts({ client }) {
   await client.put('lc').value(0);
   const raise = async () => client.put('lc').value((await client.get('lc').number()) + 1);
@@ -25,8 +25,8 @@ async function election({ client }) {
   const nobody = await election.leader();
   const one = await election.campaign('one').wait();
   const observer = await election.observe();
-  const story = [observer.leader()];
-  observer.on('change', (leader) => story.push(leader));
+  const leaders = [observer.leader()];
+  observer.on('change', (leader) => leaders.push(leader));
   await one.proclaim('one again');
   await until(() => observer.leader() === 'one again');
   const two = election.campaign('two');
@@ -37,7 +37,7 @@ async function election({ client }) {
   const late = await refused(one.proclaim('late'));
   await observer.cancel();
   await two.resign();
-  return `${nobody} ${story.filter(Boolean)} ${await election.leader()}; ${late}`;
+  return `${nobody} ${leaders.filter(Boolean)} ${await election.leader()}; ${late}`;
 }
 
 module.exports = { lock, counts, election };
