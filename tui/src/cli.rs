@@ -152,7 +152,7 @@ pub enum Output {
 /// Invalid flags. Each message says what to do instead.
 #[derive(Debug, thiserror::Error)]
 pub enum FlagError {
-    /// A password on the command line is visible to every user of the machine.
+    /// A password on the command line is visible to every user of the host.
     #[error(
         "--user must not contain a password. Pass only the name, and use --password-file or ETCDCTL_PASSWORD."
     )]
@@ -166,8 +166,8 @@ pub enum FlagError {
 }
 
 /// Writes `man/` and `completions/` into a directory.
-pub fn generate(folder: &Path) -> std::io::Result<()> {
-    let (man, completions) = (folder.join("man"), folder.join("completions"));
+pub fn generate(dir: &Path) -> std::io::Result<()> {
+    let (man, completions) = (dir.join("man"), dir.join("completions"));
     std::fs::create_dir_all(&man)?;
     std::fs::create_dir_all(&completions)?;
     let definition = Flags::command();

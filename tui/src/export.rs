@@ -43,8 +43,8 @@ pub fn copy_text(text: String) -> Vec<Request> {
     if text.trim().is_empty() {
         return vec![Request::ShowMessage("nothing to copy; the clipboard is unchanged".into())];
     }
-    let said = format!("copied: {}", text.lines().next().unwrap_or_default());
-    vec![Request::Do(Effect::Copy(text)), Request::ShowMessage(said)]
+    let status_message = format!("copied: {}", text.lines().next().unwrap_or_default());
+    vec![Request::Do(Effect::Copy(text)), Request::ShowMessage(status_message)]
 }
 
 /// Writes the listing to a new file in the working directory.

@@ -96,7 +96,7 @@ pub fn from_home(path: &Path) -> PathBuf {
 }
 
 /// `$XDG_CONFIG_HOME/quorate/dashboard.yaml`, falling back to `~/.config`.
-pub fn usual_path() -> Option<PathBuf> {
+pub fn default_path() -> Option<PathBuf> {
     let of = |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
     let config =
         of("XDG_CONFIG_HOME").or_else(|| of(system::HOME).map(|home| home.join(".config")));
@@ -164,7 +164,7 @@ mod tests {
 
     /// Accepts UTF-16, which Notepad calls "Unicode". For other encodings, the error names the line.
     #[test]
-    fn encodings_are_told_apart() {
+    fn encodings_are_distinguished() {
         let units = "\u{feff}theme: light\r\n".encode_utf16().flat_map(u16::to_le_bytes);
         let config = FileConfig::parse(&units.collect::<Vec<u8>>()).unwrap();
         assert_eq!(config.theme, Some(ThemeName::Light));

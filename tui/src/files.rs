@@ -22,13 +22,13 @@ pub fn write_new(path: &Path, content: &[u8]) -> String {
 /// Creates an owner-only temporary file for the editor, in memory if possible. It is deleted when the result is
 /// dropped.
 pub fn to_edit(content: &[u8]) -> io::Result<NamedTempFile> {
-    let folder = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
-    let folder = folder.filter(|folder| folder.is_dir()).unwrap_or_else(std::env::temp_dir);
+    let dir = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
+    let dir = dir.filter(|dir| dir.is_dir()).unwrap_or_else(std::env::temp_dir);
     // The extension selects the editor's syntax highlighting.
     let is_json = serde_json::from_slice::<serde::de::IgnoredAny>(content).is_ok();
     let mut builder = tempfile::Builder::new();
     builder.prefix("quorate-edit-").suffix(if is_json { ".json" } else { ".txt" });
-    let mut file = builder.tempfile_in(folder)?;
+    let mut file = builder.tempfile_in(dir)?;
     file.write_all(content)?;
     Ok(file)
 }
@@ -54,8 +54,8 @@ mod tests {
     /// The last line is used, with escape sequences neutralised.
     #[test]
     fn the_last_line_is_followed() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("notes");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("notes");
         assert_eq!(last_line(&path), None);
         std::fs::write(&path, "one\n\n").unwrap();
         assert_eq!(last_line(&path).as_deref(), Some("one"));

@@ -19,7 +19,7 @@ use quorate_tui::overlays::Login;
 use quorate_tui::profile_picker::choose;
 use quorate_tui::replay::{self, Player};
 use quorate_tui::run::{End, Session};
-use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::terminal::Screen;
 use quorate_tui::workers::BackupSource;
 use quorate_tui::{export, once, run};
@@ -28,7 +28,7 @@ use quorate_tui::{export, once, run};
 const TEXT_WIDTH: u16 = 120;
 
 /// The exit code of `--check` if the cluster was not checked. Monitoring reads 1 and 2 as cluster states.
-const NOT_KNOWN: u8 = 3;
+const UNKNOWN_EXIT_CODE: u8 = 3;
 
 fn main() -> ExitCode {
     let is_check = std::env::args_os().any(|word| word == "--check");
@@ -36,7 +36,7 @@ fn main() -> ExitCode {
         Ok(matches) => matches,
         Err(error) if is_check && error.use_stderr() => {
             let _ = error.print();
-            return ExitCode::from(NOT_KNOWN);
+            return ExitCode::from(UNKNOWN_EXIT_CODE);
         }
         Err(error) => error.exit(),
     };
@@ -47,7 +47,7 @@ fn main() -> ExitCode {
         Err(error) => {
             // Standard error may have closed along with the terminal.
             let _ = writeln!(std::io::stderr(), "quorate-tui: {error:#}");
-            if is_check { ExitCode::from(NOT_KNOWN) } else { ExitCode::FAILURE }
+            if is_check { ExitCode::from(UNKNOWN_EXIT_CODE) } else { ExitCode::FAILURE }
         }
     }
 }
@@ -65,11 +65,11 @@ impl Start {
 
     fn run(&self) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
-        if let Some(folder) = &flags.generate {
-            generate(folder).with_context(|| format!("cannot write to {}", folder.display()))?;
+        if let Some(dir) = &flags.generate {
+            generate(dir).with_context(|| format!("cannot write to {}", dir.display()))?;
             return Ok(ExitCode::SUCCESS);
         }
-        let usual = file_config::usual_path().unwrap_or_default();
+        let usual = file_config::default_path().unwrap_or_default();
         let path = flags.config.as_ref().unwrap_or(&usual);
         let file = FileConfig::read(path, flags.config.is_some())?;
         if let Some(name) = &flags.profile {
@@ -134,7 +134,8 @@ impl Start {
             self.matches.value_source("endpoints"),
             None | Some(ValueSource::DefaultValue)
         );
-        let (mut said, mut login, mut kept) = (None, None::<Login>, None::<Box<run::Kept>>);
+        let (mut status_message, mut login, mut kept) =
+            (None, None::<Login>, None::<Box<run::RetainedState>>);
         let mut name = flags.profile.clone();
         let mut is_choosing = name.is_none() && !has_endpoints && !file.profiles.is_empty();
         // Report invalid endpoints and TLS files before switching to the alternate screen.
@@ -148,7 +149,9 @@ impl Start {
         loop {
             if is_choosing {
                 let look = look(flags, file);
-                name = choose(&mut screen, &file.profiles, &keymap, &look, said.as_deref()).await?;
+                name =
+                    choose(&mut screen, &file.profiles, &keymap, &look, status_message.as_deref())
+                        .await?;
                 if name.is_none() {
                     return Ok(ExitCode::SUCCESS);
                 }
@@ -159,15 +162,15 @@ impl Start {
                     Ok(session) => session,
                     Err(error) if file.profiles.is_empty() => return Err(error),
                     Err(error) => {
-                        (said, is_choosing) = (Some(format!("{error:#}")), true);
+                        (status_message, is_choosing) = (Some(format!("{error:#}")), true);
                         continue;
                     }
                 },
             };
             if let Some(kept) = kept.take() {
-                kept.hand_to(&mut session.world);
+                kept.restore_into(&mut session.world);
             }
-            session.said = said.take();
+            session.status_message = status_message.take();
             match run::run(session, &mut screen, &mut signals).await? {
                 End::Quit(code) => return Ok(code),
                 End::Choose => (login, is_choosing) = (None, true),
@@ -176,7 +179,7 @@ impl Start {
                     // A mistyped password must not replace working credentials.
                     match self.try_login(file, name.as_deref(), &as_user).await {
                         Ok(()) => login = Some(as_user),
-                        Err(error) => said = Some(format!("login failed: {error:#}")),
+                        Err(error) => status_message = Some(format!("login failed: {error:#}")),
                     }
                 }
             }
@@ -240,7 +243,14 @@ impl Start {
         let client = Client::connect(config).await.map_err(|error| anyhow::anyhow!("{error}"))?;
         let limit = flags.record_limit.saturating_mul(1 << 20);
         let record = flags.record.clone().map(|path| (path, limit));
-        Ok(Session { world, options, client, record, notes: flags.notes.clone(), said: None })
+        Ok(Session {
+            world,
+            options,
+            client,
+            record,
+            notes: flags.notes.clone(),
+            status_message: None,
+        })
     }
 }
 
@@ -279,7 +289,7 @@ fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-fn look(flags: &Flags, file: &FileConfig) -> Look {
+fn look(flags: &Flags, file: &FileConfig) -> Appearance {
     let of = |name| std::env::var(name).unwrap_or_default();
     // no-color.org: present and not empty.
     let is_plain = flags.no_color || !of("NO_COLOR").is_empty() || of("TERM") == "dumb";
@@ -294,7 +304,7 @@ fn look(flags: &Flags, file: &FileConfig) -> Look {
     };
     let has_many = of("TERM").contains("256") || !of("COLORTERM").is_empty();
     let colours = if has_many { Colours::Many } else { Colours::Sixteen };
-    Look::new(name, colours, !flags.ascii && !file.ascii && is_utf8())
+    Appearance::new(name, colours, !flags.ascii && !file.ascii && is_utf8())
 }
 
 /// Whether the locale is UTF-8. An unset locale counts as UTF-8, as in most containers.

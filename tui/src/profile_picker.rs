@@ -10,7 +10,7 @@ use ratatui::text::{Line, Span};
 
 use crate::file_config::Profile;
 use crate::keymap::{Action, Keymap};
-use crate::style::{Align, Area, Look};
+use crate::style::{Align, Appearance, Area};
 use crate::terminal::Screen;
 use crate::widgets::{Cell, Column, List, Row, draw_table};
 
@@ -22,15 +22,15 @@ pub async fn choose(
     screen: &mut Screen,
     profiles: &BTreeMap<String, Profile>,
     keymap: &Keymap,
-    look: &Look,
-    said: Option<&str>,
+    look: &Appearance,
+    status_message: Option<&str>,
 ) -> io::Result<Option<String>> {
     let rows = rows(profiles, look);
     let mut list = List::default();
     let mut input = EventStream::new();
-    let (mut said, mut is_typing) = (said, false);
+    let (mut status_message, mut is_typing) = (status_message, false);
     loop {
-        screen.draw(|buffer| draw(profiles, &list, look, said, buffer))?;
+        screen.draw(|buffer| draw(profiles, &list, look, status_message, buffer))?;
         let Some(event) = input.next().await else { return Ok(None) };
         let Event::Key(key) = event? else { continue };
         let is_interrupt =
@@ -40,11 +40,14 @@ pub async fn choose(
         }
         match keymap.action(key) {
             _ if is_interrupt => return Ok(None),
-            Some(Action::Back | Action::Open) if is_typing => (said, is_typing) = (None, false),
+            Some(Action::Back | Action::Open) if is_typing => {
+                (status_message, is_typing) = (None, false)
+            }
             // Ignore the rest of a command that was meant for a cluster.
             _ if is_typing => {}
             Some(Action::Palette) => {
-                said = Some("no cluster is open: press Esc and choose one before typing a command");
+                status_message =
+                    Some("no cluster is open: press Esc and choose one before typing a command");
                 is_typing = true;
             }
             Some(Action::Quit) => return Ok(None),
@@ -54,14 +57,14 @@ pub async fn choose(
                 }
             }
             Some(action) => {
-                list.act(action, &rows);
+                list.handle_action(action, &rows);
             }
             None => {}
         }
     }
 }
 
-fn rows(profiles: &BTreeMap<String, Profile>, look: &Look) -> Vec<Row> {
+fn rows(profiles: &BTreeMap<String, Profile>, look: &Appearance) -> Vec<Row> {
     let row = |(name, profile): (&String, &Profile)| Row {
         id: name.clone(),
         sign: None,
@@ -77,8 +80,8 @@ fn rows(profiles: &BTreeMap<String, Profile>, look: &Look) -> Vec<Row> {
 pub fn draw(
     profiles: &BTreeMap<String, Profile>,
     list: &List,
-    look: &Look,
-    said: Option<&str>,
+    look: &Appearance,
+    status_message: Option<&str>,
     buffer: &mut Buffer,
 ) {
     let rows = rows(profiles, look);
@@ -87,10 +90,10 @@ pub fn draw(
     let mut area = Area::new(buffer, whole, symbols);
     area.line(&Line::styled(" clusters", theme.title));
     area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
-    if let Some(said) = said {
+    if let Some(status_message) = status_message {
         let width = area.width().saturating_sub(4);
         area.cell(1, 1, Align::Left, symbols.critical, theme.critical);
-        area.cell(3, width, Align::Left, said, theme.text);
+        area.cell(3, width, Align::Left, status_message, theme.text);
         area.skip();
         area.skip();
     }

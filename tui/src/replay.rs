@@ -66,7 +66,7 @@ impl Player {
                         world.timeline.note(&snapshot);
                     }
                 }
-                Played::Act(act) => world.timeline.note_act(&act),
+                Played::Act(act) => world.timeline.record_action(&act),
                 Played::Note { at, name, note } if name == NOTE => {
                     let (Some(question), reply) = (note.get("question"), note.get("reply")) else {
                         continue;
@@ -167,10 +167,10 @@ pub async fn run(
                     Effect::SetMouse(is_ours) => screen.set_mouse(is_ours)?,
                     Effect::Copy(text) => screen.copy(&text)?,
                     Effect::Write { path, content } => {
-                        waiting.push(Message::Said(files::write_new(&path, &content)));
+                        waiting.push(Message::Notice(files::write_new(&path, &content)));
                     }
                     Effect::Report { path, text } => {
-                        waiting.push(Message::Said(files::write_new(&path, text.as_bytes())));
+                        waiting.push(Message::Notice(files::write_new(&path, text.as_bytes())));
                     }
                     Effect::Ask { ticket, question, .. } => {
                         waiting.push(Message::Answer { ticket, reply: player.reply(&question) });

@@ -26,7 +26,7 @@ use crate::files;
 use crate::overlays::Login;
 use crate::screens;
 use crate::system::{ShutdownSignal, Signals};
-use crate::terminal::{Screen, is_lent, restore_terminal_without_output};
+use crate::terminal::{Screen, is_released, restore_terminal_without_output};
 use crate::workers::{QueryWorker, Runner, follow_backups};
 
 /// Capacity of the reply queue. Workers block when it is full.
@@ -51,7 +51,7 @@ pub struct Session {
     /// The `--notes` file.
     pub notes: Option<PathBuf>,
     /// A message to show until the first key press.
-    pub said: Option<String>,
+    pub status_message: Option<String>,
 }
 
 /// Flushes the recording when the session ends, so that the file is complete.
@@ -65,14 +65,14 @@ impl Drop for FlushOnDrop {
 }
 
 /// The state that survives a `:login`: the palette history and the cluster's timeline.
-pub struct Kept {
+pub struct RetainedState {
     commands: Vec<String>,
     timeline: Timeline,
 }
 
-impl Kept {
+impl RetainedState {
     /// Moves the state into the next session.
-    pub fn hand_to(self, world: &mut World) {
+    pub fn restore_into(self, world: &mut World) {
         (world.commands, world.timeline) = (self.commands, self.timeline);
         world.report = world.timeline.report().clone();
     }
@@ -84,7 +84,7 @@ pub enum End {
     /// Return to the profile picker.
     Choose,
     /// Reconnect to the same cluster as another user, keeping this state.
-    Login(Login, Box<Kept>),
+    Login(Login, Box<RetainedState>),
 }
 
 /// Runs the dashboard for one cluster until the operator or a signal ends it.
@@ -93,10 +93,10 @@ pub async fn run(
     screen: &mut Screen,
     signals: &mut mpsc::Receiver<u8>,
 ) -> io::Result<End> {
-    let Session { world, options, client, record, notes, said } = session;
-    let mut app = App::new(world).saying(said);
-    if let Some(folder) = Audit::of_environment().acts_folder() {
-        app.world.interrupted = Interrupted::all_in(&folder);
+    let Session { world, options, client, record, notes, status_message } = session;
+    let mut app = App::new(world).with_notice(status_message);
+    if let Some(dir) = Audit::of_environment().journal_dir() {
+        app.world.interrupted = Interrupted::all_in(&dir);
     }
     let (width, height) = crossterm::terminal::size()?;
     update(&mut app, Message::Resized(width, height));
@@ -137,15 +137,15 @@ pub async fn run(
         while let Ok(answer) = answers.try_recv() {
             waiting.push_back(answer);
         }
-        waiting.extend(effect_runner.trouble().map(Message::Said));
+        waiting.extend(effect_runner.write_error().map(Message::Notice));
         app.world.now = Timestamp::now();
         app.world.note = notes.as_deref().and_then(files::last_line);
         while let Some(message) = waiting.pop_front() {
             for effect in update(&mut app, message) {
-                if let Some(end) = effect_runner.carry_out(effect, &app.world)? {
+                if let Some(end) = effect_runner.perform_effect(effect, &app.world)? {
                     return Ok(end);
                 }
-                waiting.extend(effect_runner.said.take().map(Message::Said));
+                waiting.extend(effect_runner.status_message.take().map(Message::Notice));
             }
         }
         if let Some(external) = effect_runner.external.take() {
@@ -185,7 +185,7 @@ struct EffectRunner<'a> {
     /// Background tasks, which are aborted with the session.
     _tasks: JoinSet<()>,
     /// The status message from the last effect.
-    said: Option<String>,
+    status_message: Option<String>,
     /// Whether a recording error has already been shown.
     is_recording_error_shown: bool,
 }
@@ -216,7 +216,7 @@ impl<'a> EffectRunner<'a> {
             password,
             backup_wake,
             _tasks: tasks,
-            said: None,
+            status_message: None,
             is_recording_error_shown: false,
         }
     }
@@ -224,11 +224,11 @@ impl<'a> EffectRunner<'a> {
 
 impl EffectRunner<'_> {
     /// Returns the error that stopped the recording, only once.
-    fn trouble(&mut self) -> Option<String> {
-        let trouble =
-            self.collector.recorder().trouble().filter(|_| !self.is_recording_error_shown)?;
+    fn write_error(&mut self) -> Option<String> {
+        let write_error =
+            self.collector.recorder().write_error().filter(|_| !self.is_recording_error_shown)?;
         self.is_recording_error_shown = true;
-        Some(format!("recording stopped: {trouble}"))
+        Some(format!("recording stopped: {write_error}"))
     }
 
     /// Runs an external program in the terminal and waits for it to exit.
@@ -243,7 +243,7 @@ impl EffectRunner<'_> {
         };
         app.world.now = Timestamp::now();
         for effect in update(app, message) {
-            self.carry_out(effect, &app.world)?;
+            self.perform_effect(effect, &app.world)?;
         }
         Ok(())
     }
@@ -270,13 +270,13 @@ impl EffectRunner<'_> {
     }
 
     /// Performs an effect without waiting for the network. Some effects end the session.
-    fn carry_out(&mut self, effect: Effect, world: &World) -> io::Result<Option<End>> {
+    fn perform_effect(&mut self, effect: Effect, world: &World) -> io::Result<Option<End>> {
         match effect {
             Effect::Quit => return Ok(Some(End::Quit(ExitCode::SUCCESS))),
             Effect::Choose => return Ok(Some(End::Choose)),
             Effect::Login(login) => {
                 let (commands, timeline) = (world.commands.clone(), world.timeline.clone());
-                return Ok(Some(End::Login(login, Box::new(Kept { commands, timeline }))));
+                return Ok(Some(End::Login(login, Box::new(RetainedState { commands, timeline }))));
             }
             Effect::Suspend => self.screen.suspend()?,
             Effect::Redraw => self.screen.redraw()?,
@@ -287,10 +287,10 @@ impl EffectRunner<'_> {
             Effect::SetMouse(is_ours) => self.screen.set_mouse(is_ours)?,
             Effect::Copy(text) => self.screen.copy(&text)?,
             Effect::Write { path, content } => {
-                self.said = Some(files::write_new(&path, &content));
+                self.status_message = Some(files::write_new(&path, &content));
             }
             Effect::Report { path, text } => {
-                self.said = Some(report(&path, &text, self.collector.recorder()));
+                self.status_message = Some(report(&path, &text, self.collector.recorder()));
             }
             Effect::Ask { ticket, question, endpoints } => {
                 self.queries.ask(ticket, question, &endpoints);
@@ -301,7 +301,7 @@ impl EffectRunner<'_> {
             Effect::ForgetActs(paths) => {
                 // A journal that cannot be deleted is reported again at the next start.
                 let mut failed = paths.iter().filter_map(|path| std::fs::remove_file(path).err());
-                self.said =
+                self.status_message =
                     failed.next_back().map(|error| format!("cannot dismiss the action: {error}"));
             }
             // Seeking only applies to replays.
@@ -331,11 +331,11 @@ pub fn message_of(event: Event) -> Option<Message> {
 
 /// Writes the report, and a recording of the last hour next to it.
 fn report(path: &Path, text: &str, recorder: &Recorder) -> String {
-    let said = files::write_new(path, text.as_bytes());
+    let status_message = files::write_new(path, text.as_bytes());
     let beside = path.with_extension("record.gz");
     match recorder.last_hour() {
-        Ok(record) => format!("{said}; {}", files::write_new(&beside, &record)),
-        Err(error) => format!("{said}; cannot save the recording: {error}"),
+        Ok(record) => format!("{status_message}; {}", files::write_new(&beside, &record)),
+        Err(error) => format!("{status_message}; cannot save the recording: {error}"),
     }
 }
 
@@ -347,7 +347,7 @@ pub fn signals() -> io::Result<mpsc::Receiver<u8>> {
         let code = loop {
             let asked = signals.next().await;
             // While an external program has the terminal, Ctrl-C is meant for it.
-            if asked != ShutdownSignal::Interrupt || !is_lent() {
+            if asked != ShutdownSignal::Interrupt || !is_released() {
                 break asked.exit_code();
             }
         };

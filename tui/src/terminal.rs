@@ -23,7 +23,7 @@ use crate::system;
 static IS_TAKEN: AtomicBool = AtomicBool::new(false);
 
 /// Whether an external program has the terminal, and therefore the keys that send signals.
-static IS_LENT: AtomicBool = AtomicBool::new(false);
+static IS_RELEASED: AtomicBool = AtomicBool::new(false);
 
 /// The exit code of a Rust program that panicked.
 const PANIC_EXIT_CODE: i32 = 101;
@@ -76,7 +76,7 @@ impl Screen {
         }
     }
 
-    /// Copies text to the clipboard of the terminal's machine with OSC 52, which also works over ssh. By default tmux
+    /// Copies text to the clipboard of the terminal's host with OSC 52, which also works over ssh. By default tmux
     /// ignores OSC 52 from programs, so tmux's own command is tried first.
     pub fn copy(&mut self, text: &str) -> io::Result<()> {
         if std::env::var_os("TMUX").is_some() && tmux_copies(text).is_ok_and(|is_done| is_done) {
@@ -93,7 +93,7 @@ impl Screen {
         command
             .args(arguments)
             .envs(password.map(|password| ("QUORATE_BACKUP_PASSWORD", password)));
-        let ended = lend(&mut command);
+        let ended = run_in_foreground(&mut command);
         let succeeded = ended.as_ref().is_ok_and(std::process::ExitStatus::success);
         let ended = match ended {
             Ok(status) => format!("{name} finished ({status})."),
@@ -101,7 +101,7 @@ impl Screen {
         };
         println!("\n{ended} Press Enter to return to the dashboard.");
         io::stdin().read_line(&mut String::new())?;
-        self.take_again()?;
+        self.reacquire()?;
         Ok(succeeded)
     }
 
@@ -110,8 +110,8 @@ impl Screen {
         let of = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
         let editor = of("VISUAL").or_else(|| of("EDITOR"));
         let editor = editor.as_deref().unwrap_or(system::EDITOR);
-        let ended = lend(&mut system::editor(editor, path));
-        self.take_again()?;
+        let ended = run_in_foreground(&mut system::editor(editor, path));
+        self.reacquire()?;
         Ok(match ended {
             Ok(status) if status.success() => Ok(()),
             Ok(status) if status.code() == Some(NOT_FOUND) => {
@@ -122,8 +122,8 @@ impl Screen {
         })
     }
 
-    fn take_again(&mut self) -> io::Result<()> {
-        IS_LENT.store(false, Ordering::SeqCst);
+    fn reacquire(&mut self) -> io::Result<()> {
+        IS_RELEASED.store(false, Ordering::SeqCst);
         enter()?;
         if self.has_mouse {
             execute!(io::stdout(), EnableMouseCapture)?;
@@ -136,7 +136,7 @@ impl Screen {
         restore_terminal();
         system::suspend_self()?;
         // Execution continues here after `fg`.
-        self.take_again()
+        self.reacquire()
     }
 }
 
@@ -158,9 +158,9 @@ fn tmux_copies(text: &str) -> io::Result<bool> {
 }
 
 /// Runs a program in the restored terminal and waits for it.
-fn lend(command: &mut Command) -> io::Result<ExitStatus> {
+fn run_in_foreground(command: &mut Command) -> io::Result<ExitStatus> {
     restore_terminal();
-    IS_LENT.store(true, Ordering::SeqCst);
+    IS_RELEASED.store(true, Ordering::SeqCst);
     command.status()
 }
 
@@ -175,8 +175,8 @@ fn enter() -> io::Result<()> {
 }
 
 /// Whether an external program has the terminal.
-pub fn is_lent() -> bool {
-    IS_LENT.load(Ordering::SeqCst)
+pub fn is_released() -> bool {
+    IS_RELEASED.load(Ordering::SeqCst)
 }
 
 /// Restores the terminal if necessary. Safe to call from anywhere, any number of times.

@@ -15,7 +15,7 @@ use crate::findings::{Finding, Place, Report, Severity, Thresholds, evaluate};
 use crate::model::{
     Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
 };
-use crate::plan::ActRecord;
+use crate::plan::AuditRecord;
 use labels::{change, format_duration};
 
 const EVENTS_MAX: usize = 2_000;
@@ -102,7 +102,7 @@ impl Timeline {
     /// Updates the timeline with the next snapshot.
     pub fn note(&mut self, cluster: &ClusterSnapshot) {
         self.series.note(cluster);
-        self.judge(cluster);
+        self.update_findings(cluster);
         if cluster.members.is_empty() {
             return;
         }
@@ -118,7 +118,7 @@ impl Timeline {
     }
 
     /// Records an action run by this session.
-    pub fn note_act(&mut self, act: &ActRecord) {
+    pub fn record_action(&mut self, act: &AuditRecord) {
         let (weight, end) = match act.is_complete {
             true => (Weight::Info, "done".to_owned()),
             false => {
@@ -168,7 +168,7 @@ impl Timeline {
     }
 
     /// Re-evaluates the rules. Ongoing findings keep their start time.
-    fn judge(&mut self, cluster: &ClusterSnapshot) {
+    fn update_findings(&mut self, cluster: &ClusterSnapshot) {
         let before = std::mem::replace(&mut self.report, evaluate(cluster, &self.thresholds));
         let mut begun = Vec::new();
         for finding in &mut self.report.findings {
@@ -185,7 +185,7 @@ impl Timeline {
         let is_first = self.last.is_none();
         for finding in begun {
             self.over.retain(|over| !over.is_same(&finding));
-            if !is_first && is_news(&finding) {
+            if !is_first && is_reportable(&finding) {
                 let weight = match finding.severity {
                     Severity::Critical => Weight::Critical,
                     Severity::Warning => Weight::Warning,
@@ -195,8 +195,8 @@ impl Timeline {
             }
         }
         // A finding about an unresponsive member cannot be considered resolved.
-        for mut finding in ended.into_iter().filter(|finding| can_tell(cluster, finding)) {
-            if !is_first && is_news(&finding) {
+        for mut finding in ended.into_iter().filter(|finding| is_observable(cluster, finding)) {
+            if !is_first && is_reportable(&finding) {
                 let text = format!("resolved: {}", finding.title);
                 self.see(cluster.at, Weight::Good, text, finding.places.clone());
             }
@@ -306,21 +306,21 @@ impl Timeline {
                 self.see(cluster.at, Weight::Info, text, places);
                 continue;
             };
-            let mut told = Vec::new();
+            let mut changes_found = Vec::new();
             if known.is_learner && !member.is_learner {
-                told.push((Weight::Good, format!("{label} was promoted")));
+                changes_found.push((Weight::Good, format!("{label} was promoted")));
             }
             let started = member.started.known().copied();
             // Allow for jitter: the start time is a float that some systems recompute from the clock.
             if let (Some(before), Some(now)) = (known.started, started)
                 && now.duration_since(before) > SignedDuration::from_secs(2)
             {
-                told.push((Weight::Info, format!("{label} restarted")));
+                changes_found.push((Weight::Info, format!("{label} restarted")));
             }
             let is_settled =
                 !matches!(member.state, MemberState::Silent { .. } | MemberState::NotAsked);
             if is_settled && member.state.word() != known.state.word() {
-                told.push(change(member, known, cluster.at));
+                changes_found.push(change(member, known, cluster.at));
                 if known.state == MemberState::Well {
                     let silence = member.state.silence().unwrap_or_default();
                     known.since = cluster.at.checked_sub(silence).unwrap_or(cluster.at);
@@ -330,7 +330,7 @@ impl Timeline {
             known.label.clone_from(&label);
             known.is_learner = member.is_learner;
             known.started = started.or(known.started);
-            for (weight, text) in told {
+            for (weight, text) in changes_found {
                 self.see(cluster.at, weight, text, places.clone());
             }
         }
@@ -380,12 +380,12 @@ impl Known {
     }
 }
 
-fn is_news(finding: &Finding) -> bool {
+fn is_reportable(finding: &Finding) -> bool {
     !RULES_WITH_OWN_EVENT.contains(&finding.rule)
 }
 
 /// Whether a member that the finding is about responds or has been removed.
-fn can_tell(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
+fn is_observable(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
     let answers = |member: &MemberSnapshot| {
         matches!(member.state, MemberState::Well | MemberState::Impaired { .. })
     };
@@ -419,7 +419,7 @@ mod tests {
         Timestamp::from_second(1_700_000_000 + second).unwrap()
     }
 
-    fn story(snapshots: Vec<ClusterSnapshot>) -> Timeline {
+    fn timeline_of(snapshots: Vec<ClusterSnapshot>) -> Timeline {
         let mut timeline = Timeline::new(Thresholds::default());
         for (second, mut snapshot) in snapshots.into_iter().enumerate() {
             snapshot.at = at(second as i64);
@@ -436,7 +436,8 @@ mod tests {
     /// A member that dies and recovers creates two events, and its finding is kept as resolved.
     #[test]
     fn member_failure_and_recovery() {
-        let timeline = story(vec![samples::healthy(), samples::one_down(), samples::healthy()]);
+        let timeline =
+            timeline_of(vec![samples::healthy(), samples::one_down(), samples::healthy()]);
         assert_eq!(seen(&timeline), ["n3 is dead", "n3 recovered after 13s (was: dead)"]);
         assert!(timeline.report().findings.is_empty());
         let over = timeline.over().find(|finding| finding.rule == "member-up").unwrap();
@@ -447,7 +448,8 @@ mod tests {
     /// A stable cluster creates no events, apart from those derived from its metrics.
     #[test]
     fn stable_cluster_has_no_events() {
-        let timeline = story(vec![samples::healthy(), samples::healthy(), samples::healthy()]);
+        let timeline =
+            timeline_of(vec![samples::healthy(), samples::healthy(), samples::healthy()]);
         assert_eq!(seen(&timeline), Vec::<&str>::new());
         assert_eq!(timeline.events().filter(|e| e.source == Source::Metrics).count(), 4);
     }
@@ -458,11 +460,11 @@ mod tests {
         let mut moved = samples::nospace();
         moved.leader = Value::Known(Some(samples::IDS[1]));
         moved.term = Value::Known(5);
-        let timeline = story(vec![samples::healthy(), moved.clone(), moved]);
-        let told = seen(&timeline);
-        assert!(told.contains(&"alarm NOSPACE on n2"), "{told:?}");
-        assert!(told.contains(&"leader n1 → n2, term 4 → 5"), "{told:?}");
-        let leaders = told.iter().filter(|text| text.starts_with("leader")).count();
+        let timeline = timeline_of(vec![samples::healthy(), moved.clone(), moved]);
+        let changes_found = seen(&timeline);
+        assert!(changes_found.contains(&"alarm NOSPACE on n2"), "{changes_found:?}");
+        assert!(changes_found.contains(&"leader n1 → n2, term 4 → 5"), "{changes_found:?}");
+        let leaders = changes_found.iter().filter(|text| text.starts_with("leader")).count();
         assert_eq!(leaders, 1);
     }
 }

@@ -67,7 +67,7 @@ impl Audit {
     }
 
     /// The directory for the journals of running actions.
-    pub fn acts_folder(&self) -> Option<PathBuf> {
+    pub fn journal_dir(&self) -> Option<PathBuf> {
         self.path.as_ref().map(|path| path.with_file_name("acts"))
     }
 
@@ -77,8 +77,8 @@ impl Audit {
             .path
             .as_ref()
             .ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
-        if let Some(folder) = path.parent() {
-            std::fs::DirBuilder::new().recursive(true).owner_only().create(folder)?;
+        if let Some(dir) = path.parent() {
+            std::fs::DirBuilder::new().recursive(true).owner_only().create(dir)?;
         }
         let mut file = OpenOptions::new().append(true).create(true).owner_only().open(path)?;
         let mut text = serde_json::to_string(line)?;

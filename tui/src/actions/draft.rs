@@ -73,7 +73,7 @@ impl Draft {
 mod tests {
     use super::*;
     use crate::app::Settings;
-    use crate::style::{Colours, Look, ThemeName};
+    use crate::style::{Appearance, Colours, ThemeName};
 
     fn value(text: &str, mod_revision: i64) -> KeyValue {
         KeyValue { key: b"/a".to_vec(), value: text.into(), mod_revision, ..KeyValue::default() }
@@ -89,7 +89,7 @@ mod tests {
     /// A draft is reopened until it is stored, and is saved to a file if the key has changed.
     #[test]
     fn draft_is_kept_until_stored() {
-        let look = Look::new(ThemeName::Plain, Colours::Sixteen, true);
+        let look = Appearance::new(ThemeName::Plain, Colours::Sixteen, true);
         let mut world = World::new(Settings::new(Vec::new()), look, jiff::Timestamp::UNIX_EPOCH);
         let world = &mut world;
         let edit = |was: &str, text: &str, world: &mut World| {

@@ -44,10 +44,10 @@ pub struct Journal {
 
 impl Journal {
     /// Creates a journal in this directory. Callers run the action even if this fails.
-    pub fn begin(folder: &Path, head: &Head) -> io::Result<Self> {
-        DirBuilder::new().recursive(true).owner_only().create(folder)?;
+    pub fn begin(dir: &Path, head: &Head) -> io::Result<Self> {
+        DirBuilder::new().recursive(true).owner_only().create(dir)?;
         let name = format!("{}-{}.jsonl", head.begun.as_millisecond(), std::process::id());
-        let path = folder.join(name);
+        let path = dir.join(name);
         let file = OpenOptions::new().append(true).create_new(true).owner_only().open(&path)?;
         file.lock()?;
         let mut journal = Self { path, file };
@@ -84,8 +84,8 @@ pub struct Interrupted {
 
 impl Interrupted {
     /// All unlocked journals in a directory, oldest first.
-    pub fn all_in(folder: &Path) -> Vec<Self> {
-        let files = std::fs::read_dir(folder).into_iter().flatten().flatten();
+    pub fn all_in(dir: &Path) -> Vec<Self> {
+        let files = std::fs::read_dir(dir).into_iter().flatten().flatten();
         let mut paths: Vec<PathBuf> = files.map(|file| file.path()).collect();
         paths.sort();
         paths.into_iter().take(FILES_MAX).filter_map(|path| Self::read(&path)).collect()
@@ -162,28 +162,28 @@ mod tests {
     /// A locked or finished journal is not reported. After a kill, the finding says how far the action got.
     #[test]
     fn only_interrupted_actions_are_reported() {
-        let folder = tempfile::tempdir().unwrap();
-        let folder = folder.path().join("acts");
-        assert_eq!(Interrupted::all_in(&folder), []);
-        let mut journal = Journal::begin(&folder, &head()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let dir = dir.path().join("acts");
+        assert_eq!(Interrupted::all_in(&dir), []);
+        let mut journal = Journal::begin(&dir, &head()).unwrap();
         for (step, state) in [(0, "begun"), (0, "done"), (1, "begun")] {
             journal.note(step, state).unwrap();
         }
-        assert_eq!(Interrupted::all_in(&folder), [], "it still runs");
+        assert_eq!(Interrupted::all_in(&dir), [], "it still runs");
         let path = journal.path.clone();
         drop(journal);
         // A line truncated by a host crash.
         let mut text = std::fs::read_to_string(&path).unwrap();
         text.push_str("{\"step\":1,\"st");
         std::fs::write(&path, text).unwrap();
-        let found = Interrupted::all_in(&folder);
+        let found = Interrupted::all_in(&dir);
         let finding = found[0].finding();
         assert!(finding.title.starts_with("interrupted after 1 of 3 steps"), "{finding:#?}");
         assert!(finding.evidence.contains("done: defragment n2. Outcome unknown"), "{finding:#?}");
         let left: Vec<&str> = finding.remedies.iter().map(|remedy| &*remedy.title).collect();
         assert_eq!(left, ["remaining step 2: defragment n3", "remaining step 3: defragment n1"]);
         std::fs::remove_file(&path).unwrap();
-        Journal::begin(&folder, &head()).unwrap().end();
-        assert_eq!(Interrupted::all_in(&folder), []);
+        Journal::begin(&dir, &head()).unwrap().end();
+        assert_eq!(Interrupted::all_in(&dir), []);
     }
 }

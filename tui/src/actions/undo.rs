@@ -91,10 +91,10 @@ mod tests {
             lease: 0,
         };
         let back = |act: &Act, was| {
-            let mut way = Undo::of(act, replaced(was)).unwrap();
-            assert_eq!(way.act(), None, "it is not done yet");
-            way.revision = Some(12);
-            way.act().unwrap()
+            let mut rollback = Undo::of(act, replaced(was)).unwrap();
+            assert_eq!(rollback.act(), None, "it is not done yet");
+            rollback.revision = Some(12);
+            rollback.act().unwrap()
         };
         let written = |value: &str, read_at| Act::Put {
             key: b"k".to_vec(),

@@ -7,7 +7,7 @@ use std::time::Duration;
 use crossterm::event::KeyEvent;
 use jiff::Timestamp;
 use quorate_cluster::model::ClusterSnapshot;
-use quorate_cluster::plan::{Act, ActRecord, Plan, Progress};
+use quorate_cluster::plan::{Act, AuditRecord, Plan, Progress};
 
 use super::{Overlay, Place};
 use crate::actions::Draft;
@@ -39,9 +39,9 @@ pub enum Message {
         progress: Progress,
     },
     /// The record of a finished action.
-    ActEnded(Box<ActRecord>),
+    ActEnded(Box<AuditRecord>),
     /// A status message to show, such as the result of writing a file.
-    Said(String),
+    Notice(String),
     /// The time of the last backup, or why it is unknown.
     Backup(Result<Option<Timestamp>, String>),
     /// An external program has exited and returned the terminal.
@@ -94,7 +94,7 @@ pub enum Effect {
     SetInterval(Duration),
     /// Enable or disable mouse capture.
     SetMouse(bool),
-    /// Copy text to the clipboard of the operator's own machine.
+    /// Copy text to the clipboard of the operator's own host.
     Copy(String),
     /// Write a new file that only its owner can read.
     Write {

@@ -29,7 +29,7 @@ pub trait Screen: Debug + Send {
     fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request>;
 
     /// Handles a bound key.
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request>;
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request>;
 
     /// Handles a query reply. The ticket may belong to another screen.
     fn on_reply(

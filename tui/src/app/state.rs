@@ -35,7 +35,7 @@ impl App {
     }
 
     /// Sets a message to show until the first key press.
-    pub fn saying(self, notice: Option<String>) -> Self {
+    pub fn with_notice(self, notice: Option<String>) -> Self {
         Self { notice, ..self }
     }
 

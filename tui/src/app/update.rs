@@ -78,12 +78,12 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
         }
         Message::Act { id, progress } => note_progress(app, id, &progress),
         Message::ActEnded(record) => {
-            app.world.timeline.note_act(&record);
+            app.world.timeline.record_action(&record);
             Vec::new()
         }
-        Message::Said(text) => vec![Request::ShowMessage(text)],
-        Message::Backup(told) => {
-            app.world.note_backup(told);
+        Message::Notice(text) => vec![Request::ShowMessage(text)],
+        Message::Backup(backup_time) => {
+            app.world.note_backup(backup_time);
             Vec::new()
         }
         Message::ExternalExited { program, succeeded } => {
@@ -95,7 +95,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
         Message::Edited(Ok(draft)) => draft.end(&mut app.world),
         Message::Edited(Err(reason)) => vec![Request::ShowMessage(reason)],
     };
-    carry_out(app, requests)
+    process_requests(app, requests)
 }
 
 /// Clicks select and open rows. They are ignored while a dialog is open, so a click can never confirm a plan.
@@ -122,7 +122,7 @@ fn note_progress(app: &mut App, id: u64, progress: &Progress) -> Vec<Request> {
     let mut requests = vec![Request::ShowMessage(text), Request::Do(Effect::Refresh)];
     // The screen still shows data from before the action.
     if let Some(screen) = app.stack.last_mut() {
-        requests.extend(screen.act(Action::Refresh, &mut app.world));
+        requests.extend(screen.handle_action(Action::Refresh, &mut app.world));
     }
     requests
 }
@@ -222,7 +222,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             Vec::new()
         }
         Action::Refresh => {
-            let mut requests = screen.act(action, world);
+            let mut requests = screen.handle_action(action, world);
             requests.extend([Request::Do(Effect::Refresh), Request::Do(Effect::Redraw)]);
             requests
         }
@@ -240,7 +240,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             vec![Request::Do(Effect::SetMouse(world.has_mouse)), Request::ShowMessage(text.into())]
         }
         Action::Copy | Action::CopyRow => {
-            let mut requests = screen.act(action, world);
+            let mut requests = screen.handle_action(action, world);
             if requests.is_empty() {
                 let listing = screen.listing(world);
                 let list = screen.list().map(|list| &*list);
@@ -254,7 +254,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Nothing => {
             vec![Request::ShowMessage("this key does nothing here; press a to list actions".into())]
         }
-        action => screen.act(action, world),
+        action => screen.handle_action(action, world),
     }
 }
 
@@ -319,7 +319,7 @@ fn set_interval(app: &mut App, interval: Option<&Duration>) -> Vec<Request> {
 }
 
 /// Processes requests, including the further requests that they produce.
-fn carry_out(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
+fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
     let mut waiting: std::collections::VecDeque<Request> = requests.into();
     let mut effects = Vec::new();
     while let Some(request) = waiting.pop_front() {

@@ -36,7 +36,7 @@ pub fn verdict(world: &World) -> Verdict {
         ClusterState::NoQuorum | ClusterState::NoLeaderInSight => {
             of(symbols.critical, state.word(), theme.critical)
         }
-        ClusterState::OutOfSight if cluster.refuses_us() => {
+        ClusterState::OutOfSight if cluster.denies_access() => {
             of(symbols.warning, "no access", theme.warning)
         }
         ClusterState::OutOfSight => of(symbols.unsure, state.word(), theme.info),

@@ -13,7 +13,7 @@ use super::{Effect, Request, Settings};
 use crate::actions::{Draft, Interrupted, Jobs, Replaced};
 use crate::keymap::Keymap;
 use crate::query::Query;
-use crate::style::{Look, ago};
+use crate::style::{Appearance, ago};
 
 /// Write mode ends after this long without a key press.
 const WRITE_LIMIT: Duration = Duration::from_mins(30);
@@ -43,7 +43,7 @@ pub enum Mode {
 #[derive(Debug)]
 pub struct World {
     pub settings: Settings,
-    pub look: Look,
+    pub look: Appearance,
     pub keymap: Keymap,
     /// The current time, set by the main loop.
     pub now: Timestamp,
@@ -90,7 +90,7 @@ pub struct World {
 
 impl World {
     /// The state before anything is known.
-    pub fn new(settings: Settings, look: Look, now: Timestamp) -> Self {
+    pub fn new(settings: Settings, look: Appearance, now: Timestamp) -> Self {
         let timeline = Timeline::new(settings.thresholds.clone());
         Self {
             look,
@@ -133,7 +133,7 @@ impl World {
         if cluster.round > 0 {
             self.timeline.note(&cluster);
             if self.frozen.is_none() {
-                self.judge(&cluster);
+                self.update_findings(&cluster);
             }
         }
         match &mut self.frozen {
@@ -151,7 +151,7 @@ impl World {
     pub fn freeze(&mut self) {
         match self.frozen.take() {
             Some((_, newest)) => {
-                self.judge(&newest);
+                self.update_findings(&newest);
                 (self.cluster, self.taken) = (newest, self.now);
             }
             None => self.frozen = Some((self.now, Arc::clone(&self.cluster))),
@@ -159,7 +159,7 @@ impl World {
     }
 
     /// Copies the latest findings and adds the interrupted actions on this cluster, which only the dashboard knows.
-    pub fn judge(&mut self, cluster: &ClusterSnapshot) {
+    pub fn update_findings(&mut self, cluster: &ClusterSnapshot) {
         self.report = self.timeline.report().clone();
         let Some(cluster) = cluster.cluster_id.last().map(ToString::to_string) else { return };
         let interrupted = self.interrupted.iter().filter(|act| act.head.cluster == cluster);
@@ -168,10 +168,10 @@ impl World {
     }
 
     /// Updates the time of the last backup. A backup that we have seen is kept even if the source does not report it.
-    pub fn note_backup(&mut self, told: Result<Option<Timestamp>, String>) {
+    pub fn note_backup(&mut self, backup_time: Result<Option<Timestamp>, String>) {
         let seen = self.last_backup.take().and_then(Result::ok).flatten();
-        self.last_backup = Some(match (told, seen) {
-            (Ok(told), seen) => Ok(told.max(seen)),
+        self.last_backup = Some(match (backup_time, seen) {
+            (Ok(backup_time), seen) => Ok(backup_time.max(seen)),
             (Err(_), Some(seen)) => Ok(Some(seen)),
             (Err(reason), None) => Err(reason),
         });

@@ -14,7 +14,7 @@ use crate::file_config::from_home;
 use crate::keymap::Action;
 use crate::overlays::{
     AllowWrite, KeyChange, KeyChangeDialog, PasswordField, PlanDialog, RunExternal, Running,
-    put_back,
+    open_undo,
 };
 use crate::style::{ThemeName, measure_of, measure_title};
 use crate::workers::{agent_for, backup_of};
@@ -142,7 +142,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             return Ok(vec![open_plan(act(name, arguments, world)?, world)]);
         }
         name if name.starts_with("member-") && WORDS.iter().any(|word| word.name == name) => {
-            return Ok(vec![open_plan(member_act(name, arguments, world)?, world)]);
+            return Ok(vec![open_plan(member_action(name, arguments, world)?, world)]);
         }
         "login" => {
             let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
@@ -150,8 +150,8 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         }
         "put-back" if first.is_none() => return last_change_back(world),
         "put-back" => return version_back(arguments, world),
-        "act" if first == Some("forget") => return forget_acts(world),
-        "act" => return last_act(world),
+        "act" if first == Some("forget") => return dismiss_interrupted(world),
+        "act" => return last_action(world),
         "report" => {
             let usual = || format!("quorate-report-{}.txt", export::stamp(world.now));
             let path = file(&first.map_or_else(usual, str::to_owned));
@@ -167,7 +167,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
     Ok(vec![Request::Go(place)])
 }
 
-fn last_act(world: &World) -> Result<Vec<Request>, String> {
+fn last_action(world: &World) -> Result<Vec<Request>, String> {
     let Some(id) = world.jobs.last().map(|job| job.id) else {
         return Err(match world.interrupted.is_empty() {
             true => "no action has run in this session".into(),
@@ -185,7 +185,7 @@ fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
         let title = &later.title;
         return Err(format!("use quoratectl put-back FILE to undo the last change, \"{title}\""));
     }
-    let plan = id.and_then(|id| put_back(id, world));
+    let plan = id.and_then(|id| open_undo(id, world));
     plan.ok_or_else(|| "no key change to undo".into())
 }
 
@@ -249,7 +249,7 @@ fn file(name: &str) -> PathBuf {
     from_home(Path::new(name))
 }
 
-fn member_act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
+fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
     let urls = |urls: &[String]| -> Vec<String> {
         let all = urls.iter().flat_map(|url| url.split(','));
         all.map(|url| url.trim().trim_start_matches("--peer-urls=").to_owned()).collect()
@@ -298,7 +298,7 @@ fn run_external(name: &str, arguments: &[String], world: &World) -> Result<Vec<R
 }
 
 /// Dismisses the interrupted actions on this cluster.
-fn forget_acts(world: &mut World) -> Result<Vec<Request>, String> {
+fn dismiss_interrupted(world: &mut World) -> Result<Vec<Request>, String> {
     let cluster = world.cluster.cluster_id.last().map(ToString::to_string);
     let is_here = |act: &Interrupted| Some(&act.head.cluster) == cluster.as_ref();
     let (gone, kept): (Vec<_>, Vec<_>) = world.interrupted.drain(..).partition(is_here);
@@ -307,7 +307,7 @@ fn forget_acts(world: &mut World) -> Result<Vec<Request>, String> {
         return Err("no interrupted actions on this cluster".into());
     }
     let newest = Arc::clone(&world.cluster);
-    world.judge(&newest);
+    world.update_findings(&newest);
     let paths = gone.into_iter().map(|act| act.path).collect();
     Ok(vec![
         Request::Do(Effect::ForgetActs(paths)),

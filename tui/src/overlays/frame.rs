@@ -6,7 +6,7 @@ use ratatui::style::{Modifier, Style};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Widget};
 
-use crate::style::{Area, Look, wrap};
+use crate::style::{Appearance, Area, wrap};
 use crate::widgets::Scroll;
 
 /// Wider text is hard to read.
@@ -17,14 +17,14 @@ const LINES_ABOVE: u16 = 2;
 const LINES_BELOW: u16 = 1;
 
 /// The width available for a dialog's text.
-pub fn text_width(screen: Rect, wanted: u16) -> usize {
-    usize::from(width(screen, wanted).saturating_sub(4))
+pub fn text_width(screen: Rect, preferred: u16) -> usize {
+    usize::from(width(screen, preferred).saturating_sub(4))
 }
 
-fn width(screen: Rect, wanted: u16) -> u16 {
-    let wanted = wanted.min(WIDTH_MAX);
+fn width(screen: Rect, preferred: u16) -> u16 {
+    let preferred = preferred.min(WIDTH_MAX);
     // Thin strips of the screen beside a dialog would only be clutter.
-    if screen.width < wanted + 8 { screen.width } else { wanted }
+    if screen.width < preferred + 8 { screen.width } else { preferred }
 }
 
 pub struct Dialog<'a> {
@@ -43,7 +43,7 @@ pub struct Dialog<'a> {
 
 impl Dialog<'_> {
     /// Draws the dialog centred, and dims the screen behind it.
-    pub fn draw(self, look: &Look, buffer: &mut Buffer) {
+    pub fn draw(self, look: &Appearance, buffer: &mut Buffer) {
         let whole = buffer.area;
         let width = width(whole, self.width);
         let footer_lines = if self.footer.is_some() { 2 } else { 0 };
@@ -91,7 +91,7 @@ impl Dialog<'_> {
     }
 }
 
-pub fn field(label: &str, value: impl Into<String>, look: &Look) -> Line<'static> {
+pub fn field(label: &str, value: impl Into<String>, look: &Appearance) -> Line<'static> {
     Line::from(vec![
         Span::styled(format!("{label:<18}"), look.theme.quiet),
         Span::styled(value.into(), look.theme.text),

@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 use super::frame::Dialog;
 use crate::app::{Overlay, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::Look;
+use crate::style::Appearance;
 use crate::widgets::Scroll;
 
 const WIDTH: u16 = 84;
@@ -90,7 +90,7 @@ const HEADINGS: [(&str, &str); 5] = [
     ("READ", "latency of a linearizable read, which needs a quorum"),
 ];
 
-fn signs(look: &Look) -> Vec<Line<'static>> {
+fn signs(look: &Appearance) -> Vec<Line<'static>> {
     let (symbols, theme) = (&look.symbols, &look.theme);
     [
         (symbols.good, theme.good, "healthy: responds, has a leader and serves reads"),
@@ -121,7 +121,7 @@ impl Overlay for Help {
             Action::Help | Action::Open => Some(vec![Request::Close]),
             action => {
                 let n_lines = self.lines(world).len();
-                self.scroll.act_on_text(action, n_lines).then(Vec::new)
+                self.scroll.scroll_text(action, n_lines).then(Vec::new)
             }
         }
     }

@@ -117,11 +117,7 @@ impl KeyChangeDialog {
     }
 
     /// When restoring a deleted key that had a lease, queries whether that lease is still active.
-    fn ask_for_lease(
-        &mut self,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Option<Request> {
+    fn query_lease(&mut self, reply: &Result<Reply, String>, world: &mut World) -> Option<Request> {
         let KeyChange::PutBack { was: Some(was), .. } = &self.change else { return None };
         let is_gone = matches!(reply, Ok(Reply::Value(Found::Nothing | Found::Compacted)));
         if !is_gone || was.lease == 0 || self.is_lease_alive.is_some() {
@@ -196,12 +192,12 @@ impl Overlay for KeyChangeDialog {
         if world.keymap.action(key) == Some(Action::Palette) {
             // Cancel, so that the plan cannot open and capture the keys of the next command.
             let palette = Request::OpenOverlay(Box::new(Palette::new("")));
-            let said = Request::ShowMessage("the pending change was cancelled".into());
+            let status_message = Request::ShowMessage("the pending change was cancelled".into());
             return Some(vec![
                 Request::Do(Effect::Forget(self.ticket)),
                 Request::Close,
                 palette,
-                said,
+                status_message,
             ]);
         }
         match key.code {
@@ -229,7 +225,7 @@ impl Overlay for KeyChangeDialog {
             }
             None => {}
         }
-        if let Some(request) = self.ask_for_lease(reply, world) {
+        if let Some(request) = self.query_lease(reply, world) {
             return vec![request];
         }
         let nothing = Ok(Reply::Value(Found::Nothing));

@@ -66,7 +66,7 @@ impl Overlay for Menu {
                 })
             }
             Action::Menu => Some(vec![Request::Close]),
-            action => self.scroll.act(action, self.entries.len()).then(Vec::new),
+            action => self.scroll.handle_action(action, self.entries.len()).then(Vec::new),
         }
     }
 

@@ -21,5 +21,5 @@ pub use login::{Login, PasswordField};
 pub use menu::{Menu, MenuEntry};
 pub use palette::Palette;
 pub use plan::PlanDialog;
-pub use running::{Leave, Running, put_back};
+pub use running::{Leave, Running, open_undo};
 pub use unlock::AllowWrite;

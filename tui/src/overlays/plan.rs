@@ -204,7 +204,7 @@ impl Overlay for PlanDialog {
             Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
             action => {
                 let n_lines = self.lines(world, text_width(whole(world), WIDTH)).len();
-                self.scroll.act_on_text(action, n_lines).then(Vec::new)
+                self.scroll.scroll_text(action, n_lines).then(Vec::new)
             }
         }
     }

@@ -66,7 +66,7 @@ impl Running {
 }
 
 /// Opens the plan that undoes an action, conditional on the state that the action left.
-pub fn put_back(id: u64, world: &mut World) -> Option<Vec<Request>> {
+pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
     let (act, replaced) = world.jobs.get(id)?.back()?;
     if let Act::Put { key, read_at: 0, lease: 1.., .. } = &act
         && let Some(revision) = world.jobs.get(id)?.replaced_revision()
@@ -80,7 +80,7 @@ pub fn put_back(id: u64, world: &mut World) -> Option<Vec<Request>> {
     Some(vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))])
 }
 
-fn waiting_for_you(job: &Job) -> Option<&JobStep> {
+fn pending_manual_step(job: &Job) -> Option<&JobStep> {
     job.steps.iter().find(|step| matches!(step.state, StepState::ForYou(_)))
 }
 
@@ -95,17 +95,17 @@ impl Overlay for Running {
             // Otherwise the characters of the next command would be treated as key bindings.
             Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
             Action::Copy | Action::CopyRow => {
-                let step = waiting_for_you(world.jobs.get(self.id)?)?;
+                let step = pending_manual_step(world.jobs.get(self.id)?)?;
                 Some(crate::export::copy_text(step.command.clone()))
             }
-            Action::Menu if world.jobs.get(self.id)?.ended.is_some() => put_back(self.id, world)
+            Action::Menu if world.jobs.get(self.id)?.ended.is_some() => open_undo(self.id, world)
                 .map(|plan| std::iter::once(Request::Close).chain(plan).collect()),
             Action::Menu => {
                 let job = world.jobs.get_mut(self.id)?;
                 job.is_stopping = true;
                 Some(vec![Request::Do(Effect::Stop)])
             }
-            action => self.scroll.act_on_text(action, n_lines).then(Vec::new),
+            action => self.scroll.scroll_text(action, n_lines).then(Vec::new),
         }
     }
 
@@ -115,7 +115,7 @@ impl Overlay for Running {
             let stop = world.keymap.label(Action::Menu, false);
             let mut hints =
                 vec![("Esc".into(), "run in background"), (stop, "stop after this step")];
-            if world.jobs.get(self.id).is_some_and(|job| waiting_for_you(job).is_some()) {
+            if world.jobs.get(self.id).is_some_and(|job| pending_manual_step(job).is_some()) {
                 hints.insert(0, (world.keymap.label(Action::Copy, false), "copy command"));
             }
             hints
@@ -184,8 +184,8 @@ impl Overlay for Leave {
             KeyCode::Enter | KeyCode::Esc => vec![Request::Close],
             KeyCode::Char('s') => {
                 world.is_leaving = true;
-                let said = Request::ShowMessage("quitting after this step".into());
-                vec![Request::Do(Effect::Stop), Request::Close, said]
+                let status_message = Request::ShowMessage("quitting after this step".into());
+                vec![Request::Do(Effect::Stop), Request::Close, status_message]
             }
             _ if world.keymap.action(key) == Some(Action::Palette) => {
                 vec![Request::Close, Request::OpenOverlay(Box::new(Palette::new("")))]

@@ -70,7 +70,7 @@ impl Screen for Alarms {
         Vec::new()
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         let rows = rows(world);
         if action == Action::Open {
             let Some(member) = self.selected(world).map(|alarm| alarm.member) else {
@@ -87,7 +87,7 @@ impl Screen for Alarms {
                 None => vec![Request::Go(Place::Findings(Some(at + 1)))],
             };
         }
-        self.list.act(action, &rows);
+        self.list.handle_action(action, &rows);
         Vec::new()
     }
 

@@ -13,7 +13,7 @@ use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
 /// The tabs of the screen.
 const PARTS: [&str; 3] = ["permissions", "users", "roles"];
 
-const WHO: [Column; 4] = [
+const PERMISSION_COLUMNS: [Column; 4] = [
     Column::words("USER", 18, 0),
     Column::words("ROLE", 16, 1),
     Column::growing("KEYS", 18),
@@ -49,7 +49,7 @@ fn keys(grant: &Grant) -> String {
     }
 }
 
-fn may(grant: &Grant) -> &'static str {
+fn permission_label(grant: &Grant) -> &'static str {
     match (grant.may_read, grant.may_write) {
         (true, true) => "read, write",
         (true, false) => "read",
@@ -69,13 +69,13 @@ impl Access {
     }
 
     fn columns(&self) -> &'static [Column] {
-        [&WHO[..], &USERS[..], &ROLES[..]][self.part]
+        [&PERMISSION_COLUMNS[..], &USERS[..], &ROLES[..]][self.part]
     }
 
     fn rows(&self, world: &World) -> Vec<Row> {
         let Some(auth) = &self.auth else { return Vec::new() };
         let texts: Vec<Vec<String>> = match self.part {
-            0 => who(auth),
+            0 => permission_rows(auth),
             1 => {
                 let user =
                     |user: &crate::query::User| vec![user.name.clone(), user.roles.join(", ")];
@@ -104,7 +104,7 @@ impl Access {
     }
 }
 
-fn who(auth: &Auth) -> Vec<Vec<String>> {
+fn permission_rows(auth: &Auth) -> Vec<Vec<String>> {
     let mut rows = Vec::new();
     for user in &auth.users {
         if user.roles.is_empty() {
@@ -124,7 +124,12 @@ fn who(auth: &Auth) -> Vec<Vec<String>> {
                 rows.push(vec![user.name.clone(), name.clone(), String::new(), nothing]);
             }
             for grant in grants {
-                rows.push(vec![user.name.clone(), name.clone(), keys(grant), may(grant).into()]);
+                rows.push(vec![
+                    user.name.clone(),
+                    name.clone(),
+                    keys(grant),
+                    permission_label(grant).into(),
+                ]);
             }
         }
     }
@@ -140,7 +145,7 @@ fn roles(auth: &Auth) -> Vec<Vec<String>> {
             rows.push(vec![role.name.clone(), String::new(), "none".into()]);
         }
         for grant in &role.grants {
-            rows.push(vec![role.name.clone(), keys(grant), may(grant).into()]);
+            rows.push(vec![role.name.clone(), keys(grant), permission_label(grant).into()]);
         }
     }
     rows
@@ -178,14 +183,14 @@ impl Screen for Access {
         self.read(world)
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::NextPart => self.part = (self.part + 1) % PARTS.len(),
             Action::PreviousPart => self.part = (self.part + PARTS.len() - 1) % PARTS.len(),
             Action::Refresh => return self.read(world),
             action => {
                 let rows = self.rows(world);
-                self.lists[self.part].act(action, &rows);
+                self.lists[self.part].handle_action(action, &rows);
             }
         }
         Vec::new()

@@ -13,7 +13,9 @@ use quorate_cluster::timeline::Weight;
 
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{Align, Area, Look, ago, bytes, distinct, heading, measure_text, measure_title};
+use crate::style::{
+    Align, Appearance, Area, ago, bytes, distinct, heading, measure_text, measure_title,
+};
 use crate::widgets::{Cell, Listing, Row, Scroll};
 
 /// The time ranges that zooming steps through.
@@ -29,7 +31,7 @@ const SPANS: [(Duration, &str); 8] = [
 ];
 
 /// Database growth is only shown after observing it for this long.
-const GROWTH_LEAST: Duration = Duration::from_mins(2);
+const GROWTH_WINDOW_MIN: Duration = Duration::from_mins(2);
 
 /// The metrics in display order.
 const CHARTS: [Measure; 9] = [
@@ -45,7 +47,7 @@ const CHARTS: [Measure; 9] = [
 ];
 
 /// The width of each value column on the right: cursor, now and max.
-const FIGURE_WIDTH: usize = 11;
+const VALUE_WIDTH: usize = 11;
 const CHART_LEFT: usize = 3;
 const NAME_MAX: usize = 16;
 
@@ -77,7 +79,7 @@ impl Axis {
     fn new(world: &World, span: Duration, width: usize) -> Self {
         let names = world.cluster.members.iter().map(|member| member.label().width());
         let name_width = names.max().unwrap_or(0).clamp(6, NAME_MAX);
-        let width = width.saturating_sub(CHART_LEFT + name_width + 1 + 3 * (FIGURE_WIDTH + 1) + 1);
+        let width = width.saturating_sub(CHART_LEFT + name_width + 1 + 3 * (VALUE_WIDTH + 1) + 1);
         let now = world.cluster.at;
         // Align to whole columns, so that older ones do not shift while the newest fills.
         let column = (span.as_millis() as i64 / width.max(1) as i64).max(1);
@@ -170,8 +172,8 @@ impl Charts {
             for (at, (figure, style)) in figures.into_iter().enumerate() {
                 let unknown = || look.symbols.unknown.to_owned();
                 let text = figure.map_or_else(unknown, |figure| measure_text(measure, figure));
-                let x = axis.right() + 1 + at * (FIGURE_WIDTH + 1);
-                area.cell(x, FIGURE_WIDTH, Align::Right, &text, style);
+                let x = axis.right() + 1 + at * (VALUE_WIDTH + 1);
+                area.cell(x, VALUE_WIDTH, Align::Right, &text, style);
             }
             area.skip();
         }
@@ -183,7 +185,7 @@ impl Charts {
         chart: &[Option<f64>],
         scale: f64,
         height: usize,
-        look: &Look,
+        look: &Appearance,
         axis: &Axis,
         area: &mut Area<'_>,
     ) {
@@ -240,7 +242,7 @@ impl Charts {
         area.cell(left, axis.width, Align::Left, &format!("{first} {line} {last}"), theme.quiet);
         if self.cursor > 0 {
             let text = format!("cursor {}", world.clock(axis.time(self.cursor)));
-            area.cell(left + axis.width + 1, 3 * FIGURE_WIDTH, Align::Left, &text, theme.key);
+            area.cell(left + axis.width + 1, 3 * VALUE_WIDTH, Align::Left, &text, theme.key);
         }
         area.skip();
     }
@@ -285,7 +287,7 @@ fn note(measure: Measure, scale: f64, world: &World) -> String {
         _ => format!("scale: quota, {top}"),
     };
     let grown = world.cluster.members.iter().filter_map(|member| {
-        let slope = world.timeline.series().growth(measure, member.id, GROWTH_LEAST)?;
+        let slope = world.timeline.series().growth(measure, member.id, GROWTH_WINDOW_MIN)?;
         Some((slope, *member.db_size.last()? as f64, *member.db_quota.last()? as f64))
     });
     if let Some((slope, size, quota)) = grown.max_by(|a, b| a.0.total_cmp(&b.0)) {
@@ -307,7 +309,7 @@ fn block(
     scale: f64,
     level: usize,
     height: usize,
-    look: &Look,
+    look: &Appearance,
 ) -> &'static str {
     let levels = &look.symbols.levels;
     let Some(figure) = figure else { return " " };
@@ -355,7 +357,7 @@ impl Screen for Charts {
         Vec::new()
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::NextPoint => self.go_to_event(true, world),
             Action::PreviousPoint => self.go_to_event(false, world),
@@ -367,7 +369,7 @@ impl Screen for Charts {
             Action::Left => self.cursor += 10,
             Action::Right => self.cursor = self.cursor.saturating_sub(10),
             action => {
-                self.measure.act(action, CHARTS.len());
+                self.measure.handle_action(action, CHARTS.len());
             }
         }
         Vec::new()
@@ -408,8 +410,8 @@ impl Screen for Charts {
         area.cell(1, 20, Align::Left, &format!("range {span_name}"), theme.quiet);
         let right = axis.right();
         for (at, heading) in ["AT CURSOR", "NOW", "MAX"].into_iter().enumerate() {
-            let x = right + 1 + at * (FIGURE_WIDTH + 1);
-            area.cell(x, FIGURE_WIDTH, Align::Right, heading, theme.quiet);
+            let x = right + 1 + at * (VALUE_WIDTH + 1);
+            area.cell(x, VALUE_WIDTH, Align::Right, heading, theme.quiet);
         }
         area.skip();
         let n_members = world.cluster.members.len();
@@ -442,7 +444,7 @@ mod tests {
     /// Zero is drawn but a gap is not, and a tall chart fills from the bottom.
     #[test]
     fn blocks() {
-        let look = Look::new(ThemeName::Dark, Colours::Many, true);
+        let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
         let at = |figure, level| block(figure, 100.0, level, 2, &look);
         assert_eq!([at(None, 0), at(Some(0.0), 0), at(Some(0.0), 1)], [" ", "▁", " "]);
         assert_eq!([at(Some(50.0), 0), at(Some(50.0), 1)], ["█", " "]);

@@ -27,13 +27,13 @@ fn time(event: &Event, world: &World) -> String {
     let age = world.now.duration_since(event.at).unsigned_abs();
     match event.source {
         Source::Metrics => format!("{} ago", ago(age)),
-        Source::Seen | Source::Here => world.clock(event.at),
+        Source::KeyState | Source::Here => world.clock(event.at),
     }
 }
 
 fn from(source: Source) -> &'static str {
     match source {
-        Source::Seen => "seen",
+        Source::KeyState => "seen",
         Source::Metrics => "metrics",
         Source::Here => "here",
     }
@@ -82,7 +82,7 @@ impl Screen for Events {
         Vec::new()
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         let rows = rows(world);
         if action == Action::Open {
             let row = self.list.row(&rows);
@@ -92,7 +92,7 @@ impl Screen for Events {
             return place.map(|place| Request::Go(place.into())).into_iter().collect();
         }
         // At the top of the list, follow new events.
-        if self.list.act(action, &rows) && self.list.scroll.at == 0 {
+        if self.list.handle_action(action, &rows) && self.list.scroll.at == 0 {
             self.list.selected = None;
         }
         Vec::new()

@@ -8,7 +8,7 @@ use unicode_width::UnicodeWidthStr;
 use quorate_cluster::findings::{Finding, Remedy};
 use quorate_cluster::plan::script;
 
-use super::members::{severity_sign, severity_style};
+use super::members::{severity_style, severity_symbol};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
@@ -53,7 +53,7 @@ impl Findings {
                 None => {
                     let severity = finding.severity;
                     let title = finding.title.clone();
-                    (severity_sign(severity, look), severity_style(severity, look), title)
+                    (severity_symbol(severity, look), severity_style(severity, look), title)
                 }
             };
             Row {
@@ -105,7 +105,7 @@ impl Findings {
         let theme = &world.look.theme;
         let mut starts = Vec::new();
         let mut lines = match &self.open {
-            Some(finding) => told(finding, world, width),
+            Some(finding) => detail_lines(finding, world, width),
             None => vec![Line::styled("no problems found", theme.text)],
         };
         let mut heading = "";
@@ -196,11 +196,11 @@ impl Item<'_> {
 }
 
 /// The finding's title, start time, evidence and advice.
-fn told(finding: &Finding, world: &World, width: usize) -> Vec<Line<'static>> {
+fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'static>> {
     let (look, theme) = (&world.look, &world.look.theme);
     let (sign, style) = match finding.over_since {
         Some(_) => (look.symbols.good, theme.good),
-        None => (severity_sign(finding.severity, look), severity_style(finding.severity, look)),
+        None => (severity_symbol(finding.severity, look), severity_style(finding.severity, look)),
     };
     let title = |(at, part): (usize, String)| {
         let sign = if at == 0 { sign } else { " " };
@@ -273,7 +273,7 @@ impl Screen for Findings {
         Vec::new()
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::NextPart | Action::PreviousPart => self.is_in_detail = !self.is_in_detail,
             Action::Open if self.is_in_detail => return self.take(world),
@@ -285,11 +285,11 @@ impl Screen for Findings {
             }
             action if self.is_in_detail => {
                 let n_items = self.items().len();
-                self.item.act(action, n_items);
+                self.item.handle_action(action, n_items);
             }
             action => {
                 let rows = self.rows(world);
-                if self.list.act(action, &rows) {
+                if self.list.handle_action(action, &rows) {
                     self.item = Scroll::default();
                     self.note(world);
                 }

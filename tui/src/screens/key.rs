@@ -240,7 +240,7 @@ impl Screen for KeyScreen {
         requests
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::Earlier => return self.earlier(world),
             Action::Later => {
@@ -286,7 +286,7 @@ impl Screen for KeyScreen {
             }
             action => {
                 let n_lines = self.lines(world, usize::from(world.size.0)).len();
-                self.scroll.act_on_text(action, n_lines);
+                self.scroll.scroll_text(action, n_lines);
             }
         }
         Vec::new()

@@ -138,7 +138,7 @@ impl Screen for LeaseScreen {
         self.read(world)
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match (action, self.open) {
             (Action::Refresh, _) => return self.read(world),
             (Action::Open, None) => {
@@ -152,11 +152,11 @@ impl Screen for LeaseScreen {
             }
             (action, None) => {
                 let rows = self.rows(world);
-                self.list.act(action, &rows);
+                self.list.handle_action(action, &rows);
             }
             (action, Some(_)) => {
                 let rows = self.key_rows(world);
-                self.keys.act(action, &rows);
+                self.keys.handle_action(action, &rows);
             }
         }
         Vec::new()

@@ -9,10 +9,10 @@ use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{
-    Contact, Hearing, MemberId, MemberSnapshot, MemberState, Origin, Value,
+    Contact, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, Value,
 };
 
-use super::members::{member_menu, severity_sign, severity_style};
+use super::members::{member_menu, severity_style, severity_symbol};
 use crate::app::{Hint, Place, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, field, paragraph};
@@ -68,7 +68,7 @@ impl MemberScreen {
             }
         }
         for finding in world.report.findings.iter().filter(|f| f.members.contains(&self.id)) {
-            let sign = severity_sign(finding.severity, look);
+            let sign = severity_symbol(finding.severity, look);
             lines.push(Line::default());
             lines.push(Line::from(vec![
                 Span::styled(format!("{sign} "), severity_style(finding.severity, look)),
@@ -123,9 +123,9 @@ fn peers(world: &World, member: &MemberSnapshot) -> Fields {
         let peer = world.cluster.member(report.peer);
         let name = peer.map_or_else(|| report.peer.to_string(), |member| member.label());
         let says = match report.says {
-            Hearing::Hears => "in contact with this member".to_owned(),
-            Hearing::HasLost { since } => format!("lost contact {} ago", ago(since)),
-            Hearing::CannotTell => "unknown".to_owned(),
+            PeerContact::Hears => "in contact with this member".to_owned(),
+            PeerContact::HasLost { since } => format!("lost contact {} ago", ago(since)),
+            PeerContact::CannotTell => "unknown".to_owned(),
         };
         ("peer", format!("{name}: {says}"))
     };
@@ -253,7 +253,7 @@ impl Screen for MemberScreen {
         Vec::new()
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         let members = &world.cluster.members;
         let at = members.iter().position(|member| member.id == self.id).unwrap_or(0);
         let n_members = members.len().max(1);
@@ -262,7 +262,7 @@ impl Screen for MemberScreen {
             Action::PreviousPoint => (at + n_members - 1) % n_members,
             action => {
                 let n_lines = self.lines(world, usize::from(world.size.0.saturating_sub(4))).len();
-                self.scroll.act_on_text(action, n_lines);
+                self.scroll.scroll_text(action, n_lines);
                 return Vec::new();
             }
         };

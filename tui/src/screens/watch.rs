@@ -162,7 +162,7 @@ impl Screen for Watch {
         if self.ticket.is_some() { Vec::new() } else { self.start(self.next, world) }
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::Open => {
                 let place = self.selected(world).map(|change| Place::Version {
@@ -181,7 +181,7 @@ impl Screen for Watch {
             action => {
                 let rows = self.rows(world);
                 // At the top of the list, follow new changes.
-                if self.list.act(action, &rows) && self.list.scroll.at == 0 {
+                if self.list.handle_action(action, &rows) && self.list.scroll.at == 0 {
                     self.list.selected = None;
                 }
             }

@@ -4,14 +4,14 @@ use super::{Colours, Symbols, Theme, ThemeName};
 
 /// Everything that drawing needs besides the data.
 #[derive(Debug, Clone)]
-pub struct Look {
+pub struct Appearance {
     pub name: ThemeName,
     pub colours: Colours,
     pub theme: Theme,
     pub symbols: Symbols,
 }
 
-impl Look {
+impl Appearance {
     pub fn new(name: ThemeName, colours: Colours, is_utf8: bool) -> Self {
         let symbols = if is_utf8 { Symbols::UTF8 } else { Symbols::ASCII };
         Self { name, colours, theme: Theme::new(name, colours), symbols }

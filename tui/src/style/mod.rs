@@ -11,7 +11,7 @@ mod theme;
 
 pub use quorate_cluster::text::{is_drawn, printable};
 
-pub use appearance::Look;
+pub use appearance::Appearance;
 pub use draw::{Align, Area, clip, wrap};
 pub use heading::heading;
 pub use measure::{measure_of, measure_text, measure_title};

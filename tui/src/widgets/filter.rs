@@ -94,7 +94,7 @@ fn word(text: &str) -> Option<Word> {
         Some(("~", rest)) => (Word::Fuzzy, rest),
         _ => (Word::With, text),
     };
-    // A lone `!` or `~` is a word that is still being typed.
+    // A bare `!` or `~` is a word that is still being typed.
     (!rest.is_empty()).then(|| make(rest.to_owned()))
 }
 
@@ -132,7 +132,7 @@ mod tests {
 
     /// An incomplete regex reports an error and hides nothing.
     #[test]
-    fn a_faulty_expression_hides_nothing() {
+    fn invalid_expression_hides_nothing() {
         let filter = Filter::new("//pods/(");
         assert!(filter.fits("x"));
         assert!(filter.fault().is_some_and(|fault| fault.contains("unclosed")), "{filter:?}");

@@ -98,7 +98,7 @@ impl List {
     }
 
     /// Handles a key. Returns `false` if lists do not use it.
-    pub fn act(&mut self, action: Action, rows: &[Row]) -> bool {
+    pub fn handle_action(&mut self, action: Action, rows: &[Row]) -> bool {
         let shown = self.shown(rows);
         self.scroll.at = self.at(&shown);
         match action {
@@ -108,7 +108,7 @@ impl List {
                 {
                     self.marks.insert(row.id.clone());
                 }
-                self.scroll.act(Action::Down, shown.len());
+                self.scroll.handle_action(Action::Down, shown.len());
             }
             Action::MarkAll => {
                 let ids: Vec<String> = shown.iter().map(|row| row.id.clone()).collect();
@@ -129,7 +129,7 @@ impl List {
                 self.order.is_reversed = !self.order.is_reversed;
                 return true;
             }
-            action if self.scroll.act(action, shown.len()) => {}
+            action if self.scroll.handle_action(action, shown.len()) => {}
             _ => return false,
         }
         self.selected = shown.get(self.scroll.at).map(|row| row.id.clone());
@@ -214,14 +214,14 @@ mod tests {
     #[test]
     fn order_and_selection() {
         let (mut list, rows) = (List::default(), rows());
-        list.act(Action::Down, &rows);
+        list.handle_action(Action::Down, &rows);
         assert_eq!(list.row(&rows).unwrap().id, "a");
         for expected in ["abc", "acb", "bac"] {
-            list.act(Action::Sort, &rows);
+            list.handle_action(Action::Sort, &rows);
             assert_eq!(names(&list, &rows), expected);
             assert_eq!(list.row(&rows).unwrap().id, "a");
         }
-        list.act(Action::ReverseSort, &rows);
+        list.handle_action(Action::ReverseSort, &rows);
         assert_eq!(names(&list, &rows), "cab");
     }
 
@@ -229,7 +229,7 @@ mod tests {
     #[test]
     fn hidden_marks_are_not_chosen() {
         let (mut list, rows) = (List::default(), rows());
-        list.act(Action::MarkAll, &rows);
+        list.handle_action(Action::MarkAll, &rows);
         assert_eq!(list.chosen(&rows).len(), 3);
         list.filter = Filter::new("c");
         let chosen: Vec<&str> = list.chosen(&rows).iter().map(|row| row.id.as_str()).collect();
@@ -239,9 +239,9 @@ mod tests {
 
     /// When the selected row is gone, the one in its place is selected.
     #[test]
-    fn a_neighbour_takes_over() {
+    fn selection_moves_to_a_neighbour() {
         let (mut list, mut rows) = (List::default(), rows());
-        list.act(Action::Down, &rows);
+        list.handle_action(Action::Down, &rows);
         rows.remove(1);
         assert_eq!(list.row(&rows).unwrap().id, "c");
     }

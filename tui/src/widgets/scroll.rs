@@ -20,7 +20,7 @@ const PAGE_LINES: usize = 10;
 
 impl Scroll {
     /// Handles a movement key. Returns `false` for any other key.
-    pub fn act(&mut self, action: Action, n_lines: usize) -> bool {
+    pub fn handle_action(&mut self, action: Action, n_lines: usize) -> bool {
         let last = n_lines.saturating_sub(1);
         let page = match self.room.get() {
             0 => PAGE_LINES,
@@ -68,11 +68,11 @@ impl Scroll {
     }
 
     /// Scrolls text. Unlike a list, text stops scrolling once its last line is visible.
-    pub fn act_on_text(&mut self, action: Action, n_lines: usize) -> bool {
+    pub fn scroll_text(&mut self, action: Action, n_lines: usize) -> bool {
         let n_positions = (n_lines + 1).saturating_sub(self.room.get()).max(1);
         // The viewport may have grown since the position was set.
         self.at = self.at.min(n_positions - 1);
-        self.act(action, n_positions)
+        self.handle_action(action, n_positions)
     }
 }
 
@@ -89,16 +89,16 @@ mod tests {
         assert_eq!(scroll.window(10, 4), 2..6);
         scroll.at = 3;
         assert_eq!(scroll.window(10, 4), 2..6, "still visible");
-        scroll.act(Action::Last, 10);
+        scroll.handle_action(Action::Last, 10);
         assert_eq!(scroll.window(10, 4), 6..10);
         assert_eq!(scroll.window(2, 4), 0..2, "the list has become shorter");
-        scroll.act(Action::PageUp, 10);
+        scroll.handle_action(Action::PageUp, 10);
         assert_eq!(scroll.at, 6);
     }
 
     /// Inserting or removing lines above the selection does not move it on screen.
     #[test]
-    fn the_window_stays_when_lines_come() {
+    fn viewport_stays_when_lines_are_added() {
         let mut scroll = Scroll { at: 5, ..Scroll::default() };
         assert_eq!(scroll.window(10, 4), 2..6);
         scroll.follow(5, 105);

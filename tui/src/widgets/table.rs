@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{Column, Drawn, List, Row};
-use crate::style::{Align, Area, Look};
+use crate::style::{Align, Appearance, Area};
 
 /// The width before the first column: a margin, the selection marker and the row's symbol.
 const LEFT: usize = 5;
@@ -44,7 +44,7 @@ pub fn draw_table(
     rows: &[Row],
     list: &List,
     has_focus: bool,
-    look: &Look,
+    look: &Appearance,
     area: &mut Area<'_>,
     lines_below: usize,
 ) -> Range<usize> {

@@ -27,7 +27,7 @@ const FULL_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 const SAMPLES: i64 = 64;
 
 /// The key's state at a revision.
-enum Seen {
+enum KeyState {
     Value(KeyValue),
     Nothing,
     Compacted,
@@ -75,11 +75,11 @@ async fn newest(
             Some(Err(error)) => return Err(error),
             None => break,
         };
-        let is_told = message.header.is_some_and(|header| header.revision >= to);
+        let is_caught_up = message.header.is_some_and(|header| header.revision >= to);
         if !message.events.is_empty() {
             n_calm = 0;
             last = message.events.into_iter().next_back();
-        } else if is_told && !message.created {
+        } else if is_caught_up && !message.created {
             n_calm += 1;
         }
         tokio::time::sleep(PROGRESS_DELAY).await;
@@ -101,10 +101,10 @@ async fn sample_history(
     // `floor` is just below the oldest readable revision. `gone` is the oldest revision at which the key was absent.
     let (mut floor, mut gone, mut step) = (0, before, 1);
     while gone - step > floor {
-        match look(source, key, gone - step).await? {
-            Seen::Value(value) => return boundary(source, key, value, gone - step, gone).await,
-            Seen::Nothing => (gone, step) = (gone - step, step * 2),
-            Seen::Compacted => floor = gone - step,
+        match key_state_at(source, key, gone - step).await? {
+            KeyState::Value(value) => return boundary(source, key, value, gone - step, gone).await,
+            KeyState::Nothing => (gone, step) = (gone - step, step * 2),
+            KeyState::Compacted => floor = gone - step,
         }
         if floor > 0 {
             break;
@@ -113,17 +113,17 @@ async fn sample_history(
     let mut lowest = gone;
     while lowest - floor > 1 {
         let middle = floor + (lowest - floor) / 2;
-        match look(source, key, middle).await? {
-            Seen::Value(value) => return boundary(source, key, value, middle, lowest).await,
-            Seen::Nothing => lowest = middle,
-            Seen::Compacted => floor = middle,
+        match key_state_at(source, key, middle).await? {
+            KeyState::Value(value) => return boundary(source, key, value, middle, lowest).await,
+            KeyState::Nothing => lowest = middle,
+            KeyState::Compacted => floor = middle,
         }
     }
     let mut above = before;
     for n in 1..SAMPLES {
         let at = before - (before - lowest) * n / SAMPLES;
         if at < above
-            && let Seen::Value(value) = look(source, key, at).await?
+            && let KeyState::Value(value) = key_state_at(source, key, at).await?
         {
             return boundary(source, key, value, at, above).await;
         }
@@ -142,26 +142,30 @@ async fn boundary(
 ) -> Result<Option<Deleted>, ReadError> {
     while gone - there > 1 {
         let middle = there + (gone - there) / 2;
-        match look(source, key, middle).await? {
-            Seen::Value(later) => (value, there) = (later, middle),
-            Seen::Nothing => gone = middle,
+        match key_state_at(source, key, middle).await? {
+            KeyState::Value(later) => (value, there) = (later, middle),
+            KeyState::Nothing => gone = middle,
             // A compaction just ran, so keep what was found so far.
-            Seen::Compacted => break,
+            KeyState::Compacted => break,
         }
     }
     Ok(Some(Deleted { value, at: gone, is_last: false }))
 }
 
-async fn look(source: &mut Source, key: &[u8], revision: i64) -> Result<Seen, ReadError> {
+async fn key_state_at(
+    source: &mut Source,
+    key: &[u8],
+    revision: i64,
+) -> Result<KeyState, ReadError> {
     let key = key.to_vec().into();
     // History is immutable, so any member can serve it.
     let request = pb::RangeRequest { key, revision, serializable: true, ..Default::default() };
     match source.range(request).await {
         Ok(answer) => Ok(match answer.kvs.into_iter().next() {
-            Some(kv) => Seen::Value(held(kv, false)),
-            None => Seen::Nothing,
+            Some(kv) => KeyState::Value(held(kv, false)),
+            None => KeyState::Nothing,
         }),
-        Err(ReadError::Compacted) => Ok(Seen::Compacted),
+        Err(ReadError::Compacted) => Ok(KeyState::Compacted),
         Err(error) => Err(error),
     }
 }

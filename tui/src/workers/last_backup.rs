@@ -193,9 +193,9 @@ mod tests {
         let flags = flags.map(str::to_owned).to_vec();
         let endpoints = vec!["https://a:1".into(), "https://b:1".into()];
         let shown = Access { endpoints, flags, ..Access::default() };
-        let told = |backup: &str| backup_of(&words(backup), &shown).join(" ");
+        let check_command = |backup: &str| backup_of(&words(backup), &shown).join(" ");
         assert_eq!(
-            told("/bin/quorate-backup-agent backup now --store s3://b/p --cacert=own.pem"),
+            check_command("/bin/quorate-backup-agent backup now --store s3://b/p --cacert=own.pem"),
             "/bin/quorate-backup-agent backup now --store s3://b/p --cacert=own.pem \
              --endpoints=https://a:1,https://b:1 --user=root"
         );
@@ -203,7 +203,7 @@ mod tests {
             "ssh b quorate-backup-agent backup now",
             "quorate-backup-agent backup now --endpoints x:1",
         ] {
-            assert_eq!(told(own), own);
+            assert_eq!(check_command(own), own);
         }
     }
 

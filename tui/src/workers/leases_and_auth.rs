@@ -12,7 +12,7 @@ use crate::query::{Auth, Grant, Lease, Leases, Role, User};
 /// The maximum number of leases loaded. A cluster may have many thousands.
 const LEASES_MAX: usize = 2000;
 /// The number of concurrent requests.
-const AT_ONCE: usize = 8;
+const CONCURRENCY: usize = 8;
 /// The maximum number of keys listed per lease.
 const KEYS_MAX: usize = 100;
 /// The timeout of each request.
@@ -28,7 +28,7 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
         let client = client.clone();
         async move { client.lease().time_to_live(id, true).await }
     };
-    let answers: Vec<_> = stream::iter(ids.map(ask)).buffer_unordered(AT_ONCE).collect().await;
+    let answers: Vec<_> = stream::iter(ids.map(ask)).buffer_unordered(CONCURRENCY).collect().await;
     let mut rows = Vec::new();
     for answer in answers {
         let answer = answer?;

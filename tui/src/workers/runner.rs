@@ -85,10 +85,10 @@ impl Runner {
             in_flight: Arc::clone(&self.in_flight),
         };
         let (answers, recorder) = (self.answers.clone(), self.recorder.clone());
-        let (tell, mut told) = mpsc::channel(PROGRESS_MAX);
+        let (progress_tx, mut progress_rx) = mpsc::channel(PROGRESS_MAX);
         let telling = answers.clone();
         tokio::spawn(async move {
-            while let Some(progress) = told.recv().await {
+            while let Some(progress) = progress_rx.recv().await {
                 audit_writer.note(&progress);
                 let _ = telling.send(Message::Act { id, progress }).await;
             }
@@ -99,7 +99,7 @@ impl Runner {
             let client = match Client::connect(config).await {
                 Ok(client) => client,
                 Err(error) => {
-                    let _ = tell.send(stop(error.message())).await;
+                    let _ = progress_tx.send(stop(error.message())).await;
                     return;
                 }
             };
@@ -107,12 +107,12 @@ impl Runner {
             let runner = if is_read_only { runner.read_only() } else { runner };
             match plan.confirm() {
                 Ok(confirmed) => {
-                    let (record, _) = runner.run(confirmed, tell, stopped).await;
+                    let (record, _) = runner.run(confirmed, progress_tx, stopped).await;
                     recorder.act(&record);
                     let _ = answers.send(Message::ActEnded(Box::new(record))).await;
                 }
                 Err(error) => {
-                    let _ = tell.send(stop(error.to_string())).await;
+                    let _ = progress_tx.send(stop(error.to_string())).await;
                 }
             }
         });
@@ -120,7 +120,7 @@ impl Runner {
 
     /// Creates the journal that reveals an interrupted action. A write error must not block a repair.
     fn journal(&self, plan: &Plan) -> Option<Journal> {
-        let folder = self.audit.acts_folder()?;
+        let dir = self.audit.journal_dir()?;
         let step = |step: &plan::Step| {
             let has_value = matches!(step.action, plan::Action::Put { .. });
             // Omit the command: without its value it would write something else when pasted.
@@ -134,7 +134,7 @@ impl Runner {
             by: self.audit.by().to_owned(),
             steps: plan.steps.iter().map(step).collect(),
         };
-        plan.changes_cluster().then(|| Journal::begin(&folder, &head).ok()).flatten()
+        plan.changes_cluster().then(|| Journal::begin(&dir, &head).ok()).flatten()
     }
 
     /// Stops the action before its next step.

@@ -15,10 +15,10 @@ use crate::query::{Change, Reply, WatchUpdate};
 const PAUSE: Duration = Duration::from_millis(200);
 
 /// The interval between progress requests.
-const ASK_EVERY: Duration = Duration::from_secs(2);
+const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 
 /// Switch members after this long without a message.
-const SILENT_AFTER: Duration = Duration::from_secs(5);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Sends updates to the screen.
 struct Notifier<'a> {
@@ -29,7 +29,7 @@ struct Notifier<'a> {
 
 impl Notifier<'_> {
     /// Returns `false` if the receiver is gone. A slow screen applies backpressure instead of growing a queue.
-    async fn tell(&self, reply: Result<Reply, String>) -> bool {
+    async fn send_reply(&self, reply: Result<Reply, String>) -> bool {
         self.answers.send(Message::Answer { ticket: self.ticket, reply }).await.is_ok()
     }
 }
@@ -55,12 +55,13 @@ pub(super) async fn watch(
         let mut watcher = client.watch().start(options);
         // A watch that starts in the past may need a long time for its first message.
         let mut may_leave = next == 0;
-        while let Some(message) = heard(&mut watcher, &mut notifier, may_leave).await {
+        while let Some(message) = next_message(&mut watcher, &mut notifier, may_leave).await {
             let is_first = std::mem::take(&mut notifier.is_silent);
             may_leave |= message.as_ref().is_ok_and(|message| !message.created);
             let reply = match message {
                 Ok(message) if message.events.is_empty() => {
-                    if is_first && !notifier.tell(Ok(Reply::Watch(WatchUpdate::Begun))).await {
+                    if is_first && !notifier.send_reply(Ok(Reply::Watch(WatchUpdate::Begun))).await
+                    {
                         return;
                     }
                     Ok(Reply::Watch(WatchUpdate::Reached(watcher.next_revision())))
@@ -75,7 +76,7 @@ pub(super) async fn watch(
                 Err(error) => Err(error.message()),
             };
             let is_over = reply.is_err();
-            if !notifier.tell(reply).await || is_over {
+            if !notifier.send_reply(reply).await || is_over {
                 return;
             }
         }
@@ -84,7 +85,7 @@ pub(super) async fn watch(
 }
 
 /// The next message, switching members if necessary.
-async fn heard(
+async fn next_message(
     watcher: &mut Watcher,
     notifier: &mut Notifier<'_>,
     may_leave: bool,
@@ -96,15 +97,15 @@ async fn heard(
             loop {
                 tokio::select! {
                     message = &mut next => return message,
-                    () = tokio::time::sleep(ASK_EVERY) => {}
+                    () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
                 }
                 // A closed stream accepts no request. The watcher is then already looking for another member.
                 let is_asked = progress.as_ref().is_some_and(|progress| progress.request());
-                if since.elapsed() < SILENT_AFTER {
+                if since.elapsed() < IDLE_TIMEOUT {
                     continue;
                 }
                 if !std::mem::replace(&mut notifier.is_silent, true) {
-                    notifier.tell(Ok(Reply::Watch(WatchUpdate::Silent))).await;
+                    notifier.send_reply(Ok(Reply::Watch(WatchUpdate::Silent))).await;
                 }
                 if is_asked && may_leave {
                     break;

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use quorate_tui::app::App;
 use quorate_tui::screens;
-use quorate_tui::style::{Colours, Look, Theme, ThemeName};
+use quorate_tui::style::{Appearance, Colours, Theme, ThemeName};
 use ratatui::Terminal;
 use ratatui::backend::TestBackend;
 use ratatui::buffer::{Buffer, Cell};
@@ -75,26 +75,28 @@ fn drawn(cell: &Cell) -> Drawn {
 }
 
 /// How each style is rendered, with its letter: on its own, in a selected row, and behind a dialog (`b`).
-fn ways(theme: &Theme) -> Vec<(char, Drawn)> {
+fn renderings(theme: &Theme) -> Vec<(char, Drawn)> {
     let over = [(None, Style::new()), (None, theme.selected), (Some('b'), theme.behind)];
-    let ways = over.into_iter().flat_map(|(letter, above)| {
+    let renderings = over.into_iter().flat_map(|(letter, above)| {
         meanings(theme).map(|(own, style)| {
             let mut cell = Cell::default();
             cell.set_style(style).set_style(above);
             (letter.unwrap_or(own), drawn(&cell))
         })
     });
-    ways.collect()
+    renderings.collect()
 }
 
 /// Where each style starts in a line. `3T 15q` means title from column 3 and quiet from column 15.
 fn styles(row: &[&Cell], theme: &Theme) -> String {
-    let ways = ways(theme);
+    let renderings = renderings(theme);
     let mut last = None;
     let mut line = Vec::new();
     for (x, cell) in row.iter().enumerate().filter(|(_, cell)| cell.symbol() != " ") {
-        let found =
-            ways.iter().find(|(_, way)| *way == drawn(cell)).map_or('?', |(letter, _)| *letter);
+        let found = renderings
+            .iter()
+            .find(|(_, rendering)| *rendering == drawn(cell))
+            .map_or('?', |(letter, _)| *letter);
         if last != Some(found) {
             line.push(format!("{x}{found}"));
             last = Some(found);
@@ -173,17 +175,21 @@ fn hex(bytes: &[u8]) -> String {
 
 /// Checks the other appearances and returns at most one error for each. The light and plain themes must show the same
 /// text, with each cell in the equivalent style. ASCII mode must be pure ASCII, and only user data may become `?`.
-pub fn check_other_appearances(name: &str, draw: &mut dyn FnMut(&Look) -> Buffer) -> Vec<String> {
+pub fn check_other_appearances(
+    name: &str,
+    draw: &mut dyn FnMut(&Appearance) -> Buffer,
+) -> Vec<String> {
     let mut faults = Vec::new();
-    let look = |theme, is_utf8| Look::new(theme, Colours::Many, is_utf8);
-    let (dark_look, ascii_look) = (look(ThemeName::Dark, true), look(ThemeName::Dark, false));
-    let dark = draw(&dark_look);
+    let look = |theme, is_utf8| Appearance::new(theme, Colours::Many, is_utf8);
+    let (dark_appearance, ascii_appearance) =
+        (look(ThemeName::Dark, true), look(ThemeName::Dark, false));
+    let dark = draw(&dark_appearance);
     for theme in [ThemeName::Light, ThemeName::Plain] {
         let look = look(theme, true);
         let other = draw(&look);
-        let pairs: Vec<(Drawn, Drawn)> = ways(&dark_look.theme)
+        let pairs: Vec<(Drawn, Drawn)> = renderings(&dark_appearance.theme)
             .into_iter()
-            .zip(ways(&look.theme))
+            .zip(renderings(&look.theme))
             .map(|(a, b)| (a.1, b.1))
             .collect();
         let mut cells = dark.content().iter().zip(other.content()).enumerate();
@@ -196,7 +202,7 @@ pub fn check_other_appearances(name: &str, draw: &mut dyn FnMut(&Look) -> Buffer
             format!("{name} in {}, column {x}, line {y}: {cell:?} for {dark:?}", theme.word())
         }));
     }
-    let ascii = draw(&ascii_look);
+    let ascii = draw(&ascii_appearance);
     let letters = |buffer: &Buffer| -> String { rows(buffer).collect() };
     let (dark, ascii) = (letters(&dark), letters(&ascii));
     let asks = |text: &str| text.chars().filter(|letter| *letter == '?').count();

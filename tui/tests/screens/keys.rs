@@ -15,10 +15,10 @@ use quorate_tui::app::{App, Effect, Message, Mode, Place, Settings, World, updat
 use quorate_tui::keymap::Action;
 use quorate_tui::query::{Found, KeyValue, Reply};
 use quorate_tui::screens;
-use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::style::{Appearance, Colours, ThemeName};
 
 fn app_of(cluster: ClusterSnapshot) -> App {
-    let look = Look::new(ThemeName::Dark, Colours::Many, true);
+    let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
     let now = samples::moment();
     let mut app = App::new(World::new(Settings::new(vec!["127.0.0.1:2379".into()]), look, now));
     update(&mut app, Message::Resized(120, 40));
@@ -249,7 +249,7 @@ fn no_key_deletes() {
     }
 }
 
-const ACTS: [&str; 9] = [
+const ACTION_COMMANDS: [&str; 9] = [
     "defrag",
     "compact",
     "disarm",
@@ -281,7 +281,7 @@ fn read_only_changes_nothing() {
         }
         assert!(!begins(&press(app, KeyCode::Enter)), "{how}");
     };
-    for line in ACTS {
+    for line in ACTION_COMMANDS {
         let mut app = app_of(samples::healthy());
         assert!(!begins(&run(&mut app, line)));
         assert!(draw(&app).contains("Plan: "), "{line}");
@@ -417,7 +417,7 @@ fn quit_from_everywhere() {
 
 /// A plan is safe even for an operator who did not read it closely.
 #[test]
-fn a_plan_misleads_nobody() {
+fn plan_display_is_not_misleading() {
     // The copied commands of a blocked plan are commented out.
     let mut app = app();
     run(&mut app, "defrag");
@@ -431,8 +431,8 @@ fn a_plan_misleads_nobody() {
     run(&mut app, "member-remove n2");
     letter(&mut app, 'x');
     press(&mut app, KeyCode::Enter);
-    let said = app.notice.clone().unwrap_or_default();
-    assert!(said.starts_with("not confirmed") && !app.overlays.is_empty(), "{said}");
+    let notice_text = app.notice.clone().unwrap_or_default();
+    assert!(notice_text.starts_with("not confirmed") && !app.overlays.is_empty(), "{notice_text}");
 
     // A member died while the display was paused.
     let mut app = app_of(samples::healthy());

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use quorate_cluster::model::{ClusterSnapshot, Value, samples};
 use quorate_tui::file_config::Profile;
 use quorate_tui::profile_picker;
-use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::widgets::List;
 use ratatui::style::Color;
 
@@ -25,8 +25,8 @@ use session::Session;
 /// The usual sizes of terminals.
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
-fn look(name: ThemeName, is_utf8: bool) -> Look {
-    Look::new(name, Colours::Many, is_utf8)
+fn look(name: ThemeName, is_utf8: bool) -> Appearance {
+    Appearance::new(name, Colours::Many, is_utf8)
 }
 
 /// Every screen and dialog, at the common sizes and in every appearance.
@@ -64,12 +64,12 @@ fn the_list_of_profiles() {
         ("prod-eu".to_owned(), profile("https://10.20.0.11:2379 https://10.20.0.12:2379", true)),
         ("test".to_owned(), profile("127.0.0.1:2379", false)),
     ]);
-    let said = "cannot read /etc/etcd/ca.pem: No such file or directory";
+    let notice_text = "cannot read /etc/etcd/ca.pem: No such file or directory";
     let mut golden = GoldenFile::default();
     for (width, height) in SIZES {
-        let draw = |look: &Look| {
+        let draw = |look: &Appearance| {
             draw_alone(width, height, |buffer| {
-                profile_picker::draw(&profiles, &List::default(), look, Some(said), buffer);
+                profile_picker::draw(&profiles, &List::default(), look, Some(notice_text), buffer);
             })
         };
         let dark = look(ThemeName::Dark, true);
@@ -143,10 +143,10 @@ fn resolved_finding_stays_visible() {
     session.app.world.now += std::time::Duration::from_secs(1);
     let round = session.app.world.cluster.round + 1;
     let at = session.app.world.now;
-    let well = ClusterSnapshot { round, at, ..samples::healthy() };
+    let recovered = ClusterSnapshot { round, at, ..samples::healthy() };
     quorate_tui::app::update(
         &mut session.app,
-        quorate_tui::app::Message::Snapshot(std::sync::Arc::new(well)),
+        quorate_tui::app::Message::Snapshot(std::sync::Arc::new(recovered)),
     );
     let screen: Vec<String> = rows(&draw(&session.app, 120, 40)).collect();
     assert!(screen.iter().any(|row| row.contains("resolved at 03:12:08")), "{screen:#?}");

@@ -10,7 +10,7 @@ use jiff::tz::TimeZone;
 use quorate_tui::app::{App, Message, Settings, World, update};
 use quorate_tui::replay::Player;
 use quorate_tui::screens;
-use quorate_tui::style::{Colours, Look, Symbols, ThemeName};
+use quorate_tui::style::{Appearance, Colours, Symbols, ThemeName};
 use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier};
@@ -45,7 +45,7 @@ fn the_readme_shows_the_real_dashboard() {
 fn last_screen(recording: &Path) -> Buffer {
     let settings =
         Settings { name: Some("demo".into()), zone: TimeZone::UTC, ..Settings::new(Vec::new()) };
-    let look = Look::new(ThemeName::Dark, Colours::Many, true);
+    let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
     let mut world = World::new(settings, look, Timestamp::UNIX_EPOCH);
     let mut player = Player::open(recording, &mut world).expect("the recording is readable");
     let snapshot = player.snapshot().expect("the recording has a snapshot");

@@ -12,7 +12,7 @@ use quorate_tui::query::{
     Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Query, Reply,
     Role, Share, User, WatchUpdate,
 };
-use quorate_tui::style::{Colours, Look, ThemeName};
+use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::workers::BackupSource;
 
 pub struct Session {
@@ -37,7 +37,7 @@ impl Session {
     fn after(rounds: u64, cluster: ClusterSnapshot, width: u16, height: u16) -> Self {
         let end = samples::moment();
         let begin = end - Duration::from_secs(rounds + 1);
-        let look = Look::new(ThemeName::Dark, Colours::Many, true);
+        let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
         let backup = ["quorate-backup-agent", "backup", "now", "--store", "s3://backups/prod-eu"];
         let settings = Settings {
             name: Some("prod-eu".into()),

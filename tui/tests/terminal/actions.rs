@@ -92,7 +92,7 @@ fn writes_are_allowed_again() {
     for server in servers() {
         let mut flags = vec!["--quota-backend-bytes=16777216".to_owned()];
         if server == quorate_server() {
-            // Otherwise Quorate would disarm the alarm by itself.
+            // Otherwise Quorate would disarm the alarm automatically.
             flags.push("--nospace-disarm-after=0s".into());
         }
         let cluster = Cluster::start_as(Setup { server, n_members: 3, flags });

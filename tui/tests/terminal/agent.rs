@@ -4,25 +4,25 @@ use std::path::Path;
 
 use crate::cluster::Cluster;
 use crate::tmux::Terminal;
-use crate::{program_beside, start_in};
+use crate::{sibling_binary, start_in};
 
 /// Writes a profile that backs up into the test's directory.
 fn write_profile(home: &Path, endpoint: &str, agent: &Path) {
-    let folder = home.join(".config/quorate");
-    std::fs::create_dir_all(&folder).expect("a directory");
+    let dir = home.join(".config/quorate");
+    std::fs::create_dir_all(&dir).expect("a directory");
     let (agent, home) = (agent.display(), home.display());
     let profile = format!(
         "profiles:\n  trial:\n    endpoints: {endpoint}\n    backup: [\"{agent}\", backup, now, \
          --endpoints, \"http://{endpoint}\", --store, \"file://{home}/store\"]\n"
     );
-    std::fs::write(folder.join("dashboard.yaml"), profile).expect("a profile");
+    std::fs::write(dir.join("dashboard.yaml"), profile).expect("a profile");
 }
 
 /// The overview shows the age of the last backup. A backup is taken, then the wizard is opened, finds the backup and is
 /// aborted with Ctrl-C. The dashboard returns unchanged each time, and restores the terminal on exit.
 #[test]
-fn the_agent_gets_the_terminal_and_gives_it_back() {
-    let agent = program_beside("quorate-backup-agent");
+fn terminal_is_restored_after_running_the_agent() {
+    let agent = sibling_binary("quorate-backup-agent");
     let cluster = Cluster::start(1);
     let home = tempfile::tempdir().expect("a directory");
     write_profile(home.path(), &cluster.endpoint(0), &agent);

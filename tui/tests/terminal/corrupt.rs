@@ -7,15 +7,15 @@ use testbed::{Version, reference};
 use crate::actions::{open, quit, type_the_name};
 use crate::cluster::{Cluster, Setup};
 
-const SOUND: &str = "a-sound-value-that-is-nowhere-else";
+const INTACT_VALUE: &str = "a-sound-value-that-is-nowhere-else";
 
 /// Changes only the marked value in a stopped member's database file.
 fn damage(member: &Path) {
     let file = member.join("member/snap/db");
     let mut bytes = std::fs::read(&file).expect("the database");
-    let sound = SOUND.as_bytes();
+    let intact = INTACT_VALUE.as_bytes();
     let found: Vec<usize> =
-        (0..bytes.len() - sound.len()).filter(|at| bytes[*at..].starts_with(sound)).collect();
+        (0..bytes.len() - intact.len()).filter(|at| bytes[*at..].starts_with(intact)).collect();
     assert!(!found.is_empty(), "the value is in the file");
     found.iter().for_each(|at| bytes[*at] = b'A');
     std::fs::write(&file, bytes).expect("the database");
@@ -33,9 +33,9 @@ fn corrupt_alarm_recovery() {
         let command = command.args(["--endpoints", &cluster.endpoint(0), "put", key, value]);
         command.output().expect("etcdctl runs").status.success()
     };
-    assert!(put("marked", SOUND));
+    assert!(put("marked", INTACT_VALUE));
     cluster.stop(2);
-    damage(&cluster.folder().join("n3"));
+    damage(&cluster.dir().join("n3"));
     cluster.restart(2);
     let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());
@@ -53,9 +53,9 @@ fn corrupt_alarm_recovery() {
         value.split([' ', '\'']).next().unwrap_or_default().to_owned()
     };
     let (initial, peer) = (value("--initial-cluster="), value("--initial-advertise-peer-urls="));
-    // A removed etcd member exits by itself, and its data is no longer usable.
+    // A removed etcd member exits automatically, and its data is no longer usable.
     cluster.kill(2);
-    std::fs::remove_dir_all(cluster.folder().join("n3")).expect("the old data");
+    std::fs::remove_dir_all(cluster.dir().join("n3")).expect("the old data");
     cluster.join(&server, "n3", &peer, &initial);
     terminal.wait_for("and disarm the alarm: done");
     terminal.press("Escape");

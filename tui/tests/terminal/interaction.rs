@@ -8,7 +8,7 @@ use crate::tmux::Terminal;
 
 /// Mouse capture is off until `m` enables it. One click then selects a row, a second opens it, and `m` disables it.
 #[test]
-fn the_mouse_is_taken_and_given_back() {
+fn mouse_capture_is_enabled_and_released() {
     let cluster = Cluster::start(3);
     let home = tempfile::tempdir().expect("a directory");
     let terminal = Terminal::open(120, 40);
@@ -43,14 +43,14 @@ fn the_mouse_is_taken_and_given_back() {
 fn a_cluster_is_chosen() {
     let cluster = Cluster::start(1);
     let home = tempfile::tempdir().expect("a directory");
-    let folder = home.path().join(".config/quorate");
-    std::fs::create_dir_all(&folder).expect("a directory");
+    let dir = home.path().join(".config/quorate");
+    std::fs::create_dir_all(&dir).expect("a directory");
     let endpoint = cluster.endpoint(0);
     let profiles = format!(
         "profiles:\n  broken:\n    endpoints: https://{endpoint}\n    cacert: /nowhere/ca.pem\n  \
          works:\n    endpoints: {endpoint}\n    protected: true\n"
     );
-    std::fs::write(folder.join("dashboard.yaml"), profiles).expect("a file");
+    std::fs::write(dir.join("dashboard.yaml"), profiles).expect("a file");
     let terminal = Terminal::open(100, 30);
     let settings = terminal.line_settings();
     start_in(&terminal, home.path(), "");
@@ -86,7 +86,7 @@ fn a_cluster_is_chosen() {
 /// With authentication enabled, the dashboard says that credentials are needed. The password is masked, a wrong one is
 /// rejected, and the right one gives access to the keys.
 #[test]
-fn a_login_by_password() {
+fn password_login_works() {
     let cluster = Cluster::start(1);
     let (endpoint, home) = (cluster.endpoint(0), tempfile::tempdir().expect("a directory"));
     let etcdctl = reference(Version::V3_7_4, "etcdctl");

@@ -208,7 +208,7 @@ fn latest_deleted_value_is_restored() {
 
 /// Changes made while another screen is open appear when the operator returns to the watch.
 #[test]
-fn a_watch_misses_nothing_while_one_looks_elsewhere() {
+fn background_watch_misses_no_events() {
     let cluster = Cluster::start(1);
     let endpoint = cluster.endpoint(0);
     let home = tempfile::tempdir().expect("a directory");
@@ -229,11 +229,11 @@ fn a_watch_misses_nothing_while_one_looks_elsewhere() {
 #[test]
 fn interrupted_action_is_reported() {
     for is_killed in [true, false] {
-        break_off(is_killed);
+        interrupt_action(is_killed);
     }
 }
 
-fn break_off(is_killed: bool) {
+fn interrupt_action(is_killed: bool) {
     let cluster = Cluster::start(1);
     let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());

@@ -47,7 +47,7 @@ fn start(terminal: &Terminal, prefix: &str, cluster: &Cluster) {
 
 /// End to end: view the cluster, lose a member, open the help, resize and quit.
 #[test]
-fn a_member_dies_while_we_watch() {
+fn member_failure_is_shown_live() {
     let mut cluster = Cluster::start(3);
     let terminal = Terminal::open(80, 24);
     let settings = terminal.line_settings();
@@ -79,11 +79,11 @@ fn a_member_dies_while_we_watch() {
 
 /// The Quorate server binary, built next to the dashboard.
 fn quorate_server() -> PathBuf {
-    program_beside("quorate-server")
+    sibling_binary("quorate-server")
 }
 
 /// Another workspace binary, built next to the dashboard.
-fn program_beside(name: &str) -> PathBuf {
+fn sibling_binary(name: &str) -> PathBuf {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-tui")).with_file_name(name);
     assert!(
         program.is_file(),
@@ -185,7 +185,7 @@ fn session_is_replayed() {
 
 /// While the only member hangs, keys respond immediately and the screen shows the problem.
 #[test]
-fn keys_answer_while_the_cluster_hangs() {
+fn input_is_handled_while_the_cluster_hangs() {
     let cluster = Cluster::start(1);
     let terminal = Terminal::open(80, 24);
     start(&terminal, "", &cluster);
@@ -208,7 +208,7 @@ fn keys_answer_while_the_cluster_hangs() {
 
 /// While the display is paused, every key press must still wake the loop.
 #[test]
-fn every_key_answers_while_frozen() {
+fn every_key_responds_while_frozen() {
     let cluster = Cluster::start(1);
     let terminal = Terminal::open(80, 24);
     start(&terminal, "", &cluster);

@@ -2,17 +2,20 @@
 
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
-    ClusterSnapshot, Contact, Hearing, Measure, MemberSnapshot, MemberState, Origin,
+    ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
 };
 use crate::plan::Act;
 
 const NO_LIST: &str = "member list unknown";
 
-fn each(snapshot: &ClusterSnapshot, judge: impl Fn(&MemberSnapshot) -> Option<Finding>) -> Verdict {
+fn each(
+    snapshot: &ClusterSnapshot,
+    evaluate_member: impl Fn(&MemberSnapshot) -> Option<Finding>,
+) -> Verdict {
     if snapshot.members.is_empty() {
         return Verdict::NotKnown(NO_LIST.into());
     }
-    Verdict::Checked(snapshot.members.iter().filter_map(judge).collect())
+    Verdict::Checked(snapshot.members.iter().filter_map(evaluate_member).collect())
 }
 
 /// Every member is alive and reachable from this host.
@@ -79,13 +82,13 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
             parts.push(format!("{}{given}: {reason}", address.url));
         }
     }
-    let who = |wanted: fn(&Hearing) -> bool| {
-        let words = member.peer_reports.iter().filter(|word| wanted(&word.says));
+    let who = |predicate: fn(&PeerContact) -> bool| {
+        let words = member.peer_reports.iter().filter(|word| predicate(&word.says));
         let names = words.filter_map(|word| snapshot.member(word.peer));
         names.map(MemberSnapshot::label).collect::<Vec<_>>().join(", ")
     };
-    let hears = who(|says| *says == Hearing::Hears);
-    let lost = who(|says| matches!(says, Hearing::HasLost { .. }));
+    let hears = who(|says| *says == PeerContact::Hears);
+    let lost = who(|says| matches!(says, PeerContact::HasLost { .. }));
     if !hears.is_empty() {
         parts.push(format!("reachable from {hears}"));
     }

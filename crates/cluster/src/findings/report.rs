@@ -154,7 +154,7 @@ impl ClusterState {
             (true, _) | (false, true) => Self::Degraded,
             (false, false) if cluster.is_majority_gone() => Self::NoQuorum,
             // A member that denies access does not reveal whether it has a leader.
-            (false, false) if cluster.refuses_us() => Self::OutOfSight,
+            (false, false) if cluster.denies_access() => Self::OutOfSight,
             (false, false) => Self::NoLeaderInSight,
         }
     }

@@ -68,7 +68,7 @@ fn sizes(member: &MemberSnapshot) -> String {
 fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     let title = "reclaim space and re-enable writes";
     match live_data(snapshot) {
-        Some(live) => live.told(snapshot, finding, ", then disarm the alarm"),
+        Some(live) => live.with_advice(snapshot, finding, ", then disarm the alarm"),
         None => finding
             .advice("Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the \
              quota alone does not clear the alarm.")
@@ -106,7 +106,7 @@ fn live_data(snapshot: &ClusterSnapshot) -> Option<LiveData> {
 
 impl LiveData {
     /// Adds advice and remedies. Reclaiming space comes last: it was already tried, and only helps after deleting keys.
-    fn told(&self, snapshot: &ClusterSnapshot, finding: Finding, then: &str) -> Finding {
+    fn with_advice(&self, snapshot: &ClusterSnapshot, finding: Finding, then: &str) -> Finding {
         let finding = finding
             .remedy(Remedy::manual("delete unneeded keys", &[]))
             .remedy(raise_the_quota(then));
@@ -175,7 +175,7 @@ fn nearly_full(
         .chart(Measure::DbSize)
         .place(Place::Keys { prefix: String::new() });
     match live_data(snapshot) {
-        Some(live) => live.told(snapshot, finding, ""),
+        Some(live) => live.with_advice(snapshot, finding, ""),
         None => finding
             .advice("Compact old revisions and defragment, or raise --quota-backend-bytes on every member.")
             .remedy(Remedy::by_plan(snapshot, "reclaim space", Act::MakeRoom)),

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::report::RULES;
 use super::*;
 use crate::model::{
-    Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberState, Quorum, Refusal, StrangerEndpoint,
-    StrangerState, Value, samples,
+    Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberState, Quorum, Refusal, StrangerState,
+    UnmatchedEndpoint, Value, samples,
 };
 use crate::plan::Act;
 
@@ -50,7 +50,7 @@ fn quorum_lost() {
 fn unreachable_from_here_is_not_quorum_lost() {
     let found = found(|s| {
         for member in &mut s.members[1..] {
-            samples::take_down(member, Duration::from_secs(5));
+            samples::mark_dead(member, Duration::from_secs(5));
         }
         s.quorum = Value::Known(Quorum { voters: 3, up: 1 });
     });
@@ -101,7 +101,7 @@ fn all_endpoints_deny_access() {
 /// A member of another cluster among the endpoints.
 #[test]
 fn split_cluster() {
-    let stranger = StrangerEndpoint {
+    let stranger = UnmatchedEndpoint {
         endpoint: "http://127.0.0.1:9".into(),
         state: StrangerState::OtherCluster { cluster_id: ClusterId(7) },
     };
@@ -145,8 +145,8 @@ fn full_members_share_one_finding() {
             member.db_in_use = Value::Known(2039 << 20);
         }
     };
-    let told = report(full);
-    let titles: Vec<_> = told.findings.iter().map(|finding| &*finding.title).collect();
+    let full_report = report(full);
+    let titles: Vec<_> = full_report.findings.iter().map(|finding| &*finding.title).collect();
     assert_eq!(titles, ["n1, n2, n3 have used 100 % of their quota"]);
     let rules = found(|s| {
         full(s);

@@ -1,6 +1,6 @@
 //! Derives the addresses at which a member may be reachable, and matches endpoints to members.
 
-use super::endpoint_cache::{EndpointCache, Moment};
+use super::endpoint_cache::{EndpointCache, PollTime};
 use super::observation::ListedMember;
 use super::{Address, Contact, Origin};
 
@@ -63,14 +63,18 @@ pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool 
 }
 
 /// Summarises the last contact with an endpoint as evidence about its member.
-pub(super) fn evidence(endpoint: &EndpointCache, member: &ListedMember, moment: Moment) -> Address {
+pub(super) fn evidence(
+    endpoint: &EndpointCache,
+    member: &ListedMember,
+    moment: PollTime,
+) -> Address {
     let known = of_listed(member);
     let own = known.iter().find(|(url, _)| is_same(url, &endpoint.endpoint));
     let contact = match endpoint.status.failure(moment.now) {
         Some((error, since)) => {
             Contact::Fails { failure: error.failure, reason: error.reason.clone(), since }
         }
-        None if endpoint.status.never_answered() => Contact::NotAsked,
+        None if endpoint.status.never_succeeded() => Contact::NotAsked,
         None => Contact::Answers,
     };
     let origin = own.map_or(endpoint.origin, |(_, origin)| *origin);

@@ -5,19 +5,19 @@
 use std::collections::BTreeMap;
 
 use super::address::{is_same, leads_to};
-use super::endpoint_cache::{EndpointCache, Moment};
+use super::endpoint_cache::{EndpointCache, PollTime};
 use super::health::is_loopback;
 use super::join::member_snapshot;
-use super::observation::{ListedMember, MemberListAnswer, StatusAnswer};
-use super::value::NO_ANSWER_YET;
+use super::observation::{ListedMember, MemberListReply, StatusReply};
+use super::value::NO_RESPONSE_YET;
 use super::{
     Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, Quorum,
-    StrangerEndpoint, StrangerState, Value,
+    StrangerState, UnmatchedEndpoint, Value,
 };
 
 /// Cluster-wide context for building each member's row.
 pub(super) struct Frame<'a> {
-    pub moment: Moment,
+    pub moment: PollTime,
     pub leader_commit_index: Option<u64>,
     pub alarms: &'a Value<Vec<Alarm>>,
     pub endpoints: &'a [EndpointCache],
@@ -29,7 +29,7 @@ pub(super) struct Frame<'a> {
 
 pub(super) fn assemble(
     endpoints: &[EndpointCache],
-    moment: Moment,
+    moment: PollTime,
     round: u64,
     access: &Access,
     note_leader: impl FnOnce(&Value<u64>, &Value<Option<MemberId>>) -> LeaderChanges,
@@ -42,7 +42,7 @@ pub(super) fn assemble(
     };
     let ours: Vec<_> = endpoints.iter().filter(|e| belongs(e, cluster_id)).collect();
     let statuses: Vec<_> = ours.iter().map(|e| e.status.value(moment)).collect();
-    let statuses: Vec<Value<&StatusAnswer>> =
+    let statuses: Vec<Value<&StatusReply>> =
         statuses.into_iter().map(|value| value.map(|(answer, _)| answer)).collect();
 
     let (term, leader) = term_and_leader(&statuses);
@@ -80,11 +80,11 @@ pub(super) fn assemble(
         revision: best(&statuses, |status| status.revision),
         is_serving: is_serving(&ours, moment),
         puts_per_second: rate(leading, moment, |e| {
-            (!e.metrics.never_answered()).then(|| e.puts.per_second())
+            (!e.metrics.never_succeeded()).then(|| e.puts.per_second())
         }),
         revisions_per_second: rate(leading, moment, |e| Some(e.revisions.per_second())),
         strangers: strangers(endpoints, &owners, listed, cluster_id, moment),
-        dissenting_member_lists: dissenting(&ours, list.last().copied(), moment),
+        dissenting_member_lists: disagreeing_endpoints(&ours, list.last().copied(), moment),
         term,
         leader,
         quorum,
@@ -115,8 +115,8 @@ fn belongs(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {
 
 /// The maximum of a field over all members, preferring fresh responses.
 fn best<T: Ord + Copy>(
-    statuses: &[Value<&StatusAnswer>],
-    figure: impl Fn(&StatusAnswer) -> T,
+    statuses: &[Value<&StatusReply>],
+    figure: impl Fn(&StatusReply) -> T,
 ) -> Value<T> {
     let fresh =
         statuses.iter().filter_map(|value| value.known()).map(|status| figure(status)).max();
@@ -127,18 +127,18 @@ fn best<T: Ord + Copy>(
 }
 
 /// The most recent Status response, or the first endpoint's error if there is none.
-fn newest<'a>(statuses: &[Value<&'a StatusAnswer>]) -> Value<&'a StatusAnswer> {
-    let age = |value: &Value<&StatusAnswer>| match value {
+fn newest<'a>(statuses: &[Value<&'a StatusReply>]) -> Value<&'a StatusReply> {
+    let age = |value: &Value<&StatusReply>| match value {
         Value::Known(_) => Some(std::time::Duration::ZERO),
         Value::Stale { age, .. } => Some(*age),
         Value::Unknown(_) => None,
     };
     let newest = statuses.iter().filter(|v| age(v).is_some()).min_by_key(|v| age(v));
-    newest.or(statuses.first()).cloned().unwrap_or_else(|| Value::unknown(NO_ANSWER_YET))
+    newest.or(statuses.first()).cloned().unwrap_or_else(|| Value::unknown(NO_RESPONSE_YET))
 }
 
 /// The highest term, and the leader that most members in that term report.
-fn term_and_leader(statuses: &[Value<&StatusAnswer>]) -> (Value<u64>, Value<Option<MemberId>>) {
+fn term_and_leader(statuses: &[Value<&StatusReply>]) -> (Value<u64>, Value<Option<MemberId>>) {
     let term = best(statuses, |status| status.term);
     let Some(highest) = term.known() else {
         return (term, newest(statuses).map(|status| status.leader));
@@ -155,7 +155,7 @@ fn term_and_leader(statuses: &[Value<&StatusAnswer>]) -> (Value<u64>, Value<Opti
 }
 
 fn leader_commit_index(
-    statuses: &[Value<&StatusAnswer>],
+    statuses: &[Value<&StatusReply>],
     leader: &Value<Option<MemberId>>,
 ) -> Option<u64> {
     let leader = leader.known().copied().flatten();
@@ -167,7 +167,7 @@ fn leader_commit_index(
 }
 
 /// The union of the reported alarms. Each member reports the alarms of the whole cluster.
-fn alarms(statuses: &[Value<&StatusAnswer>]) -> Value<Vec<Alarm>> {
+fn alarms(statuses: &[Value<&StatusReply>]) -> Value<Vec<Alarm>> {
     let fresh: Vec<_> = statuses.iter().filter_map(|value| value.known()).collect();
     if fresh.is_empty() {
         return newest(statuses).map(|status| status.alarms.clone());
@@ -183,21 +183,21 @@ fn alarms(statuses: &[Value<&StatusAnswer>]) -> Value<Vec<Alarm>> {
 }
 
 /// The member list of the member with the highest applied index, preferring fresh lists.
-fn member_list<'a>(ours: &[&'a EndpointCache], moment: Moment) -> Value<&'a MemberListAnswer> {
+fn member_list<'a>(ours: &[&'a EndpointCache], moment: PollTime) -> Value<&'a MemberListReply> {
     let applied = |e: &EndpointCache| e.last_status().and_then(|status| status.applied_index);
     let mut known: Vec<_> = ours.iter().filter(|e| e.last_members().is_some()).collect();
     known.sort_by_key(|e| (e.members.value(moment).is_stale(), std::cmp::Reverse(applied(e))));
     match known.first().or(ours.first().as_ref()) {
         Some(endpoint) => endpoint.members.value(moment),
-        None => Value::unknown(NO_ANSWER_YET),
+        None => Value::unknown(NO_RESPONSE_YET),
     }
 }
 
 /// Endpoints whose fresh member list differs from the chosen one in members, roles or URLs.
-fn dissenting(
+fn disagreeing_endpoints(
     ours: &[&EndpointCache],
-    shown: Option<&MemberListAnswer>,
-    moment: Moment,
+    shown: Option<&MemberListReply>,
+    moment: PollTime,
 ) -> Vec<String> {
     ours.iter()
         .filter(|e| {
@@ -208,7 +208,7 @@ fn dissenting(
         .collect()
 }
 
-fn is_serving(ours: &[&EndpointCache], moment: Moment) -> Value<bool> {
+fn is_serving(ours: &[&EndpointCache], moment: PollTime) -> Value<bool> {
     let reads: Vec<_> = ours.iter().map(|e| e.read.value(moment)).collect();
     if reads.iter().any(|read| read.known().is_some()) {
         return Value::Known(true);
@@ -228,7 +228,7 @@ fn is_serving(ours: &[&EndpointCache], moment: Moment) -> Value<bool> {
 
 fn rate(
     leading: Option<&EndpointCache>,
-    moment: Moment,
+    moment: PollTime,
     per_second: impl Fn(&EndpointCache) -> Option<Result<f64, String>>,
 ) -> Value<f64> {
     let Some(endpoint) = leading else {
@@ -249,7 +249,7 @@ fn owners(
     listed: &[ListedMember],
     endpoints: &[EndpointCache],
     cluster_id: ClusterId,
-    moment: Moment,
+    moment: PollTime,
 ) -> BTreeMap<MemberId, usize> {
     let rank = |endpoint: &EndpointCache, member: &ListedMember| match endpoint.last_status() {
         Some(status) if status.cluster_id != cluster_id || status.member_id != member.id => None,
@@ -284,22 +284,22 @@ fn strangers(
     owners: &BTreeMap<MemberId, usize>,
     listed: &[ListedMember],
     cluster_id: ClusterId,
-    moment: Moment,
-) -> Vec<StrangerEndpoint> {
+    moment: PollTime,
+) -> Vec<UnmatchedEndpoint> {
     let unused =
         endpoints.iter().enumerate().filter(|(at, _)| !owners.values().any(|used| used == at));
     unused
         .filter_map(|(_, endpoint)| match endpoint.last_status() {
             None if listed.iter().any(|member| leads_to(endpoint, member)) => None,
             None => silent(endpoint, moment),
-            Some(status) if status.cluster_id != cluster_id => Some(StrangerEndpoint {
+            Some(status) if status.cluster_id != cluster_id => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
                 state: StrangerState::OtherCluster { cluster_id: status.cluster_id },
             }),
             // A second URL of a member that already has a row.
             Some(status) if listed.iter().any(|member| member.id == status.member_id) => None,
             Some(_) if listed.is_empty() => None,
-            Some(status) => Some(StrangerEndpoint {
+            Some(status) => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
                 state: StrangerState::NotListed { member_id: status.member_id },
             }),
@@ -307,7 +307,7 @@ fn strangers(
         .collect()
 }
 
-fn silent(endpoint: &EndpointCache, moment: Moment) -> Option<StrangerEndpoint> {
+fn silent(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoint> {
     let (error, _) = endpoint.status.failure(moment.now)?;
     let reason = error.reason.clone();
     let state = match error.failure {
@@ -316,5 +316,5 @@ fn silent(endpoint: &EndpointCache, moment: Moment) -> Option<StrangerEndpoint> 
             StrangerState::Silent { reason }
         }
     };
-    Some(StrangerEndpoint { endpoint: endpoint.endpoint.clone(), state })
+    Some(UnmatchedEndpoint { endpoint: endpoint.endpoint.clone(), state })
 }

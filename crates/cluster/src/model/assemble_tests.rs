@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use super::assemble::assemble;
-use super::endpoint_cache::{EndpointCache, Moment};
+use super::endpoint_cache::{EndpointCache, PollTime};
 use super::observation::{
-    Answer, ListedMember, MemberListAnswer, Observation, ProbeError, ProbeKind, StatusAnswer,
+    Answer, ListedMember, MemberListReply, Observation, ProbeError, ProbeKind, StatusReply,
 };
 use super::{
     Access, ClusterId, ClusterSnapshot, Failure, Health, LeaderChanges, MemberId, Origin, Quorum,
@@ -24,8 +24,8 @@ fn listed(id: u64) -> ListedMember {
     }
 }
 
-fn status(id: u64) -> StatusAnswer {
-    StatusAnswer {
+fn status(id: u64) -> StatusReply {
+    StatusReply {
         cluster_id: ClusterId(7),
         member_id: MemberId(id),
         revision: 50,
@@ -67,8 +67,8 @@ impl Scene {
     }
 
     /// Records a successful response to every probe at the given time.
-    fn answers(&mut self, at: usize, second: u64, status: StatusAnswer, members: &[u64]) {
-        let list = MemberListAnswer {
+    fn answers(&mut self, at: usize, second: u64, status: StatusReply, members: &[u64]) {
+        let list = MemberListReply {
             cluster_id: status.cluster_id,
             members: members.iter().map(|id| listed(*id)).collect(),
         };
@@ -87,7 +87,7 @@ impl Scene {
 
     fn snapshot(&self, second: u64) -> ClusterSnapshot {
         let now = Duration::from_secs(second);
-        let moment = Moment { now, fresh_for: Duration::from_secs(4), at: samples::moment() };
+        let moment = PollTime { now, fresh_for: Duration::from_secs(4), at: samples::moment() };
         assemble(&self.endpoints, moment, 1, &Access::default(), |_, _| LeaderChanges::default())
     }
 }
@@ -132,7 +132,7 @@ fn newest_term_names_the_leader() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]);
     scene.answers(0, 0, status(1), &[1, 2, 3]);
     for (at, id) in [(1, 2), (2, 3)] {
-        let newer = StatusAnswer { leader: Some(MemberId(2)), term: 4, ..status(id) };
+        let newer = StatusReply { leader: Some(MemberId(2)), term: 4, ..status(id) };
         scene.answers(at, 0, newer, &[1, 2, 3]);
     }
     let snapshot = scene.snapshot(0);
@@ -145,7 +145,7 @@ fn newest_term_names_the_leader() {
 fn no_leader_is_known() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     scene.answers(0, 0, status(1), &[1]);
-    scene.answers(0, 1, StatusAnswer { leader: None, ..status(1) }, &[1]);
+    scene.answers(0, 1, StatusReply { leader: None, ..status(1) }, &[1]);
     assert_eq!(scene.snapshot(1).leader, Value::Known(None));
     scene.answers(0, 2, status(1), &[1]);
     scene.fails(0, 3, Failure::ConnectionRefused);
@@ -158,10 +158,10 @@ fn no_leader_is_known() {
 fn lag_is_against_the_leader() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:3"]);
     scene.answers(0, 0, status(1), &[1, 2, 3]);
-    let behind = StatusAnswer { applied_index: Some(60), commit_index: 90, ..status(2) };
+    let behind = StatusReply { applied_index: Some(60), commit_index: 90, ..status(2) };
     scene.answers(1, 0, behind, &[1, 2, 3]);
     // Polled slightly later than the leader.
-    let ahead = StatusAnswer { applied_index: Some(110), commit_index: 110, ..status(3) };
+    let ahead = StatusReply { applied_index: Some(110), commit_index: 110, ..status(3) };
     scene.answers(2, 0, ahead, &[1, 2, 3]);
     let lags: Vec<_> = scene.snapshot(0).members.iter().map(|m| m.lag.known().copied()).collect();
     assert_eq!(lags, [Some(0), Some(40), Some(0)]);
@@ -172,8 +172,8 @@ fn lag_is_against_the_leader() {
 fn foreign_endpoints_and_differing_member_lists() {
     let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2", "127.0.0.1:9", "127.0.0.1:4"]);
     scene.answers(0, 0, status(1), &[1, 2]);
-    scene.answers(1, 0, StatusAnswer { applied_index: Some(20), ..status(2) }, &[1, 2, 3]);
-    scene.answers(2, 0, StatusAnswer { cluster_id: ClusterId(8), ..status(1) }, &[1]);
+    scene.answers(1, 0, StatusReply { applied_index: Some(20), ..status(2) }, &[1, 2, 3]);
+    scene.answers(2, 0, StatusReply { cluster_id: ClusterId(8), ..status(1) }, &[1]);
     scene.fails(3, 0, DENIED);
     let snapshot = scene.snapshot(0);
     assert_eq!(snapshot.cluster_id, Value::Known(ClusterId(7)));
@@ -190,7 +190,7 @@ fn foreign_endpoints_and_differing_member_lists() {
 fn another_member_at_the_same_url() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     scene.answers(0, 0, status(1), &[1, 2]);
-    scene.answers(0, 1, StatusAnswer { revision: 90, ..status(2) }, &[1, 2]);
+    scene.answers(0, 1, StatusReply { revision: 90, ..status(2) }, &[1, 2]);
     let snapshot = scene.snapshot(1);
     assert_eq!(snapshot.members[0].endpoint, None, "the first member no longer has an endpoint");
     assert_eq!(snapshot.members[1].endpoint.as_deref(), Some("127.0.0.1:1"));
@@ -214,13 +214,13 @@ fn serving() {
 
 /// The size after defragmenting a compacted database is the live size. Earlier defragmentations are ignored.
 #[test]
-fn a_defragmentation_shows_what_is_live() {
+fn defragmentation_reveals_live_size() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     let scrape = |defragmentations| {
         let compact_revision = Some(49.0);
         Ok(Answer::Metrics(Scrape { defragmentations, compact_revision, ..Scrape::default() }))
     };
-    let sized = |db_size| StatusAnswer { db_size, ..status(1) };
+    let sized = |db_size| StatusReply { db_size, ..status(1) };
     scene.answers(0, 0, sized(1000), &[1]);
     scene.note(0, 0, ProbeKind::Metrics, scrape(Some(3.0)));
     scene.answers(0, 8, sized(1000), &[1]);

@@ -15,7 +15,7 @@ use quorate_client::{Client, Config, Endpoint};
 
 use super::address::{is_same, of};
 use super::assemble::assemble;
-use super::endpoint_cache::{EndpointCache, Moment};
+use super::endpoint_cache::{EndpointCache, PollTime};
 use super::history::LeaderHistory;
 use super::observation::{Observation, ProbeError, ProbeKind};
 use super::probe::Probe;
@@ -35,7 +35,7 @@ const DISCOVERED_MAX: usize = 32;
 const ROUND_GRACE: Duration = Duration::from_millis(150);
 
 /// Polling interval of [`Collector::look`].
-const LOOK_INTERVAL: Duration = Duration::from_millis(700);
+const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 /// While all members are healthy, the non-urgent probes run at most this often.
 const HEALTHY_FULL_POLL_INTERVAL: Duration = Duration::from_millis(1_500);
@@ -82,12 +82,12 @@ impl Collector {
     /// Polls until the snapshot is complete or `limit` has passed, and returns the latest snapshot.
     pub async fn look(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
         // It takes several rounds to learn whether the peers can reach an unresponsive member.
-        let interval = LOOK_INTERVAL;
+        let interval = SNAPSHOT_POLL_INTERVAL;
         let collector = Self::start(CollectorOptions { config, interval, timeout: limit });
         let mut snapshots = collector.snapshots();
         let is_whole = |cluster: &Arc<ClusterSnapshot>| {
             !cluster.members.is_empty()
-                && cluster.members.iter().all(is_judged)
+                && cluster.members.iter().all(is_classified)
                 && cluster.is_serving.known().is_some()
         };
         let whole = tokio::time::timeout(limit, snapshots.wait_for(is_whole)).await;
@@ -158,7 +158,7 @@ impl Running {
         Self {
             publish,
             recorder,
-            login: Err(ProbeError::not_asked()),
+            login: Err(ProbeError::not_polled()),
             access: Access::of(&options.config),
             began: Instant::now(),
             endpoints: Vec::new(),
@@ -209,7 +209,7 @@ impl Running {
     /// The probes to run in the next round.
     fn due(&self) -> &'static [ProbeKind] {
         let is_recent = self.asked_all.is_some_and(|at| at.elapsed() < HEALTHY_FULL_POLL_INTERVAL);
-        let is_calm = self.endpoints.iter().all(EndpointCache::answers_all);
+        let is_calm = self.endpoints.iter().all(EndpointCache::all_probes_succeed);
         if is_recent && is_calm { &ProbeKind::URGENT } else { &ProbeKind::ALL }
     }
 
@@ -243,7 +243,7 @@ impl Running {
         self.publish_at = None;
         let now = self.began.elapsed();
         let fresh_for = self.options.interval * 2 + self.options.timeout;
-        let moment = Moment { now, fresh_for, at: Timestamp::now() };
+        let moment = PollTime { now, fresh_for, at: Timestamp::now() };
         let (history, round) = (&mut self.history, self.rounds.borrow().number);
         let snapshot = assemble(&self.endpoints, moment, round, &self.access, |term, leader| {
             history.note(now, term, leader)
@@ -259,15 +259,18 @@ impl Running {
     /// Polls a responding member at one address, and an unresponsive one at every known address.
     fn follow_member_list(&mut self, snapshot: &ClusterSnapshot) -> bool {
         let is_given = |endpoint: &EndpointCache| endpoint.origin == Origin::Given;
-        if self.endpoints.iter().any(|e| is_given(e) && !e.status.was_asked()) {
+        if self.endpoints.iter().any(|e| is_given(e) && !e.status.was_polled()) {
             return false;
         }
-        let wanted: Vec<(String, Origin)> = snapshot.members.iter().flat_map(endpoints).collect();
+        let discovered_urls: Vec<(String, Origin)> =
+            snapshot.members.iter().flat_map(endpoints).collect();
         if !snapshot.members.is_empty() {
-            self.keep(|e| is_given(e) || wanted.iter().any(|(url, _)| is_same(url, &e.endpoint)));
+            self.keep(|e| {
+                is_given(e) || discovered_urls.iter().any(|(url, _)| is_same(url, &e.endpoint))
+            });
         }
         let mut found_more = false;
-        for (url, origin) in wanted {
+        for (url, origin) in discovered_urls {
             let is_room =
                 self.endpoints.len() < self.options.config.endpoints.len() + DISCOVERED_MAX;
             if is_room && !self.endpoints.iter().any(|e| is_same(&e.endpoint, &url)) {
@@ -334,7 +337,7 @@ fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
 }
 
 /// Whether further polling would reveal nothing new about the member.
-fn is_judged(member: &MemberSnapshot) -> bool {
+fn is_classified(member: &MemberSnapshot) -> bool {
     let is_open = matches!(member.state, MemberState::NotAsked | MemberState::Silent { .. });
     let is_incomplete = member.state.is_reached() && member.memory.is_pending();
     !is_open && !is_incomplete

@@ -7,10 +7,10 @@ use jiff::Timestamp;
 
 use super::metrics::Peer;
 use super::observation::{
-    Answer, MemberListAnswer, Observation, ProbeError, ProbeKind, StatusAnswer,
+    Answer, MemberListReply, Observation, ProbeError, ProbeKind, StatusReply,
 };
-use super::peer_report::Heard;
-use super::value::NO_ANSWER_YET;
+use super::peer_report::PeerTraffic;
+use super::value::NO_RESPONSE_YET;
 use super::{HistogramWindow, MemberId, Origin, RateWindow, Scrape, Value};
 
 /// Percentiles cover a minute, so that even an idle member has a few fsyncs in the window.
@@ -20,7 +20,7 @@ const PERCENTILE_WINDOW: Duration = Duration::from_secs(60);
 const RATE_WINDOW: Duration = Duration::from_secs(5);
 
 /// The reported size lags a defragmentation by a few seconds.
-const SIZE_SETTLES: Duration = Duration::from_secs(5);
+const SIZE_SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// With at most this many uncompacted revisions, the size after a defragmentation counts as live data.
 const HISTORY_FEW: i64 = 1_000;
@@ -59,7 +59,7 @@ impl<T> Part<T> {
     }
 
     /// The last successful response. It is stale if an attempt has failed since, or if it is too old.
-    pub(super) fn value(&self, moment: Moment) -> Value<&T> {
+    pub(super) fn value(&self, moment: PollTime) -> Value<&T> {
         match (&self.good, &self.failure) {
             (Some((at, answer)), failure) => {
                 let age = moment.now.saturating_sub(*at);
@@ -70,7 +70,7 @@ impl<T> Part<T> {
                 }
             }
             (None, Some(failure)) => Value::unknown(&failure.error.reason),
-            (None, None) => Value::unknown(NO_ANSWER_YET),
+            (None, None) => Value::unknown(NO_RESPONSE_YET),
         }
     }
 
@@ -85,19 +85,19 @@ impl<T> Part<T> {
     }
 
     /// Whether no attempt ever succeeded.
-    pub(super) fn never_answered(&self) -> bool {
+    pub(super) fn never_succeeded(&self) -> bool {
         self.good.is_none()
     }
 
     /// Whether any attempt has completed, successfully or not.
-    pub(super) fn was_asked(&self) -> bool {
+    pub(super) fn was_polled(&self) -> bool {
         self.good.is_some() || self.failure.is_some()
     }
 }
 
 /// The current time, and the maximum age of a fresh response.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct Moment {
+pub(super) struct PollTime {
     /// The time since the session began.
     pub now: Duration,
     pub fresh_for: Duration,
@@ -109,8 +109,8 @@ pub(super) struct Moment {
 pub(super) struct EndpointCache {
     pub endpoint: String,
     pub origin: Origin,
-    pub status: Part<(StatusAnswer, Duration)>,
-    pub members: Part<MemberListAnswer>,
+    pub status: Part<(StatusReply, Duration)>,
+    pub members: Part<MemberListReply>,
     pub metrics: Part<Scrape>,
     pub read: Part<Duration>,
     pub fsync: HistogramWindow,
@@ -118,7 +118,7 @@ pub(super) struct EndpointCache {
     pub puts: RateWindow,
     pub revisions: RateWindow,
     /// What this member's metrics show about its traffic with each peer.
-    pub heard: BTreeMap<MemberId, Heard>,
+    pub traffic: BTreeMap<MemberId, PeerTraffic>,
     /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
     pub live_size: Option<u64>,
     /// When that defragmentation was observed.
@@ -138,7 +138,7 @@ impl EndpointCache {
             commit: HistogramWindow::default(),
             puts: RateWindow::default(),
             revisions: RateWindow::default(),
-            heard: BTreeMap::new(),
+            traffic: BTreeMap::new(),
             live_size: None,
             defragmented: None,
         }
@@ -158,7 +158,7 @@ impl EndpointCache {
         }
     }
 
-    fn note_status(&mut self, at: Duration, answer: StatusAnswer, took: Duration) {
+    fn note_status(&mut self, at: Duration, answer: StatusReply, took: Duration) {
         if let Some((_, (before, _))) = &self.status.good
             && before.member_id != answer.member_id
         {
@@ -166,7 +166,7 @@ impl EndpointCache {
             *self = Self::new(&self.endpoint, self.origin);
         }
         self.revisions.push(at, answer.revision as f64, RATE_WINDOW);
-        if self.defragmented.is_some_and(|since| at >= since + SIZE_SETTLES) {
+        if self.defragmented.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
             let size = self.live_size.map_or(answer.db_size, |size| size.min(answer.db_size));
             self.live_size = Some(size);
         }
@@ -184,8 +184,9 @@ impl EndpointCache {
             self.puts.push(at, puts, RATE_WINDOW);
         }
         self.note_defragmentation(at, &scrape);
-        let heard = |peer: &Peer| (peer.id, Heard::next(self.heard.get(&peer.id), peer, at));
-        self.heard = scrape.peers.iter().map(heard).collect();
+        let traffic =
+            |peer: &Peer| (peer.id, PeerTraffic::next(self.traffic.get(&peer.id), peer, at));
+        self.traffic = scrape.peers.iter().map(traffic).collect();
         self.metrics.note(at, Ok(scrape));
     }
 
@@ -202,7 +203,7 @@ impl EndpointCache {
     }
 
     /// Whether the latest attempt of every probe succeeded.
-    pub(super) fn answers_all(&self) -> bool {
+    pub(super) fn all_probes_succeed(&self) -> bool {
         self.status.answers()
             && self.members.answers()
             && self.metrics.answers()
@@ -210,12 +211,12 @@ impl EndpointCache {
     }
 
     /// The last successful Status response.
-    pub(super) fn last_status(&self) -> Option<&StatusAnswer> {
+    pub(super) fn last_status(&self) -> Option<&StatusReply> {
         self.status.good.as_ref().map(|(_, (answer, _))| answer)
     }
 
     /// The last member list received from this endpoint.
-    pub(super) fn last_members(&self) -> Option<&MemberListAnswer> {
+    pub(super) fn last_members(&self) -> Option<&MemberListReply> {
         self.members.good.as_ref().map(|(_, answer)| answer)
     }
 }

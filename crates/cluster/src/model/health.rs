@@ -11,25 +11,25 @@
 
 use std::time::Duration;
 
-use super::{Address, Contact, Failure, Hearing, MemberState, Origin};
+use super::{Address, Contact, Failure, MemberState, Origin, PeerContact};
 
 /// How long to wait for a peer's report before classifying the member without one.
 const PEER_REPORT_TIMEOUT: Duration = Duration::from_secs(6);
 
 /// A peer's report about an unresponsive member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum Answered {
+pub(super) enum PeerVerdict {
     /// A report made after the member stopped responding.
-    Says(Hearing),
+    Reported(PeerContact),
     /// The peer should know, but its last report predates the failure.
     NotYet,
 }
 
 /// The evidence about a member that has no working address.
-pub(super) struct Silence<'a> {
+pub(super) struct FailureEvidence<'a> {
     /// All addresses that were tried.
     pub addresses: &'a [Address],
-    pub peers: &'a [Answered],
+    pub peers: &'a [PeerVerdict],
     /// How long all addresses have been failing.
     pub since: Duration,
     /// Whether loopback addresses really lead to members: true once a member has responded at one it advertises.
@@ -37,7 +37,7 @@ pub(super) struct Silence<'a> {
 }
 
 /// Classifies a member that does not respond or denies access.
-pub(super) fn judge(silence: &Silence<'_>) -> MemberState {
+pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
     let since = silence.since;
     let failures = || {
         silence.addresses.iter().filter_map(|address| match &address.contact {
@@ -51,14 +51,17 @@ pub(super) fn judge(silence: &Silence<'_>) -> MemberState {
     }) {
         return MemberState::RefusesUs { refusal, reason };
     }
-    let says = |wanted: fn(&Hearing) -> bool| {
-        silence.peers.iter().any(|w| matches!(w, Answered::Says(hearing) if wanted(hearing)))
+    let says = |predicate: fn(&PeerContact) -> bool| {
+        silence
+            .peers
+            .iter()
+            .any(|w| matches!(w, PeerVerdict::Reported(hearing) if predicate(hearing)))
     };
-    if says(|hearing| *hearing == Hearing::Hears) {
+    if says(|hearing| *hearing == PeerContact::Hears) {
         return MemberState::Unreachable { since, is_heard: true };
     }
-    let is_lost = says(|hearing| matches!(hearing, Hearing::HasLost { .. }));
-    let is_waiting = silence.peers.contains(&Answered::NotYet);
+    let is_lost = says(|hearing| matches!(hearing, PeerContact::HasLost { .. }));
+    let is_waiting = silence.peers.contains(&PeerVerdict::NotYet);
     if is_waiting && !is_lost && since < PEER_REPORT_TIMEOUT {
         return MemberState::Silent { since };
     }
@@ -91,11 +94,11 @@ pub(super) fn is_loopback(url: &str) -> bool {
 mod tests {
     use super::*;
 
-    const HEARINGS: [Answered; 4] = [
-        Answered::NotYet,
-        Answered::Says(Hearing::Hears),
-        Answered::Says(Hearing::HasLost { since: Duration::from_secs(3) }),
-        Answered::Says(Hearing::CannotTell),
+    const PEER_VERDICTS: [PeerVerdict; 4] = [
+        PeerVerdict::NotYet,
+        PeerVerdict::Reported(PeerContact::Hears),
+        PeerVerdict::Reported(PeerContact::HasLost { since: Duration::from_secs(3) }),
+        PeerVerdict::Reported(PeerContact::CannotTell),
     ];
 
     const FAILURES: [Failure; 3] =
@@ -107,9 +110,9 @@ mod tests {
         Address { url: url.into(), origin, contact }
     }
 
-    fn state(addresses: &[Address], peers: &[Answered], seconds: u64) -> MemberState {
+    fn state(addresses: &[Address], peers: &[PeerVerdict], seconds: u64) -> MemberState {
         let since = Duration::from_secs(seconds);
-        judge(&Silence { addresses, peers, since, loopback_is_theirs: false })
+        classify(&FailureEvidence { addresses, peers, since, loopback_is_theirs: false })
     }
 
     /// Exhaustive over two addresses, two peers and several durations: a member that any peer can reach is never given
@@ -126,12 +129,12 @@ mod tests {
         for (one, two) in addresses().flat_map(|one| addresses().map(move |two| (one.clone(), two)))
         {
             for (first, second) in
-                HEARINGS.iter().flat_map(|a| HEARINGS.iter().map(move |b| (a, b)))
+                PEER_VERDICTS.iter().flat_map(|a| PEER_VERDICTS.iter().map(move |b| (a, b)))
             {
                 for seconds in [0, 3, 60] {
                     let both = [one.clone(), two.clone()];
                     let state = state(&both, &[*first, *second], seconds);
-                    let is_heard = [first, second].contains(&&HEARINGS[1]);
+                    let is_heard = [first, second].contains(&&PEER_VERDICTS[1]);
                     assert!(!(is_heard && state.is_removable()), "{state:?}");
                     let refused = both.iter().any(|address| {
                         address.origin != Origin::Given
@@ -141,7 +144,7 @@ mod tests {
                             )
                     });
                     assert!(refused || !matches!(state, MemberState::Dead { .. }), "{state:?}");
-                    let is_lost = [first, second].contains(&&HEARINGS[2]);
+                    let is_lost = [first, second].contains(&&PEER_VERDICTS[2]);
                     assert!(refused || is_lost || !state.is_removable(), "{state:?}");
                     n_dead += usize::from(matches!(state, MemberState::Dead { .. }));
                 }
@@ -155,34 +158,38 @@ mod tests {
     fn closed_tunnel_does_not_mean_dead() {
         let here =
             [address(Origin::Advertised, "http://localhost:2379", Failure::ConnectionRefused)];
-        let cannot_tell = [Answered::Says(Hearing::CannotTell)];
+        let cannot_tell = [PeerVerdict::Reported(PeerContact::CannotTell)];
         assert!(matches!(
             state(&here, &cannot_tell, 60),
             MemberState::Unreachable { is_heard: false, .. }
         ));
         let since = Duration::from_secs(60);
-        let theirs =
-            Silence { addresses: &here, peers: &cannot_tell, since, loopback_is_theirs: true };
-        assert_eq!(judge(&theirs), MemberState::Dead { since });
+        let theirs = FailureEvidence {
+            addresses: &here,
+            peers: &cannot_tell,
+            since,
+            loopback_is_theirs: true,
+        };
+        assert_eq!(classify(&theirs), MemberState::Dead { since });
     }
 
     /// A killed member stays undecided until one peer reports on it, or until the wait times out.
     #[test]
     fn state_waits_for_a_peer_report() {
         let own = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::ConnectionRefused)];
-        assert_eq!(state(&own, &[Answered::NotYet], 1).word(), "no response");
-        assert_eq!(state(&own, &[HEARINGS[2]], 1).word(), "dead");
-        assert_eq!(state(&own, &[Answered::NotYet, HEARINGS[2]], 1).word(), "dead");
-        assert_eq!(state(&own, &[Answered::NotYet], 9).word(), "dead");
+        assert_eq!(state(&own, &[PeerVerdict::NotYet], 1).word(), "no response");
+        assert_eq!(state(&own, &[PEER_VERDICTS[2]], 1).word(), "dead");
+        assert_eq!(state(&own, &[PeerVerdict::NotYet, PEER_VERDICTS[2]], 1).word(), "dead");
+        assert_eq!(state(&own, &[PeerVerdict::NotYet], 9).word(), "dead");
     }
 
     /// "Hung" needs a peer's report. Without one, the network path from here may be at fault.
     #[test]
     fn hung_needs_a_report() {
         let silent = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::NoAnswer)];
-        assert_eq!(state(&silent, &[HEARINGS[2]], 9).word(), "hung");
+        assert_eq!(state(&silent, &[PEER_VERDICTS[2]], 9).word(), "hung");
         assert_eq!(state(&silent, &[], 9).word(), "unreachable from here");
         let gone = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::NoConnection)];
-        assert_eq!(state(&gone, &[HEARINGS[2]], 9).word(), "lost");
+        assert_eq!(state(&gone, &[PEER_VERDICTS[2]], 9).word(), "lost");
     }
 }

@@ -151,7 +151,7 @@ mod tests {
 
     /// Slow fsyncs from before the window no longer affect the quantile.
     #[test]
-    fn window_forgets_what_is_older() {
+    fn window_drops_old_observations() {
         let mut window = HistogramWindow::default();
         let start = Duration::ZERO;
         let keep = Duration::from_secs(10);

@@ -4,8 +4,8 @@ use jiff::Timestamp;
 
 use super::assemble::Frame;
 use super::endpoint_cache::EndpointCache;
-use super::liveness::{health, life};
-use super::observation::{ListedMember, StatusAnswer};
+use super::liveness::{health, member_liveness};
+use super::observation::{ListedMember, StatusReply};
 use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Value};
 
 /// `endpoint` is the endpoint that represents the member, if there is one.
@@ -20,9 +20,9 @@ pub(super) fn member_snapshot(
     let status = full.clone().map(|(answer, _)| answer);
     let metrics = asked.metrics.value(frame.moment);
     let measured = |result| metrics.clone().try_map(|_| result);
-    let figures = Figures(metrics.clone());
+    let figures = ScrapeValues(metrics.clone());
     let count = |pick| figures.figure(pick).map(|value| value as u64);
-    let life = life(entry, endpoint, frame);
+    let member_liveness = member_liveness(entry, endpoint, frame);
     MemberSnapshot {
         id: entry.id,
         name: entry.name.clone(),
@@ -30,10 +30,10 @@ pub(super) fn member_snapshot(
         peer_urls: entry.peer_urls.clone(),
         client_urls: entry.client_urls.clone(),
         endpoint: endpoint.map(|e| e.endpoint.clone()),
-        health: health(&life.state, &life.addresses),
-        state: life.state,
-        addresses: life.addresses,
-        peer_reports: life.peer_reports,
+        health: health(&member_liveness.state, &member_liveness.addresses),
+        state: member_liveness.state,
+        addresses: member_liveness.addresses,
+        peer_reports: member_liveness.peer_reports,
         role: status.clone().map(|status| role(status, entry)),
         leader: status.clone().map(|status| status.leader),
         version: status.clone().map(|status| status.version.clone()),
@@ -89,9 +89,9 @@ fn program(scrape: &Scrape) -> String {
 }
 
 /// Extracts values from a metrics scrape, with a reason for each missing one.
-struct Figures<'a>(Value<&'a Scrape>);
+struct ScrapeValues<'a>(Value<&'a Scrape>);
 
-impl Figures<'_> {
+impl ScrapeValues<'_> {
     fn figure(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<f64> {
         let missing = || "not reported by the member".to_owned();
         self.0.clone().try_map(|scrape| pick(scrape).ok_or_else(missing))
@@ -111,7 +111,7 @@ impl Figures<'_> {
     }
 }
 
-fn role(status: &StatusAnswer, entry: &ListedMember) -> Role {
+fn role(status: &StatusReply, entry: &ListedMember) -> Role {
     match status.leader {
         _ if entry.is_learner => Role::Learner,
         Some(leader) if leader == entry.id => Role::Leader,
@@ -121,7 +121,7 @@ fn role(status: &StatusAnswer, entry: &ListedMember) -> Role {
 }
 
 /// The leader's commit index minus the member's applied index.
-fn lag(status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
+fn lag(status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
     let (Some(status), Some(leader)) = (status.known(), frame.leader_commit_index) else {
         return match status.reason() {
             Some(reason) => Value::unknown(reason),
@@ -132,7 +132,7 @@ fn lag(status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
 }
 
 /// The quota from Status (etcd 3.6 and newer), otherwise from the metrics.
-fn quota(endpoint: &EndpointCache, status: &Value<&StatusAnswer>, frame: &Frame<'_>) -> Value<u64> {
+fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
     let by_status = status
         .clone()
         .try_map(|status| status.db_quota.ok_or_else(|| not_reported("quota", "3.6", status)));
@@ -153,6 +153,6 @@ fn quota(endpoint: &EndpointCache, status: &Value<&StatusAnswer>, frame: &Frame<
     })
 }
 
-fn not_reported(what: &str, since: &str, status: &StatusAnswer) -> String {
+fn not_reported(what: &str, since: &str, status: &StatusReply) -> String {
     format!("reporting the {what} needs etcd {since}; this is {}", status.version)
 }

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use super::assemble::Frame;
 use super::endpoint_cache::EndpointCache;
-use super::health::{Answered, Silence, judge};
+use super::health::{FailureEvidence, PeerVerdict, classify};
 use super::observation::ListedMember;
 use super::{
-    Address, Contact, Fault, Health, Hearing, MemberState, PeerReport, address, peer_report,
+    Address, Contact, Fault, Health, MemberState, PeerContact, PeerReport, address, peer_report,
 };
 
 /// A member's state and the evidence for it.
@@ -18,7 +18,7 @@ pub(super) struct Liveness {
 }
 
 /// `speaker` is the endpoint that represents the member, if there is one.
-pub(super) fn life(
+pub(super) fn member_liveness(
     entry: &ListedMember,
     speaker: Option<&EndpointCache>,
     frame: &Frame<'_>,
@@ -30,7 +30,7 @@ pub(super) fn life(
     addresses.sort_by_key(|address| address.contact != Contact::Answers);
     if let Some(speaker) = speaker
         && speaker.status.failure(moment.now).is_none()
-        && !speaker.status.never_answered()
+        && !speaker.status.never_succeeded()
     {
         let state = match fault(entry, speaker, frame) {
             Some(fault) => MemberState::Impaired { fault },
@@ -44,15 +44,15 @@ pub(super) fn life(
         .map(|(id, endpoint)| (*id, peer_report::ask(endpoint, entry.id, since, moment)))
         .collect();
     let reports = answers.iter().filter_map(|(peer, answered)| match answered {
-        Answered::Says(Hearing::CannotTell) | Answered::NotYet => None,
-        Answered::Says(says) => Some(PeerReport { peer: *peer, says: *says }),
+        PeerVerdict::Reported(PeerContact::CannotTell) | PeerVerdict::NotYet => None,
+        PeerVerdict::Reported(says) => Some(PeerReport { peer: *peer, says: *says }),
     });
     let reports: Vec<PeerReport> = reports.collect();
-    let peers: Vec<Answered> = answers.into_iter().map(|(_, answered)| answered).collect();
+    let peers: Vec<PeerVerdict> = answers.into_iter().map(|(_, answered)| answered).collect();
     let is_asked = addresses.iter().any(|address| address.contact != Contact::NotAsked);
-    let is_heard = reports.iter().any(|report| report.says == Hearing::Hears);
+    let is_heard = reports.iter().any(|report| report.says == PeerContact::Hears);
     let state = match is_asked {
-        true => judge(&Silence {
+        true => classify(&FailureEvidence {
             addresses: &addresses,
             peers: &peers,
             since,
@@ -73,7 +73,7 @@ fn silence<'a>(
 ) -> Duration {
     let failures = |once: bool| {
         let chosen =
-            endpoints.clone().filter(move |endpoint| endpoint.status.never_answered() != once);
+            endpoints.clone().filter(move |endpoint| endpoint.status.never_succeeded() != once);
         chosen.filter_map(|endpoint| {
             endpoint.status.failure(frame.moment.now).map(|(_, since)| since)
         })

@@ -62,7 +62,7 @@ impl Scrape {
         let mut fsync = Vec::new();
         let mut commit = Vec::new();
         let mut old_puts = None;
-        for line in wanted_lines(text) {
+        for line in relevant_lines(text) {
             // Most lines are irrelevant, so match the name before parsing the rest.
             let Some(end) = memchr::memchr2(b'{', b' ', line.as_bytes()) else { continue };
             let (name, rest) = line.split_at(end);
@@ -125,7 +125,7 @@ impl Scrape {
 }
 
 /// Cheap prefilter. Most of a page is gRPC and Go runtime metrics, and the dashboard scrapes every member every second.
-fn wanted_lines(text: &str) -> impl Iterator<Item = &str> {
+fn relevant_lines(text: &str) -> impl Iterator<Item = &str> {
     let mut start = 0;
     let ends = memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]);
     let lines = ends.filter_map(move |end| text.get(std::mem::replace(&mut start, end + 1)..end));

@@ -43,10 +43,10 @@ pub use replay::{Played, Replay, ReplayError};
 pub use series::{Measure, Point, Series};
 pub use snapshot::{
     Access, Alarm, AlarmKind, ClusterSnapshot, Health, LeaderChanges, MemberSnapshot, Quorum, Role,
-    StrangerEndpoint, StrangerState,
+    StrangerState, UnmatchedEndpoint,
 };
 pub use state::{
-    Address, Contact, Failure, Fault, Hearing, MemberState, Origin, PeerReport, Refusal,
+    Address, Contact, Failure, Fault, MemberState, Origin, PeerContact, PeerReport, Refusal,
 };
 pub use value::Value;
 

@@ -38,8 +38,8 @@ impl ProbeKind {
 #[serde(rename_all = "snake_case")]
 pub(super) enum Answer {
     /// The Status response and its round-trip time.
-    Status(StatusAnswer, Duration),
-    Members(MemberListAnswer),
+    Status(StatusReply, Duration),
+    Members(MemberListReply),
     Metrics(Scrape),
     /// How long the linearizable read took.
     Read(Duration),
@@ -75,7 +75,7 @@ impl ProbeError {
 }
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub(super) struct StatusAnswer {
+pub(super) struct StatusReply {
     pub cluster_id: ClusterId,
     pub member_id: MemberId,
     pub revision: i64,
@@ -92,7 +92,7 @@ pub(super) struct StatusAnswer {
     pub alarms: Vec<Alarm>,
 }
 
-impl From<pb::StatusResponse> for StatusAnswer {
+impl From<pb::StatusResponse> for StatusReply {
     fn from(wire: pb::StatusResponse) -> Self {
         let header = wire.header.unwrap_or_default();
         Self {
@@ -140,7 +140,7 @@ fn alarm(text: &str) -> Option<Alarm> {
 
 /// The member list as reported by one member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct MemberListAnswer {
+pub(super) struct MemberListReply {
     pub cluster_id: ClusterId,
     pub members: Vec<ListedMember>,
 }
@@ -155,7 +155,7 @@ pub(super) struct ListedMember {
     pub client_urls: Vec<String>,
 }
 
-impl From<pb::MemberListResponse> for MemberListAnswer {
+impl From<pb::MemberListResponse> for MemberListReply {
     fn from(wire: pb::MemberListResponse) -> Self {
         let mut members: Vec<_> = wire
             .members
@@ -195,7 +195,7 @@ mod tests {
     #[test]
     fn old_servers_leave_fields_absent() {
         let wire = pb::StatusResponse { db_size: 20480, ..Default::default() };
-        let answer = StatusAnswer::from(wire);
+        let answer = StatusReply::from(wire);
         assert_eq!((answer.db_size, answer.db_in_use, answer.db_quota), (20480, None, None));
         assert_eq!((answer.leader, answer.storage_version), (None, None));
     }

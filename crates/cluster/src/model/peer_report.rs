@@ -5,10 +5,10 @@
 
 use std::time::Duration;
 
-use super::endpoint_cache::{EndpointCache, Moment};
-use super::health::Answered;
+use super::endpoint_cache::{EndpointCache, PollTime};
+use super::health::PeerVerdict;
 use super::metrics::Peer;
-use super::{Hearing, MemberId};
+use super::{MemberId, PeerContact};
 
 /// A peer that receives nothing for this long has lost contact. Twenty of etcd's default heartbeats.
 const LOST_AFTER: Duration = Duration::from_secs(2);
@@ -17,11 +17,11 @@ const LOST_AFTER: Duration = Duration::from_secs(2);
 const LOST_WITHOUT_LEADER: Duration = Duration::from_secs(4);
 
 /// Without metrics: a follower that keeps its leader this long must be in contact, or it would have campaigned.
-const KEPT_LEADER: Duration = Duration::from_secs(3);
+const LEADER_STABLE_AFTER: Duration = Duration::from_secs(3);
 
 /// Tracks the traffic received from one peer across scrapes.
 #[derive(Debug, Clone)]
-pub(super) struct Heard {
+pub(super) struct PeerTraffic {
     received: Option<f64>,
     is_active: Option<bool>,
     /// The last scrape at which the byte count grew, or initially the first scrape.
@@ -31,7 +31,7 @@ pub(super) struct Heard {
     read_before: Option<Duration>,
 }
 
-impl Heard {
+impl PeerTraffic {
     /// Updates the previous state, `before`, with a new scrape.
     pub(super) fn next(before: Option<&Self>, peer: &Peer, at: Duration) -> Self {
         let is_more = before.is_none_or(|before| before.received != peer.received);
@@ -50,39 +50,49 @@ pub(super) fn ask(
     peer: &EndpointCache,
     subject: MemberId,
     silence: Duration,
-    moment: Moment,
-) -> Answered {
+    moment: PollTime,
+) -> PeerVerdict {
     let status = peer.status.value(moment);
-    let Some((status, _)) = status.known() else { return Answered::Says(Hearing::CannotTell) };
+    let Some((status, _)) = status.known() else {
+        return PeerVerdict::Reported(PeerContact::CannotTell);
+    };
     let began = moment.now.saturating_sub(silence);
     let (follows, leads) =
         (status.leader == Some(subject), status.leader == Some(status.member_id));
-    let should_hear = follows || leads || status.leader.is_none();
-    let heard = peer.heard.get(&subject).filter(|_| peer.metrics.value(moment).known().is_some());
-    let Some(heard) = heard.filter(|heard| heard.received.is_some() || heard.is_active.is_some())
+    let expects_traffic = follows || leads || status.leader.is_none();
+    let traffic =
+        peer.traffic.get(&subject).filter(|_| peer.metrics.value(moment).known().is_some());
+    let Some(traffic) =
+        traffic.filter(|traffic| traffic.received.is_some() || traffic.is_active.is_some())
     else {
         return match follows {
-            true if silence >= KEPT_LEADER => Answered::Says(Hearing::Hears),
-            true => Answered::NotYet,
-            false => Answered::Says(Hearing::CannotTell),
+            true if silence >= LEADER_STABLE_AFTER => PeerVerdict::Reported(PeerContact::Hears),
+            true => PeerVerdict::NotYet,
+            false => PeerVerdict::Reported(PeerContact::CannotTell),
         };
     };
-    let still = heard.read_at.saturating_sub(heard.grew_at);
-    let lost = Answered::Says(Hearing::HasLost { since: moment.now.saturating_sub(heard.grew_at) });
-    if heard.read_at < began {
-        return if should_hear { Answered::NotYet } else { Answered::Says(Hearing::CannotTell) };
+    let still = traffic.read_at.saturating_sub(traffic.grew_at);
+    let lost = PeerVerdict::Reported(PeerContact::HasLost {
+        since: moment.now.saturating_sub(traffic.grew_at),
+    });
+    if traffic.read_at < began {
+        return if expects_traffic {
+            PeerVerdict::NotYet
+        } else {
+            PeerVerdict::Reported(PeerContact::CannotTell)
+        };
     }
-    if heard.is_active == Some(false) {
+    if traffic.is_active == Some(false) {
         return lost;
     }
     // Both scrapes must postdate the failure, or traffic from just before a crash would count as a sign of life.
-    if still.is_zero() && heard.read_before.is_some_and(|before| before >= began) {
-        return Answered::Says(Hearing::Hears);
+    if still.is_zero() && traffic.read_before.is_some_and(|before| before >= began) {
+        return PeerVerdict::Reported(PeerContact::Hears);
     }
-    let patience = if status.leader.is_some() { LOST_AFTER } else { LOST_WITHOUT_LEADER };
-    match should_hear {
-        true if still >= patience => lost,
-        true => Answered::NotYet,
-        false => Answered::Says(Hearing::CannotTell),
+    let threshold = if status.leader.is_some() { LOST_AFTER } else { LOST_WITHOUT_LEADER };
+    match expects_traffic {
+        true if still >= threshold => lost,
+        true => PeerVerdict::NotYet,
+        false => PeerVerdict::Reported(PeerContact::CannotTell),
     }
 }

@@ -12,7 +12,7 @@ use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb as pb;
 
 use super::observation::{Answer, ProbeError, ProbeKind};
-use super::value::NO_ANSWER_YET;
+use super::value::NO_RESPONSE_YET;
 use super::{Failure, Refusal, Scrape};
 
 /// The key used for the health read, the same as etcdctl's.
@@ -116,14 +116,14 @@ impl Probe {
         };
         let obstacle = match obstacle {
             Obstacle::Other | Obstacle::OurCertificateRefused if question == ProbeKind::Status => {
-                self.look_closer(&reason).await.unwrap_or(obstacle)
+                self.diagnose_connection(&reason).await.unwrap_or(obstacle)
             }
             known => known,
         };
         ProbeError { failure: failure(obstacle), reason }
     }
 
-    async fn look_closer(&self, reason: &str) -> Option<Obstacle> {
+    async fn diagnose_connection(&self, reason: &str) -> Option<Obstacle> {
         let held = self.found.lock().ok()?.clone();
         if let Some((at, of, obstacle)) = held
             && of == reason
@@ -224,8 +224,8 @@ impl ProbeError {
     }
 
     /// The placeholder before the first attempt.
-    pub(super) fn not_asked() -> Self {
-        Self { failure: Failure::NoConnection, reason: NO_ANSWER_YET.into() }
+    pub(super) fn not_polled() -> Self {
+        Self { failure: Failure::NoConnection, reason: NO_RESPONSE_YET.into() }
     }
 }
 

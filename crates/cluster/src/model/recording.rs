@@ -19,10 +19,10 @@ use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 use serde_json::Value as Json;
 
-use super::endpoint_cache::Moment;
+use super::endpoint_cache::PollTime;
 use super::observation::{Observation, ProbeKind};
 use super::{Access, Origin};
-use crate::plan::ActRecord;
+use crate::plan::AuditRecord;
 
 /// The `format` field of the header.
 pub(super) const FORMAT: &str = "quorate-record";
@@ -65,7 +65,7 @@ pub(super) enum Line {
     /// A snapshot was published from the responses so far.
     Picture { round: u64, now: Duration, fresh_for: Duration, at: Timestamp },
     /// An action that this session ran on the cluster.
-    Act { act: Box<ActRecord> },
+    Act { act: Box<AuditRecord> },
     /// Data that a screen read, such as keys, leases or users. The screen defines the format.
     Note { at: Timestamp, name: String, note: Json },
 }
@@ -73,7 +73,7 @@ pub(super) enum Line {
 /// A recording in progress. Clones share it.
 #[derive(Debug, Clone)]
 pub struct Recorder {
-    reel: Arc<Mutex<RecorderState>>,
+    inner: Arc<Mutex<RecorderState>>,
 }
 
 #[derive(Debug)]
@@ -87,7 +87,7 @@ struct RecorderState {
     /// The last response and the failures since, which are repeated at the start of each minute.
     answers: BTreeMap<(String, ProbeKind), Known>,
     file: Option<Output>,
-    trouble: Option<String>,
+    write_error: Option<String>,
 }
 
 #[derive(Debug, Default)]
@@ -110,7 +110,7 @@ impl Recorder {
     pub(super) fn new(access: Access) -> Self {
         let (format, version) = (FORMAT.to_owned(), RECORD_VERSION);
         let header = RecordHeader { format, version, began: Timestamp::now(), access };
-        let reel = RecorderState {
+        let inner = RecorderState {
             header,
             minutes: VecDeque::new(),
             part: gzip_encoder(),
@@ -118,9 +118,9 @@ impl Recorder {
             endpoints: BTreeMap::new(),
             answers: BTreeMap::new(),
             file: None,
-            trouble: None,
+            write_error: None,
         };
-        Self { reel: Arc::new(Mutex::new(reel)) }
+        Self { inner: Arc::new(Mutex::new(inner)) }
     }
 
     /// Also writes the recording to a new file, up to `limit_bytes`. The file is owner-only, since it contains key
@@ -129,24 +129,24 @@ impl Recorder {
     /// # Errors
     /// The file already exists or cannot be created.
     pub fn write_to(&self, path: &Path, limit_bytes: u64) -> io::Result<()> {
-        let mut reel = self.reel();
+        let mut inner = self.lock_state();
         let mut file = OpenOptions::new().write(true).create_new(true).owner_only().open(path)?;
-        let header = compress(&reel.header)?;
+        let header = compress(&inner.header)?;
         file.write_all(&header)?;
-        reel.file = Some(Output { file, limit_bytes, written_bytes: header.len() as u64 });
+        inner.file = Some(Output { file, limit_bytes, written_bytes: header.len() as u64 });
         // The minutes already in memory are part of the incident.
-        for minute in reel.minutes.clone() {
-            reel.append(&minute);
+        for minute in inner.minutes.clone() {
+            inner.append(&minute);
         }
         Ok(())
     }
 
     /// The last hour, in the file format.
     pub fn last_hour(&self) -> io::Result<Vec<u8>> {
-        let mut reel = self.reel();
-        reel.end_part()?;
-        let mut all = compress(&reel.header)?;
-        for minute in &reel.minutes {
+        let mut inner = self.lock_state();
+        inner.end_part()?;
+        let mut all = compress(&inner.header)?;
+        for minute in &inner.minutes {
             all.extend_from_slice(minute);
         }
         Ok(all)
@@ -157,55 +157,55 @@ impl Recorder {
     /// # Errors
     /// The reason why writing stopped early, if it did.
     pub fn flush(&self) -> Result<(), String> {
-        let mut reel = self.reel();
-        let ended = reel.end_part();
-        reel.note_error(ended);
-        reel.trouble.clone().map_or(Ok(()), Err)
+        let mut inner = self.lock_state();
+        let ended = inner.end_part();
+        inner.note_error(ended);
+        inner.write_error.clone().map_or(Ok(()), Err)
     }
 
     /// Why writing stopped early: the size limit or an I/O error. The session continues without the file.
-    pub fn trouble(&self) -> Option<String> {
-        self.reel().trouble.clone()
+    pub fn write_error(&self) -> Option<String> {
+        self.lock_state().write_error.clone()
     }
 
-    pub fn act(&self, act: &ActRecord) {
-        self.reel().line(&Line::Act { act: Box::new(act.clone()) });
+    pub fn act(&self, act: &AuditRecord) {
+        self.lock_state().line(&Line::Act { act: Box::new(act.clone()) });
     }
 
     /// Records data that a screen has read. `name` identifies the kind of data.
     pub fn note(&self, name: &str, note: Json) {
-        self.reel().line(&Line::Note { at: Timestamp::now(), name: name.to_owned(), note });
+        self.lock_state().line(&Line::Note { at: Timestamp::now(), name: name.to_owned(), note });
     }
 
     pub(super) fn endpoint(&self, url: &str, origin: Origin) {
-        let mut reel = self.reel();
-        reel.endpoints.insert(url.to_owned(), origin);
-        reel.line(&Line::Endpoint { url: url.to_owned(), origin });
+        let mut inner = self.lock_state();
+        inner.endpoints.insert(url.to_owned(), origin);
+        inner.line(&Line::Endpoint { url: url.to_owned(), origin });
     }
 
     pub(super) fn endpoint_gone(&self, url: &str) {
-        let mut reel = self.reel();
-        reel.endpoints.remove(url);
-        reel.answers.retain(|(endpoint, _), _| endpoint != url);
-        reel.line(&Line::EndpointGone { url: url.to_owned() });
+        let mut inner = self.lock_state();
+        inner.endpoints.remove(url);
+        inner.answers.retain(|(endpoint, _), _| endpoint != url);
+        inner.line(&Line::EndpointGone { url: url.to_owned() });
     }
 
     pub(super) fn answer(&self, observation: &Observation) {
-        self.reel().answer(observation);
+        self.lock_state().answer(observation);
     }
 
-    pub(super) fn snapshot(&self, round: u64, moment: Moment) {
-        let mut reel = self.reel();
-        let Moment { now, fresh_for, at } = moment;
-        reel.line(&Line::Picture { round, now, fresh_for, at });
-        let is_over = reel.part_began.is_none_or(|began| now.saturating_sub(began) >= PART);
+    pub(super) fn snapshot(&self, round: u64, moment: PollTime) {
+        let mut inner = self.lock_state();
+        let PollTime { now, fresh_for, at } = moment;
+        inner.line(&Line::Picture { round, now, fresh_for, at });
+        let is_over = inner.part_began.is_none_or(|began| now.saturating_sub(began) >= PART);
         if is_over {
-            reel.begin_part(now, at);
+            inner.begin_part(now, at);
         }
     }
 
-    fn reel(&self) -> MutexGuard<'_, RecorderState> {
-        self.reel.lock().unwrap_or_else(PoisonError::into_inner)
+    fn lock_state(&self) -> MutexGuard<'_, RecorderState> {
+        self.inner.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -220,7 +220,7 @@ impl RecorderState {
 
     fn note_error(&mut self, result: io::Result<()>) {
         if let Err(error) = result {
-            self.trouble.get_or_insert(error.to_string());
+            self.write_error.get_or_insert(error.to_string());
         }
     }
 

@@ -11,11 +11,11 @@ use serde_json::Value as Json;
 
 use super::ClusterSnapshot;
 use super::assemble::assemble;
-use super::endpoint_cache::{EndpointCache, Moment};
+use super::endpoint_cache::{EndpointCache, PollTime};
 use super::history::LeaderHistory;
 use super::observation::{Observation, ProbeKind};
 use super::recording::{FORMAT, Line, RECORD_VERSION, RecordHeader, merge};
-use crate::plan::ActRecord;
+use crate::plan::AuditRecord;
 
 /// Why a recording cannot be replayed.
 #[derive(Debug, thiserror::Error)]
@@ -35,7 +35,7 @@ pub enum ReplayError {
 #[derive(Debug, Clone)]
 pub enum Played {
     Snapshot(Arc<ClusterSnapshot>),
-    Act(Box<ActRecord>),
+    Act(Box<AuditRecord>),
     /// Data that a screen read.
     Note {
         at: Timestamp,
@@ -140,7 +140,7 @@ impl Replay {
         self.newest.clear();
     }
 
-    fn play_on(&mut self) -> Option<Played> {
+    fn play_next(&mut self) -> Option<Played> {
         loop {
             while let Some(line) = self.lines.pop_front() {
                 match serde_json::from_value(line) {
@@ -180,7 +180,7 @@ impl Replay {
                 }
             }
             Line::Picture { round, now, fresh_for, at } => {
-                let (moment, history) = (Moment { now, fresh_for, at }, &mut self.history);
+                let (moment, history) = (PollTime { now, fresh_for, at }, &mut self.history);
                 let access = &self.header.access;
                 let snapshot = assemble(&self.endpoints, moment, round, access, |term, leader| {
                     history.note(now, term, leader)
@@ -218,7 +218,7 @@ impl Iterator for Replay {
     type Item = Played;
 
     fn next(&mut self) -> Option<Played> {
-        self.play_on()
+        self.play_next()
     }
 }
 

@@ -6,8 +6,8 @@ use jiff::Timestamp;
 
 use super::{
     Access, Address, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Contact, Failure, Fault, Health,
-    Hearing, LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerReport, Quorum,
-    Role, StrangerEndpoint, StrangerState, Value,
+    LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, PeerReport, Quorum,
+    Role, StrangerState, UnmatchedEndpoint, Value,
 };
 
 const MIB: u64 = 1 << 20;
@@ -103,7 +103,7 @@ pub fn member(at: usize) -> MemberSnapshot {
 }
 
 /// Marks the member dead (connection refused, peers have lost contact) and all its values stale.
-pub fn take_down(member: &mut MemberSnapshot, age: Duration) {
+pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
     fn stale<T>(value: &mut Value<T>, age: Duration) {
         let old = std::mem::replace(value, Value::unknown("connection refused"));
         if let Value::Known(old) = old {
@@ -116,7 +116,7 @@ pub fn take_down(member: &mut MemberSnapshot, age: Duration) {
         let (failure, reason) = (Failure::ConnectionRefused, "connection refused".into());
         address.contact = Contact::Fails { failure, reason, since: age };
     }
-    let says = Hearing::HasLost { since: age };
+    let says = PeerContact::HasLost { since: age };
     member.peer_reports = IDS
         .iter()
         .filter(|id| **id != member.id)
@@ -155,7 +155,7 @@ pub fn take_down(member: &mut MemberSnapshot, age: Duration) {
 /// [`healthy`], but `n3` has been down for 12 s.
 pub fn one_down() -> ClusterSnapshot {
     let mut snapshot = healthy();
-    take_down(&mut snapshot.members[2], Duration::from_secs(12));
+    mark_dead(&mut snapshot.members[2], Duration::from_secs(12));
     snapshot.quorum = Value::Known(Quorum { voters: 3, up: 2 });
     snapshot
 }
@@ -164,7 +164,7 @@ pub fn one_down() -> ClusterSnapshot {
 pub fn unreachable() -> ClusterSnapshot {
     let mut snapshot = healthy();
     let (age, member) = (Duration::from_secs(12), &mut snapshot.members[2]);
-    take_down(member, age);
+    mark_dead(member, age);
     let reason = "no response within 2.0 s";
     member.health = Health::Down { reason: reason.into(), since: age };
     member.state = MemberState::Unreachable { since: age, is_heard: true };
@@ -172,7 +172,7 @@ pub fn unreachable() -> ClusterSnapshot {
         let failure = Failure::NoConnection;
         address.contact = Contact::Fails { failure, reason: reason.into(), since: age };
     }
-    member.peer_reports = vec![PeerReport { peer: IDS[0], says: Hearing::Hears }];
+    member.peer_reports = vec![PeerReport { peer: IDS[0], says: PeerContact::Hears }];
     snapshot
 }
 
@@ -180,7 +180,7 @@ pub fn unreachable() -> ClusterSnapshot {
 pub fn never_started() -> ClusterSnapshot {
     let mut snapshot = healthy();
     let member = &mut snapshot.members[2];
-    take_down(member, Duration::from_secs(600));
+    mark_dead(member, Duration::from_secs(600));
     member.state = MemberState::NeverStarted;
     member.health = Health::NotStarted;
     (member.endpoint, member.client_urls, member.addresses) = (None, Vec::new(), Vec::new());
@@ -192,8 +192,8 @@ pub fn never_started() -> ClusterSnapshot {
 /// Only `n3` is up. It has no leader and serves nothing.
 pub fn no_quorum() -> ClusterSnapshot {
     let mut snapshot = healthy();
-    take_down(&mut snapshot.members[0], Duration::from_secs(75));
-    take_down(&mut snapshot.members[1], Duration::from_secs(34));
+    mark_dead(&mut snapshot.members[0], Duration::from_secs(75));
+    mark_dead(&mut snapshot.members[1], Duration::from_secs(34));
     let survivor = &mut snapshot.members[2];
     survivor.health = Health::Impaired { reason: "has no leader".into() };
     survivor.state = MemberState::Impaired { fault: Fault::NoLeader };
@@ -259,7 +259,7 @@ pub fn nobody() -> ClusterSnapshot {
     let mut snapshot = ClusterSnapshot::empty();
     snapshot.round = 3;
     snapshot.strangers = ["127.0.0.1:2379", "127.0.0.1:22379"]
-        .map(|endpoint| StrangerEndpoint {
+        .map(|endpoint| UnmatchedEndpoint {
             endpoint: endpoint.into(),
             state: StrangerState::Silent { reason: "connection refused".into() },
         })

@@ -268,7 +268,7 @@ mod tests {
 
     /// Slightly late rounds leave no gap. A missed response or a pause in polling does.
     #[test]
-    fn late_rounds_leave_no_hole() {
+    fn late_rounds_leave_no_gap() {
         let mut series = Series::default();
         let begin = 1_700_000_000_000;
         // A round every 1.1 s. The member misses the eleventh, and later polling pauses for 20 s.

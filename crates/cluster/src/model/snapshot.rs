@@ -7,7 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::value::NO_ANSWER_YET;
+use super::value::NO_RESPONSE_YET;
 use super::{Address, ClusterId, MemberId, MemberState, PeerReport, Refusal, Value};
 use crate::text::printable;
 
@@ -41,7 +41,7 @@ pub struct ClusterSnapshot {
     /// Sorted by name.
     pub members: Vec<MemberSnapshot>,
     /// Endpoints that match no member, because they are unreachable or belong to another cluster.
-    pub strangers: Vec<StrangerEndpoint>,
+    pub strangers: Vec<UnmatchedEndpoint>,
     /// Endpoints whose member list differs from the one shown.
     pub dissenting_member_lists: Vec<String>,
 }
@@ -50,7 +50,7 @@ impl ClusterSnapshot {
     /// The snapshot before any response.
     pub fn empty() -> Self {
         fn waiting<T>() -> Value<T> {
-            Value::unknown(NO_ANSWER_YET)
+            Value::unknown(NO_RESPONSE_YET)
         }
         Self {
             at: Timestamp::UNIX_EPOCH,
@@ -225,14 +225,15 @@ impl ClusterSnapshot {
     }
 
     /// Whether servers respond but all of them deny access.
-    pub fn refuses_us(&self) -> bool {
+    pub fn denies_access(&self) -> bool {
         let refuses =
             |member: &MemberSnapshot| matches!(member.state, MemberState::RefusesUs { .. });
-        let is_stranger = |it: &StrangerEndpoint| matches!(it.state, StrangerState::Refused { .. });
+        let is_rejected =
+            |it: &UnmatchedEndpoint| matches!(it.state, StrangerState::Refused { .. });
         let mut reached = self.members.iter().filter(|member| member.state.is_reached()).peekable();
         match reached.peek() {
             Some(_) => reached.all(refuses),
-            None => self.strangers.iter().any(is_stranger),
+            None => self.strangers.iter().any(is_rejected),
         }
     }
 }
@@ -335,7 +336,7 @@ impl AlarmKind {
 
 /// An endpoint that matches no member of the displayed cluster.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StrangerEndpoint {
+pub struct UnmatchedEndpoint {
     pub endpoint: String,
     pub state: StrangerState,
 }

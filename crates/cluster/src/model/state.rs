@@ -294,13 +294,13 @@ pub enum Failure {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerReport {
     pub peer: MemberId,
-    pub says: Hearing,
+    pub says: PeerContact,
 }
 
 /// Whether a peer is in contact with a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "hearing", rename_all = "snake_case")]
-pub enum Hearing {
+pub enum PeerContact {
     Hears,
     /// The peer should be receiving messages from it, but is not.
     HasLost {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de::Error as _, ser::SerializeMap};
 
 /// The reason of a value that has not been polled yet.
-pub(super) const NO_ANSWER_YET: &str = "no response yet";
+pub(super) const NO_RESPONSE_YET: &str = "no response yet";
 
 /// One measurement of the cluster.
 ///
@@ -63,7 +63,7 @@ impl<T> Value<T> {
 
     /// Whether it has not been polled yet, so waiting may help.
     pub(super) fn is_pending(&self) -> bool {
-        self.reason() == Some(NO_ANSWER_YET)
+        self.reason() == Some(NO_RESPONSE_YET)
     }
 
     pub fn as_ref(&self) -> Value<&T> {
@@ -153,7 +153,7 @@ mod tests {
 
     /// The JSON distinguishes the three states and never contains a made-up 0.
     #[test]
-    fn json_tells_the_three_states_apart() {
+    fn json_distinguishes_the_three_states() {
         let json = |value: Value<u64>| serde_json::to_string(&value).unwrap();
         assert_eq!(json(Value::Known(7)), r#"{"value":7}"#);
         assert_eq!(json(Value::unknown("no answer")), r#"{"unknown":"no answer"}"#);

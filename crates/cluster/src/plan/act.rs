@@ -182,10 +182,10 @@ pub fn plan(cluster: &ClusterSnapshot, act: &Act) -> Plan {
     match act {
         Act::Defragment { members } => defragment::of_members(cluster, members),
         Act::Compact { revision } => space::compact(cluster, *revision),
-        Act::MakeRoom => alarm_recovery::make_room(cluster),
+        Act::MakeRoom => alarm_recovery::recover_from_nospace(cluster),
         Act::Disarm { member } => space::disarm(cluster, *member),
         Act::CureCorruption { member, name, peer_urls } => {
-            alarm_recovery::cure_corruption(cluster, *member, name.as_deref(), peer_urls)
+            alarm_recovery::recover_from_corruption(cluster, *member, name.as_deref(), peer_urls)
         }
         Act::MoveLeader { to } => members::move_leader(cluster, *to),
         Act::AddMember { name, peer_urls } => replace::join(cluster, name, peer_urls),

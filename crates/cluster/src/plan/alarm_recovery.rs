@@ -7,10 +7,10 @@ use super::{Action, Check, Confirmation, Plan, Step, Verdict, defragment, replac
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
 /// The quota of a member without `--quota-backend-bytes`.
-const QUOTA_USUAL: u64 = 2 << 30;
+const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// Recovers from NOSPACE: compact, defragment all members, verify the sizes, disarm, then verify a write.
-pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
+pub(super) fn recover_from_nospace(cluster: &ClusterSnapshot) -> Plan {
     let members = defragment::rolling_order(cluster.members.iter().collect());
     let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Nospace);
     let has_alarm = !alarms.is_empty();
@@ -32,7 +32,7 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
     // Sizes can only be checked now. etcd frees compacted pages on a later write, and accepts none before the disarm.
     steps.push(Step {
         what: "verify that every database is below 90% of its quota".into(),
-        command: expect_room(cluster, &etcdctl),
+        command: size_check_command(cluster, &etcdctl),
         action: Action::ExpectRoom,
     });
     steps.extend(disarm_steps(cluster, &alarms));
@@ -61,14 +61,14 @@ pub(super) fn make_room(cluster: &ClusterSnapshot) -> Plan {
 
 /// A command that fails if any database is too close to its quota, so the commands pasted after it do not run. The
 /// limit is hard-coded in the command, because only etcd 3.6 and newer report the quota with the size.
-fn expect_room(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
+fn size_check_command(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
     let quotas = cluster.members.iter().filter_map(|member| member.db_quota.last().copied());
-    let limit = quotas.min().unwrap_or(QUOTA_USUAL) as f64 * QUOTA_HEADROOM_LIMIT;
+    let limit = quotas.min().unwrap_or(DEFAULT_QUOTA) as f64 * QUOTA_HEADROOM_LIMIT;
     let status = etcdctl.line(&["endpoint", "status", "--cluster", "-w", "json"]);
-    let judge = format!(
+    let awk_script = format!(
         "/\"dbSize\":/ {{ n++; if ($NF + 0 >= {limit:.0}) full++ }} END {{ exit !n || full }}"
     );
-    format!("{status} | awk -v RS=, -F: '{judge}'")
+    format!("{status} | awk -v RS=, -F: '{awk_script}'")
 }
 
 /// How many revisions a compaction would discard, if the members report it.
@@ -112,7 +112,7 @@ pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
 }
 
 /// Recovers from CORRUPT: verify that exactly one member differs, replace it, verify that all agree, then disarm.
-pub(super) fn cure_corruption(
+pub(super) fn recover_from_corruption(
     cluster: &ClusterSnapshot,
     odd: MemberId,
     name: Option<&str>,

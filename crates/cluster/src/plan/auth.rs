@@ -42,7 +42,9 @@ pub(super) fn title(change: &AccountChange) -> String {
         C::RevokeRole { user, role } => format!("revoke role {role} from {user}"),
         C::AddRole { role } => format!("add role {role}"),
         C::RemoveRole { role } => format!("delete role {role}"),
-        C::Grant { role, permission } => format!("allow role {role} to {}", may(permission)),
+        C::Grant { role, permission } => {
+            format!("allow role {role} to {}", describe_permission(permission))
+        }
         C::Revoke { role, permission } => {
             format!("revoke the permission of role {role} on {}", keys(permission))
         }
@@ -51,7 +53,7 @@ pub(super) fn title(change: &AccountChange) -> String {
     }
 }
 
-fn may(permission: &Permission) -> String {
+fn describe_permission(permission: &Permission) -> String {
     let verb = verb(permission).replace("readwrite", "read and write");
     format!("{verb} {}", keys(permission))
 }

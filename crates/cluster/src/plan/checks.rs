@@ -99,8 +99,10 @@ pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot)
     let check = |found: String, verdict| Some(Check { wanted: wanted.into(), found, verdict });
     match &member.state {
         MemberState::Unreachable { is_heard: true, .. } => {
-            let hears =
-                member.peer_reports.iter().find(|word| word.says == crate::model::Hearing::Hears);
+            let hears = member
+                .peer_reports
+                .iter()
+                .find(|word| word.says == crate::model::PeerContact::Hears);
             let peer = hears.and_then(|word| cluster.member(word.peer));
             let who = peer.map_or_else(|| "another member".into(), MemberSnapshot::label);
             check(

@@ -207,8 +207,8 @@ mod tests {
         let shell = shell.args(["-c", &script]);
         let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
         child.stdin.take().unwrap().write_all(b"word\n").unwrap();
-        let told = child.wait_with_output().unwrap();
-        assert_eq!(String::from_utf8_lossy(&told.stdout), "--user=root 1word\n2word\n");
+        let child_output = child.wait_with_output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&child_output.stdout), "--user=root 1word\n2word\n");
         assert_eq!(super::script(&["a --user=x"]), "a --user=x");
         assert!(super::script(&["printf x | a --user=x"]).starts_with("(printf 'Password"));
         assert_eq!(super::script(&["a", "b"]), "a &&\nb");

@@ -6,7 +6,7 @@ use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role};
 
 /// Defragmenting is not worthwhile if less than this fraction of the file is free.
-const WORTH_IT: f64 = 0.1;
+const FREE_FRACTION_MIN: f64 = 0.1;
 
 /// The plan for the members whose endpoints are in `endpoints`, or for all where it is `None`.
 pub fn defragment(cluster: &ClusterSnapshot, endpoints: Option<&[String]>) -> Plan {
@@ -99,7 +99,8 @@ fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: us
         };
         checks.push(Check::new("no learner is selected", found, false, Verdict::Warns));
     }
-    let is_worth_it = members.iter().any(|member| free_share(member).unwrap_or(1.0) >= WORTH_IT);
+    let is_worth_it =
+        members.iter().any(|member| free_share(member).unwrap_or(1.0) >= FREE_FRACTION_MIN);
     let found = if is_worth_it { "" } else { "less than 10% of each database is free space" };
     checks.push(Check::new("there is free space to reclaim", found, is_worth_it, Verdict::Warns));
     checks
@@ -158,7 +159,7 @@ mod tests {
     #[test]
     fn a_member_down_blocks() {
         let mut cluster = samples::healthy();
-        samples::take_down(&mut cluster.members[2], Duration::from_secs(9));
+        samples::mark_dead(&mut cluster.members[2], Duration::from_secs(9));
         let plan = defragment(&cluster, None);
         assert!(plan.is_blocked());
         let error = plan.confirm().unwrap_err();

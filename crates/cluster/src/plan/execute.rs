@@ -84,7 +84,7 @@ impl From<ClientError> for StepError {
 pub(super) async fn make(
     action: &Action,
     client: &Client,
-    say: &mut (dyn FnMut(String) + Send),
+    report_progress: &mut (dyn FnMut(String) + Send),
 ) -> Result<Made, StepError> {
     let cluster = client.cluster();
     let other = |text: &str| Ok(Made::Other(text.to_owned()));
@@ -127,7 +127,7 @@ pub(super) async fn make(
             other("writes succeed")
         }
         Action::SaveSnapshot { endpoint, file } => {
-            files::save_snapshot(client, endpoint, file, say).await.map(Made::Other)
+            files::save_snapshot(client, endpoint, file, report_progress).await.map(Made::Other)
         }
         Action::SaveKeys { key, file } => {
             files::save_keys(client, key, file).await.map(Made::Other)

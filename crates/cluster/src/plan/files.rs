@@ -25,17 +25,17 @@ pub(super) async fn save_snapshot(
     client: &Client,
     endpoint: &str,
     path: &Path,
-    say: &mut (dyn FnMut(String) + Send),
+    report_progress: &mut (dyn FnMut(String) + Send),
 ) -> Result<String, StepError> {
     let mut stream = client.at(endpoint)?.maintenance().snapshot().await?;
     let mut file = Part::create(path).await?;
-    let mut told = Instant::now();
+    let mut reported_at = Instant::now();
     while let Some(chunk) = stream.next().await? {
         file.write(&chunk).await?;
-        if told.elapsed() >= PROGRESS_INTERVAL {
-            told = Instant::now();
+        if reported_at.elapsed() >= PROGRESS_INTERVAL {
+            reported_at = Instant::now();
             let (got, left) = (stream.received(), stream.remaining());
-            say(format!("{} of {} MiB", got >> 20, (got + left) >> 20));
+            report_progress(format!("{} of {} MiB", got >> 20, (got + left) >> 20));
         }
     }
     file.finish().await?;
@@ -128,8 +128,8 @@ impl Part {
                 }
                 linked => linked?,
             }
-            let folder = self.path.parent().unwrap_or(Path::new(".")).to_owned();
-            tokio::task::spawn_blocking(move || quorate_files::sync_folder(&folder)).await?
+            let dir = self.path.parent().unwrap_or(Path::new(".")).to_owned();
+            tokio::task::spawn_blocking(move || quorate_files::sync_folder(&dir)).await?
         };
         let done = whole.await;
         self.is_done = done.is_ok();

@@ -132,12 +132,12 @@ pub(super) fn delete(
 fn delete_unchanged(etcdctl: &Etcdctl<'_>, prefix: &str, read_at: i64) -> String {
     let newest = ["--sort-by=MODIFY", "--order=DESCEND", "--limit=1", "--keys-only", "-w", "json"];
     let newest = [&["get", "--prefix"][..], &newest, &["--", prefix]].concat();
-    let judge = format!(
+    let awk_script = format!(
         "/\"mod_revision\":/ {{ n++; if ($NF + 0 > {read_at}) newer++ }} \
          END {{ if (newer) print \"a key is newer than {read_at}: nothing was deleted\"; exit !n || newer }}"
     );
     let delete = etcdctl.line(&["del", "--prefix", "--", prefix]);
-    format!("{} | awk -v RS=, -F: '{judge}' && {delete}", etcdctl.line(&newest))
+    format!("{} | awk -v RS=, -F: '{awk_script}' && {delete}", etcdctl.line(&newest))
 }
 
 pub(super) fn revoke_lease(cluster: &ClusterSnapshot, lease: i64, n_keys: u64) -> Plan {

@@ -286,7 +286,7 @@ mod tests {
     #[test]
     fn adding_beside_a_dead_member_is_blocked() {
         let mut cluster = samples::healthy();
-        samples::take_down(&mut cluster.members[1], Duration::from_secs(9));
+        samples::mark_dead(&mut cluster.members[1], Duration::from_secs(9));
         let plan = add(&cluster, "n9", vec!["http://10.0.0.9:2380".to_owned()], true);
         assert_eq!(
             found(&plan, Verdict::Blocks),
@@ -315,7 +315,7 @@ mod tests {
     #[test]
     fn removing_the_majority_is_blocked() {
         let mut cluster = samples::healthy();
-        samples::take_down(&mut cluster.members[2], Duration::from_secs(9));
+        samples::mark_dead(&mut cluster.members[2], Duration::from_secs(9));
         let plan = remove(&cluster, cluster.members[1].id);
         assert_eq!(
             found(&plan, Verdict::Blocks),
@@ -325,7 +325,7 @@ mod tests {
 
     /// Promotion requires 90 % of the leader's log.
     #[test]
-    fn promotion_waits_for_the_log() {
+    fn promotion_waits_for_catch_up() {
         let mut cluster = samples::healthy();
         let leader = *cluster.members[0].commit_index.last().unwrap_or(&0);
         cluster.members[2].is_learner = true;

@@ -38,6 +38,6 @@ pub use execute::{Made, StepError};
 pub use members::{
     add as member_add, move_leader, promote as member_promote, remove as member_remove,
 };
-pub use progress::{ActRecord, Outcome, Progress, StepRecord};
+pub use progress::{AuditRecord, Outcome, Progress, StepRecord};
 pub use run::{ConfirmedPlan, PlanError, Runner};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};

@@ -14,7 +14,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             checks::all_healthy(cluster, true),
             checks::all_close(cluster),
             checks::none_defragmenting(cluster),
-            answers_at(cluster, endpoint),
+            endpoint_responds(cluster, endpoint),
         ],
         Action::MoveLeader { endpoint, to } => vec![
             checks::serving(cluster),
@@ -66,7 +66,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
 }
 
 /// How long to wait for a failing check to pass. A member that was just defragmented or added soon catches up.
-pub(super) fn patience(action: &Action) -> Duration {
+pub(super) fn retry_timeout(action: &Action) -> Duration {
     match action {
         Action::Defragment { .. } => Duration::from_secs(60),
         // etcd rejects membership changes until all members have been connected for five seconds.
@@ -93,7 +93,7 @@ pub(super) fn has_started(member: &MemberSnapshot) -> bool {
     member.state != MemberState::NeverStarted && !member.client_urls.is_empty()
 }
 
-fn answers_at(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
+fn endpoint_responds(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
     let member = cluster.members.iter().find(|m| m.endpoint.as_deref() == Some(endpoint));
     let holds = member.is_some_and(|member| member.state.is_reached());
     let found = if holds { "" } else { "the member is not responding" };

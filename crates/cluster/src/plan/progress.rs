@@ -49,7 +49,7 @@ pub enum Progress {
 
 /// The audit record of a plan's execution. Contains no values or passwords.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct ActRecord {
+pub struct AuditRecord {
     pub title: String,
     pub cluster: Option<ClusterId>,
     /// When the first check ran.

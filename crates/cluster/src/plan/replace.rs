@@ -109,7 +109,7 @@ fn join_steps(
     let urls = peer_urls.to_vec();
     let first = peer_urls.first().map_or("", String::as_str);
     let id = etcdctl.id_of_added(first);
-    // A removed member exits by itself, but may need a moment to release its port.
+    // A removed member exits automatically, but may need a moment to release its port.
     let old = gone.and_then(|gone| cluster.member(gone)).filter(|old| old.state.is_alive());
     let first_stop =
         old.map_or_else(String::new, |old| format!("make sure {} has stopped, then ", old.label()));
@@ -206,7 +206,7 @@ mod tests {
 
     /// When members share a host, the new member gets its own client port.
     #[test]
-    fn a_new_member_takes_no_port_of_another() {
+    fn new_member_avoids_used_ports() {
         let mut cluster = samples::healthy();
         for (at, member) in (1..).zip(&mut cluster.members) {
             member.client_urls = vec![format!("https://127.0.0.1:{at}2379/")];

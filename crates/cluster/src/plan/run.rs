@@ -8,8 +8,8 @@ use quorate_client::{Client, ClientError, Config};
 use tokio::sync::{mpsc, watch};
 
 use super::execute::{Made, StepError, make};
-use super::preconditions::{conditions, patience};
-use super::progress::{ActRecord, Outcome, Progress, StepRecord};
+use super::preconditions::{conditions, retry_timeout};
+use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
 use super::{Action, Plan, Step, Verdict, lost_response, wait};
 use crate::model::{ClusterSnapshot, Collector};
 
@@ -17,7 +17,7 @@ use crate::model::{ClusterSnapshot, Collector};
 const FRESH: Duration = Duration::from_secs(2);
 
 /// Timeout for taking a snapshot between two steps.
-const LOOK_LIMIT: Duration = Duration::from_secs(5);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delay between retries while a check fails.
 pub(super) const PAUSE: Duration = Duration::from_millis(500);
@@ -33,7 +33,7 @@ pub enum PlanError {
     },
     /// The health read before a step failed, so the step did not run.
     #[error("stopped before step {number} ({what}): the cluster no longer serves reads: {cause}")]
-    Unwell {
+    Unhealthy {
         /// The step number, starting at 1.
         number: usize,
         what: String,
@@ -61,7 +61,7 @@ impl PlanError {
     /// The client error, if a request failed.
     pub fn call(&self) -> Option<&ClientError> {
         match self {
-            PlanError::Unwell { cause, .. } => Some(cause),
+            PlanError::Unhealthy { cause, .. } => Some(cause),
             PlanError::Failed { cause, .. } => match &**cause {
                 StepError::Call(error) => Some(error),
                 _ => None,
@@ -74,7 +74,7 @@ impl PlanError {
     pub fn reason(&self) -> String {
         match self {
             PlanError::Blocked { .. } => self.to_string(),
-            PlanError::Unwell { cause, .. } => {
+            PlanError::Unhealthy { cause, .. } => {
                 format!("the cluster no longer serves reads: {cause}")
             }
             PlanError::Stopped { reason, .. } => reason.clone(),
@@ -86,7 +86,7 @@ impl PlanError {
     pub fn changed_nothing(&self) -> bool {
         match self {
             PlanError::Blocked { .. } => true,
-            PlanError::Unwell { number, .. } | PlanError::Stopped { number, .. } => *number == 1,
+            PlanError::Unhealthy { number, .. } | PlanError::Stopped { number, .. } => *number == 1,
             PlanError::Failed { number, cause, .. } => {
                 let is_unknown =
                     matches!(&**cause, StepError::Call(error) if error.is_outcome_unknown());
@@ -118,7 +118,7 @@ impl ConfirmedPlan {
         done: impl FnMut(&Step, Made),
     ) -> Result<(), PlanError> {
         let runner = Runner::new(client);
-        runner.go(&self.plan, &mut Listener { tell: None, done }, None).await.1
+        runner.go(&self.plan, &mut Listener { progress_tx: None, done }, None).await.1
     }
 }
 
@@ -153,8 +153,8 @@ impl Runner {
         plan: ConfirmedPlan,
         progress: mpsc::Sender<Progress>,
         stop: watch::Receiver<bool>,
-    ) -> (ActRecord, Result<(), PlanError>) {
-        let mut listener = Listener { tell: Some(progress), done: |_: &Step, _: Made| {} };
+    ) -> (AuditRecord, Result<(), PlanError>) {
+        let mut listener = Listener { progress_tx: Some(progress), done: |_: &Step, _: Made| {} };
         self.go(&plan.plan, &mut listener, Some(stop)).await
     }
 
@@ -163,8 +163,8 @@ impl Runner {
         plan: &Plan,
         listener: &mut Listener<F>,
         stop: Option<watch::Receiver<bool>>,
-    ) -> (ActRecord, Result<(), PlanError>) {
-        let mut record = ActRecord {
+    ) -> (AuditRecord, Result<(), PlanError>) {
+        let mut record = AuditRecord {
             title: plan.title.clone(),
             cluster: plan.cluster,
             began: Timestamp::now(),
@@ -187,10 +187,10 @@ impl Runner {
         record.ended = Timestamp::now();
         record.is_complete = result.is_ok();
         match &result {
-            Ok(()) => listener.say(Progress::Ended).await,
+            Ok(()) => listener.report_progress(Progress::Ended).await,
             Err(error) => {
                 let step = record.steps.len().saturating_sub(1);
-                listener.say(Progress::Stopped { step, reason: error.reason() }).await;
+                listener.report_progress(Progress::Stopped { step, reason: error.reason() }).await;
             }
         }
         (record, result)
@@ -198,7 +198,7 @@ impl Runner {
 
     /// Takes a fresh cluster snapshot.
     pub(super) async fn look(&self) -> std::sync::Arc<ClusterSnapshot> {
-        Collector::look(self.poll_config.clone(), LOOK_LIMIT).await
+        Collector::look(self.poll_config.clone(), SNAPSHOT_TIMEOUT).await
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -208,15 +208,15 @@ impl Runner {
 
 /// The receivers of progress reports.
 struct Listener<F> {
-    tell: Option<mpsc::Sender<Progress>>,
+    progress_tx: Option<mpsc::Sender<Progress>>,
     done: F,
 }
 
 impl<F> Listener<F> {
     /// A receiver that is gone or stuck must not hold up the plan.
-    async fn say(&self, progress: Progress) {
-        if let Some(tell) = &self.tell {
-            let _ = tell.send_timeout(progress, Duration::from_secs(1)).await;
+    async fn report_progress(&self, progress: Progress) {
+        if let Some(progress_tx) = &self.progress_tx {
+            let _ = progress_tx.send_timeout(progress, Duration::from_secs(1)).await;
         }
     }
 }
@@ -232,21 +232,21 @@ struct StepRun<'a, F> {
 }
 
 impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
-    async fn execute_and_record(&mut self, record: &mut ActRecord) -> Result<(), PlanError> {
+    async fn execute_and_record(&mut self, record: &mut AuditRecord) -> Result<(), PlanError> {
         let (began, start) = (Timestamp::now(), Instant::now());
         let (outcome, text, result) = match self.wait_for_preconditions().await {
             Err(error) => (Outcome::NotDone, error.to_string(), Err(error)),
             Ok(()) => {
-                self.listener.say(Progress::Begun { step: self.at }).await;
+                self.listener.report_progress(Progress::Begun { step: self.at }).await;
                 match self.make().await {
                     Ok(made) => {
                         let (text, revision) = (made.to_string(), made.revision());
                         (self.listener.done)(self.step, made);
                         let done = Progress::Done { step: self.at, text: text.clone(), revision };
-                        self.listener.say(done).await;
+                        self.listener.report_progress(done).await;
                         (Outcome::Done, text, Ok(()))
                     }
-                    Err(error) => self.judge(error).await,
+                    Err(error) => self.classify_failure(error).await,
                 }
             }
         };
@@ -258,7 +258,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
 
     /// Polls until the step's checks pass or their grace period ends.
     async fn wait_for_preconditions(&mut self) -> Result<(), PlanError> {
-        let deadline = Instant::now() + patience(&self.step.action);
+        let deadline = Instant::now() + retry_timeout(&self.step.action);
         loop {
             if self.is_stopped() {
                 return Err(self.stopped("stopped by the operator".into()));
@@ -268,7 +268,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
             if Instant::now() >= deadline {
                 return Err(self.stopped(reason));
             }
-            self.listener.say(Progress::Doing { step: self.at, text: reason }).await;
+            self.listener.report_progress(Progress::Doing { step: self.at, text: reason }).await;
             tokio::time::sleep(PAUSE).await;
         }
     }
@@ -277,8 +277,8 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
     async fn blocking(&self) -> Result<Option<String>, PlanError> {
         let age = Timestamp::now().duration_since(self.plan.looked_at);
         let is_fresh = self.at == 0 && age.unsigned_abs() <= FRESH;
-        let needs_look = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
-        if needs_look && !is_fresh {
+        let needs_snapshot = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
+        if needs_snapshot && !is_fresh {
             let cluster = self.runner.look().await;
             let found = conditions(&self.step.action, &cluster);
             let blocking = found.into_iter().find(|check| check.verdict == Verdict::Blocks);
@@ -291,25 +291,31 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         match self.runner.client.kv().get("health").await {
             Err(cause) if cause.etcd() != Some(quorate_client::EtcdError::PermissionDenied) => {
                 let (number, what) = (self.at + 1, self.step.what.clone());
-                Err(PlanError::Unwell { number, what, cause: Box::new(cause) })
+                Err(PlanError::Unhealthy { number, what, cause: Box::new(cause) })
             }
             _ => Ok(None),
         }
     }
 
     async fn make(&mut self) -> Result<Made, StepError> {
-        let (at, tell) = (self.at, self.listener.tell.clone());
-        let mut say = move |progress: Progress| {
+        let (at, progress_tx) = (self.at, self.listener.progress_tx.clone());
+        let mut report_progress = move |progress: Progress| {
             // Intermediate progress may be dropped, since the next report supersedes it.
-            let _ = tell.as_ref().map(|tell| tell.try_send(progress));
+            let _ = progress_tx.as_ref().map(|progress_tx| progress_tx.try_send(progress));
         };
         if wait::is_for(&self.step.action) {
-            return wait::run(self.runner, &self.step.action, at, self.stop.clone(), &mut say)
-                .await;
+            return wait::run(
+                self.runner,
+                &self.step.action,
+                at,
+                self.stop.clone(),
+                &mut report_progress,
+            )
+            .await;
         }
-        let deadline = Instant::now() + patience(&self.step.action);
+        let deadline = Instant::now() + retry_timeout(&self.step.action);
         loop {
-            let mut doing = |text| say(Progress::Doing { step: at, text });
+            let mut doing = |text| report_progress(Progress::Doing { step: at, text });
             let made = make(&self.step.action, &self.runner.client, &mut doing).await;
             match made {
                 Err(StepError::Call(error))
@@ -324,14 +330,19 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
     }
 
     /// Determines the outcome of a failed step, inspecting the cluster if the response was lost. The plan always stops.
-    async fn judge(&mut self, error: StepError) -> (Outcome, String, Result<(), PlanError>) {
+    async fn classify_failure(
+        &mut self,
+        error: StepError,
+    ) -> (Outcome, String, Result<(), PlanError>) {
         let (number, what, text) = (self.at + 1, self.step.what.clone(), error.to_string());
         let is_unknown = matches!(&error, StepError::Call(call) if call.is_outcome_unknown());
         let failed = Err(PlanError::Failed { number, what, cause: Box::new(error) });
         if !is_unknown {
             return (Outcome::NotDone, text, failed);
         }
-        self.listener.say(Progress::Unknown { step: self.at, text: text.clone() }).await;
+        self.listener
+            .report_progress(Progress::Unknown { step: self.at, text: text.clone() })
+            .await;
         match lost_response::effect(self.runner, &self.step.action).await {
             Some(true) => (Outcome::Done, format!("{text}; the step took effect anyway"), failed),
             Some(false) => {

@@ -15,10 +15,10 @@ use super::{Action, Check, Verdict, consistency};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 
 /// The reported size lags a defragmentation by a few seconds.
-const ROOM_PATIENCE: Duration = Duration::from_secs(5);
+const SIZE_SETTLE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// How long to retry promoting a learner that appeared to be ready.
-const PROMOTION_PATIENCE: Duration = Duration::from_secs(120);
+const PROMOTION_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// Whether this module handles the step.
 pub(super) fn is_for(action: &Action) -> bool {
@@ -38,7 +38,7 @@ pub(super) async fn run(
     action: &Action,
     step: usize,
     stop: Option<watch::Receiver<bool>>,
-    say: &mut (dyn FnMut(Progress) + Send),
+    report_progress: &mut (dyn FnMut(Progress) + Send),
 ) -> Result<Made, StepError> {
     let start = Instant::now();
     loop {
@@ -48,12 +48,12 @@ pub(super) async fn run(
         let state = match action {
             Action::CompareContents { except } => consistency::compare(runner, *except).await?,
             Action::PromoteAdded { peer_urls } => promote(runner, peer_urls, start).await?,
-            _ => look(&*runner.look().await, action, start.elapsed())?,
+            _ => check_state(&*runner.look().await, action, start.elapsed())?,
         };
         match state {
             State::Done(made) => return Ok(made),
-            State::Doing(text) => say(Progress::Doing { step, text }),
-            State::ForPerson(text) => say(Progress::Waits { step, text }),
+            State::Doing(text) => report_progress(Progress::Doing { step, text }),
+            State::ForPerson(text) => report_progress(Progress::Waits { step, text }),
         }
         tokio::time::sleep(PAUSE).await;
     }
@@ -66,7 +66,11 @@ pub(super) enum State {
     ForPerson(String),
 }
 
-fn look(cluster: &ClusterSnapshot, action: &Action, waited: Duration) -> Result<State, StepError> {
+fn check_state(
+    cluster: &ClusterSnapshot,
+    action: &Action,
+    waited: Duration,
+) -> Result<State, StepError> {
     let done = |text: &str| Ok(State::Done(Made::Other(text.to_owned())));
     match action {
         Action::WaitForStart { peer_urls } => match added(cluster, peer_urls) {
@@ -101,7 +105,7 @@ fn look(cluster: &ClusterSnapshot, action: &Action, waited: Duration) -> Result<
                 Verdict::Warns if cluster.members.iter().all(tells) => {
                     Ok(State::Done(Made::Other(found)))
                 }
-                _ if waited < ROOM_PATIENCE => Ok(State::Doing(found)),
+                _ if waited < SIZE_SETTLE_TIMEOUT => Ok(State::Doing(found)),
                 _ => Err(StepError::Refused(found)),
             }
         }
@@ -128,7 +132,7 @@ async fn promote(
         Ok(answer) => Ok(State::Done(Made::Promoted(answer))),
         Err(error)
             if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster))
-                && start.elapsed() < PROMOTION_PATIENCE =>
+                && start.elapsed() < PROMOTION_TIMEOUT =>
         {
             Ok(State::Doing(error.message()))
         }

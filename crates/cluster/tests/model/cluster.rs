@@ -29,7 +29,7 @@ pub struct Setup {
 pub struct Cluster {
     members: Vec<Member>,
     // Declared after the members, so the directory is deleted once nothing writes to it.
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 struct Member {
@@ -58,7 +58,7 @@ impl Cluster {
 
     /// Prepares a cluster without starting it. `advertise` maps a member's index and client URL to its advertised URLs.
     pub fn lay_out(setup: &Setup, advertise: impl Fn(usize, &str) -> String) -> Self {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let url = |port: u16| format!("http://127.0.0.1:{port}");
         let ports: Vec<(u16, u16)> =
             (0..setup.n_members).map(|_| (free_port(), free_port())).collect();
@@ -68,7 +68,7 @@ impl Cluster {
         let member = |(at, (port, peer)): (usize, &(u16, u16))| {
             let (name, client, peer) = (format!("n{}", at + 1), url(*port), url(*peer));
             let flags = [
-                ("data-dir", folder.path().join(&name).display().to_string()),
+                ("data-dir", dir.path().join(&name).display().to_string()),
                 ("name", name.clone()),
                 ("logger", "zap".to_owned()),
                 ("listen-client-urls", client.clone()),
@@ -80,11 +80,11 @@ impl Cluster {
             let mut flags: Vec<String> =
                 flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
             flags.extend(setup.flags.iter().cloned());
-            let process = Process::new(&name, folder.path(), &setup.server, &flags);
+            let process = Process::new(&name, dir.path(), &setup.server, &flags);
             Member { port: *port, process }
         };
         let members = ports.iter().enumerate().map(member).collect();
-        Self { members, folder }
+        Self { members, dir }
     }
 
     /// Starts a member that was already added to a running cluster, with an empty data directory.
@@ -92,7 +92,7 @@ impl Cluster {
         let port = free_port();
         let client = format!("http://127.0.0.1:{port}");
         let flags = [
-            ("data-dir", self.folder.path().join(name).display().to_string()),
+            ("data-dir", self.dir.path().join(name).display().to_string()),
             ("name", name.to_owned()),
             ("logger", "zap".to_owned()),
             ("listen-client-urls", client.clone()),
@@ -104,7 +104,7 @@ impl Cluster {
         ];
         let flags: Vec<String> =
             flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
-        let process = Process::new(name, self.folder.path(), server, &flags);
+        let process = Process::new(name, self.dir.path(), server, &flags);
         self.members.push(Member { port, process });
         let at = self.members.len() - 1;
         self.restart(at);
@@ -112,8 +112,8 @@ impl Cluster {
     }
 
     /// The directory that holds each member's data directory.
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
     }
 
     pub fn endpoint(&self, at: usize) -> String {

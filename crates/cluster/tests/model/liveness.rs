@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_client::{Client, Config, Credentials, Tls};
 use quorate_cluster::findings::{ClusterState, Report, evaluate};
 use quorate_cluster::model::{
-    ClusterSnapshot, Hearing, MemberState, Refusal, StrangerState, Thresholds, Value,
+    ClusterSnapshot, MemberState, PeerContact, Refusal, StrangerState, Thresholds, Value,
 };
 use testbed::{Leaf, Pki, Plan, Version, reference};
 
@@ -63,7 +63,7 @@ async fn killed_and_stopped() {
             matches!(named(snapshot, &leader).state, MemberState::Hung { .. })
         })
         .await;
-        let lost = |word: &Hearing| matches!(word, Hearing::HasLost { .. });
+        let lost = |word: &PeerContact| matches!(word, PeerContact::HasLost { .. });
         let reports = &named(&snapshot, &leader).peer_reports;
         assert!(reports.iter().any(|word| lost(&word.says)), "{reports:?}");
         cluster.resume(at);
@@ -201,9 +201,9 @@ async fn a_learner_with_authentication() {
 #[tokio::test]
 async fn connection_mistakes_are_diagnosed() {
     for server in servers() {
-        let folder = tempfile::tempdir().expect("a directory");
-        let pki = Pki::new(&folder.path().join("pki")).expect("a CA");
-        let plan = Plan { program: &server, members: 1, folder: folder.path(), extra: &[] };
+        let dir = tempfile::tempdir().expect("a directory");
+        let pki = Pki::new(&dir.path().join("pki")).expect("a CA");
+        let plan = Plan { program: &server, members: 1, folder: dir.path(), extra: &[] };
         let secure = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
         let plain = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let url = secure.client_urls()[0].clone();
@@ -270,10 +270,10 @@ async fn passwords() {
 /// When certificates are rotated to a new CA during a session, the new files are loaded.
 #[tokio::test]
 async fn renewed_certificates() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     let server = reference(Version::V3_7_4, "etcd");
-    let pki = Pki::new(&folder.path().join("pki")).expect("a CA");
-    let plan = Plan { program: &server, members: 1, folder: folder.path(), extra: &[] };
+    let pki = Pki::new(&dir.path().join("pki")).expect("a CA");
+    let plan = Plan { program: &server, members: 1, folder: dir.path(), extra: &[] };
     let mut cluster = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
     let good = pki.client("root").expect("a certificate");
     let (ca, cert, key) = (Some(pki.ca()), Some(good.cert.clone()), Some(good.key.clone()));
@@ -282,7 +282,7 @@ async fn renewed_certificates() {
     wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
     cluster.members[0].process.stop(Duration::from_secs(10)).expect("it stops");
     // Overwrite the same files, as a renewal does.
-    let pki = Pki::new(&folder.path().join("pki")).expect("another CA");
+    let pki = Pki::new(&dir.path().join("pki")).expect("another CA");
     pki.server_flags().expect("a server certificate");
     pki.client("root").expect("a certificate");
     cluster.members[0].process.start().expect("it starts");

@@ -25,7 +25,7 @@ use testbed::{Version, reference};
 const LIMIT: Duration = Duration::from_secs(30);
 
 /// The probe timeout.
-const QUESTION_LIMIT: Duration = Duration::from_secs(3);
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn watch(endpoints: Vec<String>) -> Collector {
     watch_as(endpoints, None)
@@ -39,7 +39,7 @@ fn watch_with(config: Config) -> Collector {
     Collector::start(CollectorOptions {
         config,
         interval: Duration::from_millis(250),
-        timeout: QUESTION_LIMIT,
+        timeout: PROBE_TIMEOUT,
     })
 }
 
@@ -81,7 +81,7 @@ async fn put(client: &Client, key: String) {
 
 /// All members are discovered from one endpoint, and under write load every value is known.
 #[tokio::test]
-async fn healthy_cluster_is_known_in_full() {
+async fn healthy_cluster_snapshot_is_complete() {
     let cluster = Cluster::start(3);
     let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
     let collector = watch(vec![cluster.endpoint(1)]);
@@ -144,7 +144,7 @@ async fn killed_member_is_down_and_comes_back() {
 
 /// A hung member, whose connections stay open, does not delay the other members' values.
 #[tokio::test]
-async fn hung_member_delays_nobody() {
+async fn hung_member_does_not_delay_others() {
     let cluster = Cluster::start(3);
     let collector = watch(cluster.endpoints());
     let snapshot = wait_for(&collector, "three members up", |snapshot| is_healthy(snapshot)).await;
@@ -168,7 +168,7 @@ async fn hung_member_delays_nobody() {
     // A round every 250 ms; far fewer would mean that rounds wait for the hung member.
     assert!(n_fresh >= 8, "only {n_fresh} snapshots with fresh values in 6 s");
     assert!(
-        longest < QUESTION_LIMIT - Duration::from_millis(500),
+        longest < PROBE_TIMEOUT - Duration::from_millis(500),
         "{longest:?} without fresh values"
     );
     wait_for(&collector, "the hung member down", |snapshot| {
@@ -280,7 +280,7 @@ async fn alarm_is_seen() {
     assert_eq!(later.members[0].commit_index, before, "watching writes nothing to the log");
 }
 
-/// An endpoint of another cluster is a stranger, not a member.
+/// An endpoint of another cluster is reported as foreign, not as a member.
 #[tokio::test]
 async fn two_clusters_are_not_mixed() {
     let (ours, other) = (Cluster::start(1), Cluster::start(1));

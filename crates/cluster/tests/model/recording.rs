@@ -22,8 +22,8 @@ fn snapshots(record: Vec<u8>) -> Vec<Arc<ClusterSnapshot>> {
 /// file plays up to the cut, and one with a newer format version is rejected.
 #[tokio::test]
 async fn session_is_replayed() {
-    let folder = tempfile::tempdir().expect("a directory");
-    let file = folder.path().join("incident.gz");
+    let dir = tempfile::tempdir().expect("a directory");
+    let file = dir.path().join("incident.gz");
     let mut cluster = Cluster::start(3);
     let collector = watch(cluster.endpoints());
     collector.recorder().write_to(&file, 1 << 20).expect("a new file");

@@ -31,8 +31,9 @@ async fn users_and_roles() {
         for change in changes {
             let act = Act::Account { change };
             let record = done(&client, &act).await;
-            let told = format!("{record:?} {act:?} {}", serde_json::to_string(&act).expect("JSON"));
-            assert!(!told.contains("secret"), "{told}");
+            let logged =
+                format!("{record:?} {act:?} {}", serde_json::to_string(&act).expect("JSON"));
+            assert!(!logged.contains("secret"), "{logged}");
         }
         let as_user = async |user: &str, password: &str| {
             let credentials = Credentials::Password { user: name(user), password: name(password) };

@@ -10,15 +10,16 @@ use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
 use super::membership::run_with_start;
 use super::*;
 
-const SOUND: &[u8] = b"a-sound-value-that-is-nowhere-else";
+const INTACT_VALUE: &[u8] = b"a-sound-value-that-is-nowhere-else";
 
 /// Changes only the marked value in a stopped member's data, in etcd's or Quorate's format.
 fn damage(member: &Path) {
     let file = member.join("member/snap/db");
     if file.exists() {
         let mut bytes = std::fs::read(&file).expect("the database");
-        let found: Vec<usize> =
-            (0..bytes.len() - SOUND.len()).filter(|at| bytes[*at..].starts_with(SOUND)).collect();
+        let found: Vec<usize> = (0..bytes.len() - INTACT_VALUE.len())
+            .filter(|at| bytes[*at..].starts_with(INTACT_VALUE))
+            .collect();
         assert!(!found.is_empty(), "the value is in the file");
         found.iter().for_each(|at| bytes[*at] = b'A');
         std::fs::write(&file, bytes).expect("the database");
@@ -35,7 +36,7 @@ fn damage(member: &Path) {
     let mut batch = Batch::housekeeping();
     for (row, value) in rows {
         let mut pair = KeyValue::decode(&value[..]).expect("a row");
-        if pair.value[..] == *SOUND {
+        if pair.value[..] == *INTACT_VALUE {
             pair.value = "damaged".into();
             batch.put(Keyspace::Key, row, pair.encode_to_vec());
         }
@@ -58,11 +59,11 @@ async fn corrupt_member_is_replaced() {
         for n in 0..20 {
             put(&client, &format!("k{n}"), vec![n]).await.expect("a write");
         }
-        put(&client, "marked", SOUND.to_vec()).await.expect("a write");
+        put(&client, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
         let snapshot = settled(&client).await;
         let odd = snapshot.members.iter().find(|member| member.name == "n3").expect("n3").id;
         cluster.stop(2);
-        damage(&cluster.folder().join("n3"));
+        damage(&cluster.dir().join("n3"));
         cluster.restart(2);
         let mut snapshot = look(&client).await;
         for _ in 0..100 {

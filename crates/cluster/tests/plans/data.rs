@@ -44,7 +44,7 @@ async fn concurrent_writes_are_not_lost() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_is_deleted() {
     for server in both() {
-        let folder = tempfile::tempdir().expect("a directory");
+        let dir = tempfile::tempdir().expect("a directory");
         let cluster = start(&server, 1, &[]);
         let client = client(&cluster).await;
         let mut revision = 0;
@@ -58,7 +58,7 @@ async fn a_prefix_is_deleted() {
             n_keys: 700,
         };
         let mut recipe = plan(&*look(&client).await, &act(revision));
-        let file = folder.path().join("deleted.json");
+        let file = dir.path().join("deleted.json");
         if let quorate_cluster::plan::Action::SaveKeys { file: place, .. } =
             &mut recipe.steps[0].action
         {
@@ -123,17 +123,17 @@ async fn a_lease_is_revoked() {
 /// etcdutl accepts the saved snapshot, and an existing file is not overwritten.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_snapshot_is_saved() {
-    let folder = tempfile::tempdir().expect("a directory");
+    let dir = tempfile::tempdir().expect("a directory");
     for (n, server) in all().iter().enumerate() {
         let cluster = start(server, 1, &[]);
         let client = client(&cluster).await;
         put(&client, "k", vec![7; 5000]).await.expect("a write");
-        let file = folder.path().join(format!("{n} it's.db"));
+        let file = dir.path().join(format!("{n} it's.db"));
         let act = Act::SaveSnapshot { file: file.clone(), member: None };
         // Saving a snapshot only reads, so it also runs in read-only mode.
         let confirmed =
             plan(&*look(&client).await, &act).confirm().expect("the plan is not blocked");
-        let (progress, _heard) = mpsc::channel(100);
+        let (progress, _progress_rx) = mpsc::channel(100);
         let (_keep, stop) = watch::channel(false);
         let runner = Runner::new(&client).read_only();
         runner.run(confirmed, progress, stop).await.1.expect("saved");

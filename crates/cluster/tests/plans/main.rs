@@ -17,14 +17,14 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
-use quorate_cluster::plan::{Act, ActRecord, PlanError, Progress, Runner, plan};
+use quorate_cluster::plan::{Act, AuditRecord, PlanError, Progress, Runner, plan};
 use testbed::{Version, reference};
 use tokio::sync::{mpsc, watch};
 
 use cluster::{Cluster, Setup};
 
 /// The snapshot timeout, allowing for a busy host.
-const LOOK: Duration = Duration::from_secs(20);
+const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// quorate-server is in the parent of the test binaries' directory.
 fn quorate() -> PathBuf {
@@ -58,11 +58,11 @@ async fn client(cluster: &Cluster) -> Client {
 /// Waits until every member is healthy, and returns that snapshot.
 async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
     for _ in 0..60 {
-        let snapshot = Collector::look(client.config().clone(), LOOK).await;
-        let is_well = |member: &quorate_cluster::model::MemberSnapshot| {
+        let snapshot = Collector::look(client.config().clone(), SNAPSHOT_TIMEOUT).await;
+        let is_up = |member: &quorate_cluster::model::MemberSnapshot| {
             matches!(member.state, MemberState::Well)
         };
-        if !snapshot.members.is_empty() && snapshot.members.iter().all(is_well) {
+        if !snapshot.members.is_empty() && snapshot.members.iter().all(is_up) {
             return snapshot;
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -71,11 +71,11 @@ async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
 }
 
 async fn look(client: &Client) -> Arc<ClusterSnapshot> {
-    Collector::look(client.config().clone(), LOOK).await
+    Collector::look(client.config().clone(), SNAPSHOT_TIMEOUT).await
 }
 
 /// Plans the action on a fresh snapshot and runs it.
-async fn run(client: &Client, act: &Act) -> (ActRecord, Result<(), PlanError>) {
+async fn run(client: &Client, act: &Act) -> (AuditRecord, Result<(), PlanError>) {
     run_on(client, &*look(client).await, act).await
 }
 
@@ -83,14 +83,14 @@ async fn run_on(
     client: &Client,
     cluster: &ClusterSnapshot,
     act: &Act,
-) -> (ActRecord, Result<(), PlanError>) {
+) -> (AuditRecord, Result<(), PlanError>) {
     let plan = plan(cluster, act);
     let confirmed = plan.clone().confirm().unwrap_or_else(|error| panic!("{error}: {plan:#?}"));
-    let (progress, mut heard) = mpsc::channel(1_000);
+    let (progress, mut progress_rx) = mpsc::channel(1_000);
     let (_keep, stop) = watch::channel(false);
     let result = Runner::new(client).run(confirmed, progress, stop).await;
     let mut begun = 0;
-    while let Ok(progress) = heard.try_recv() {
+    while let Ok(progress) = progress_rx.try_recv() {
         begun += usize::from(matches!(progress, Progress::Begun { .. }));
     }
     if result.1.is_ok() {
@@ -100,7 +100,7 @@ async fn run_on(
     result
 }
 
-async fn done(client: &Client, act: &Act) -> ActRecord {
+async fn done(client: &Client, act: &Act) -> AuditRecord {
     let (record, result) = run(client, act).await;
     if let Err(error) = result {
         panic!("{error}\n{record:#?}");
@@ -111,8 +111,8 @@ async fn done(client: &Client, act: &Act) -> ActRecord {
 /// Runs a command as an operator would after pasting it.
 fn shell(line: &str) -> String {
     let etcdctl = reference(Version::V3_7_4, "etcdctl");
-    let folder = etcdctl.parent().expect("a directory").display().to_string();
-    let path = format!("{folder}:{}", std::env::var("PATH").unwrap_or_default());
+    let dir = etcdctl.parent().expect("a directory").display().to_string();
+    let path = format!("{dir}:{}", std::env::var("PATH").unwrap_or_default());
     let output = Command::new("bash").args(["-c", line]).env("PATH", path).output();
     let output = output.expect("bash runs");
     let (out, err) = (

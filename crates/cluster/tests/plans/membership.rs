@@ -10,7 +10,7 @@ pub async fn run_with_start(
     client: &Client,
     server: &Path,
     act: &Act,
-) -> ActRecord {
+) -> AuditRecord {
     let recipe = plan(&*look(client).await, act);
     let waits = recipe.steps.iter().find(|step| matches!(step.action, Action::WaitForStart { .. }));
     let line = waits.expect("a manual step").command.clone();
@@ -22,17 +22,17 @@ pub async fn run_with_start(
     let (name, initial) = (word("--name="), word("--initial-cluster="));
     let peer = word("--initial-advertise-peer-urls=");
     let confirmed = recipe.clone().confirm().unwrap_or_else(|e| panic!("{e}: {recipe:#?}"));
-    let (progress, mut heard) = mpsc::channel(1_000);
+    let (progress, mut progress_rx) = mpsc::channel(1_000);
     let (_keep, stop) = watch::channel(false);
     let runner = Runner::new(client);
     let running = tokio::spawn(async move { runner.run(confirmed, progress, stop).await });
-    while let Some(progress) = heard.recv().await {
+    while let Some(progress) = progress_rx.recv().await {
         if matches!(progress, Progress::Waits { .. }) {
             cluster.join(server, &name, &peer, &initial);
             break;
         }
     }
-    while heard.recv().await.is_some() {}
+    while progress_rx.recv().await.is_some() {}
     let (record, result) = running.await.expect("the runner ends");
     if let Err(error) = result {
         panic!("{error}\n{record:#?}");

@@ -52,7 +52,7 @@ async fn refused_and_stopped() {
     let snapshot = settled(&client).await;
     let act = Act::Defragment { members: vec![] };
     let confirmed = plan(&snapshot, &act).confirm().expect("the plan is not blocked");
-    let (progress, _heard) = mpsc::channel(100);
+    let (progress, _progress_rx) = mpsc::channel(100);
     let (_keep, stop) = watch::channel(true);
     let (record, result) = Runner::new(&client).run(confirmed, progress.clone(), stop).await;
     assert!(matches!(result, Err(PlanError::Stopped { number: 1, .. })), "{result:?}");
@@ -87,7 +87,7 @@ async fn compaction() {
 
 /// With the quota filled by history, the finding's remedy makes writes work again.
 #[tokio::test(flavor = "multi_thread")]
-async fn out_of_space_and_back() {
+async fn nospace_alarm_is_recovered() {
     for server in thorough(both().to_vec(), all().to_vec()) {
         let cluster = start(&server, 3, &["--quota-backend-bytes=16777216"]);
         let client = client(&cluster).await;

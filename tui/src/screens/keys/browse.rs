@@ -73,7 +73,7 @@ impl Keys {
         let before = self.list.at(&self.list.shown(&rows));
         self.wants_last = action == Action::Last;
         self.is_going_up = matches!(action, Action::Up | Action::PageUp);
-        self.list.act(action, &rows);
+        self.list.handle_action(action, &rows);
         let shown = self.list.shown(&rows);
         let now = self.list.at(&shown);
         let is_gap = |at: &usize| shown[*at].id.starts_with("gap ");
@@ -104,7 +104,7 @@ impl Keys {
         }
         let rows = self.rows(world);
         if self.wants_last {
-            self.list.act(Action::Last, &rows);
+            self.list.handle_action(Action::Last, &rows);
             return true;
         }
         let shown = self.list.shown(&rows);

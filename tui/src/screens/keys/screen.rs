@@ -78,7 +78,7 @@ impl Keys {
         self.selected(world)?.node.key().map(<[u8]>::to_vec)
     }
 
-    fn act_on_tree(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_tree_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         let selected = self.selected(world);
         let folder = selected.and_then(|line| match line.node {
             Node::Folder(folder) => Some((folder.prefix.clone(), folder.is_open)),
@@ -255,7 +255,7 @@ impl Screen for Keys {
         self.load_visible_gaps(world)
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::NextPart | Action::PreviousPart => {
                 self.is_in_space = !self.is_in_space;
@@ -285,10 +285,10 @@ impl Screen for Keys {
             }
             action if self.is_in_space => {
                 let rows = self.space.rows(world);
-                self.space.list.act(action, &rows);
+                self.space.list.handle_action(action, &rows);
                 Vec::new()
             }
-            action => self.act_on_tree(action, world),
+            action => self.handle_tree_action(action, world),
         }
     }
 
@@ -313,7 +313,7 @@ impl Screen for Keys {
     }
 
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
-        self.space.look(world.now)
+        self.space.stop_when_due(world.now)
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {

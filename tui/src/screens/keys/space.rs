@@ -70,7 +70,7 @@ impl Space {
     }
 
     /// Stops counting writes once the time is up.
-    pub fn look(&mut self, now: Timestamp) -> Vec<Request> {
+    pub fn stop_when_due(&mut self, now: Timestamp) -> Vec<Request> {
         match self.watching {
             Some((ticket, since)) if now.duration_since(since).unsigned_abs() >= WATCH_SPAN => {
                 self.counted = Some(now.duration_since(since).unsigned_abs());

@@ -7,7 +7,7 @@ use ratatui::style::Style;
 use quorate_cluster::model::{MemberSnapshot, MemberState, Role, Value};
 
 use super::columns::{Column, STATE_WIDTH};
-use crate::style::{Look, ago, bytes, count, milliseconds, percent};
+use crate::style::{Appearance, ago, bytes, count, milliseconds, percent};
 
 /// The STATE cell: the role of a healthy member, otherwise the problem and its duration.
 pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
@@ -26,7 +26,7 @@ pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
 }
 
 /// The symbol before a member's name.
-pub fn mark(member: &MemberSnapshot, look: &Look) -> (&'static str, Style) {
+pub fn mark(member: &MemberSnapshot, look: &Appearance) -> (&'static str, Style) {
     let (symbols, theme) = (&look.symbols, &look.theme);
     match &member.state {
         MemberState::Well => (symbols.good, theme.good),
@@ -44,7 +44,7 @@ pub fn mark(member: &MemberSnapshot, look: &Look) -> (&'static str, Style) {
 }
 
 /// The text of any cell except the database bar.
-pub fn text(column: Column, member: &MemberSnapshot, look: &Look) -> (String, Style) {
+pub fn text(column: Column, member: &MemberSnapshot, look: &Appearance) -> (String, Style) {
     let theme = &look.theme;
     let is_down = !member.state.is_reached();
     let plain = if is_down { theme.quiet } else { theme.text };
@@ -104,7 +104,7 @@ pub fn number(column: Column, member: &MemberSnapshot) -> Option<f64> {
 }
 
 /// Formats a value as fresh, stale (marked) or unknown.
-pub fn figure<T>(value: &Value<T>, look: &Look, text: impl Fn(&T) -> String) -> String {
+pub fn figure<T>(value: &Value<T>, look: &Appearance, text: impl Fn(&T) -> String) -> String {
     match value {
         Value::Known(known) => text(known),
         Value::Stale { value, .. } => format!("{}{}", look.symbols.stale, text(value)),
@@ -112,7 +112,7 @@ pub fn figure<T>(value: &Value<T>, look: &Look, text: impl Fn(&T) -> String) -> 
     }
 }
 
-fn state_style(member: &MemberSnapshot, look: &Look) -> Style {
+fn state_style(member: &MemberSnapshot, look: &Appearance) -> Style {
     match (&member.state, member.role.known()) {
         (MemberState::Well, Some(Role::Leader)) => look.theme.strong,
         (MemberState::Well, _) => look.theme.text,
@@ -120,7 +120,7 @@ fn state_style(member: &MemberSnapshot, look: &Look) -> Style {
     }
 }
 
-fn lag(lag: &Value<u64>, look: &Look) -> (String, Style) {
+fn lag(lag: &Value<u64>, look: &Appearance) -> (String, Style) {
     match lag.known() {
         Some(entries @ 0..10_000) => (count(*entries), look.theme.text),
         Some(entries @ 10_000..1_000_000) => (format!("{}k", entries / 1000), look.theme.warning),
@@ -130,7 +130,7 @@ fn lag(lag: &Value<u64>, look: &Look) -> (String, Style) {
 }
 
 /// Shows only fresh latencies. A latency from before a member went down is of no use.
-fn latency(value: &Value<Duration>, limit: Duration, look: &Look) -> (String, Style) {
+fn latency(value: &Value<Duration>, limit: Duration, look: &Appearance) -> (String, Style) {
     match value.known() {
         Some(took) if *took > limit => (milliseconds(*took), look.theme.warning),
         Some(took) => (milliseconds(*took), look.theme.text),
@@ -138,7 +138,7 @@ fn latency(value: &Value<Duration>, limit: Duration, look: &Look) -> (String, St
     }
 }
 
-fn alarms(member: &MemberSnapshot, look: &Look) -> (String, Style) {
+fn alarms(member: &MemberSnapshot, look: &Appearance) -> (String, Style) {
     let text = figure(&member.alarms, look, |alarms| match alarms.as_slice() {
         [] => "none".to_owned(),
         raised => raised.iter().map(|alarm| alarm.word()).collect::<Vec<_>>().join(","),
@@ -156,7 +156,7 @@ mod tests {
     /// An unresponsive member's alarm is marked as stale like any other value, and keeps its colour.
     #[test]
     fn an_old_alarm_is_marked() {
-        let look = Look::new(ThemeName::Dark, Colours::Many, true);
+        let look = Appearance::new(ThemeName::Dark, Colours::Many, true);
         let mut member = quorate_cluster::model::samples::healthy().members.remove(0);
         member.alarms = Value::Known(vec![AlarmKind::Nospace]);
         let (now, style) = alarms(&member, &look);

@@ -72,7 +72,7 @@ const BAR_MAX: usize = 24;
 
 impl Column {
     /// Columns in display order.
-    pub const BY_PLACE: [Self; 16] = [
+    pub const DISPLAY_ORDER: [Self; 16] = [
         Column::Name,
         Column::State,
         Column::Id,
@@ -180,7 +180,7 @@ pub fn place(members: &[MemberSnapshot], width: usize) -> Vec<Placed> {
     let mut spare = room - used;
     let mut x = LEFT;
     let mut placed = Vec::with_capacity(chosen.len());
-    for column in Column::BY_PLACE.into_iter().filter(|column| chosen.contains(column)) {
+    for column in Column::DISPLAY_ORDER.into_iter().filter(|column| chosen.contains(column)) {
         let mut width = column.width(members, width);
         if column == Column::Database {
             let more = spare.min(BAR_MAX - width);
@@ -211,6 +211,6 @@ mod tests {
         for column in [Column::Database, Column::Lag, Column::Fsync, Column::RoundTrip] {
             assert!(at(80).contains(&column), "{column:?} is missing at 80 columns");
         }
-        assert_eq!(at(200), Column::BY_PLACE);
+        assert_eq!(at(200), Column::DISPLAY_ORDER);
     }
 }

@@ -9,12 +9,12 @@ use unicode_width::UnicodeWidthStr;
 use quorate_cluster::model::{Finding, Report, Severity};
 
 use crate::app::World;
-use crate::style::{Align, Area, Look, wrap};
+use crate::style::{Align, Appearance, Area, wrap};
 
 const INDENT: usize = 5;
 
 /// The rows needed with every finding expanded.
-pub fn lines_wanted(world: &World, width: usize) -> usize {
+pub fn lines_needed(world: &World, width: usize) -> usize {
     let width = width.saturating_sub(INDENT + 1).max(1);
     let findings = world.report.findings.iter();
     1 + findings.map(|finding| 1 + body(finding, width, &world.look).len()).sum::<usize>().max(1)
@@ -76,7 +76,7 @@ fn expanded(bodies: &[Vec<(String, Style)>], room: usize) -> Vec<bool> {
         .collect()
 }
 
-fn heading(report: &Report, look: &Look, area: &mut Area<'_>) {
+fn heading(report: &Report, look: &Appearance, area: &mut Area<'_>) {
     let n = |severity| report.findings.iter().filter(|f| f.severity == severity).count();
     let mut spans = vec![Span::styled(" FINDINGS", look.theme.quiet)];
     for severity in [Severity::Critical, Severity::Warning, Severity::Info] {
@@ -98,7 +98,7 @@ fn heading(report: &Report, look: &Look, area: &mut Area<'_>) {
 }
 
 /// The symbol of a severity.
-pub fn severity_sign(severity: Severity, look: &Look) -> &'static str {
+pub fn severity_symbol(severity: Severity, look: &Appearance) -> &'static str {
     match severity {
         Severity::Critical => look.symbols.critical,
         Severity::Warning => look.symbols.warning,
@@ -107,7 +107,7 @@ pub fn severity_sign(severity: Severity, look: &Look) -> &'static str {
 }
 
 /// The style of a severity.
-pub fn severity_style(severity: Severity, look: &Look) -> Style {
+pub fn severity_style(severity: Severity, look: &Appearance) -> Style {
     match severity {
         Severity::Critical => look.theme.critical,
         Severity::Warning => look.theme.warning,
@@ -119,14 +119,14 @@ fn title(
     finding: &Finding,
     is_selected: bool,
     is_expanded: bool,
-    look: &Look,
+    look: &Appearance,
     area: &mut Area<'_>,
 ) {
     let severity = finding.severity;
     if is_selected {
         area.cell(1, 1, Align::Left, look.symbols.selected, look.theme.title);
     }
-    area.cell(3, 1, Align::Left, severity_sign(severity, look), severity_style(severity, look));
+    area.cell(3, 1, Align::Left, severity_symbol(severity, look), severity_style(severity, look));
     let width = area.width().saturating_sub(INDENT + 1);
     area.cell(INDENT, width, Align::Left, &finding.title, look.theme.strong);
     let used = finding.title.width() + 2;
@@ -137,7 +137,7 @@ fn title(
     area.skip();
 }
 
-fn body(finding: &Finding, width: usize, look: &Look) -> Vec<(String, Style)> {
+fn body(finding: &Finding, width: usize, look: &Appearance) -> Vec<(String, Style)> {
     let mut lines: Vec<_> =
         wrap(&finding.evidence, width).into_iter().map(|line| (line, look.theme.quiet)).collect();
     let arrow = format!("{} ", look.symbols.advice);

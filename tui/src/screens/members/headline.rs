@@ -11,7 +11,7 @@ use quorate_cluster::model::{ClusterSnapshot, MemberId, Value};
 
 use super::cells::figure;
 use crate::app::World;
-use crate::style::{Align, Area, Look, ago, count, rate};
+use crate::style::{Align, Appearance, Area, ago, count, rate};
 
 /// On shorter terminals, labels and values share one row.
 const HEIGHT_FOR_TWO_LINES: u16 = 26;
@@ -112,7 +112,7 @@ fn backup(world: &World) -> (String, Style) {
     }
 }
 
-fn quorum(cluster: &ClusterSnapshot, look: &Look) -> (String, Style) {
+fn quorum(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
     let Some(quorum) = cluster.quorum.last() else {
         return (look.symbols.unknown.into(), look.theme.text);
     };
@@ -124,7 +124,7 @@ fn quorum(cluster: &ClusterSnapshot, look: &Look) -> (String, Style) {
     }
 }
 
-fn leader(cluster: &ClusterSnapshot, look: &Look) -> (String, Style) {
+fn leader(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
     match &cluster.leader {
         Value::Known(None) => ("none".into(), look.theme.critical),
         Value::Stale { value: None, .. } | Value::Unknown(_) => {
@@ -143,7 +143,7 @@ fn name(cluster: &ClusterSnapshot, id: MemberId) -> String {
 }
 
 /// Puts per second, or revisions per second if metrics are unavailable. The unit says which.
-fn writes(cluster: &ClusterSnapshot, look: &Look) -> String {
+fn writes(cluster: &ClusterSnapshot, look: &Appearance) -> String {
     match (cluster.puts_per_second.known(), cluster.revisions_per_second.known()) {
         (Some(puts), _) => format!("{} puts/s", rate(*puts)),
         (None, Some(revisions)) => format!("{} rev/s", rate(*revisions)),
@@ -151,7 +151,7 @@ fn writes(cluster: &ClusterSnapshot, look: &Look) -> String {
     }
 }
 
-fn alarms(cluster: &ClusterSnapshot, look: &Look) -> (String, Style) {
+fn alarms(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
     match cluster.alarms.last() {
         None => (look.symbols.unknown.into(), look.theme.text),
         Some(alarms) if alarms.is_empty() => {

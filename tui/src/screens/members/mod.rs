@@ -10,6 +10,6 @@ mod strip;
 mod table;
 mod trend;
 
-pub use findings::{severity_sign, severity_style};
+pub use findings::{severity_style, severity_symbol};
 pub use page::draw_plain;
 pub use screen::{Members, member_menu};

@@ -13,7 +13,7 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
     let below = table::draw(screen, world, buffer, below, true);
     let below = strip::draw(world, buffer, below);
     // Findings take priority, and the trend only gets the rows that they leave.
-    let wanted = findings::lines_wanted(world, usize::from(below.width));
+    let wanted = findings::lines_needed(world, usize::from(below.width));
     let has_trend = rect.height >= trend::SCREEN_HEIGHT_MIN
         && usize::from(below.height) >= wanted.min(12) + usize::from(trend::LINES);
     let trend_lines = if has_trend && world.cluster.round > 0 { trend::LINES } else { 0 };

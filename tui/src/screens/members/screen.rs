@@ -27,7 +27,10 @@ pub(super) fn rows(world: &World) -> Vec<Row> {
     let row = |member: &MemberSnapshot| Row {
         id: member.id.to_string(),
         sign: Some(cells::mark(member, &world.look)),
-        cells: Column::BY_PLACE.into_iter().map(|column| cell(column, member, world)).collect(),
+        cells: Column::DISPLAY_ORDER
+            .into_iter()
+            .map(|column| cell(column, member, world))
+            .collect(),
     };
     world.cluster.members.iter().map(row).collect()
 }
@@ -89,7 +92,7 @@ impl Screen for Members {
         Vec::new()
     }
 
-    fn act(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         let n_findings = world.report.findings.len();
         match action {
             Action::NextPart | Action::PreviousPart => {
@@ -103,11 +106,11 @@ impl Screen for Members {
                 return row.map(|id| Request::Go(Place::Member(id))).into_iter().collect();
             }
             action if self.is_in_findings => {
-                self.finding.act(action, n_findings);
+                self.finding.handle_action(action, n_findings);
             }
             action => {
                 let rows = rows(world);
-                if self.list.act(action, &rows) {
+                if self.list.handle_action(action, &rows) {
                     world.member = self.list.row(&rows).and_then(id_of);
                 }
             }
@@ -147,7 +150,7 @@ impl Screen for Members {
         let shown = self.list.shown(&rows);
         Listing {
             title: "members".into(),
-            headings: Column::BY_PLACE.iter().map(|column| column.heading().into()).collect(),
+            headings: Column::DISPLAY_ORDER.iter().map(|column| column.heading().into()).collect(),
             at: Some(self.list.at(&shown)),
             rows: shown.into_iter().cloned().collect(),
         }
@@ -166,7 +169,8 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let answers = member.state.is_reached();
     let silent = || (!answers).then(|| "not responding".to_owned());
     let voter = (!member.is_learner).then(|| "already a voter".to_owned());
-    let heard = (!member.state.is_removable() && !answers).then(|| "not confirmed down".to_owned());
+    let unconfirmed =
+        (!member.state.is_removable() && !answers).then(|| "not confirmed down".to_owned());
     let leads = || is_leader.then(|| "already the leader".to_owned());
     let learner = || member.is_learner.then(|| "a learner cannot lead".to_owned());
     let alarms = world.cluster.alarms.last().into_iter().flatten();
@@ -184,9 +188,9 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
         MenuEntry::new("promote to voter", "y", format!("member-promote {name}"))
             .unless(voter.or_else(silent)),
         MenuEntry::new("replace with a new member", "typed", format!("member-replace {name}"))
-            .unless(heard.clone()),
+            .unless(unconfirmed.clone()),
         MenuEntry::new("remove permanently", "typed", format!("member-remove {name}"))
-            .unless(heard),
+            .unless(unconfirmed),
     ];
     Menu::new(title, entries)
 }

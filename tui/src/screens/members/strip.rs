@@ -10,7 +10,7 @@ use unicode_width::UnicodeWidthStr;
 use super::cells::figure;
 use super::columns::{Column, place};
 use crate::app::World;
-use crate::style::{Area, Look, bytes, milliseconds};
+use crate::style::{Appearance, Area, bytes, milliseconds};
 
 /// Draws the strip unless every column fits, and returns the area below it.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
@@ -61,7 +61,7 @@ pub fn reason(member: &MemberSnapshot) -> Option<String> {
 }
 
 /// Space usage and latencies. Items that do not fit are dropped whole.
-fn second(member: &MemberSnapshot, look: &Look, width: usize) -> Line<'static> {
+fn second(member: &MemberSnapshot, look: &Appearance, width: usize) -> Line<'static> {
     let theme = &look.theme;
     let space = format!(
         "{} in use of {}, quota {}",

@@ -3,13 +3,13 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use quorate_cluster::model::{MemberSnapshot, StrangerEndpoint, StrangerState};
+use quorate_cluster::model::{MemberSnapshot, StrangerState, UnmatchedEndpoint};
 
 use super::cells::{mark, state_word, text};
 use super::columns::{Column, LEFT, Placed, place};
 use super::screen::{Members, rows};
 use crate::app::World;
-use crate::style::{Align, Area, Look, bytes, distinct, percent};
+use crate::style::{Align, Appearance, Area, bytes, distinct, percent};
 use crate::widgets::Drawn;
 
 /// Rows reserved below a long table: a blank row, the findings heading and one finding.
@@ -70,7 +70,7 @@ pub fn draw(
         n_lines += 1;
     }
     for endpoint in world.cluster.strangers.iter().take(room) {
-        stranger(endpoint, look, &mut area);
+        unmatched(endpoint, look, &mut area);
         n_lines += 1;
     }
     if n_lines == 0 {
@@ -84,7 +84,7 @@ pub fn draw(
 fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
     let heading = |placed: &Placed| {
         let x = left + placed.x as u16;
-        let at = Column::BY_PLACE.iter().position(|column| *column == placed.column);
+        let at = Column::DISPLAY_ORDER.iter().position(|column| *column == placed.column);
         (x..x + placed.width as u16, at.unwrap_or(0))
     };
     Drawn {
@@ -95,8 +95,8 @@ fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
 }
 
 /// Draws an endpoint that matches no member.
-fn stranger(stranger: &StrangerEndpoint, look: &Look, area: &mut Area<'_>) {
-    let state = match &stranger.state {
+fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'_>) {
+    let state = match &unmatched.state {
         StrangerState::Silent { reason } => reason.clone(),
         StrangerState::Refused { reason, refusal } => {
             format!("no access: {}: {reason}", refusal.word())
@@ -108,7 +108,7 @@ fn stranger(stranger: &StrangerEndpoint, look: &Look, area: &mut Area<'_>) {
     };
     let width = area.width().saturating_sub(LEFT);
     area.cell(3, 1, Align::Left, look.symbols.critical, look.theme.critical);
-    let text = format!("{}  {state}", stranger.endpoint);
+    let text = format!("{}  {state}", unmatched.endpoint);
     area.cell(LEFT, width, Align::Left, &text, look.theme.text);
     area.skip();
 }
@@ -118,7 +118,7 @@ fn row(
     name: &str,
     is_selected: bool,
     columns: &[Placed],
-    look: &Look,
+    look: &Appearance,
     area: &mut Area<'_>,
 ) {
     if is_selected {
@@ -144,7 +144,7 @@ fn row(
 }
 
 /// Used, free and remaining space as a bar, and the share of the quota as a number.
-fn bar(member: &MemberSnapshot, placed: &Placed, look: &Look, area: &mut Area<'_>) {
+fn bar(member: &MemberSnapshot, placed: &Placed, look: &Appearance, area: &mut Area<'_>) {
     let theme = &look.theme;
     let is_fresh = member.db_size.known().is_some();
     let base = if is_fresh { theme.text } else { theme.quiet };

@@ -9,20 +9,20 @@ use jiff::Timestamp;
 use quorate_cluster::model::Measure;
 
 use crate::app::World;
-use crate::style::{Align, Area, Look, measure_text};
+use crate::style::{Align, Appearance, Area, measure_text};
 
 pub const LINES: u16 = 5;
 /// Shorter terminals keep their rows for the findings.
 pub const SCREEN_HEIGHT_MIN: u16 = 30;
 
 const CHART_LEFT: usize = 12;
-const FIGURES_WIDTH: usize = 28;
+const VALUES_WIDTH: usize = 28;
 
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     let look = &world.look;
     let mut area = Area::new(buffer, rect, &look.symbols);
     area.cell(1, 40, Align::Left, "TREND", look.theme.quiet);
-    let right = area.width().saturating_sub(FIGURES_WIDTH + 1);
+    let right = area.width().saturating_sub(VALUES_WIDTH + 1);
     area.cell(right, 13, Align::Right, "NOW", look.theme.quiet);
     area.cell(right + 15, 13, Align::Right, "MAX", look.theme.quiet);
     area.skip();
@@ -33,13 +33,13 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
 
 fn row(label: &str, measure: Measure, world: &World, area: &mut Area<'_>) {
     let (look, theme) = (&world.look, &world.look.theme);
-    let width = area.width().saturating_sub(CHART_LEFT + FIGURES_WIDTH + 3);
+    let width = area.width().saturating_sub(CHART_LEFT + VALUES_WIDTH + 3);
     let samples = highest_of_all(world, measure, width);
     let highest = samples.iter().flatten().copied().fold(0.0, f64::max);
     area.cell(1, CHART_LEFT - 2, Align::Left, label, theme.text);
     let chart: String = samples.iter().map(|sample| level(*sample, highest, look)).collect();
     area.cell(CHART_LEFT, width, Align::Right, &chart, theme.info);
-    let right = area.width().saturating_sub(FIGURES_WIDTH + 1);
+    let right = area.width().saturating_sub(VALUES_WIDTH + 1);
     let now = world.cluster.members.iter().filter_map(|member| measure.of(member)).reduce(f64::max);
     let unknown = || look.symbols.unknown.to_owned();
     let shown =
@@ -72,7 +72,7 @@ fn highest_of_all(world: &World, measure: Measure, width: usize) -> Vec<Option<f
 }
 
 /// The symbol for one sample: blank if it is unknown, and the lowest level for zero.
-fn level(sample: Option<f64>, highest: f64, look: &Look) -> &'static str {
+fn level(sample: Option<f64>, highest: f64, look: &Appearance) -> &'static str {
     let levels = &look.symbols.levels;
     let Some(value) = sample else { return " " };
     if highest <= 0.0 {
