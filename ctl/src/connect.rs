@@ -117,7 +117,7 @@ pub fn user_password(user: &str, password: &str) -> Outcome<Option<Credentials>>
     } else if let Some((user, password)) = user.split_once(':') {
         (user.to_owned(), password.to_owned())
     } else {
-        (user.to_owned(), crate::password::ask("Password: ")?)
+        (user.to_owned(), crate::password::read_from_user("Password: ")?)
     };
     // With an empty password, etcd's client skips the login and sends anonymous requests.
     if password.is_empty() {

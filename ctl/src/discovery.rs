@@ -72,9 +72,9 @@ pub async fn look_up(domain: &str, name: &str, takes_insecure: bool) -> Outcome<
 /// Returns `host:port` targets in priority order, or Go's error message.
 async fn targets(dns: &Dns, name: &str) -> Result<Vec<String>, String> {
     let found = dns.targets(name).await.map_err(|error| {
-        let asked =
+        let server_suffix =
             first_name_server().map_or_else(String::new, |server| format!(" on {server}:53"));
-        format!("lookup {name}{asked}: {}", reason(&error))
+        format!("lookup {name}{server_suffix}: {}", reason(&error))
     })?;
     Ok(found.into_iter().map(|target| format!("{}:{}", target.host, target.port)).collect())
 }

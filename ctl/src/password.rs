@@ -8,7 +8,7 @@ use std::io;
 
 /// Prints `prompt` and reads a line, without echo if stdin is a terminal. As in etcdctl, Ctrl-C
 /// restores the terminal and exits silently.
-pub fn ask(prompt: &str) -> Outcome<String> {
+pub fn read_from_user(prompt: &str) -> Outcome<String> {
     print_text(prompt);
     let line = match stdin_is_terminal() {
         true => read_hidden().map_err(|error| Failure::new(exit::IO, error.to_string()))?,

@@ -9,7 +9,7 @@ tests:
       - {series: 'up{job="quorate", cluster="prod", instance="a"}', values: 1x60}
       - {series: 'up{job="quorate", cluster="prod", instance="b"}', values: 1x60}
       - {series: 'up{job="quorate", cluster="prod", instance="c"}', values: 1x60}
-      - {series: 'up{job="quorate", cluster="lone", instance="d"}', values: 1x60}
+      - {series: 'up{job="quorate", cluster="single", instance="d"}', values: 1x60}
       - {series: 'etcd_mvcc_db_total_size_in_bytes{job="quorate", cluster="prod", instance="a"}', values: 700x60}
       - {series: 'etcd_server_quota_backend_bytes{job="quorate", cluster="prod", instance="a"}', values: 1000x60}
       - {series: 'node_filesystem_avail_bytes{job="quorate-machines", cluster="prod", instance="a", mountpoint="/var"}', values: 800x60}
@@ -30,7 +30,7 @@ tests:
       - {series: 'up{job="quorate", cluster="prod", instance="a"}', values: 1x30}
       - {series: 'up{job="quorate", cluster="prod", instance="b"}', values: 1x30}
       - {series: 'up{job="quorate", cluster="prod", instance="c"}', values: 0x30}
-      - {series: 'up{job="quorate", cluster="lone", instance="d"}', values: 1x30}
+      - {series: 'up{job="quorate", cluster="single", instance="d"}', values: 1x30}
     alert_rule_test:
       - {eval_time: 4m, alertname: QuorumAtRisk}
       - eval_time: 6m

@@ -44,7 +44,7 @@ groups:
 
   - name: quorate-backup
     rules:
-      # A day and two hours: for daily backups. Shorter where they are taken more often.
+      # 26 hours suits daily backups. Lower the threshold if backups run more often.
       - alert: BackupTooOld
         expr: time() - quorate_backup_last_success_timestamp_seconds > 26 * 3600
         labels: {severity: critical}
@@ -114,7 +114,7 @@ groups:
           summary: Start quorate-backup-agent. No agent answers, so no backup is taken.
           runbook: docs/backup.md#run-on-a-schedule
 
-      # For `--drill-schedule @weekly`. Without drills there is no such figure, and no alert.
+      # Assumes `--drill-schedule @weekly`. Without drills the metric is absent, so the alert never fires.
       - alert: BackupNotProved
         expr: time() - quorate_backup_last_proved_timestamp_seconds > 8 * 86400
         labels: {severity: warning}

@@ -13,11 +13,11 @@ fn the_headless_demo_succeeds_and_cleans_up() {
         .env("TMPDIR", places.path())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&demo.stdout);
+    let printed = String::from_utf8_lossy(&demo.stdout);
     let errors = String::from_utf8_lossy(&demo.stderr);
-    assert!(demo.status.success(), "{said}\n{errors}");
+    assert!(demo.status.success(), "{printed}\n{errors}");
     for step in 1..=5 {
-        assert!(said.contains(&format!("demo: step {step}: ")), "{said}");
+        assert!(printed.contains(&format!("demo: step {step}: ")), "{printed}");
     }
     let left: Vec<_> = std::fs::read_dir(places.path()).unwrap().collect();
     assert!(left.is_empty(), "left behind: {left:?}");

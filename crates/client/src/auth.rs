@@ -81,7 +81,7 @@ impl Session {
     }
 
     /// Whether the request failed for lack of a fresh token, and one can be fetched.
-    pub(crate) fn refresh_helps(&self, error: &ClientError, token: Option<&str>) -> bool {
+    pub(crate) fn should_refresh(&self, error: &ClientError, token: Option<&str>) -> bool {
         matches!(self.credentials, Some(Credentials::Password { .. }))
             && match error.etcd() {
                 Some(EtcdError::InvalidAuthToken | EtcdError::RevisionOfAuthStoreIsOld) => true,
@@ -119,13 +119,13 @@ impl Session {
     /// until the log reaches that index. After a recovery has restarted the log, that can take
     /// days.
     pub(crate) async fn until_stale(&self, client: &Client, token: Option<&str>) {
-        let (Some(made_at), Some(Credentials::Password { user, password })) =
+        let (Some(issued_at), Some(Credentials::Password { user, password })) =
             (token.and_then(issued_at_index), &self.credentials)
         else {
             return std::future::pending().await;
         };
         let is_younger =
-            |token: &str| issued_at_index(token).is_some_and(|length| length < made_at);
+            |token: &str| issued_at_index(token).is_some_and(|length| length < issued_at);
         let mut pause = CHECK_AFTER;
         loop {
             tokio::time::sleep(pause).await;
@@ -153,13 +153,13 @@ fn issued_at_index(token: &str) -> Option<u64> {
 /// Exchanges the password for a token.
 async fn log_in(client: &Client, user: &str, password: &str) -> Result<String> {
     let anonymous = Client { session: Session::new(None).into(), ..client.clone() };
-    let mut answer = anonymous.auth().authenticate(user, password).await;
-    if matches!(&answer, Err(error) if error.etcd() == Some(EtcdError::NotSupportedForLearner)) {
+    let mut response = anonymous.auth().authenticate(user, password).await;
+    if matches!(&response, Err(error) if error.etcd() == Some(EtcdError::NotSupportedForLearner)) {
         // A learner accepts a voter's token but cannot issue one.
         let home = Client { pool: Arc::clone(&client.home), ..anonymous };
-        answer = home.auth().authenticate(user, password).await;
+        response = home.auth().authenticate(user, password).await;
     }
-    Ok(answer?.token)
+    Ok(response?.token)
 }
 
 macro_rules! method {

@@ -155,8 +155,8 @@ impl Client {
             }
             .boxed()
         };
-        let answer = self.run(method.effect, || request.clone(), attempt).await?;
-        Ok(answer.into_inner())
+        let response = self.run(method.effect, || request.clone(), attempt).await?;
+        Ok(response.into_inner())
     }
 
     /// Opens a server stream. Only the opening is retried.
@@ -177,8 +177,8 @@ impl Client {
             }
             .boxed()
         };
-        let answer = self.run(method.effect, || request.clone(), attempt).await?;
-        Ok(answer.into_inner())
+        let response = self.run(method.effect, || request.clone(), attempt).await?;
+        Ok(response.into_inner())
     }
 
     /// Opens a bidirectional stream on the current endpoint. The caller handles retries.
@@ -207,7 +207,7 @@ impl Client {
             () = self.session.until_stale(self, token.as_deref()) => Err(EtcdError::InvalidAuthToken.into()),
         };
         match opened {
-            Ok(answer) => Ok((number, answer.into_inner())),
+            Ok(response) => Ok((number, response.into_inner())),
             Err(status) => {
                 let error = ClientError::from_status(&subchannel.endpoint.text, status);
                 if error.is_unavailable() || error.is_learner_or_leaderless() {
@@ -229,7 +229,7 @@ impl Client {
         let mut round = Rounds::new(self.pool.len());
         // Even a request without a timeout must not retry connecting forever.
         let give_up = deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
-        let mut refused_token = false;
+        let mut rejected_token = false;
         let mut refusals = 0;
         let mut last: Option<ClientError> = None;
         loop {
@@ -244,12 +244,12 @@ impl Client {
             let decorated = self
                 .decorate(request(), token.as_deref(), deadline)
                 .map_err(|status| ClientError::from_status(&subchannel.endpoint.text, status))?;
-            let answer = attempt(self.grpc(subchannel.channel.clone()), decorated);
-            let answer = self.await_response(effect, subchannel, token.as_deref(), answer);
-            let error = match within(deadline, answer).await {
-                Some(Ok(answer)) => {
+            let response = attempt(self.grpc(subchannel.channel.clone()), decorated);
+            let response = self.await_response(effect, subchannel, token.as_deref(), response);
+            let error = match within(deadline, response).await {
+                Some(Ok(response)) => {
                     subchannel.liveness.mark_alive();
-                    return Ok(answer);
+                    return Ok(response);
                 }
                 Some(Err(status)) => ClientError::from_status(&subchannel.endpoint.text, status),
                 None => return Err(self.timed_out(None)),
@@ -257,13 +257,14 @@ impl Client {
             if is_own_timeout(&error, deadline) {
                 return Err(self.timed_out(None));
             }
-            if !refused_token && self.session.refresh_helps(&error, token.as_deref()) {
-                refused_token = true;
+            if !rejected_token && self.session.should_refresh(&error, token.as_deref()) {
+                rejected_token = true;
                 self.session.forget(token.as_deref()).await;
                 continue;
             }
             // A member that rejects a token issued just now cannot validate any token.
-            let rejects_tokens = refused_token && error.etcd() == Some(EtcdError::InvalidAuthToken);
+            let rejects_tokens =
+                rejected_token && error.etcd() == Some(EtcdError::InvalidAuthToken);
             let is_refused = error.is_learner_or_leaderless() || rejects_tokens;
             refusals += usize::from(is_refused);
             let again = error.is_unsent()
@@ -293,18 +294,18 @@ impl Client {
         effect: Effect,
         subchannel: &Subchannel,
         token: Option<&str>,
-        mut answer: Attempt<T>,
+        mut response: Attempt<T>,
     ) -> std::result::Result<T, Status> {
         if effect == Effect::Write {
             return tokio::select! {
-                answer = &mut answer => answer,
-                () = self.session.until_stale(self, token) => answer.await,
+                response = &mut response => response,
+                () = self.session.until_stale(self, token) => response.await,
             };
         }
         tokio::select! {
-            answer = answer => answer,
+            response = response => response,
             () = self.session.until_stale(self, token) => Err(EtcdError::InvalidAuthToken.into()),
-            () = self.until_it_hangs(subchannel) => {
+            () = self.until_unresponsive(subchannel) => {
                 Err(Status::unavailable("the member accepts requests but does not respond"))
             }
         }

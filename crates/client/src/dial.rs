@@ -102,8 +102,8 @@ impl Dialer {
                     obstacle: obstacle::of_io(&error),
                 })?;
             let shown = stream.get_ref().1.peer_certificates().and_then(|shown| shown.first());
-            let ends = shown.and_then(crate::tls::ends_at);
-            Ok((Box::new(stream) as Connection, ends))
+            let expiry = shown.and_then(crate::tls::expiry_of);
+            Ok((Box::new(stream) as Connection, expiry))
         };
         let outcome = tokio::time::timeout(self.timeout, attempt).await;
         outcome.unwrap_or_else(|_| {

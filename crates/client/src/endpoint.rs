@@ -18,7 +18,7 @@ pub struct Endpoint {
 }
 
 /// Turns `http://user:password@host:2379` into `http://host:2379`.
-fn without_login(text: &str) -> String {
+fn without_credentials(text: &str) -> String {
     let (scheme, rest) = text.split_at(text.find("://").map_or(0, |at| at + "://".len()));
     let is_path = scheme.to_ascii_lowercase().starts_with("unix") || text.starts_with("unix");
     match rest.split(['/', '?']).next().and_then(|host| host.rfind('@')) {
@@ -41,7 +41,7 @@ impl Endpoint {
     pub fn parse(text: &str, config: &Config) -> Result<Endpoint> {
         // A pasted URL may contain credentials. etcd's clients ignore them, and they must never
         // appear in messages.
-        let text = without_login(quorate_input::tidy(text).value);
+        let text = without_credentials(quorate_input::tidy(text).value);
         let text = text.as_str();
         let bad = |why: &str| ClientError::Config(format!("invalid endpoint {text:?}: {why}"));
         let (scheme, rest) = match text.split_once("://") {

@@ -90,19 +90,19 @@ impl HttpEndpoint {
             // The server may have closed the kept connection, which is detected only on use.
             if let Some(mut kept) = open.take()
                 && kept.sender.ready().await.is_ok()
-                && let Ok(answer) = self.exchange(&mut kept, path).await
+                && let Ok(response) = self.exchange(&mut kept, path).await
             {
                 *open = Some(kept);
-                return Ok(answer);
+                return Ok(response);
             }
             let mut fresh = self.connect().await?;
-            let answer = self.exchange(&mut fresh, path).await;
-            let answer = answer.map_err(|cause| self.failed(path, cause.to_string(), false))?;
+            let response = self.exchange(&mut fresh, path).await;
+            let response = response.map_err(|cause| self.failed(path, cause.to_string(), false))?;
             *open = Some(fresh);
-            Ok(answer)
+            Ok(response)
         };
         match tokio::time::timeout(timeout, fetch).await {
-            Ok(answer) => answer,
+            Ok(response) => response,
             Err(_) => Err(self.failed(path, format!("no response within {timeout:?}"), true)),
         }
     }
@@ -144,12 +144,12 @@ impl HttpEndpoint {
             .header(HOST, self.endpoint.authority())
             .header(ACCEPT_ENCODING, "gzip")
             .body(Empty::<Bytes>::new())?;
-        let answer = open.sender.send_request(request).await?;
-        let status = answer.status().as_u16();
-        let header = |name| answer.headers().get(name).and_then(|value| value.to_str().ok());
+        let response = open.sender.send_request(request).await?;
+        let status = response.status().as_u16();
+        let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
         let (date, is_packed) =
             (header(DATE).map(str::to_owned), header(CONTENT_ENCODING) == Some("gzip"));
-        let body = Limited::new(answer.into_body(), BODY_LIMIT_BYTES).collect().await?.to_bytes();
+        let body = Limited::new(response.into_body(), BODY_LIMIT_BYTES).collect().await?.to_bytes();
         let body = if is_packed { unpack(&body)? } else { body };
         Ok(HttpAnswer { status, body, date, certificate_ends: open.certificate_ends })
     }

@@ -48,7 +48,7 @@ impl KvClient {
     /// Runs a transaction. A read-only one is retried like a read.
     pub async fn txn(&self, request: pb::TxnRequest) -> Result<pb::TxnResponse> {
         let path = "/etcdserverpb.KV/Txn";
-        let method = if only_reads(&request) { Method::read(path) } else { Method::write(path) };
+        let method = if is_read_only(&request) { Method::read(path) } else { Method::write(path) };
         self.0.unary(method, request).await
     }
 
@@ -59,11 +59,11 @@ impl KvClient {
 }
 
 /// True if no branch writes, nested transactions included.
-fn only_reads(txn: &pb::TxnRequest) -> bool {
+fn is_read_only(txn: &pb::TxnRequest) -> bool {
     use pb::request_op::Request;
     txn.success.iter().chain(&txn.failure).all(|op| match &op.request {
         Some(Request::RequestRange(_)) | None => true,
-        Some(Request::RequestTxn(nested)) => only_reads(nested),
+        Some(Request::RequestTxn(nested)) => is_read_only(nested),
         Some(Request::RequestPut(_) | Request::RequestDeleteRange(_)) => false,
     })
 }

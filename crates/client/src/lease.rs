@@ -19,7 +19,7 @@ const REQUEST_QUEUE: usize = 4;
 const RECONNECT_PAUSE: Duration = Duration::from_millis(500);
 
 /// A stream counts as broken if a keep-alive gets no response within this time.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Client for the Lease service.
 #[derive(Clone)]
@@ -66,12 +66,12 @@ impl LeaseClient {
         let mut keeper = self.keep_alive(id);
         loop {
             match keeper.renew().await {
-                Ok(answer) if answer.ttl <= 0 => {
+                Ok(response) if response.ttl <= 0 => {
                     let status = Box::new(EtcdError::LeaseNotFound.into());
                     let endpoint = self.0.current_endpoint();
                     return Err(ClientError::Server { endpoint, status, unsent: false });
                 }
-                Ok(answer) => return Ok(answer),
+                Ok(response) => return Ok(response),
                 Err(error) if error.is_retryable() => {
                     keeper.stream = None;
                     tokio::time::sleep(RECONNECT_PAUSE).await;
@@ -120,12 +120,12 @@ impl KeepAlive {
                 None => self.renew().await,
             };
             match renewed {
-                Ok(answer) if answer.ttl <= 0 => return Ok(None),
-                Ok(answer) => {
-                    let ttl = Duration::from_secs(answer.ttl.unsigned_abs());
+                Ok(response) if response.ttl <= 0 => return Ok(None),
+                Ok(response) => {
+                    let ttl = Duration::from_secs(response.ttl.unsigned_abs());
                     self.due = Instant::now() + ttl / 3;
                     self.expires = Some(Instant::now() + ttl);
-                    return Ok(Some(answer));
+                    return Ok(Some(response));
                 }
                 Err(error) if error.is_retryable() || error.code() == tonic::Code::Cancelled => {
                     self.stream = None;
@@ -161,8 +161,8 @@ impl KeepAlive {
         let Some((_, stream)) = &mut self.stream else {
             return Err(broken(tonic::Status::unavailable("stream is closed"), &self.client));
         };
-        match tokio::time::timeout(ANSWER_TIMEOUT, stream.message()).await {
-            Ok(Ok(Some(answer))) => Ok(answer),
+        match tokio::time::timeout(RESPONSE_TIMEOUT, stream.message()).await {
+            Ok(Ok(Some(response))) => Ok(response),
             Ok(Ok(None)) => Err(broken(
                 tonic::Status::unavailable("the server closed the stream"),
                 &self.client,

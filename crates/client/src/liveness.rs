@@ -14,7 +14,7 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic_prost::ProstCodec;
 
 /// How long a response proves that a member is alive.
-const FRESH_FOR: Duration = Duration::from_secs(5);
+const CACHE_TTL: Duration = Duration::from_secs(5);
 
 /// A read that takes longer than this triggers a liveness probe.
 const CHECK_AFTER: Duration = Duration::from_secs(1);
@@ -49,7 +49,7 @@ impl Liveness {
 
     fn fresh(&self) -> Option<LastSeen> {
         let seen = *self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        seen.filter(|seen| seen.at.elapsed() < FRESH_FOR)
+        seen.filter(|seen| seen.at.elapsed() < CACHE_TTL)
     }
 }
 
@@ -82,7 +82,7 @@ impl Client {
     }
 
     /// Resolves if the member hangs, but not if it is merely slow.
-    pub(crate) async fn until_it_hangs(&self, subchannel: &Subchannel) {
+    pub(crate) async fn until_unresponsive(&self, subchannel: &Subchannel) {
         if self.pool.len() == 1 {
             std::future::pending::<()>().await;
         }
@@ -100,13 +100,13 @@ impl Client {
             .timeout
             .map_or(self.config.dial_timeout, |timeout| self.config.dial_timeout.min(timeout / 3));
         let mut grpc = self.grpc(subchannel.channel.clone());
-        let ask = async {
+        let request = async {
             grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
             let path = PathAndQuery::from_static("/etcdserverpb.Maintenance/Status");
             let codec = ProstCodec::<pb::StatusRequest, pb::StatusResponse>::default();
             grpc.unary(tonic::Request::new(pb::StatusRequest {}), path, codec).await
         };
-        match tokio::time::timeout(limit, ask).await {
+        match tokio::time::timeout(limit, request).await {
             Ok(Ok(status)) if status.get_ref().is_learner => {
                 subchannel.liveness.mark_learner();
                 Probe::Learner

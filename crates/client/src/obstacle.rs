@@ -125,7 +125,7 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
         // With TLS 1.3, a client certificate is rejected after the handshake. Send nothing, so that
         // the alert is not lost.
         Ok(connection) if parsed.secure => {
-            if let Some(obstacle) = refusal(connection, limit).await {
+            if let Some(obstacle) = read_rejection(connection, limit).await {
                 return Some(match obstacle {
                     Obstacle::OurCertificateRefused => {
                         client_certificate_failure(config.tls.as_ref())
@@ -146,8 +146,8 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
 /// Determines whether the client certificate was rejected because it expired.
 fn client_certificate_failure(tls: Option<&Tls>) -> Obstacle {
     let path = tls.and_then(|tls| tls.cert.as_deref());
-    match path.and_then(crate::tls::ends) {
-        Some(ends) if ends < unix_now() => Obstacle::OurCertificateExpired,
+    match path.and_then(crate::tls::expiry) {
+        Some(expiry) if expiry < unix_now() => Obstacle::OurCertificateExpired,
         _ => Obstacle::OurCertificateRefused,
     }
 }
@@ -158,8 +158,8 @@ fn unix_now() -> i64 {
 }
 
 /// Waits for a TLS alert from the server, without sending anything.
-async fn refusal(mut connection: Connection, limit: Duration) -> Option<Obstacle> {
-    let first = tokio::time::timeout(limit.min(REFUSAL_WAIT), connection.read_u8()).await;
+async fn read_rejection(mut connection: Connection, limit: Duration) -> Option<Obstacle> {
+    let first = tokio::time::timeout(limit.min(REJECTION_WAIT), connection.read_u8()).await;
     match first {
         Ok(Err(error)) => tls_error(&error).map(of_tls),
         Ok(Ok(_)) | Err(_) => None,
@@ -167,7 +167,7 @@ async fn refusal(mut connection: Connection, limit: Duration) -> Option<Obstacle
 }
 
 /// How long a server may take to reject a client certificate.
-const REFUSAL_WAIT: Duration = Duration::from_millis(300);
+const REJECTION_WAIT: Duration = Duration::from_millis(300);
 
 async fn speaks_tls(endpoint: &Endpoint, config: &Config) -> bool {
     let secure = Endpoint { secure: true, ..endpoint.clone() };

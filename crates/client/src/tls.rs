@@ -15,36 +15,36 @@ use std::time::SystemTime;
 pub(crate) struct Reloader {
     files: Tls,
     alpn: Vec<u8>,
-    made: Mutex<Made>,
+    loaded: Mutex<Loaded>,
 }
 
-struct Made {
+struct Loaded {
     config: Arc<ClientConfig>,
-    times: [Option<SystemTime>; 3],
+    mtimes: [Option<SystemTime>; 3],
 }
 
 impl Reloader {
     pub(crate) fn new(files: Tls, alpn: &[u8]) -> Result<Reloader> {
-        let made = Made { times: times(&files), config: client_config(&files, alpn)? };
-        Ok(Reloader { files, alpn: alpn.to_vec(), made: Mutex::new(made) })
+        let loaded = Loaded { mtimes: mtimes(&files), config: client_config(&files, alpn)? };
+        Ok(Reloader { files, alpn: alpn.to_vec(), loaded: Mutex::new(loaded) })
     }
 
     /// Reloads if the files changed. Invalid files may be half-written, so they leave the last good
     /// configuration in place.
     pub(crate) fn current(&self) -> Arc<ClientConfig> {
-        let times = times(&self.files);
-        let mut made = self.made.lock().unwrap_or_else(PoisonError::into_inner);
-        if made.times != times
+        let mtimes = mtimes(&self.files);
+        let mut loaded = self.loaded.lock().unwrap_or_else(PoisonError::into_inner);
+        if loaded.mtimes != mtimes
             && let Ok(config) = client_config(&self.files, &self.alpn)
         {
-            *made = Made { config, times };
+            *loaded = Loaded { config, mtimes };
         }
-        Arc::clone(&made.config)
+        Arc::clone(&loaded.config)
     }
 }
 
 /// The files' modification times.
-fn times(files: &Tls) -> [Option<SystemTime>; 3] {
+fn mtimes(files: &Tls) -> [Option<SystemTime>; 3] {
     [&files.ca, &files.cert, &files.key]
         .map(|path| path.as_ref().and_then(|path| std::fs::metadata(path).ok()?.modified().ok()))
 }
@@ -98,12 +98,12 @@ fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>> {
 }
 
 /// Expiry of the first certificate in a PEM file, in Unix seconds.
-pub(crate) fn ends(path: &Path) -> Option<i64> {
-    certificates(path).ok()?.first().and_then(|certificate| ends_at(certificate))
+pub(crate) fn expiry(path: &Path) -> Option<i64> {
+    certificates(path).ok()?.first().and_then(|certificate| expiry_of(certificate))
 }
 
 /// Expiry of a certificate, in Unix seconds.
-pub(crate) fn ends_at(certificate: &CertificateDer<'_>) -> Option<i64> {
+pub(crate) fn expiry_of(certificate: &CertificateDer<'_>) -> Option<i64> {
     CertificateInfo::read(certificate).ok().map(|facts| facts.not_after)
 }
 

@@ -70,7 +70,7 @@ impl WatchClient {
 
 struct Link {
     requests: mpsc::Sender<pb::WatchRequest>,
-    answers: Streaming<pb::WatchResponse>,
+    responses: Streaming<pb::WatchResponse>,
     endpoint_number: usize,
     endpoint: String,
 }
@@ -122,7 +122,7 @@ impl Watcher {
                 continue;
             }
             let Some(link) = &mut self.link else { continue };
-            let error = match link.answers.message().await {
+            let error = match link.responses.message().await {
                 Ok(Some(message)) => match self.take(message) {
                     Ok(Some(message)) => return Some(Ok(message)),
                     Ok(None) => continue,
@@ -190,10 +190,10 @@ impl Watcher {
         // Queue this before opening the stream: servers send response headers only after the first
         // request.
         let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
-        let (endpoint_number, answers) =
+        let (endpoint_number, responses) =
             self.client.bidi_stream(WATCH, ReceiverStream::new(receiver)).await?;
         let endpoint = self.client.current_endpoint();
-        self.link = Some(Link { requests, answers, endpoint_number, endpoint });
+        self.link = Some(Link { requests, responses, endpoint_number, endpoint });
         Ok(())
     }
 

@@ -18,7 +18,7 @@ pub struct Candidate {
     key: Bytes,
     create_revision: i64,
     keeper: JoinHandle<()>,
-    kept: watch::Receiver<()>,
+    alive: watch::Receiver<()>,
 }
 
 impl Candidate {
@@ -33,7 +33,7 @@ impl Candidate {
         let client = session.client.clone();
         let lease = client.lease().grant(ttl, 0).await?.id;
         let mut renewals = client.lease().keep_alive(lease);
-        let (keeps, kept) = watch::channel(());
+        let (keeps, alive) = watch::channel(());
         let keeper = tokio::spawn(async move {
             while let Ok(Some(_)) = renewals.next().await {}
             drop(keeps);
@@ -42,7 +42,7 @@ impl Candidate {
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let response = client.kv().put(put).await?;
         let create_revision = response.header.unwrap_or_default().revision;
-        Ok(Candidate { client, lease, key, create_revision, keeper, kept })
+        Ok(Candidate { client, lease, key, create_revision, keeper, alive })
     }
 
     /// Waits until this candidate wins. On a signal or an error it deletes its key, which would
@@ -75,9 +75,9 @@ impl Candidate {
 
     /// Resolves when the lease has or may have expired, so the key no longer protects anything.
     pub async fn lost(&self) {
-        let mut kept = self.kept.clone();
+        let mut alive = self.alive.clone();
         // Nothing is ever sent: the channel closes when the keep-alive task exits.
-        let _ = kept.changed().await;
+        let _ = alive.changed().await;
     }
 
     /// Deletes the key and revokes the lease.

@@ -119,7 +119,7 @@ async fn perf(common: &Common, prefix: &str, session: &Session) -> Outcome {
 
 /// The measurements of `perf` and the throughput that it requires.
 struct Verdict {
-    wanted: f64,
+    min_throughput: f64,
     throughput: f64,
     slowest: f64,
     deviation: f64,
@@ -129,7 +129,7 @@ struct Verdict {
 impl Verdict {
     fn of(stats: &Stats, rate: u64) -> Verdict {
         Verdict {
-            wanted: rate as f64 * THROUGHPUT_MIN,
+            min_throughput: rate as f64 * THROUGHPUT_MIN,
             throughput: stats.times.len() as f64 / stats.total.as_secs_f64(),
             slowest: stats.times.iter().copied().fold(0.0, f64::max),
             deviation: deviation(&stats.times),
@@ -138,7 +138,7 @@ impl Verdict {
     }
 
     fn is_fast(&self) -> bool {
-        self.throughput > self.wanted
+        self.throughput > self.min_throughput
     }
 
     fn is_good(&self) -> bool {
@@ -231,8 +231,8 @@ async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome
 async fn resident_bytes(session: &Session) -> Outcome<f64> {
     let endpoint = session.endpoints().into_iter().next().unwrap_or_default();
     let limit = session.flags.command_timeout();
-    let answer = http_get(session.client.config(), &endpoint, "/metrics", limit).await?;
-    let text = answer.text();
+    let response = http_get(session.client.config(), &endpoint, "/metrics", limit).await?;
+    let text = response.text();
     let line = text.lines().find(|line| line.starts_with("process_resident_memory_bytes"));
     let value = line.and_then(|line| line.split(' ').nth(1)).and_then(|value| value.parse().ok());
     let missing = || "could not find process_resident_memory_bytes in the metrics";
@@ -275,8 +275,8 @@ async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
         range_end: prefix_end(prefix.as_bytes()),
         prev_kv: false,
     };
-    let answer = session.client.with_timeout(None).kv().delete(request).await?;
-    let revision = answer.header.unwrap_or_default().revision;
+    let response = session.client.with_timeout(None).kv().delete(request).await?;
+    let revision = response.header.unwrap_or_default().revision;
     let report = |line: String| {
         if !session.printer.is_structured() {
             print_line(line);

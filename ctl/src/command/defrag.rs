@@ -33,7 +33,7 @@ impl Args {
 
 /// Continues with the next member after a failure, which is reported in the exit code.
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    if args.guard.is_wanted() {
+    if args.guard.is_enabled() {
         return guarded(&args, session).await;
     }
     let mut outcome = Ok(());

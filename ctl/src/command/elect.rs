@@ -61,15 +61,15 @@ async fn campaign(name: &[u8], proposal: OsString, session: &Session) -> Outcome
 async fn observe(name: &[u8], session: &Session) -> Outcome {
     let client = &session.client;
     loop {
-        let answer = client.kv().range(winner(name)).await?;
-        let revision = answer.header.unwrap_or_default().revision;
-        let Some(leader) = answer.kvs.into_iter().next() else {
+        let reply = client.kv().range(winner(name)).await?;
+        let revision = reply.header.unwrap_or_default().revision;
+        let Some(leader) = reply.kvs.into_iter().next() else {
             wait_for_leader(name, revision + 1, session).await?;
             continue;
         };
         let key = leader.key.clone();
         let first =
-            pb::RangeResponse { header: answer.header, kvs: vec![leader], ..Default::default() };
+            pb::RangeResponse { header: reply.header, kvs: vec![leader], ..Default::default() };
         session.printer.print(&Output::Get { response: first, value_only: false })?;
         print_changes(key, revision + 1, session).await?;
     }

@@ -118,8 +118,8 @@ async fn query_health(endpoint: &str, client: &Client) -> Outcome {
         Err(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {}
         Err(error) => return Err(error.into()),
     }
-    let Ok(answer) = client.maintenance().alarm_list().await else { return Ok(()) };
-    if answer.alarms.is_empty() {
+    let Ok(reply) = client.maintenance().alarm_list().await else { return Ok(()) };
+    if reply.alarms.is_empty() {
         return Ok(());
     }
     let name = |kind: i32| match AlarmType::try_from(kind) {
@@ -127,7 +127,7 @@ async fn query_health(endpoint: &str, client: &Client) -> Outcome {
         Ok(AlarmType::Corrupt) => "CORRUPT ",
         _ => "UNKNOWN ",
     };
-    let names: String = answer.alarms.iter().map(|alarm| name(alarm.alarm)).collect();
+    let names: String = reply.alarms.iter().map(|alarm| name(alarm.alarm)).collect();
     Err(Failure::new(exit::ERROR, format!("Active Alarm(s): {names}")))
 }
 
@@ -159,8 +159,8 @@ async fn hash_kv(endpoints: &[String], revision: i64, session: &Session) -> Outc
     let mut list = Vec::new();
     let mut outcome = Ok(());
     for endpoint in endpoints {
-        let answer = async { session.client.at(endpoint)?.maintenance().hash_kv(revision).await };
-        match answer.await {
+        let reply = async { session.client.at(endpoint)?.maintenance().hash_kv(revision).await };
+        match reply.await {
             Ok(response) => list.push(EndpointHash { endpoint: endpoint.clone(), response }),
             Err(error) => {
                 let text = error_text(&error);

@@ -45,7 +45,7 @@ impl Guard {
     }
 
     /// Whether either flag was given.
-    pub fn is_wanted(self) -> bool {
+    pub fn is_enabled(self) -> bool {
         self.dry_run || self.guarded
     }
 }

@@ -59,9 +59,9 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Revoke { id } => revoke(&id, session).await,
         Action::Timetolive { id, keys } => time_to_live(&id, keys, session).await,
         Action::List { .. } => {
-            let answer = session.client.lease().list().await;
-            let answer = answer.map_err(bad_connection)?;
-            session.printer.print(&Output::LeaseList(answer))
+            let reply = session.client.lease().list().await;
+            let reply = reply.map_err(bad_connection)?;
+            session.printer.print(&Output::LeaseList(reply))
         }
         Action::KeepAlive { id, once } => keep_alive(&id, once, session).await,
     }
@@ -97,8 +97,8 @@ async fn revoke(id: &[OsString], session: &Session) -> Outcome {
 
 async fn time_to_live(id: &[OsString], keys: bool, session: &Session) -> Outcome {
     let id = only_id(id, "lease timetolive command needs lease ID as argument")?;
-    let answer = session.client.lease().time_to_live(id, keys).await;
-    let response = answer.map_err(bad_connection)?;
+    let reply = session.client.lease().time_to_live(id, keys).await;
+    let response = reply.map_err(bad_connection)?;
     session.printer.print(&Output::LeaseTimeToLive { keys, response })
 }
 

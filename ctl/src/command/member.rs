@@ -78,7 +78,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
         Action::Remove { id, guard } => {
             let id = only_id(&id)?;
-            if guard.is_wanted() {
+            if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_remove(cluster, MemberId(id));
                 return guarded(guard, session, &[], plan).await;
             }
@@ -93,7 +93,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         }
         Action::Promote { id, guard } => {
             let id = only_id(&id)?;
-            if guard.is_wanted() {
+            if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_promote(cluster, MemberId(id));
                 return guarded(guard, session, &[], plan).await;
             }
@@ -163,7 +163,7 @@ async fn add(
         }
     };
     let urls = split_urls(peer_urls)?;
-    if guard.is_wanted() {
+    if guard.is_enabled() {
         let plan = |cluster: &_| plan::member_add(cluster, &name, urls, learner);
         return guarded(guard, session, &[&name, peer_urls], plan).await;
     }
@@ -201,8 +201,7 @@ async fn guarded(
 ) -> Outcome {
     let Some(confirmed) = guard.confirm(session, plan).await? else { return Ok(()) };
     let mut made = Vec::new();
-    let run =
-        confirmed.run(&session.client, |step, answer| made.push((step.action.clone(), answer)));
+    let run = confirmed.run(&session.client, |step, reply| made.push((step.action.clone(), reply)));
     run.await.map_err(guard::failure)?;
     for step in made {
         match step {

@@ -25,7 +25,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         return Err(Failure::bad_args("move-leader command needs 1 argument"));
     };
     let to = crate::go::parse_uint(&text(target), 16).map_err(Failure::bad_args)?;
-    if args.guard.is_wanted() {
+    if args.guard.is_enabled() {
         return guarded(args.guard, to, session).await;
     }
     for endpoint in session.endpoints() {
@@ -50,10 +50,10 @@ async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
         plan::move_leader(cluster, MemberId(to))
     };
     let Some(confirmed) = guard.confirm(session, plan).await? else { return Ok(()) };
-    let mut answer = None;
-    let run = confirmed.run(&session.client, |_, made| answer = Some(made));
+    let mut reply = None;
+    let run = confirmed.run(&session.client, |_, made| reply = Some(made));
     run.await.map_err(guard::failure)?;
-    match answer {
+    match reply {
         Some(Made::LeaderMoved(response)) => {
             session.printer.print(&Output::MoveLeader { from, to, response })
         }

@@ -128,8 +128,8 @@ mod tests {
     /// Both formats yield the same pairs, and a truncated file is an error.
     #[test]
     fn both_kinds_of_files_are_read() {
-        let folder = tempfile::tempdir().unwrap();
-        let path = folder.path().join("deleted.json");
+        let dir = tempfile::tempdir().unwrap();
+        let path = dir.path().join("deleted.json");
         let of = |text: &str| {
             std::fs::write(&path, text).unwrap();
             read(&path).map_err(|failure| failure.text)
@@ -137,8 +137,8 @@ mod tests {
         let expected = Ok(vec![(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), Vec::new())]);
         let lines = "{\"key\":\"YQ==\",\"value\":\"MQ==\",\"lease\":0}\r\n{\"key\":\"Yg==\",\"value\":\"\"}\r\n";
         assert_eq!(of(lines), expected);
-        let answer = "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\",\"value\":\"MQ==\"},{\"key\":\"Yg==\"}],\"count\":2}\n";
-        assert_eq!(of(answer), expected);
+        let response = "{\"header\":{},\"kvs\":[{\"key\":\"YQ==\",\"value\":\"MQ==\"},{\"key\":\"Yg==\"}],\"count\":2}\n";
+        assert_eq!(of(response), expected);
         assert!(of(&lines[..50]).unwrap_err().contains("deleted.json"));
         assert!(of("").unwrap_err().contains("no keys"));
     }

@@ -160,8 +160,8 @@ impl Part {
             interrupted(format!("could not rename {from} to {to} ({})", io_text(&error)))
         })?;
         self.is_kept.set(true);
-        let folder = target.parent().unwrap_or(Path::new("."));
-        quorate_files::sync_folder(folder).map_err(|error| self.failed("sync directory of", &error))
+        let dir = target.parent().unwrap_or(Path::new("."));
+        quorate_files::sync_folder(dir).map_err(|error| self.failed("sync directory of", &error))
     }
 }
 

@@ -232,13 +232,13 @@ struct Opened {
 impl Opened {
     fn open(path: &Path, files: &OfflineContext) -> Outcome<Opened> {
         if path.is_dir() {
-            let folder = tempfile::Builder::new().prefix("quorate-export-").tempdir();
-            let folder = folder.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
-            let state = folder.path().join("state.db");
+            let dir = tempfile::Builder::new().prefix("quorate-export-").tempdir();
+            let dir = dir.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
+            let state = dir.path().join("state.db");
             let stopped = StoppedMember::new(path, None, files.lock_timeout);
             export(&stopped, TailPolicy::CommittedOnly, &state)?;
             let opened = Opened::open_file(&state, files.lock_timeout)?;
-            return Ok(Opened { _export: Some(folder), ..opened });
+            return Ok(Opened { _export: Some(dir), ..opened });
         }
         Opened::open_file(path, files.lock_timeout)
     }

@@ -168,11 +168,12 @@ fn new_password(name: &str, interactive: bool) -> Outcome<String> {
         }
         return Ok(password);
     }
-    let first = password::ask(&format!("Password of {name}: "))?;
+    let first = password::read_from_user(&format!("Password of {name}: "))?;
     if first.is_empty() {
         return Err(Failure::bad_args("empty password"));
     }
-    let second = password::ask(&format!("Type password of {name} again for confirmation: "))?;
+    let second =
+        password::read_from_user(&format!("Type password of {name} again for confirmation: "))?;
     if first != second {
         return Err(Failure::bad_args("given passwords are different"));
     }

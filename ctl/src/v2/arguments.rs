@@ -90,7 +90,7 @@ pub fn read(
             }
             continue;
         }
-        match Named::find(flags, &text) {
+        match MatchedFlag::find(flags, &text) {
             Ok(named) => {
                 let next = |_: &Flag| rest.next().map(|word| word.to_string_lossy().into_owned());
                 let value = named.value(next)?;
@@ -107,14 +107,14 @@ pub fn read(
 }
 
 /// A flag, the alias that was used for it, and the value after `=`.
-struct Named {
+struct MatchedFlag {
     flag: &'static Flag,
     name: String,
     value: Option<String>,
 }
 
-impl Named {
-    fn find(flags: &'static [Flag], word: &str) -> Result<Named, String> {
+impl MatchedFlag {
+    fn find(flags: &'static [Flag], word: &str) -> Result<MatchedFlag, String> {
         let bare = word.strip_prefix("--").or_else(|| word.strip_prefix('-')).unwrap_or(word);
         if bare.is_empty() || bare.starts_with(['-', '=']) {
             return Err(format!("bad flag syntax: {word}"));
@@ -126,7 +126,7 @@ impl Named {
         let help: &'static Flag = &HELP;
         let flag = flags.iter().chain([help]).find(|flag| flag.is(name));
         let flag = flag.ok_or_else(|| format!("flag provided but not defined: -{name}"))?;
-        Ok(Named { flag, name: name.to_owned(), value })
+        Ok(MatchedFlag { flag, name: name.to_owned(), value })
     }
 
     /// Validates and returns the flag's value, which may be the next argument.

@@ -283,14 +283,14 @@ impl HttpResponse {
     /// Like [`HttpResponse::expect`], but the error carries the server's message.
     pub fn accept(self, statuses: &[StatusCode]) -> Result<HttpResponse, RequestError> {
         #[derive(Deserialize)]
-        struct Refusal {
+        struct ErrorBody {
             message: String,
         }
         if statuses.contains(&self.status) || self.is_without_v2() {
             return self.expect(statuses);
         }
         Err(self
-            .json::<Refusal>()
+            .json::<ErrorBody>()
             .map_or_else(|error| error, |no| RequestError::Refused(no.message)))
     }
 

@@ -178,14 +178,14 @@ const ROLE: &[Command] = &[
         name: "grant",
         about: "grants a role access to a path",
         arguments: "<role>",
-        flags: RIGHTS,
+        flags: PERMISSION_FLAGS,
         action: Action::RoleGrant,
     },
     Command {
         name: "revoke",
         about: "revokes a role's access to a path",
         arguments: "<role>",
-        flags: RIGHTS,
+        flags: PERMISSION_FLAGS,
         action: Action::RoleRevoke,
     },
 ];
@@ -201,7 +201,7 @@ const QUORUM: Flag = switch(&["quorum", "q"], "require a quorum for the read");
 const AFTER_INDEX: Flag = number(&["after-index"], "start watching after this index");
 const ROLES: Flag =
     Flag { names: &["roles"], kind: FlagType::Texts, about: "roles, comma-separated" };
-const RIGHTS: &[Flag] = &[
+const PERMISSION_FLAGS: &[Flag] = &[
     text(&["path"], "", "key path; a trailing * matches any suffix"),
     switch(&["read"], "read access"),
     switch(&["write"], "write access"),

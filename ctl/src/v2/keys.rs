@@ -93,8 +93,8 @@ pub async fn put(
     query.extend(condition(write.previous_value, write.previous_index));
     let body = Some(Body::Form(form(write.value, write.ttl)));
     let request = HttpRequest { query: query.join("&"), body, ..key_request(Method::PUT, key) };
-    let answer = client.call(&request).await;
-    response(if write.presence == Presence::Absent { answer.map_err(last)? } else { answer? })
+    let reply = client.call(&request).await;
+    response(if write.presence == Presence::Absent { reply.map_err(last)? } else { reply? })
 }
 
 /// Creates a numbered key in a directory.
@@ -152,12 +152,12 @@ impl Watcher {
                 format!("recursive={}&wait=true&waitIndex={}", self.is_recursive, self.from);
             let request =
                 HttpRequest { query, is_watch: true, ..key_request(Method::GET, &self.key) };
-            let answer = client.call(&request).await?;
+            let reply = client.call(&request).await?;
             // A proxy or a stopping member may end the response without an event.
-            if answer.status.is_success() && answer.body.is_empty() {
+            if reply.status.is_success() && reply.body.is_empty() {
                 continue;
             }
-            let event = response(answer)?;
+            let event = response(reply)?;
             self.from = event.node.modified_index + 1;
             return Ok(event);
         }
@@ -217,10 +217,10 @@ fn last(error: RequestError) -> RequestError {
     }
 }
 
-fn response(answer: HttpResponse) -> Result<Response, RequestError> {
+fn response(reply: HttpResponse) -> Result<Response, RequestError> {
     #[derive(Deserialize)]
     #[serde(rename_all = "camelCase")]
-    struct Refusal {
+    struct ErrorBody {
         error_code: i64,
         message: String,
         #[serde(default)]
@@ -228,12 +228,12 @@ fn response(answer: HttpResponse) -> Result<Response, RequestError> {
         #[serde(default)]
         index: u64,
     }
-    if [StatusCode::OK, StatusCode::CREATED].contains(&answer.status) {
-        let mut response: Response = answer.json()?;
-        response.index = answer.index;
+    if [StatusCode::OK, StatusCode::CREATED].contains(&reply.status) {
+        let mut response: Response = reply.json()?;
+        response.index = reply.index;
         return Ok(response);
     }
-    let Refusal { error_code, message, cause, index } = answer.json()?;
+    let ErrorBody { error_code, message, cause, index } = reply.json()?;
     Err(RequestError::Refused(format!("{error_code}: {message} ({cause}) [{index}]")))
 }
 

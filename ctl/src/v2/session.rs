@@ -28,7 +28,7 @@ impl Session {
     }
 
     /// Returns the positional arguments, or fails with `usage` unless there are exactly `count`.
-    pub fn expect_words(&self, count: usize, usage: &str) -> Outcome<Vec<String>> {
+    pub fn expect_args(&self, count: usize, usage: &str) -> Outcome<Vec<String>> {
         let words = &self.given.words;
         match words.len() == count {
             true => Ok(words.iter().map(|word| word.to_string_lossy().into_owned()).collect()),
@@ -92,7 +92,7 @@ impl Session {
         if texts.is_empty() {
             texts = quorate_input::tidy_list(&self.endpoints()).map(str::to_owned).collect();
         }
-        let endpoints = texts.iter().map(|text| Endpoint::parse(text, tls.is_wanted()));
+        let endpoints = texts.iter().map(|text| Endpoint::parse(text, tls.is_enabled()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
         let endpoints = endpoints.map_err(|reason| Failure::new(exit::ARGUMENTS, reason))?;
         if endpoints.is_empty() {
@@ -120,7 +120,7 @@ impl Session {
             _ if user.is_empty() => Ok(None),
             Some((name, password)) => Ok(Some((name.to_owned(), password.to_owned()))),
             None => {
-                let password = ask_password("Password: ")?;
+                let password = prompt_password("Password: ")?;
                 Ok(Some((user, password)))
             }
         }
@@ -136,8 +136,9 @@ impl Session {
 }
 
 /// Prompts for a password without echo. Fails if the prompt is interrupted or cannot be read.
-pub fn ask_password(prompt: &str) -> Outcome<String> {
-    crate::password::ask(prompt).map_err(|failure| Failure::new(failure.code, failure.text))
+pub fn prompt_password(prompt: &str) -> Outcome<String> {
+    crate::password::read_from_user(prompt)
+        .map_err(|failure| Failure::new(failure.code, failure.text))
 }
 
 /// The value of a flag's environment variable, unless it is unset or empty.

@@ -19,14 +19,14 @@ pub struct Files {
 /// they are loaded on the first TLS connection.
 pub struct Tls {
     files: Files,
-    made: OnceCell<Arc<ClientConfig>>,
+    cached: OnceCell<Arc<ClientConfig>>,
 }
 
 impl Tls {
     /// Loads the given files. Fails if one is missing or invalid.
     pub fn new(files: Files) -> Outcome<Tls> {
         let is_named = !files.ca.is_empty() || !files.cert.is_empty() || !files.key.is_empty();
-        let tls = Tls { files, made: OnceCell::new() };
+        let tls = Tls { files, cached: OnceCell::new() };
         if is_named {
             tls.config()?;
         }
@@ -34,36 +34,36 @@ impl Tls {
     }
 
     /// Whether any TLS file was given, which makes endpoints without a scheme use TLS.
-    pub fn is_wanted(&self) -> bool {
-        self.made.get().is_some()
+    pub fn is_enabled(&self) -> bool {
+        self.cached.get().is_some()
     }
 
     /// Returns the configuration, building it on first use.
     pub fn config(&self) -> Outcome<Arc<ClientConfig>> {
-        if let Some(made) = self.made.get() {
-            return Ok(made.clone());
+        if let Some(cached) = self.cached.get() {
+            return Ok(cached.clone());
         }
         let config = configure(&self.files)?;
-        Ok(self.made.get_or_init(|| config).clone())
+        Ok(self.cached.get_or_init(|| config).clone())
     }
 }
 
 fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
     let Files { ca, cert, key } = files;
     if cert.is_empty() != key.is_empty() {
-        return Err(refused(format!(
+        return Err(tls_error(format!(
             "KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"
         )));
     }
     for path in [cert, key, ca].into_iter().filter(|path| !path.is_empty()) {
         std::fs::File::open(path)
-            .map_err(|error| refused(format!("open {path}: {}", crate::go::io_text(&error))))?;
+            .map_err(|error| tls_error(format!("open {path}: {}", crate::go::io_text(&error))))?;
     }
     let authorities = match ca.as_str() {
         "" => TrustedCas::from_system(),
         path => TrustedCas::new(certificates(path)?).map_err(|error| unusable(path, &error))?,
     };
-    let cannot = |error: &dyn std::fmt::Display| refused(format!("cannot set up TLS: {error}"));
+    let cannot = |error: &dyn std::fmt::Display| tls_error(format!("cannot set up TLS: {error}"));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let trust = ServerTrust::verifying(authorities, provider.clone()).map_err(|e| cannot(&e))?;
     let builder = ClientConfig::builder_with_provider(provider)
@@ -86,9 +86,9 @@ fn certificates(path: &str) -> Outcome<Vec<CertificateDer<'static>>> {
 }
 
 fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Failure {
-    refused(format!("cannot use {path}: {cause}"))
+    tls_error(format!("cannot use {path}: {cause}"))
 }
 
-fn refused(text: String) -> Failure {
+fn tls_error(text: String) -> Failure {
     Failure::new(exit::ARGUMENTS, text)
 }

@@ -23,7 +23,7 @@ pub struct Transport {
     server_name: Option<String>,
     dial_timeout: Duration,
     /// The last connection, reused for the next request to the same endpoint.
-    kept: Option<Open>,
+    idle: Option<Open>,
 }
 
 struct Open {
@@ -39,7 +39,7 @@ impl<T: AsyncRead + AsyncWrite + Send + Unpin> Stream for T {}
 impl Transport {
     /// Does not connect yet.
     pub fn new(tls: Tls, server_name: Option<String>, dial_timeout: Duration) -> Transport {
-        Transport { tls, server_name, dial_timeout, kept: None }
+        Transport { tls, server_name, dial_timeout, idle: None }
     }
 
     /// Sends a request and returns once the response headers arrive.
@@ -48,19 +48,19 @@ impl Transport {
         endpoint: &Endpoint,
         request: Request<Full<Bytes>>,
     ) -> Result<Response<Incoming>, RequestError> {
-        let mut kept = self.kept.take().filter(|open| open.endpoint == *endpoint);
+        let mut idle = self.idle.take().filter(|open| open.endpoint == *endpoint);
         // The server may have closed it, which is detected only on use.
-        if let Some(open) = &mut kept
+        if let Some(open) = &mut idle
             && open.sender.ready().await.is_err()
         {
-            kept = None;
+            idle = None;
         }
-        let mut open = match kept {
+        let mut open = match idle {
             Some(open) => open,
             None => self.open(endpoint).await?,
         };
         let response = open.sender.send_request(request).await.map_err(broken)?;
-        self.kept = Some(open);
+        self.idle = Some(open);
         Ok(response)
     }
 

@@ -56,8 +56,8 @@ pub fn apply_utl(invocation: &Invocation, run: Run) -> Run {
         run.stdout = without_hash(&String::from_utf8_lossy(&run.stdout)).into_bytes();
     }
     // For a wrong or missing digest, quoratectl appends the offset and a hint to etcd's message.
-    for (words, more) in [("expected sha256 [", ", digest at"), ("snapshot missing hash", ", /")] {
-        if let (true, Some(at)) = (run.stderr.contains(words), run.stderr.find(more)) {
+    for (args, more) in [("expected sha256 [", ", digest at"), ("snapshot missing hash", ", /")] {
+        if let (true, Some(at)) = (run.stderr.contains(args), run.stderr.find(more)) {
             run.stderr.truncate(at);
             run.stderr.push('\n');
         }

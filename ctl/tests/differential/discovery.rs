@@ -2,7 +2,7 @@
 //! the system resolver needs a mount namespace, so these tests require root.
 
 use crate::script::{self, Invocation, Run};
-use crate::side::{Security, Server, Site, program, quorate_server, run_all, v2_program};
+use crate::side::{Ports, Security, Server, program, quorate_server, run_all, v2_program};
 use crate::{Link, Rules, differences, must_agree, report_differences, v2};
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
@@ -11,8 +11,8 @@ use testbed::{Dns, Service};
 
 /// Writes a wrapper script that runs `inner` with `dns` as the system resolver.
 fn within(dns: &Dns, inner: &Path, path: PathBuf) -> PathBuf {
-    let words: Vec<String> = dns.arguments(inner).iter().map(|word| format!("'{word}'")).collect();
-    let text = format!("#!/bin/sh\nexec unshare {} \"$@\"\n", words.join(" "));
+    let args: Vec<String> = dns.arguments(inner).iter().map(|word| format!("'{word}'")).collect();
+    let text = format!("#!/bin/sh\nexec unshare {} \"$@\"\n", args.join(" "));
     std::fs::write(&path, text).unwrap();
     std::fs::set_permissions(&path, std::fs::Permissions::from_mode(0o755)).unwrap();
     path
@@ -21,21 +21,21 @@ fn within(dns: &Dns, inner: &Path, path: PathBuf) -> PathBuf {
 /// Runs the script with one client against a fresh server that is registered in DNS.
 fn run_with(
     client: &Path,
-    (server, site): (&Path, Site),
+    (server, ports): (&Path, Ports),
     invocations: &[Invocation],
     security: Option<Arc<Security>>,
 ) -> Vec<Run> {
-    let folder = tempfile::tempdir().unwrap();
-    let server = Server::start(server, site, 0, security.clone());
+    let dir = tempfile::tempdir().unwrap();
+    let server = Server::start(server, ports, 0, security.clone());
     let port: u16 = server.endpoint.rsplit_once(':').unwrap().1.parse().unwrap();
     let service = if security.is_some() { "etcd-client-ssl" } else { "etcd-client" };
     let services = ["", "-prod"].map(|suffix| Service {
         name: format!("_{service}{suffix}._tcp.quorate.test"),
         targets: vec![("m0.quorate.test".to_owned(), port)],
     });
-    let dns = Dns::start(folder.path(), "quorate.test", services.into()).unwrap();
-    let client = within(&dns, client, folder.path().join("client"));
-    let runs = run_all(invocations, &client, &server, folder.path());
+    let dns = Dns::start(dir.path(), "quorate.test", services.into()).unwrap();
+    let client = within(&dns, client, dir.path().join("client"));
+    let runs = run_all(invocations, &client, &server, dir.path());
     let (address, port) = (dns.address.to_string(), format!(":{port}"));
     runs.into_iter().map(|run| run.replace(&[(&address, "<dns>"), (&port, ":<port>")])).collect()
 }
@@ -52,8 +52,8 @@ fn compare(
     security: Option<&Arc<Security>>,
     rules: Rules,
 ) {
-    let (link, site) = (Link::make(), Site::choose());
-    let run = |client: &Path| run_with(client, (server, site), invocations, security.cloned());
+    let (link, ports) = (Link::make(), Ports::choose());
+    let run = |client: &Path| run_with(client, (server, ports), invocations, security.cloned());
     must_agree(|| {
         let runs = [run(theirs), run(&link.path("etcdctl"))];
         report_differences(invocations, ["etcdctl", "quoratectl"], runs, rules)

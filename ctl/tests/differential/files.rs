@@ -2,7 +2,7 @@
 //! data directories written by etcd 3.4.23, 3.5.1 and 3.7.4 and by Quorate.
 
 use crate::script::{self, Invocation, Run};
-use crate::side::{Server, Site, program, quorate_server, run_all};
+use crate::side::{Ports, Server, program, quorate_server, run_all};
 use crate::{Link, differences};
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -11,12 +11,12 @@ use testbed::{Version, reference};
 /// Runs the setup script, saves `<name>.db`, stops the server and keeps its data directory as
 /// `<name>`.
 fn prepare(name: &str, server: &Path, into: &Path) {
-    let server = Server::start(server, Site::choose(), 0, None);
+    let server = Server::start(server, Ports::choose(), 0, None);
     let setup = script::parse(&include_str!("scripts/utl_setup.txt").replace("$NAME", name));
     for (invocation, run) in setup.iter().zip(run_all(&setup, &program("etcdctl"), &server, into)) {
         assert_eq!(run.code, Some(0), "{}: {}", invocation.line, run.show());
     }
-    let (data_dir, _folder) = server.stop();
+    let (data_dir, _dir) = server.stop();
     copy(&data_dir, &into.join(name));
 }
 
@@ -42,8 +42,8 @@ fn run_side(invocations: &[Invocation], utl: &Path, prepared: &Path, work: &Path
 /// Snapshot files and data directories: status, HashKV, restore, defrag, migrate.
 #[test]
 fn offline_commands_match_etcdutl() {
-    let folder = tempfile::tempdir().unwrap();
-    let prepared = folder.path().join("prepared");
+    let dir = tempfile::tempdir().unwrap();
+    let prepared = dir.path().join("prepared");
     std::fs::create_dir(&prepared).unwrap();
     let servers: [(&str, PathBuf); 4] = [
         ("etcd34", reference(Version::V3_4_23, "etcd")),
@@ -58,7 +58,7 @@ fn offline_commands_match_etcdutl() {
     });
     let invocations = script::parse(include_str!("scripts/utl.txt"));
     assert!(invocations.len() >= 80, "only {} invocations", invocations.len());
-    let (link, work) = (Link::make(), folder.path().join("work"));
+    let (link, work) = (Link::make(), dir.path().join("work"));
     let theirs = run_side(&invocations, &program("etcdutl"), &prepared, &work);
     let ours = run_side(&invocations, &link.path("etcdutl"), &prepared, &work);
     let mut report = String::new();

@@ -15,18 +15,18 @@ fn help(program: &Path, path: &[String]) -> String {
 /// The long flags that begin a line, after their short form where they have one.
 fn flags(help: &str) -> BTreeSet<String> {
     let entries = help.lines().filter(|line| line.trim_start().starts_with('-'));
-    let words = entries.flat_map(|line| line.split_whitespace().take(2));
-    let names = words.filter(|word| word.starts_with("--") && !word.starts_with("---"));
+    let args = entries.flat_map(|line| line.split_whitespace().take(2));
+    let names = args.filter(|word| word.starts_with("--") && !word.starts_with("---"));
     names.filter_map(|word| word.split(['[', '=']).next()).map(str::to_owned).collect()
 }
 
 /// The subcommands listed in a help page.
 fn commands(help: &str) -> BTreeSet<String> {
     let is_command = |line: &str| {
-        let mut words = line.split_whitespace();
-        let name = words.next().unwrap_or_default();
+        let mut args = line.split_whitespace();
+        let name = args.next().unwrap_or_default();
         let is_name = name.len() > 2 && name.chars().all(|c| c.is_ascii_lowercase() || c == '-');
-        let is_described = words.next().is_some_and(|word| !word.starts_with('['));
+        let is_described = args.next().is_some_and(|word| !word.starts_with('['));
         // The usage line begins with the program's own name.
         let is_usage = ["etcdctl", "etcdutl", "help"].contains(&name);
         (is_name && is_described && !is_usage && !name.starts_with('-')).then(|| name.to_owned())
@@ -42,9 +42,9 @@ fn walk(theirs: &Path, ours: &Path, path: &[String], missing: &mut Vec<String>) 
     let mut everywhere = flags(&help(ours, &["options".to_owned()]));
     everywhere.extend(flags(their_help.split("Global Flags").nth(1).unwrap_or_default()));
     let own = their_help.split("Global Flags").next().unwrap_or_default();
-    let wanted = flags(own).into_iter().filter(|flag| !everywhere.contains(flag));
+    let expected = flags(own).into_iter().filter(|flag| !everywhere.contains(flag));
     missing.extend(
-        wanted
+        expected
             .filter(|flag| !known.contains(flag))
             .map(|flag| format!("{} {flag}", path.join(" "))),
     );

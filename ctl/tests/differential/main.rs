@@ -18,7 +18,7 @@ mod side;
 mod v2;
 
 use script::{Invocation, Run};
-use side::{Security, Side, Site, program, quorate_server};
+use side::{Ports, Security, Side, program, quorate_server};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -57,10 +57,10 @@ struct Difference {
 }
 
 fn differing(invocations: &[Invocation], [theirs, ours]: &[Side; 2], rules: Rules) -> Difference {
-    let site = Site::choose();
+    let ports = Ports::choose();
     let (their_runs, our_runs) = std::thread::scope(|scope| {
-        let first = scope.spawn(|| theirs.run(invocations, site, 0));
-        let second = ours.run(invocations, site, 1);
+        let first = scope.spawn(|| theirs.run(invocations, ports, 0));
+        let second = ours.run(invocations, ports, 1);
         (first.join().unwrap(), second)
     });
     report_differences(invocations, [theirs.name, ours.name], [their_runs, our_runs], rules)
@@ -127,13 +127,13 @@ fn on_quorate_with_tls(script: &str) {
 
 /// Symlinks to quoratectl named `etcdctl` and `etcdutl`, which make it behave like those.
 struct Link {
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Link {
     fn make() -> Link {
-        let folder = tempfile::tempdir().unwrap();
-        let link = Link { folder };
+        let dir = tempfile::tempdir().unwrap();
+        let link = Link { dir };
         for name in ["etcdctl", "etcdutl"] {
             let program = env!("CARGO_BIN_EXE_quoratectl");
             std::os::unix::fs::symlink(program, link.path(name)).unwrap();
@@ -142,7 +142,7 @@ impl Link {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.folder.path().join(name)
+        self.dir.path().join(name)
     }
 }
 

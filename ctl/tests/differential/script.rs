@@ -156,20 +156,20 @@ fn split(text: &str) -> Vec<String> {
 }
 
 impl Invocation {
-    /// Runs the line, and records in `made` any lease or learner that it creates.
+    /// Runs the line, and records in `created` any lease or learner that it creates.
     pub fn run(
         &self,
         program: &Path,
         server: &Server,
-        folder: &Path,
-        made: &mut Vec<String>,
+        dir: &Path,
+        created: &mut Vec<String>,
     ) -> Run {
         let fill = |word: &str| {
-            let learner = made.iter().rev().find_map(|id| id.strip_prefix("learner "));
+            let learner = created.iter().rev().find_map(|id| id.strip_prefix("learner "));
             let mut word = word
                 .replace("$EP", &server.endpoint)
                 .replace("$PEER", &server.peer_url)
-                .replace("$DIR", &folder.display().to_string())
+                .replace("$DIR", &dir.display().to_string())
                 .replace("$ID", learner.unwrap_or("0"));
             if let Some(security) = &server.security {
                 let files = [("$CA", "--cacert"), ("$CERT", "--cert"), ("$KEY", "--key")];
@@ -177,7 +177,7 @@ impl Invocation {
                     .iter()
                     .fold(word, |word, (name, flag)| word.replace(name, security.file(flag)));
             }
-            let leases = made.iter().filter_map(|id| id.strip_prefix("lease "));
+            let leases = created.iter().filter_map(|id| id.strip_prefix("lease "));
             for (number, id) in leases.enumerate() {
                 word = word.replace(&format!("${}", number + 1), id);
             }
@@ -190,21 +190,21 @@ impl Invocation {
             (false, true) => drop(command.args(["--endpoints", &server.url()])),
             (false, false) => drop(command.args(["--endpoints", &server.endpoint])),
         }
-        let brings_own = self.words.iter().any(|word| word.starts_with("--cacert"));
-        let security = server.security.as_ref().filter(|_| !brings_own && !self.is_v2);
+        let has_own_flags = self.words.iter().any(|word| word.starts_with("--cacert"));
+        let security = server.security.as_ref().filter(|_| !has_own_flags && !self.is_v2);
         command.args(security.iter().flat_map(|security| &security.client_flags));
         command.args(self.words.iter().map(|word| fill(word)));
         command.envs(self.environment.iter().map(|(name, value)| (name, fill(value))));
         let run = execute(command, &fill(&self.input), self.interrupt);
-        note(&run.stdout, made);
+        note(&run.stdout, created);
         run
     }
 
-    /// Runs the line with an offline tool. `$DIR` expands to `folder`.
-    pub fn run_on_files(&self, program: &Path, folder: &Path) -> Run {
+    /// Runs the line with an offline tool. `$DIR` expands to `dir`.
+    pub fn run_on_files(&self, program: &Path, dir: &Path) -> Run {
         let mut command = interruptible(program);
-        let folder = folder.display().to_string();
-        command.args(self.words.iter().map(|word| word.replace("$DIR", &folder)));
+        let dir = dir.display().to_string();
+        command.args(self.words.iter().map(|word| word.replace("$DIR", &dir)));
         execute(command, &self.input, self.interrupt)
     }
 
@@ -308,14 +308,14 @@ impl Collector {
 }
 
 /// Remembers ids that later lines refer to.
-fn note(stdout: &[u8], made: &mut Vec<String>) {
+fn note(stdout: &[u8], created: &mut Vec<String>) {
     let text = String::from_utf8_lossy(stdout);
     let words: Vec<&str> = text.split_whitespace().collect();
     match words.as_slice() {
         ["lease", id, "granted", "with", ..] if !text.contains("remaining") => {
-            made.push(format!("lease {id}"));
+            created.push(format!("lease {id}"));
         }
-        ["Member", id, "added", ..] => made.push(format!("learner {id}")),
+        ["Member", id, "added", ..] => created.push(format!("learner {id}")),
         _ => {}
     }
 }

@@ -38,14 +38,14 @@ pub fn quorate_server() -> PathBuf {
 
 /// The ports of all sides.
 #[derive(Clone, Copy)]
-pub struct Site {
+pub struct Ports {
     port: u16,
     peer_port: u16,
 }
 
-impl Site {
+impl Ports {
     /// Ports that were free a moment ago on the addresses of all sides.
-    pub fn choose() -> Site {
+    pub fn choose() -> Ports {
         loop {
             let first = TcpListener::bind("127.0.0.1:0").unwrap();
             let second = TcpListener::bind("127.0.0.1:0").unwrap();
@@ -56,7 +56,7 @@ impl Site {
                 free(port) && free(peer_port)
             };
             if (1..SIDES_MAX).all(|number| is_free(&number)) {
-                return Site { port, peer_port };
+                return Ports { port, peer_port };
             }
         }
     }
@@ -71,13 +71,13 @@ pub struct Security {
     server_flags: Vec<String>,
     /// `--cacert`, `--cert`, `--key`.
     pub client_flags: Vec<String>,
-    _folder: tempfile::TempDir,
+    _dir: tempfile::TempDir,
 }
 
 impl Security {
     pub fn make() -> Security {
-        let folder = tempfile::tempdir().unwrap();
-        let pki = Pki::new(folder.path()).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(dir.path()).unwrap();
         let addresses: Vec<String> = (0..SIDES_MAX).map(address).collect();
         // The name is what `discovery.rs` finds in DNS.
         let names: Vec<&str> =
@@ -88,7 +88,7 @@ impl Security {
         Security {
             server_flags: server.server_flags(&pki, ""),
             client_flags: client.client_flags(&pki),
-            _folder: folder,
+            _dir: dir,
         }
     }
 
@@ -108,25 +108,25 @@ pub struct Server {
     pub security: Option<Arc<Security>>,
     is_v2: bool,
     data_dir: PathBuf,
-    folder: tempfile::TempDir,
+    dir: tempfile::TempDir,
 }
 
 impl Server {
     /// Starts a fresh server of side `number` and waits until it serves.
     pub fn start(
         server: &Path,
-        site: Site,
+        ports: Ports,
         number: usize,
         security: Option<Arc<Security>>,
     ) -> Server {
-        let folder = tempfile::tempdir().unwrap();
-        let endpoint = format!("{}:{}", address(number), site.port);
+        let dir = tempfile::tempdir().unwrap();
+        let endpoint = format!("{}:{}", address(number), ports.port);
         let scheme = if security.is_some() { "https" } else { "http" };
         let client = format!("{scheme}://{endpoint}");
-        let listen = format!("http://{}:{}", address(number), site.peer_port);
+        let listen = format!("http://{}:{}", address(number), ports.peer_port);
         // IDs derive from the advertised URL, which a single member never dials.
-        let peer = format!("http://{}:{}", address(0), site.peer_port);
-        let data_dir = folder.path().join("data");
+        let peer = format!("http://{}:{}", address(0), ports.peer_port);
+        let data_dir = dir.path().join("data");
         let flags = [
             ("data-dir", data_dir.display().to_string()),
             ("listen-client-urls", client.clone()),
@@ -145,10 +145,10 @@ impl Server {
         let own = if is_v2 { "--enable-v2=true" } else { "--unsafe-no-fsync" };
         flags.push(own.to_owned());
         flags.extend(security.iter().flat_map(|security| security.server_flags.clone()));
-        let mut process = Process::new("server", folder.path(), server, &flags);
+        let mut process = Process::new("server", dir.path(), server, &flags);
         process.start().unwrap();
         let mut server =
-            Server { process, endpoint, peer_url: peer, security, is_v2, data_dir, folder };
+            Server { process, endpoint, peer_url: peer, security, is_v2, data_dir, dir };
         server.wait_until_it_writes();
         server
     }
@@ -170,9 +170,9 @@ impl Server {
     fn wait_until_it_writes(&mut self) {
         let deadline = Instant::now() + START_LIMIT;
         loop {
-            let mut ask = self.etcdctl();
-            ask.args(["--command-timeout", "1s", "endpoint"]);
-            if ask.arg("health").output().unwrap().status.success() {
+            let mut probe = self.etcdctl();
+            probe.args(["--command-timeout", "1s", "endpoint"]);
+            if probe.arg("health").output().unwrap().status.success() {
                 return;
             }
             let end = self.process.log_end();
@@ -187,11 +187,11 @@ impl Server {
         let deadline = Instant::now() + START_LIMIT;
         let sign = if self.is_v2 { "\nIndex: 3\n" } else { "\"storageVersion\":\"3.7.0\"" };
         loop {
-            let mut ask = if self.is_v2 { self.v2_status() } else { self.etcdctl() };
+            let mut probe = if self.is_v2 { self.v2_status() } else { self.etcdctl() };
             if !self.is_v2 {
-                ask.args(["endpoint", "status", "-w", "json"]);
+                probe.args(["endpoint", "status", "-w", "json"]);
             }
-            let output = ask.output().unwrap();
+            let output = probe.output().unwrap();
             if String::from_utf8_lossy(&output.stdout).contains(sign) {
                 return;
             }
@@ -218,7 +218,7 @@ impl Server {
     /// Stops the server. Returns its data directory and the temporary directory that contains it.
     pub fn stop(mut self) -> (PathBuf, tempfile::TempDir) {
         self.process.stop(START_LIMIT).unwrap();
-        (self.data_dir, self.folder)
+        (self.data_dir, self.dir)
     }
 }
 
@@ -236,14 +236,14 @@ pub struct Side {
 
 impl Side {
     /// Runs a script. `number` distinguishes concurrent sides.
-    pub fn run(&self, invocations: &[Invocation], site: Site, number: usize) -> Vec<Run> {
-        let server = Server::start(&self.server, site, number, self.security.clone());
+    pub fn run(&self, invocations: &[Invocation], ports: Ports, number: usize) -> Vec<Run> {
+        let server = Server::start(&self.server, ports, number, self.security.clone());
         server.wait_until_decided();
-        let folder = tempfile::Builder::new().prefix("side").rand_bytes(6).tempdir().unwrap();
-        let runs = run_all(invocations, &self.program, &server, folder.path());
+        let dir = tempfile::Builder::new().prefix("side").rand_bytes(6).tempdir().unwrap();
+        let runs = run_all(invocations, &self.program, &server, dir.path());
         // What differs between the sides by construction.
         let own = server.endpoint.clone();
-        let (ip, path) = (address(number), folder.path().display().to_string());
+        let (ip, path) = (address(number), dir.path().display().to_string());
         let first = address(0);
         runs.into_iter()
             .map(|run| run.replace(&[(&path, "<folder>"), (&own, "<endpoint>"), (&ip, &first)]))
@@ -256,20 +256,20 @@ pub fn run_all(
     invocations: &[Invocation],
     program: &Path,
     server: &Server,
-    folder: &Path,
+    dir: &Path,
 ) -> Vec<Run> {
     let mut made = Vec::new();
     let mut runs = Vec::new();
     for group in invocations.chunk_by(|a, b| a.is_concurrent && b.is_concurrent) {
         if let [one] = group {
-            runs.push(one.run(program, server, folder, &mut made));
+            runs.push(one.run(program, server, dir, &mut made));
             continue;
         }
         let known = &made;
         let group: Vec<Run> = std::thread::scope(|scope| {
             let start = |one: &'_ Invocation| {
                 let (one, mut known) = (one.clone(), Vec::clone(known));
-                scope.spawn(move || one.run(program, server, folder, &mut known))
+                scope.spawn(move || one.run(program, server, dir, &mut known))
             };
             let threads: Vec<_> = group.iter().map(start).collect();
             threads.into_iter().map(|thread| thread.join().unwrap()).collect()

@@ -7,11 +7,11 @@ use std::time::{Duration, Instant};
 /// rejected up front if a member is down.
 #[test]
 fn guarded_defragmentation() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = start(dir.path(), 3);
     let urls = cluster.client_urls().join(",");
     let base = ["--endpoints", &urls, "--command-timeout", "20s"];
-    let with = |words: &[&'static str]| -> Vec<&str> { [&base[..], words].concat() };
+    let with = |args: &[&'static str]| -> Vec<&str> { [&base[..], args].concat() };
     let plan = json(&with(&["defrag", "--cluster", "--dry-run"]));
     assert_eq!(plan["blocked"], false, "{plan}");
     assert_eq!(plan["steps"].as_array().unwrap().len(), 3);
@@ -37,8 +37,8 @@ fn guarded_defragmentation() {
 /// A learner is planned, added and removed. No member can be added while another is down.
 #[test]
 fn guarded_membership_changes() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = start(dir.path(), 3);
     let urls = cluster.client_urls().join(",");
     let base = ["--endpoints", &urls, "--command-timeout", "20s"];
     let peer = "--peer-urls=http://127.0.0.1:1";
@@ -81,10 +81,10 @@ fn no_plan_for_an_unreachable_cluster() {
 
 /// A cluster rejects new members until all have been connected for five seconds (`etcdserver:
 /// unhealthy cluster`).
-fn add_when_ready(words: &[&str]) -> String {
+fn add_when_ready(args: &[&str]) -> String {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
-        let output = ctl(words);
+        let output = ctl(args);
         if output.status.success() {
             return String::from_utf8(output.stdout).unwrap();
         }
@@ -97,8 +97,8 @@ fn add_when_ready(words: &[&str]) -> String {
 /// Works even if the leader is not among the endpoints.
 #[test]
 fn guarded_leadership_transfer() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 3);
     let url = cluster.client_urls()[0].clone();
     let base = ["--endpoints", &url, "--command-timeout", "20s"];
     let status = json(&[&base[..], &["endpoint", "status", "--cluster"]].concat());

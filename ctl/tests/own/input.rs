@@ -6,9 +6,9 @@ use std::io::Write as _;
 use std::process::{Command, Output, Stdio};
 
 /// A run with variables and standard input.
-fn run(words: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Output {
+fn run(args: &[&str], variables: &[(&str, &str)], input: &[u8]) -> Output {
     let mut child = Command::new(env!("CARGO_BIN_EXE_quoratectl"))
-        .args(words)
+        .args(args)
         .envs(variables.iter().copied())
         .stdin(Stdio::piped())
         .stdout(Stdio::piped())
@@ -27,8 +27,8 @@ fn output_of(output: &Output) -> String {
 /// Endpoints may have Windows line endings, quotes, spaces or embedded credentials.
 #[test]
 fn messy_endpoints_are_accepted() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
     ctl_ok(&["--endpoints", &url, "put", "a", "1"]);
     let address = url.trim_start_matches("http://");
@@ -51,8 +51,8 @@ fn messy_endpoints_are_accepted() {
 /// nothing.
 #[test]
 fn txn_input_encodings() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
     let text = "mod(\"größe\") = \"0\"\n\nput größe \"ä b\"\n\nget größe\n\n";
     let marked = format!("\u{feff}{text}");
@@ -77,8 +77,8 @@ fn txn_input_encodings() {
 /// An empty pipe stores nothing, and extra arguments split off by the shell are reported.
 #[test]
 fn unintended_values_are_caught() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
     ctl_ok(&["--endpoints", &url, "put", "cfg", "kept"]);
     let empty = run(&["--endpoints", &url, "put", "cfg"], &[], b"");
@@ -98,11 +98,11 @@ fn unintended_values_are_caught() {
 /// A piped password may or may not end with a newline, and an empty pipe cannot lock a user out.
 #[test]
 fn piped_passwords() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    let with = |words: &[&'static str], input: &[u8]| {
-        run(&[&["--endpoints", &url][..], words].concat(), &[], input)
+    let with = |args: &[&'static str], input: &[u8]| {
+        run(&[&["--endpoints", &url][..], args].concat(), &[], input)
     };
     assert!(with(&["user", "add", "root", "--interactive=false"], b"first").status.success());
     ctl_ok(&["--endpoints", &url, "user", "grant-role", "root", "root"]);
@@ -126,8 +126,8 @@ fn piped_passwords() {
 /// As in etcdctl, leadership is transferred and only printing the result fails.
 #[test]
 fn unsupported_output_format_fails_like_etcdctl() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 3);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 3);
     let endpoints = cluster.client_urls().join(",");
     let statuses = super::json(&["--endpoints", &endpoints, "endpoint", "status"]);
     let status = |item: &serde_json::Value| {

@@ -22,11 +22,11 @@ fn quorate_server() -> PathBuf {
     path
 }
 
-/// A Quorate cluster in `folder`.
-fn start(folder: &Path, members: usize) -> Cluster {
-    std::fs::create_dir_all(folder).unwrap();
+/// A Quorate cluster in `dir`.
+fn start(dir: &Path, members: usize) -> Cluster {
+    std::fs::create_dir_all(dir).unwrap();
     let program = quorate_server();
-    Cluster::start(&Plan { program: &program, members, folder, extra: &[] }).unwrap()
+    Cluster::start(&Plan { program: &program, members, folder: dir, extra: &[] }).unwrap()
 }
 
 /// Runs quoratectl under its own name.

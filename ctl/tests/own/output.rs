@@ -15,8 +15,8 @@ const LARGE_ROWS: i64 = 60_000;
 /// Commands that are always plain text in etcdctl support JSON when invoked as quoratectl.
 #[test]
 fn plain_commands_have_json() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
     ctl_ok(&["--endpoints", &url, "put", "a", "1"]);
     ctl_ok(&["--endpoints", &url, "put", "a", "2"]);
@@ -24,7 +24,7 @@ fn plain_commands_have_json() {
     assert_eq!(compacted, serde_json::json!({ "compactedRevision": 2, "physical": false }));
     let defragmented = json(&["--endpoints", &url, "defrag"]);
     assert_eq!(defragmented["defragmented"][0]["endpoint"], url);
-    let file = folder.path().join("s.db");
+    let file = dir.path().join("s.db");
     let saved = json(&["--endpoints", &url, "snapshot", "save", file.to_str().unwrap()]);
     assert_eq!(saved["path"], file.to_str().unwrap());
     assert_eq!(saved["size"], std::fs::metadata(&file).unwrap().len());
@@ -35,8 +35,8 @@ fn plain_commands_have_json() {
 /// `--watch` keeps printing the status.
 #[test]
 fn status_is_refreshed() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
     let mut child = Command::new(env!("CARGO_BIN_EXE_quoratectl"))
         .args(["--endpoints", &url, "endpoint", "status", "--watch=50ms"])
@@ -52,20 +52,20 @@ fn status_is_refreshed() {
 
 #[test]
 fn pages_and_scripts_are_generated() {
-    let folder = tempfile::tempdir().unwrap();
-    ctl_ok(&["generate", folder.path().to_str().unwrap()]);
+    let dir = tempfile::tempdir().unwrap();
+    ctl_ok(&["generate", dir.path().to_str().unwrap()]);
     for page in [
         "quoratectl.1",
         "quoratectl-get.1",
         "quoratectl-member-add.1",
         "quoratectl-snapshot-export.1",
     ] {
-        let path = folder.path().join("man").join(page);
+        let path = dir.path().join("man").join(page);
         let text = std::fs::read_to_string(&path).unwrap_or_else(|_| panic!("{page} is missing"));
         assert!(text.contains(".SH"), "{page}");
     }
     for script in ["quoratectl.bash", "_quoratectl", "quoratectl.fish", "_quoratectl.ps1"] {
-        let path = folder.path().join("completions").join(script);
+        let path = dir.path().join("completions").join(script);
         assert!(path.is_file(), "{script} is missing");
     }
     assert!(!ctl_ok(&["--help"]).contains("generate"));
@@ -84,10 +84,10 @@ fn a_full_disk_is_reported() {
 
 #[test]
 fn pipes_see_no_progress() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    let file = folder.path().join("s.db");
+    let file = dir.path().join("s.db");
     let output = ctl(&["--endpoints", &url, "snapshot", "save", file.to_str().unwrap()]);
     assert!(output.status.success());
     assert!(!output.stderr.contains(&b'\r'), "{}", String::from_utf8_lossy(&output.stderr));
@@ -96,8 +96,8 @@ fn pipes_see_no_progress() {
 /// Runs quoratectl on a terminal until it exits or prints `awaited`. The result includes escape
 /// sequences.
 fn on_terminal(arguments: &[&str], awaited: &str) -> String {
-    let words = [&[env!("CARGO_BIN_EXE_quoratectl")], arguments].concat();
-    let line: Vec<String> = words.iter().map(|word| format!("'{word}'")).collect();
+    let args = [&[env!("CARGO_BIN_EXE_quoratectl")], arguments].concat();
+    let line: Vec<String> = args.iter().map(|word| format!("'{word}'")).collect();
     let mut script = Command::new("timeout")
         .args(["60", "script", "--quiet", "--flush", "--command", &line.join(" "), "/dev/null"])
         .stdin(Stdio::null())
@@ -148,11 +148,11 @@ fn version_is_a_flag_too() {
 /// Every long transfer shows its amount and rate, and a bar if the total is known.
 #[test]
 fn terminals_see_progress() {
-    let folder = tempfile::tempdir().unwrap();
-    let clusters = ["from", "to"].map(|name| start(&folder.path().join(name), 1));
+    let dir = tempfile::tempdir().unwrap();
+    let clusters = ["from", "to"].map(|name| start(&dir.path().join(name), 1));
     let [from, to] = clusters.each_ref().map(|cluster| cluster.client_urls()[0].clone());
     ctl_ok(&["--endpoints", &from, "put", "key", &"v".repeat(100_000)]);
-    let file = |name: &str| folder.path().join(name).display().to_string();
+    let file = |name: &str| dir.path().join(name).display().to_string();
 
     let shown = on_terminal(&["--endpoints", &from, "snapshot", "save", &file("s.db")], "saved at");
     assert!(shown.contains("\rsaving [#") && shown.contains("B/s"), "{shown:?}");
@@ -160,7 +160,7 @@ fn terminals_see_progress() {
     let shown = on_terminal(&["--endpoints", &from, "make-mirror", to], "keys/s");
     assert!(shown.contains("\rcopying "), "{shown:?}");
 
-    large_snapshot(&folder.path().join("large.db"));
+    large_snapshot(&dir.path().join("large.db"));
     let (file, data) = (file("large.db"), file("data"));
     let restore = ["snapshot", "restore", &file, "--skip-hash-check", "--data-dir", &data];
     let shown = on_terminal(&restore, "restored snapshot");

@@ -14,7 +14,7 @@ const RESTORE: &str = include_str!("../../../docs/restore.md");
 const RECOVERY: &str = include_str!("../../../docs/recovery.md");
 
 /// Timeout for one page. A page that hangs fails with its output so far.
-const PATIENCE_SECONDS: &str = "200";
+const TIMEOUT_SECONDS: &str = "200";
 
 /// The commands of a section: fenced or indented blocks, in their order.
 fn blocks(page: &str, title: &str) -> Vec<String> {
@@ -45,13 +45,13 @@ fn is_fenced_or_no_title(line: &str) -> bool {
 }
 
 /// Runs a script in private namespaces, with the Quorate and etcd binaries on its path.
-fn on_a_machine(script: &str) -> String {
+fn run_in_sandbox(script: &str) -> String {
     let built = Path::new(env!("CARGO_BIN_EXE_quoratectl")).parent().unwrap();
     let etcd = reference(Version::V3_7_4, "etcdctl");
     let stage = include_str!("pages/stage.sh");
     let output = Command::new("timeout")
         .args([
-            PATIENCE_SECONDS,
+            TIMEOUT_SECONDS,
             "unshare",
             "--net",
             "--mount",
@@ -67,10 +67,10 @@ fn on_a_machine(script: &str) -> String {
         .env("ETCD", etcd.canonicalize().unwrap().parent().unwrap())
         .output()
         .unwrap();
-    let said = String::from_utf8_lossy(&output.stdout).into_owned();
+    let printed = String::from_utf8_lossy(&output.stdout).into_owned();
     let errors = String::from_utf8_lossy(&output.stderr);
-    assert!(output.status.success(), "{script}\n--- said\n{said}\n--- errors\n{errors}");
-    said
+    assert!(output.status.success(), "{script}\n--- said\n{printed}\n--- errors\n{errors}");
+    printed
 }
 
 /// The getting-started tutorial works on one member and on three.
@@ -79,12 +79,12 @@ fn the_tutorial_works() {
     let one = blocks(TUTORIAL, "One member").concat();
     let three = blocks(TUTORIAL, "Three members").concat();
     let backup = blocks(TUTORIAL, "Backup and restore").concat();
-    let said = on_a_machine(&format!(
+    let printed = run_in_sandbox(&format!(
         "as_a_clone\nset -x\n{}\n{three}\nserving 3\n{backup}\nls /tmp/restored/member\n",
         one.replace("/tmp/q1 &", "/tmp/q1 &\nserving 1")
     ));
-    assert!(said.contains("greeting\nhello"), "{said}");
-    assert!(said.contains("wal"), "{said}");
+    assert!(printed.contains("greeting\nhello"), "{printed}");
+    assert!(printed.contains("wal"), "{printed}");
 }
 
 /// The runbook, from certificates to recovery from one survivor. Packages are tested separately.
@@ -104,18 +104,18 @@ fn the_runbook_works() {
     let rescue = lost.iter().find(|block| block.contains("snapshot export")).unwrap();
     let remove_and_add = remove_and_add.replace("3db55e5dde322aa1", "$(id_of m2)");
     let promote = promote.replace("8a28cde904296aab", "$(id_of m2)");
-    let said = on_a_machine(&format!(
-        "as_three_machines\n{}\ncd /etc/quorate\n{certificates}\n\
+    let printed = run_in_sandbox(&format!(
+        "as_three_hosts\n{}\ncd /etc/quorate\n{certificates}\n\
          settings <<'SETTINGS'\n{settings}SETTINGS\n{start}\n\
          printf 'secret\\nsecret\\n' > /tmp/password\n{}\n\
-         put_some\nkill_member m2\n{remove_and_add}\nstart_added m2\n{promote}\n\
+         put_keys\nkill_member m2\n{remove_and_add}\nstart_added m2\n{promote}\n\
          {defragment}\n{upgrade}\n{nospace}\n{corrupt}\n\
          kill_member m2\nkill_member m3\nkill_member m1\ncd /tmp\n{rescue}\n\
          start_rescued\nETCDCTL_ENDPOINTS=https://10.0.0.1:2379 quoratectl get some --prefix --keys-only | grep -c some\n",
         variables.unwrap(),
         users.replace("user add root ", "user add root < /tmp/password "),
     ));
-    assert!(said.trim_end().ends_with("20"), "{said}");
+    assert!(printed.trim_end().ends_with("20"), "{printed}");
 }
 
 /// The first command block of a section.
@@ -137,41 +137,41 @@ fn the_backup_manual_works() {
     let check = first_block(BACKUPS, "Monitor backups");
     let drill = first_block(BACKUPS, "Verify backups and run drills");
     let restore = first_block(RESTORE, "Restore a cluster");
-    let moment = first_block(RESTORE, "Restore to a point in time");
+    let point_in_time = first_block(RESTORE, "Restore to a point in time");
     let one_key = first_block(RESTORE, "Restore a single key");
     let recover = first_block(RECOVERY, "Run the recovery");
-    let moment = moment
+    let point_in_time = point_in_time
         .replace("2026-12-18T03:00:00Z", "$(cat /tmp/before)")
         .replace("123456", "$(cat /tmp/revision)");
     let one_key = one_key.replace("KEY", "some20");
     assert_eq!(recover.lines().count(), 1, "{recover}");
     let recover = recover.split('#').next().unwrap().trim();
-    let said = on_a_machine(&format!(
-        "as_three_machines\n{}\n{}\ncd /etc/quorate\n{certificates}\n\
+    let printed = run_in_sandbox(&format!(
+        "as_three_hosts\n{}\n{}\ncd /etc/quorate\n{certificates}\n\
          settings <<'SETTINGS'\n{settings}SETTINGS\n{start}\n\
          backup_disks\n\
          cat > /etc/systemd/system/quorate-backup-agent.service <<'UNIT'\n{}UNIT\n\
          cat > /etc/default/quorate-backup-agent <<'SETTINGS'\n{}SETTINGS\n\
-         put_some\n{first}\n{config}\n{several}\n{encryption}\n{schedule}\n{prune}\n{check}\n{drill}\nslip\n{restore}\n\
-         echo BEFORE THE SLIP\n{moment}\necho AFTER IT\n\
+         put_keys\n{first}\n{config}\n{several}\n{encryption}\n{schedule}\n{prune}\n{check}\n{drill}\nslip\n{restore}\n\
+         echo BEFORE THE SLIP\n{point_in_time}\necho AFTER IT\n\
          {one_key}\nquoratectl get some20\n\
-         kill $(cat /tmp/agent.pid)\nput_some\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
-         at_a_terminal '{recover}'\n\
+         kill $(cat /tmp/agent.pid)\nput_keys\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
+         in_terminal '{recover}'\n\
          answer 'Data directory of a stopped' /var/lib/quorate/data\nanswer 'Another one' ''\n\
          answer 'Which one?' ''\nanswer 'New data directory for' /var/lib/quorate/new\n\
          confirm\n\
-         for n in 1 2 3; do start_told m$n; done\n\
+         for n in 1 2 3; do start_as_shown m$n; done\n\
          wait $terminal || {{ cat /tmp/shown; exit 1; }}\ntr -d '\\r' < /tmp/shown\n",
         RUNBOOK.split("```sh\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap(),
         include_str!("pages/backups.sh"),
         include_str!("../../../packaging/agent/quorate-backup-agent.service"),
         include_str!("../../../packaging/agent/quorate-backup-agent.default"),
     ));
-    assert!(said.contains("content   confirmed"), "{said}");
-    assert_eq!(said.matches("drill of backup").count(), 2, "{said}");
+    assert!(printed.contains("content   confirmed"), "{printed}");
+    assert_eq!(printed.matches("drill of backup").count(), 2, "{printed}");
     let before =
-        said.split("BEFORE THE SLIP").nth(1).and_then(|rest| rest.split("AFTER IT").next());
-    assert_eq!(before.unwrap().matches("  keys      20\n").count(), 2, "{said}");
-    assert!(said.contains("AFTER IT\n") && said.contains("some20\n20\n"), "{said}");
-    assert!(said.contains("on: writes that reached only the other members"), "{said}");
+        printed.split("BEFORE THE SLIP").nth(1).and_then(|rest| rest.split("AFTER IT").next());
+    assert_eq!(before.unwrap().matches("  keys      20\n").count(), 2, "{printed}");
+    assert!(printed.contains("AFTER IT\n") && printed.contains("some20\n20\n"), "{printed}");
+    assert!(printed.contains("on: writes that reached only the other members"), "{printed}");
 }

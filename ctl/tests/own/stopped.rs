@@ -20,9 +20,9 @@ fn live_hash(url: &str) -> i64 {
 }
 
 /// A killed member's export, including its log, must have the hash that the member reported.
-fn hash_survives(mut cluster: Cluster, folder: &Path) {
+fn hash_survives(mut cluster: Cluster, directory: &Path) {
     let url = cluster.client_urls()[0].clone();
-    let dir = folder.join("m1");
+    let dir = directory.join("m1");
     let dir = dir.to_str().unwrap();
     write(&url, 0, 30);
     let lease = ctl_ok(&["--endpoints", &url, "lease", "grant", "1000"]);
@@ -32,7 +32,7 @@ fn hash_survives(mut cluster: Cluster, folder: &Path) {
     let hash = live_hash(&url);
     cluster.members[0].process.kill().unwrap();
     // The last entries may be beyond the commit index that is on disk.
-    let saved = folder.join("saved.db");
+    let saved = directory.join("saved.db");
     let saved = saved.to_str().unwrap();
     let export = json(&["snapshot", "export", dir, saved]);
     assert_eq!(export["revision"], 33);
@@ -46,35 +46,35 @@ fn hash_survives(mut cluster: Cluster, folder: &Path) {
 /// After kill -9, the export contains every acknowledged write.
 #[test]
 fn a_killed_quorate_member_is_exported_completely() {
-    let folder = tempfile::tempdir().unwrap();
-    hash_survives(start(folder.path(), 1), folder.path());
+    let directory = tempfile::tempdir().unwrap();
+    hash_survives(start(directory.path(), 1), directory.path());
 }
 
 /// The same for etcd.
 #[test]
 fn a_killed_etcd_member_is_exported_completely() {
-    let folder = tempfile::tempdir().unwrap();
+    let directory = tempfile::tempdir().unwrap();
     let program = reference(Version::V3_7_4, "etcd");
-    let plan = Plan { program: &program, members: 1, folder: folder.path(), extra: &[] };
-    hash_survives(Cluster::start(&plan).unwrap(), folder.path());
+    let plan = Plan { program: &program, members: 1, folder: directory.path(), extra: &[] };
+    hash_survives(Cluster::start(&plan).unwrap(), directory.path());
 }
 
 /// An export of a Quorate member restores into every etcd release with the same hash, using etcdutl
 /// or `--for-etcd`.
 #[test]
 fn an_export_restores_into_etcd() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 1);
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 1);
     let url = cluster.client_urls()[0].clone();
     write(&url, 0, 20);
     let hash = live_hash(&url);
     cluster.members[0].process.stop(LIMIT).unwrap();
-    let (dir, saved) = (folder.path().join("m1"), folder.path().join("saved.db"));
+    let (dir, saved) = (directory.path().join("m1"), directory.path().join("saved.db"));
     let (dir, saved) = (dir.to_str().unwrap(), saved.to_str().unwrap());
     ctl_ok(&["snapshot", "export", dir, saved]);
     assert_eq!(json(&["hashkv", dir])["hash"], hash);
     let utl = reference(Version::V3_7_4, "etcdutl");
-    let restored = folder.path().join("restored");
+    let restored = directory.path().join("restored");
     let ran = Command::new(utl)
         .args(["snapshot", "restore", saved, "--data-dir"])
         .arg(&restored)
@@ -85,7 +85,7 @@ fn an_export_restores_into_etcd() {
     assert_eq!(json(&["hashkv", database.to_str().unwrap()])["hash"], hash);
     // Older releases have a different storage version, or none.
     for (release, version) in [("3.7", "3.7.0"), ("3.6", "3.6.0"), ("3.5", ""), ("3.4", "")] {
-        let restored = folder.path().join(release);
+        let restored = directory.path().join(release);
         let data = restored.to_str().unwrap();
         ctl_ok(&["snapshot", "restore", saved, "--for-etcd", release, "--data-dir", data]);
         let database = restored.join("member/snap/db");
@@ -95,7 +95,7 @@ fn an_export_restores_into_etcd() {
     }
     for version in [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23] {
         let (release, _) = version.name().rsplit_once('.').unwrap();
-        assert_etcd_boots(version, &folder.path().join(release), hash);
+        assert_etcd_boots(version, &directory.path().join(release), hash);
     }
 }
 
@@ -128,14 +128,14 @@ fn assert_etcd_boots(version: Version, data: &Path, hash: i64) {
 /// Offline defragmentation preserves the data, and fails while the member is running.
 #[test]
 fn a_stopped_quorate_member_is_defragmented() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 1);
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 1);
     let url = cluster.client_urls()[0].clone();
     write(&url, 0, 60);
     ctl_ok(&["--endpoints", &url, "compaction", "50"]);
     let hash = live_hash(&url);
-    let dir = folder.path().join("m1");
-    let link = folder.path().join("etcdutl");
+    let dir = directory.path().join("m1");
+    let link = directory.path().join("etcdutl");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quoratectl"), &link).unwrap();
     let defrag = |timeout: &str| {
         let mut command = Command::new(&link);
@@ -157,10 +157,10 @@ fn a_stopped_quorate_member_is_defragmented() {
 
 #[test]
 fn a_quorate_directory_is_not_migrated() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 1);
+    let directory = tempfile::tempdir().unwrap();
+    let mut cluster = start(directory.path(), 1);
     cluster.members[0].process.stop(LIMIT).unwrap();
-    let dir = folder.path().join("m1");
+    let dir = directory.path().join("m1");
     let output = ctl(&["migrate", "--data-dir", dir.to_str().unwrap(), "--target-version", "3.6"]);
     let text = String::from_utf8_lossy(&output.stderr);
     assert_eq!(output.status.code(), Some(1));

@@ -11,15 +11,15 @@ use testbed::{Version, reference};
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// etcdctl, and quoratectl under that name.
-fn programs(folder: &Path) -> [PathBuf; 2] {
-    let link = folder.join("etcdctl");
+fn programs(dir: &Path) -> [PathBuf; 2] {
+    let link = dir.join("etcdctl");
     std::os::unix::fs::symlink(env!("CARGO_BIN_EXE_quoratectl"), &link).unwrap();
     [reference(Version::V3_7_4, "etcdctl"), link]
 }
 
-fn command(program: &Path, url: &str, words: &[&str]) -> Command {
+fn command(program: &Path, url: &str, args: &[&str]) -> Command {
     let mut command = Command::new(program);
-    command.args(["--endpoints", url, "--command-timeout", "30s"]).args(words);
+    command.args(["--endpoints", url, "--command-timeout", "30s"]).args(args);
     command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
     command
 }
@@ -49,8 +49,8 @@ fn output_of(output: &Output) -> (Option<i32>, String, String) {
 }
 
 fn n_keys(url: &str, prefix: &str) -> usize {
-    let words = ["--endpoints", url, "-w", "fields", "get", "--prefix", "--count-only", prefix];
-    let fields = ctl_ok(&words);
+    let args = ["--endpoints", url, "-w", "fields", "get", "--prefix", "--count-only", prefix];
+    let fields = ctl_ok(&args);
     let count = fields.lines().find_map(|line| line.strip_prefix("\"Count\" : "));
     count.unwrap_or_else(|| panic!("no count: {fields}")).parse().unwrap()
 }
@@ -65,10 +65,10 @@ fn first_line(child: &mut Child) -> (String, BufReader<ChildStdout>) {
 /// Ctrl-C at a password prompt exits with 255 and restores echo.
 #[test]
 fn ctrl_c_at_a_prompt_restores_the_terminal() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    for program in programs(folder.path()) {
+    for program in programs(dir.path()) {
         let name = program.display();
         // The shell must survive the SIGINT that the terminal sends to it and to etcdctl.
         let line = format!(
@@ -106,13 +106,13 @@ fn ctrl_c_at_a_prompt_restores_the_terminal() {
 
 #[test]
 fn an_interrupted_wait_for_a_lock_leaves_no_key() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    let [theirs, ours] = programs(folder.path());
+    let [theirs, ours] = programs(dir.path());
     let mut holder = command(&ours, url, &["lock", "L"]).spawn().unwrap();
     assert!(first_line(&mut holder).0.starts_with("L/"));
-    let ends = [&theirs, &ours].map(|program| {
+    let exits = [&theirs, &ours].map(|program| {
         let waiter = command(program, url, &["lock", "L"]).spawn().unwrap();
         until("the waiter's key", || n_keys(url, "L/") == 2);
         interrupt(&waiter);
@@ -120,8 +120,8 @@ fn an_interrupted_wait_for_a_lock_leaves_no_key() {
         until("the key's deletion", || n_keys(url, "L/") == 1);
         ended
     });
-    assert_eq!(ends[1], (Some(1), String::new(), "Error: context canceled\n".to_owned()));
-    assert_eq!(ends[0], ends[1]);
+    assert_eq!(exits[1], (Some(1), String::new(), "Error: context canceled\n".to_owned()));
+    assert_eq!(exits[0], exits[1]);
     interrupt(&holder);
     assert_eq!(end(holder).status.code(), Some(0));
     assert_eq!(n_keys(url, "L/"), 0);
@@ -130,31 +130,31 @@ fn an_interrupted_wait_for_a_lock_leaves_no_key() {
 /// If another client revokes the lease, the lock no longer protects anything.
 #[test]
 fn lock_exits_when_its_lease_is_revoked() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    let ends = programs(folder.path()).map(|program| {
+    let exits = programs(dir.path()).map(|program| {
         let mut child = command(&program, url, &["lock", "R", "--ttl", "9"]).spawn().unwrap();
         let (key, _reader) = first_line(&mut child);
         let lease = key.strip_prefix("R/").unwrap();
         ctl_ok(&["--endpoints", url, "lease", "revoke", lease]);
         output_of(&end(child))
     });
-    assert_eq!(ends[1].0, Some(1));
-    assert_eq!(ends[1].2, "Error: session expired\n");
-    assert_eq!(ends[0], ends[1]);
+    assert_eq!(exits[1].0, Some(1));
+    assert_eq!(exits[1].2, "Error: session expired\n");
+    assert_eq!(exits[0], exits[1]);
 }
 
 /// The warning is immediate, and the command's exit code is preserved.
 #[test]
 fn losing_the_lock_during_a_command_logs_a_warning() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    let [_, ours] = programs(folder.path());
-    let words =
+    let [_, ours] = programs(dir.path());
+    let args =
         ["lock", "W", "--ttl", "3", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; sleep 3; exit 5"];
-    let mut child = command(&ours, url, &words).spawn().unwrap();
+    let mut child = command(&ours, url, &args).spawn().unwrap();
     let (key, _reader) = first_line(&mut child);
     ctl_ok(&["--endpoints", url, "lease", "revoke", key.strip_prefix("W/").unwrap()]);
     let (code, _, errors) = output_of(&end(child));
@@ -164,11 +164,11 @@ fn losing_the_lock_during_a_command_logs_a_warning() {
 /// The exit status or signal name is reported, and the command does not inherit stdin.
 #[test]
 fn commands_under_a_lock_exit_like_etcdctl() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    let [theirs, ours] = programs(folder.path());
-    for words in [
+    let [theirs, ours] = programs(dir.path());
+    for args in [
         &["lock", "C", "--", "sh", "-c", "kill -9 $$"][..],
         &["lock", "C", "--", "sh", "-c", "kill -2 $$"],
         &["lock", "C", "--", "sh", "-c", "exit 7"],
@@ -176,14 +176,14 @@ fn commands_under_a_lock_exit_like_etcdctl() {
         &["lock", "C", "no such program"],
     ] {
         let [theirs, ours] = [&theirs, &ours].map(|program| {
-            let mut command = command(program, url, words);
+            let mut command = command(program, url, args);
             let mut child = command.stdin(Stdio::piped()).spawn().unwrap();
             // The process may have exited without reading it.
             let _ = child.stdin.take().unwrap().write_all(b"not for the command\n");
             output_of(&end(child))
         });
-        assert_eq!(theirs, ours, "{words:?}");
-        assert_eq!(n_keys(url, "C/"), 0, "{words:?}");
+        assert_eq!(theirs, ours, "{args:?}");
+        assert_eq!(n_keys(url, "C/"), 0, "{args:?}");
     }
     let killed = output_of(
         &command(&ours, url, &["lock", "C", "--", "sh", "-c", "kill -9 $$"]).output().unwrap(),
@@ -193,10 +193,10 @@ fn commands_under_a_lock_exit_like_etcdctl() {
 
 #[test]
 fn invalid_interactive_watch_lines_match_etcdctl() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    let [theirs, ours] = programs(folder.path());
+    let [theirs, ours] = programs(dir.path());
     for line in ["", "nonsense", "put a 1", "watch", "watch --nonsense"] {
         let [theirs, ours] = [&theirs, &ours].map(|program| {
             let mut command = command(program, url, &["watch", "-i"]);
@@ -210,10 +210,10 @@ fn invalid_interactive_watch_lines_match_etcdctl() {
 
 #[test]
 fn an_interrupted_check_deletes_its_keys() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
-    for program in programs(folder.path()) {
+    for program in programs(dir.path()) {
         let child = command(&program, url, &["check", "perf", "--prefix", "/P/"]).spawn().unwrap();
         until("the first keys", || n_keys(url, "/P/") > 20);
         interrupt(&child);
@@ -225,13 +225,13 @@ fn an_interrupted_check_deletes_its_keys() {
 /// `status`, `hashkv` and `restore` all fail, with etcdutl's exit code.
 #[test]
 fn a_snapshot_with_a_damaged_row_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(&folder.path().join("cluster"), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
     for n in 0..20 {
-        ctl_ok(&["--endpoints", url, "put", &format!("key{n}"), "a value of its own"]);
+        ctl_ok(&["--endpoints", url, "put", &format!("key{n}"), "some example value"]);
     }
-    let (file, bare) = (folder.path().join("snapshot"), folder.path().join("bare"));
+    let (file, bare) = (dir.path().join("snapshot"), dir.path().join("bare"));
     ctl_ok(&["--endpoints", url, "snapshot", "save", file.to_str().unwrap()]);
     let mut bytes = std::fs::read(&file).unwrap();
     // A copied database has no digest.
@@ -241,19 +241,19 @@ fn a_snapshot_with_a_damaged_row_is_rejected() {
     std::fs::write(&bare, bytes).unwrap();
     let bare = bare.to_str().unwrap();
     let utl = reference(Version::V3_7_4, "etcdutl");
-    for words in [&["snapshot", "status", bare][..], &["hashkv", bare]] {
-        let theirs = Command::new(&utl).args(words).output().unwrap();
-        let ours = ctl(words);
-        assert_eq!(ours.status.code(), Some(1), "{words:?}");
-        assert_eq!(theirs.status.code(), ours.status.code(), "{words:?}");
+    for args in [&["snapshot", "status", bare][..], &["hashkv", bare]] {
+        let theirs = Command::new(&utl).args(args).output().unwrap();
+        let ours = ctl(args);
+        assert_eq!(ours.status.code(), Some(1), "{args:?}");
+        assert_eq!(theirs.status.code(), ours.status.code(), "{args:?}");
         let text = String::from_utf8_lossy(&ours.stderr);
         // Revision 15, the fourteenth key.
         assert!(text.contains("row 000000000000000f5f0000000000000000 of bucket key"), "{text}");
         assert!(text.contains("its value is not a key-value pair"), "{text}");
     }
-    let data = folder.path().join("restored");
-    let words = ["snapshot", "restore", bare, "--skip-hash-check", "--data-dir"];
-    let refused = ctl(&[&words[..], &[data.to_str().unwrap()]].concat());
+    let data = dir.path().join("restored");
+    let args = ["snapshot", "restore", bare, "--skip-hash-check", "--data-dir"];
+    let refused = ctl(&[&args[..], &[data.to_str().unwrap()]].concat());
     let text = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1), "{text}");
     assert!(text.contains("of bucket key"), "{text}");
@@ -263,14 +263,17 @@ fn a_snapshot_with_a_damaged_row_is_rejected() {
 /// Mirroring a cluster into itself would copy every copy again.
 #[test]
 fn a_mirror_into_itself_is_rejected() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
     ctl_ok(&["--endpoints", &url, "put", "/a", "1"]);
     let here = url.trim_start_matches("http://");
     let refused = ctl(&["--endpoints", &url, "make-mirror", here, "--dest-prefix", "/copy"]);
-    let said = String::from_utf8_lossy(&refused.stderr).into_owned();
-    assert!(!refused.status.success() && said.contains("copied in an endless loop"), "{said}");
+    let printed = String::from_utf8_lossy(&refused.stderr).into_owned();
+    assert!(
+        !refused.status.success() && printed.contains("copied in an endless loop"),
+        "{printed}"
+    );
     assert_eq!(ctl_ok(&["--endpoints", &url, "get", "--prefix", "/", "--keys-only"]), "/a\n\n");
     assert_eq!(ctl_ok(&["--endpoints", &url, "lease", "list"]), "found 0 leases\n");
 }

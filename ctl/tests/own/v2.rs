@@ -10,24 +10,24 @@ use testbed::{Cluster, Plan, Version, reference};
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Starts etcd 3.4.23, the last release with a v2 etcdctl, with extra flags.
-fn etcd(folder: &Path, extra: &[&str]) -> Cluster {
+fn etcd(dir: &Path, extra: &[&str]) -> Cluster {
     let program = reference(Version::V3_4_23, "etcd");
     let extra: Vec<String> =
         [&["--logger=zap"], extra].concat().iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program: &program, members: 1, folder, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program: &program, members: 1, folder: dir, extra: &extra }).unwrap()
 }
 
 const V2: &str = "--enable-v2=true";
 
-fn command(words: &[&str]) -> Command {
+fn command(args: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
     command.env_clear().env("PATH", std::env::var_os("PATH").unwrap());
-    command.env("ETCDCTL_API", "2").args(words);
+    command.env("ETCDCTL_API", "2").args(args);
     command
 }
 
-fn v2(url: &str, words: &[&str]) -> Output {
-    command(&[&["--endpoints", url], words].concat()).output().unwrap()
+fn v2(url: &str, args: &[&str]) -> Output {
+    command(&[&["--endpoints", url], args].concat()).output().unwrap()
 }
 
 /// Stdout followed by stderr.
@@ -36,17 +36,17 @@ fn output_of(output: &Output) -> String {
 }
 
 /// Runs a v2 command, asserts success and returns stdout.
-fn v2_ok(url: &str, words: &[&str]) -> String {
-    let output = v2(url, words);
-    assert!(output.status.success(), "{words:?}: {}", output_of(&output));
+fn v2_ok(url: &str, args: &[&str]) -> String {
+    let output = v2(url, args);
+    assert!(output.status.success(), "{args:?}: {}", output_of(&output));
     String::from_utf8(output.stdout).unwrap()
 }
 
 /// etcdctl silently misparses these command lines.
 #[test]
 fn arguments_that_etcdctl_misparses() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = etcd(folder.path(), &[V2]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = etcd(dir.path(), &[V2]);
     let url = cluster.client_urls()[0].clone();
     let address = url.trim_start_matches("http://");
     // etcdctl stores the value `--ttl`.
@@ -58,16 +58,16 @@ fn arguments_that_etcdctl_misparses() {
     }
     assert_eq!(v2_ok(address, &["ls", "-r", "s", "--sort"]), "/s/a\n/s/b\n/s/c\n");
     // etcdctl grants one role named `r1,r2`, and then fails to show the user.
-    for words in [["user", "add", "u:pw"], ["role", "add", "r1"], ["role", "add", "r2"]] {
-        v2_ok(&url, &words);
+    for args in [["user", "add", "u:pw"], ["role", "add", "r1"], ["role", "add", "r2"]] {
+        v2_ok(&url, &args);
     }
     v2_ok(&url, &["user", "grant", "u", "--roles", "r1,r2"]);
     assert_eq!(v2_ok(&url, &["user", "get", "u"]), "User: u\nRoles:   r1 r2\n");
 }
 
 /// Starts a watch and returns once the server has registered it.
-fn watch(url: &str, words: &[&str]) -> Child {
-    let mut watch = command(&[&["--endpoints", url], words].concat());
+fn watch(url: &str, args: &[&str]) -> Child {
+    let mut watch = command(&[&["--endpoints", url], args].concat());
     let child = watch.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     until_watched(url);
     child
@@ -78,9 +78,9 @@ fn until_watched(url: &str) {
     let config = quorate_client::Config::default();
     let deadline = Instant::now() + LIMIT;
     loop {
-        let ask = quorate_client::http_get(&config, url, "/v2/stats/store", LIMIT);
+        let request = quorate_client::http_get(&config, url, "/v2/stats/store", LIMIT);
         let statistics: serde_json::Value =
-            serde_json::from_slice(&runtime.block_on(ask).unwrap().body).unwrap();
+            serde_json::from_slice(&runtime.block_on(request).unwrap().body).unwrap();
         if statistics["watchers"] == 1 {
             return;
         }
@@ -93,8 +93,8 @@ fn until_watched(url: &str) {
 /// some distributions parses in reverse.
 #[test]
 fn watches_receive_live_events() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = etcd(folder.path(), &[V2]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = etcd(dir.path(), &[V2]);
     let url = cluster.client_urls()[0].clone();
     let waiting = watch(&url, &["watch", "-r", "w"]);
     v2_ok(&url, &["set", "elsewhere", "1"]);
@@ -113,10 +113,10 @@ fn watches_receive_live_events() {
 /// both. An existing backup is never overwritten.
 #[test]
 fn etcd_starts_on_a_backup() {
-    let folder = tempfile::tempdir().unwrap();
-    let path = |name: &str| folder.path().join(name).to_str().unwrap().to_owned();
+    let dir = tempfile::tempdir().unwrap();
+    let path = |name: &str| dir.path().join(name).to_str().unwrap().to_owned();
     // A low snapshot count makes the backup start from a snapshot.
-    let mut cluster = etcd(folder.path(), &[V2, "--snapshot-count=20"]);
+    let mut cluster = etcd(dir.path(), &[V2, "--snapshot-count=20"]);
     let url = cluster.client_urls()[0].clone();
     for n in 0..30 {
         v2_ok(&url, &["set", &format!("dir/k{n}"), &n.to_string()]);
@@ -141,9 +141,9 @@ fn etcd_starts_on_a_backup() {
 
     for (name, count) in [("live", "0"), ("whole", "30")] {
         // Move the copy to where the member expects its data directory.
-        let place = folder.path().join(format!("on-{name}"));
+        let place = dir.path().join(format!("on-{name}"));
         std::fs::create_dir(&place).unwrap();
-        std::fs::rename(folder.path().join(name), place.join("m1")).unwrap();
+        std::fs::rename(dir.path().join(name), place.join("m1")).unwrap();
         let cluster = etcd(&place, &[V2, "--force-new-cluster"]);
         let url = cluster.client_urls()[0].clone();
         assert_eq!(v2_ok(&url, &["ls", "-r", "--sort"]), listed, "{name}");
@@ -168,36 +168,36 @@ fn etcd_starts_on_a_backup() {
 /// For a Quorate directory, `backup` creates nothing and suggests the snapshot commands.
 #[test]
 fn backups_of_quorate_are_snapshots() {
-    let folder = tempfile::tempdir().unwrap();
-    let mut cluster = start(folder.path(), 1);
-    let source = folder.path().join("m1").to_str().unwrap().to_owned();
-    let target = folder.path().join("copy");
-    let words = ["backup", "--data-dir", &source, "--backup-dir", target.to_str().unwrap()];
-    let output = command(&words).output().unwrap();
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = start(dir.path(), 1);
+    let source = dir.path().join("m1").to_str().unwrap().to_owned();
+    let target = dir.path().join("copy");
+    let args = ["backup", "--data-dir", &source, "--backup-dir", target.to_str().unwrap()];
+    let output = command(&args).output().unwrap();
     let text = output_of(&output);
     assert_eq!(output.status.code(), Some(1));
     assert!(text.contains("quoratectl snapshot save FILE") && !target.exists(), "{text}");
     cluster.members[0].process.stop(LIMIT).unwrap();
     let line = text.lines().find(|line| line.contains("snapshot export")).unwrap();
-    let file = folder.path().join("saved.db").to_str().unwrap().to_owned();
-    let words: Vec<String> =
+    let file = dir.path().join("saved.db").to_str().unwrap().to_owned();
+    let args: Vec<String> =
         line.split_whitespace().skip(2).map(|word| word.replace("FILE", &file)).collect();
-    ctl_ok(&words.iter().map(String::as_str).collect::<Vec<_>>());
+    ctl_ok(&args.iter().map(String::as_str).collect::<Vec<_>>());
 }
 
 #[test]
 fn a_server_without_v2_yields_a_hint() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = etcd(folder.path(), &[]);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = etcd(dir.path(), &[]);
     let url = cluster.client_urls()[0].clone();
-    for (words, code) in
+    for (args, code) in
         [(&["set", "a", "b"][..], 4), (&["member", "list"], 1), (&["user", "list"], 1)]
     {
-        let output = v2(&url, words);
+        let output = v2(&url, args);
         assert_eq!(output.status.code(), Some(code));
         assert!(
             output_of(&output).contains("--enable-v2=true"),
-            "{words:?}: {}",
+            "{args:?}: {}",
             output_of(&output)
         );
     }
@@ -226,11 +226,11 @@ fn commands_of_the_other_api() {
 /// The suggested v3 commands can be pasted into a shell, and do what the v2 command would.
 #[test]
 fn hints_can_be_pasted() {
-    let folder = tempfile::tempdir().unwrap();
-    let cluster = start(folder.path(), 1);
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
     let url = cluster.client_urls()[0].clone();
-    let paste = |words: &[&str]| {
-        let text = output_of(&ctl(&[&["--endpoints", &url], words].concat()));
+    let paste = |args: &[&str]| {
+        let text = output_of(&ctl(&[&["--endpoints", &url], args].concat()));
         let lines: Vec<&str> = text.lines().filter_map(|line| line.strip_prefix('\t')).collect();
         assert!(!lines.is_empty(), "{text}");
         let program = Path::new(env!("CARGO_BIN_EXE_quoratectl")).parent().unwrap();

@@ -83,9 +83,9 @@ impl Licences {
         for found in self.linked(programs) {
             let name = format!("{} {}", found.name, found.version);
             let terms = found.license.as_deref().unwrap_or("see its text");
-            let folder =
+            let dir =
                 Path::new(&found.manifest_path).parent().context("manifest path has no parent")?;
-            let (own, carried) = (texts_in(folder)?, texts_below(folder)?);
+            let (own, carried) = (texts_in(dir)?, texts_below(dir)?);
             if own.is_empty() {
                 // The crate ships no text, so name its authors. The standard text appears below for other crates.
                 writeln!(page, "{name}: {terms}, by {}", found.authors.join(", "))?;
@@ -142,9 +142,9 @@ impl Dependency {
 }
 
 /// The licence texts of code that a crate vendors in its subdirectories.
-fn texts_below(folder: &Path) -> Result<Vec<String>> {
+fn texts_below(dir: &Path) -> Result<Vec<String>> {
     let mut texts = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+    for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();
         if path.is_dir() {
             texts.extend(texts_in(&path)?);
@@ -154,9 +154,9 @@ fn texts_below(folder: &Path) -> Result<Vec<String>> {
 }
 
 /// The licence texts in a directory, with whitespace normalised so that duplicates compare equal.
-fn texts_in(folder: &Path) -> Result<Vec<String>> {
+fn texts_in(dir: &Path) -> Result<Vec<String>> {
     let mut paths = Vec::new();
-    for entry in fs::read_dir(folder).with_context(|| folder.display().to_string())? {
+    for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
         if path.is_file() && NAMES.iter().any(|begins| name.starts_with(begins)) {

@@ -52,11 +52,12 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()> {
-    let folder = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
-    let folder = folder.path();
+    let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
+    let dir = dir.path();
     // Both servers need headroom beyond the data.
     let extra = [format!("--quota-backend-bytes={}", (options.gib + 4) * GIB)];
-    let mut cluster = Cluster::start(&Plan { program: server, members: 1, folder, extra: &extra })?;
+    let mut cluster =
+        Cluster::start(&Plan { program: server, members: 1, folder: dir, extra: &extra })?;
     let urls = cluster.client_urls();
     fill(&urls, options.gib * GIB).await?;
 
@@ -64,28 +65,28 @@ async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()>
     tokio::time::sleep(QUIET).await;
     println!("  baseline single-client put p99: {}", millis(puts.stop().await?));
 
-    let saved = folder.join("saved.db");
-    let words = ["--endpoints", &urls[0], "snapshot", "save", text(&saved)?].map(str::to_owned);
-    let plain = with_puts(&urls, folder, etcdctl, &words).await?;
+    let saved = dir.join("saved.db");
+    let args = ["--endpoints", &urls[0], "snapshot", "save", text(&saved)?].map(str::to_owned);
+    let plain = with_puts(&urls, dir, etcdctl, &args).await?;
     let size = fs::metadata(&saved)?.len();
     fs::remove_file(&saved)?;
     println!("  etcdctl snapshot save: {}", plain.shown(size));
 
     let agent = repo::target_dir().join("release/quorate-backup-agent");
-    let store = format!("file://{}", folder.join("store").display());
-    let words = ["backup", "now", "--store", &store, "--endpoints", &urls[0]].map(str::to_owned);
-    let backup = with_puts(&urls, folder, &agent, &words).await?;
+    let store = format!("file://{}", dir.join("store").display());
+    let args = ["backup", "now", "--store", &store, "--endpoints", &urls[0]].map(str::to_owned);
+    let backup = with_puts(&urls, dir, &agent, &args).await?;
     let ratio = plain.took.as_secs_f64() / backup.took.as_secs_f64();
     println!("  backup now: {}, {ratio:.2} × etcdctl's throughput", backup.shown(size));
 
     cluster.members[0].process.kill()?;
-    let data_dir = folder.join("restored");
-    let words = ["restore", "latest", "--store", &store, "--data-dir", text(&data_dir)?];
-    let restored = timed(folder, &agent, &words.map(str::to_owned))?;
+    let data_dir = dir.join("restored");
+    let args = ["restore", "latest", "--store", &store, "--data-dir", text(&data_dir)?];
+    let restored = timed(dir, &agent, &args.map(str::to_owned))?;
     println!("  restore: {}", restored.shown(size));
     fs::remove_dir_all(&data_dir)?;
-    fs::remove_dir_all(folder.join("store"))?;
-    recover(folder, &urls[0], server, &agent).await
+    fs::remove_dir_all(dir.join("store"))?;
+    recover(dir, &urls[0], server, &agent).await
 }
 
 async fn fill(urls: &[String], bytes: u64) -> Result<()> {
@@ -184,19 +185,14 @@ impl Cost {
     }
 }
 
-async fn with_puts(
-    urls: &[String],
-    folder: &Path,
-    program: &Path,
-    words: &[String],
-) -> Result<Cost> {
+async fn with_puts(urls: &[String], dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
     let puts = Puts::start(urls).await?;
-    let cost = tokio::task::block_in_place(|| timed(folder, program, words))?;
+    let cost = tokio::task::block_in_place(|| timed(dir, program, args))?;
     Ok(Cost { put_p99_us: Some(puts.stop().await?), ..cost })
 }
 
-fn timed(folder: &Path, program: &Path, words: &[String]) -> Result<Cost> {
-    let mut process = Process::new("measured", folder, program, words);
+fn timed(dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
+    let mut process = Process::new("measured", dir, program, args);
     let start = Instant::now();
     process.start()?;
     let mut usage = Usage::default();
@@ -211,8 +207,8 @@ fn timed(folder: &Path, program: &Path, words: &[String]) -> Result<Cost> {
 }
 
 /// Times a recovery from a killed member's data directory, up to the first successful write.
-async fn recover(folder: &Path, client_url: &str, server: &Path, agent: &Path) -> Result<()> {
-    let [hook, pid_file, log] = ["start.sh", "pid", "recovered.log"].map(|name| folder.join(name));
+async fn recover(dir: &Path, client_url: &str, server: &Path, agent: &Path) -> Result<()> {
+    let [hook, pid_file, log] = ["start.sh", "pid", "recovered.log"].map(|name| dir.join(name));
     let script = format!(
         r#"{} --name m1 --data-dir "$QUORATE_RECOVER_DATA_DIR" ${{QUORATE_RECOVER_QUOTA_BACKEND_BYTES:+--quota-backend-bytes=$QUORATE_RECOVER_QUOTA_BACKEND_BYTES}} \
   --listen-client-urls "$QUORATE_RECOVER_CLIENT_URLS" --advertise-client-urls "$QUORATE_RECOVER_CLIENT_URLS" \
@@ -224,24 +220,24 @@ echo $! >{}
         pid_file.display(),
     );
     fs::write(&hook, script)?;
-    let (new, work) = (folder.join("new"), folder.join("work"));
+    let (new, work) = (dir.join("new"), dir.join("work"));
     let start = Instant::now();
     let mut running = Command::new(agent)
-        .args(["recover", "--yes", "--from-data-dir", text(&folder.join("m1"))?])
+        .args(["recover", "--yes", "--from-data-dir", text(&dir.join("m1"))?])
         .args(["--data-dir", text(&new)?, "--work-dir", text(&work)?])
         .args(["--server-binary", text(server)?, "--start-hook", &format!("sh {}", text(&hook)?)])
-        .stdout(fs::File::create(folder.join("report"))?)
-        .stderr(fs::File::create(folder.join("recover.log"))?)
+        .stdout(fs::File::create(dir.join("report"))?)
+        .stderr(fs::File::create(dir.join("recover.log"))?)
         .spawn()?;
     let written = first_write(client_url, &mut running).await;
     let took = start.elapsed();
     let ended = running.wait()?;
     let pid = fs::read_to_string(&pid_file).unwrap_or_default();
     Command::new("kill").arg(pid.trim()).status()?;
-    let said = fs::read_to_string(folder.join("recover.log"))?;
-    ensure!(written? && ended.success(), "the recovery failed with {ended}\n{said}");
+    let output = fs::read_to_string(dir.join("recover.log"))?;
+    ensure!(written? && ended.success(), "the recovery failed with {ended}\n{output}");
     println!("  recover: first write after {:.1} s", took.as_secs_f64());
-    let report = fs::read_to_string(folder.join("report"))?;
+    let report = fs::read_to_string(dir.join("report"))?;
     let times = report.lines().skip_while(|line| *line != "Time").skip(1);
     times.take_while(|line| line.starts_with(' ')).for_each(|line| println!("  {line}"));
     Ok(())

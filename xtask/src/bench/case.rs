@@ -31,7 +31,7 @@ pub enum Work {
 }
 
 impl Work {
-    const USUAL: [Self; 9] = [
+    const DEFAULTS: [Self; 9] = [
         Self::Put,
         Self::Get,
         Self::GetSerializable,
@@ -91,7 +91,7 @@ impl Case {
 
     /// The cases of a run. `clients` overrides each workload's default client counts.
     pub fn all(only: &[Work], clients: &[usize]) -> Vec<Self> {
-        let works = if only.is_empty() { &Work::USUAL[..] } else { only };
+        let works = if only.is_empty() { &Work::DEFAULTS[..] } else { only };
         let of = |work: &Work| {
             let work = *work;
             let counts = if clients.is_empty() { work.clients() } else { clients };

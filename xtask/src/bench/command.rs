@@ -73,9 +73,9 @@ pub(super) fn run_optimised(packages: &[&str]) -> Result<()> {
         repo::build_binaries(packages, true)?;
     }
     repo::run(repo::cargo().args(["build", "--release", "--locked", "--package", "xtask"]))?;
-    let words: Vec<_> = std::env::args_os().skip(1).chain(["--built".into()]).collect();
+    let args: Vec<_> = std::env::args_os().skip(1).chain(["--built".into()]).collect();
     let mut optimised = std::process::Command::new(repo::target_dir().join("release/xtask"));
-    repo::run(optimised.args(words).current_dir(repo::root()))
+    repo::run(optimised.args(args).current_dir(repo::root()))
 }
 
 fn measure(options: &Options) -> Result<()> {
@@ -142,13 +142,13 @@ struct Bench<'a> {
 
 impl Bench<'_> {
     async fn run(&self, program: &Path, report: &mut Report) -> Result<()> {
-        let folder = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
+        let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
         let mut extra = vec![QUOTA_FLAG.to_owned()];
         if self.subject == Subject::Quorate {
             extra.extend(self.options.server_flags.iter().cloned());
         }
-        let (members, folder) = (self.members, folder.path());
-        let plan = Plan { program, members, folder, extra: &extra };
+        let (members, dir) = (self.members, dir.path());
+        let plan = Plan { program, members, folder: dir, extra: &extra };
         let mut cluster = Cluster::start(&plan)?;
         let urls = leader_first(cluster.client_urls()).await?;
         preload(&urls).await.context("cannot preload the keys")?;
@@ -164,15 +164,15 @@ impl Bench<'_> {
     }
 
     async fn run_floor(&self, report: &mut Report) -> Result<()> {
-        let folder = tempfile::tempdir()?;
+        let dir = tempfile::tempdir()?;
         let port = free_ports(1)?[0];
         let url = format!("http://127.0.0.1:{port}");
-        let mut words = vec!["echo-server".to_owned(), format!("--port={port}")];
+        let mut args = vec!["echo-server".to_owned(), format!("--port={port}")];
         if self.subject == Subject::Synced {
-            words.push(format!("--log-dir={}", folder.path().display()));
+            args.push(format!("--log-dir={}", dir.path().display()));
         }
         let myself = std::env::current_exe()?;
-        let mut echo = Process::new("echo", folder.path(), &myself, &words);
+        let mut echo = Process::new("echo", dir.path(), &myself, &args);
         echo.start()?;
         echo.wait_ready(Duration::from_secs(10))?;
         for &case in self.cases.iter().filter(|case| case.has_floor()) {

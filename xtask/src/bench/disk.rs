@@ -12,7 +12,7 @@ use anyhow::Result;
 /// A 256-byte put plus WAL overhead.
 const RECORD: [u8; 400] = [b'r'; 400];
 /// Preallocated, like a WAL segment.
-const ROOM: usize = 4 << 20;
+const FILE_BYTES: usize = 4 << 20;
 const PAGE: usize = 4096;
 const TIME: Duration = Duration::from_millis(300);
 
@@ -23,10 +23,10 @@ pub struct BareLog {
 }
 
 impl BareLog {
-    pub fn create(folder: &Path) -> io::Result<BareLog> {
-        let file = File::create(folder.join("log"))?;
+    pub fn create(dir: &Path) -> io::Result<BareLog> {
+        let file = File::create(dir.join("log"))?;
         // Write page by page. One large write would create large page-cache folios, which make small writes slower.
-        for offset in (0..ROOM).step_by(PAGE) {
+        for offset in (0..FILE_BYTES).step_by(PAGE) {
             file.write_all_at(&[0; PAGE], offset as u64)?;
         }
         file.sync_all()?;
@@ -35,15 +35,15 @@ impl BareLog {
 
     /// Writes and syncs a record, wrapping around at the end of the file.
     pub fn append(&self) -> io::Result<()> {
-        let place = self.n_records.fetch_add(1, Ordering::Relaxed) % (ROOM / RECORD.len());
-        self.file.write_all_at(&RECORD, (place * RECORD.len()) as u64)?;
+        let slot = self.n_records.fetch_add(1, Ordering::Relaxed) % (FILE_BYTES / RECORD.len());
+        self.file.write_all_at(&RECORD, (slot * RECORD.len()) as u64)?;
         self.file.sync_data()
     }
 }
 
 /// The median latency of a synced write, in microseconds.
-pub fn synced_write_us(folder: &Path) -> Result<f64> {
-    let log = BareLog::create(folder)?;
+pub fn synced_write_us(dir: &Path) -> Result<f64> {
+    let log = BareLog::create(dir)?;
     let (start, mut took) = (Instant::now(), Vec::new());
     while start.elapsed() < TIME {
         let begin = Instant::now();

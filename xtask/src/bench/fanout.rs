@@ -84,9 +84,9 @@ pub async fn open(
     let mut client = WatchClient::new(channel.clone()).max_decoding_message_size(64 << 20);
     let mut stream = client.watch(ReceiverStream::new(receiver)).await?.into_inner();
     for _ in 0..n_watchers {
-        let answer = stream.message().await?.context("the server ended the watch stream")?;
-        if !answer.created || answer.canceled {
-            bail!("a watcher was not created: {}", answer.cancel_reason);
+        let response = stream.message().await?.context("the server ended the watch stream")?;
+        if !response.created || response.canceled {
+            bail!("a watcher was not created: {}", response.cancel_reason);
         }
     }
     Ok((sender, stream))
@@ -99,12 +99,12 @@ async fn read(
 ) -> Result<Histogram> {
     let mut latencies = Histogram::default();
     while !phase.is_over() {
-        let Some(answer) = stream.message().await? else { break };
+        let Some(response) = stream.message().await? else { break };
         if !phase.is_counting() {
             continue;
         }
         let now = micros_since(birth);
-        for event in &answer.events {
+        for event in &response.events {
             let value = event.kv.as_ref().map(|kv| kv.value.clone()).unwrap_or_default();
             latencies.record(now.saturating_sub(stamp_of(&value)));
         }

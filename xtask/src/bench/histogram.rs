@@ -37,11 +37,11 @@ impl Histogram {
     /// The quantile `share` (0 to 1), or 0 if the histogram is empty.
     pub fn percentile(&self, share: f64) -> u64 {
         // Counts of a benchmark stay far below 2^52.
-        let wanted = ((self.n as f64 * share).ceil() as u64).max(1);
+        let target = ((self.n as f64 * share).ceil() as u64).max(1);
         let mut seen = 0;
         for (n, count) in self.counts.iter().enumerate() {
             seen += u64::from(*count);
-            if seen >= wanted {
+            if seen >= target {
                 return floor(n as u64);
             }
         }

@@ -34,7 +34,7 @@ pub const RANGE_KEYS: u64 = 1_000;
 const LEASE_TTL_SECONDS: i64 = 600;
 /// The client's HTTP/2 flow-control window. It fits a range of 1,000 keys without a window update.
 const WINDOW_BYTES: u32 = 1 << 20;
-const ANSWER_MAX_BYTES: usize = 64 << 20;
+const RESPONSE_MAX_BYTES: usize = 64 << 20;
 
 /// Opens `n` connections, spread over the endpoints.
 pub async fn connect(urls: &[String], n: usize) -> Result<Vec<Channel>> {
@@ -75,12 +75,12 @@ pub fn put(key: Bytes, value: Bytes, lease: i64) -> PutRequest {
     PutRequest { key, value, lease, ..PutRequest::default() }
 }
 
-fn whole_range() -> RangeRequest {
+fn full_range() -> RangeRequest {
     let (key, range_end) = ("bench/range/".into(), "bench/range0".into());
     RangeRequest { key, range_end, ..RangeRequest::default() }
 }
 
-fn check_whole(n_pairs: usize) -> Result<()> {
+fn check_complete(n_pairs: usize) -> Result<()> {
     if n_pairs as u64 != RANGE_KEYS {
         bail!("a range of {RANGE_KEYS} keys returned {n_pairs}");
     }
@@ -112,7 +112,7 @@ impl Client {
         // Include the time, because a key left by an earlier case would not have revision 0.
         let now = std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_nanos());
         Self {
-            kv: KvClient::new(channel.clone()).max_decoding_message_size(ANSWER_MAX_BYTES),
+            kv: KvClient::new(channel.clone()).max_decoding_message_size(RESPONSE_MAX_BYTES),
             lease: LeaseClient::new(channel),
             value: value(),
             random: Random(n as u64 + 1),
@@ -158,23 +158,23 @@ impl Client {
     }
 
     async fn range(&mut self) -> Result<()> {
-        check_whole(self.kv.range(whole_range()).await?.into_inner().kvs.len())
+        check_complete(self.kv.range(full_range()).await?.into_inner().kvs.len())
     }
 
     async fn range_stream(&mut self) -> Result<()> {
-        let mut chunks = self.kv.range_stream(whole_range()).await?.into_inner();
+        let mut chunks = self.kv.range_stream(full_range()).await?.into_inner();
         let mut n_pairs = 0;
         while let Some(chunk) = chunks.message().await? {
             n_pairs += chunk.range_response.map_or(0, |range| range.kvs.len());
         }
-        check_whole(n_pairs)
+        check_complete(n_pairs)
     }
 
     async fn range_in_txn(&mut self) -> Result<()> {
-        let success = vec![RequestOp { request: Some(Request::RequestRange(whole_range())) }];
-        let answer = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
-        match answer.into_inner().responses.pop().and_then(|op| op.response) {
-            Some(Response::ResponseRange(range)) => check_whole(range.kvs.len()),
+        let success = vec![RequestOp { request: Some(Request::RequestRange(full_range())) }];
+        let reply = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
+        match reply.into_inner().responses.pop().and_then(|op| op.response) {
+            Some(Response::ResponseRange(range)) => check_complete(range.kvs.len()),
             _ => bail!("the txn response has no range result"),
         }
     }
@@ -193,11 +193,11 @@ impl Client {
             success: vec![RequestOp { request: Some(put) }],
             failure: vec![],
         };
-        let answer = self.kv.txn(request).await?.into_inner();
-        if !answer.succeeded {
+        let reply = self.kv.txn(request).await?.into_inner();
+        if !reply.succeeded {
             bail!("compare failed on a key that only this client writes");
         }
-        self.own_revision = answer.header.context("the response has no header")?.revision;
+        self.own_revision = reply.header.context("the response has no header")?.revision;
         Ok(())
     }
 

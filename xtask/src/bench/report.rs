@@ -80,7 +80,7 @@ pub struct Report {
 }
 
 /// Medians over the rounds.
-struct Figures {
+struct Measurements {
     rate: f64,
     p50: f64,
     p99: f64,
@@ -89,13 +89,13 @@ struct Figures {
 }
 
 impl Report {
-    fn figures(&self, members: usize, case: Case, subject: Subject) -> Option<Figures> {
+    fn measurements(&self, members: usize, case: Case, subject: Subject) -> Option<Measurements> {
         // The echo server is a single process, so its results apply to every cluster size.
         let is_size = |r: &Record| r.members == members || subject == Subject::Floor;
         let is_it = |r: &&Record| r.case == case && r.subject == subject && is_size(r);
         let records: Vec<&Record> = self.records.iter().filter(is_it).collect();
         let of = |field: fn(&Record) -> f64| median(records.iter().map(|r| field(r)).collect());
-        Some(Figures {
+        Some(Measurements {
             rate: of(|r| r.per_second)?,
             p50: of(|r| r.p50_us as f64)?,
             p99: of(|r| r.p99_us as f64)?,
@@ -120,7 +120,7 @@ impl Report {
             heads.trim_start()
         );
         for &case in cases {
-            let of = |subject| self.figures(members, case, subject);
+            let of = |subject| self.measurements(members, case, subject);
             let (ours, theirs, floor) =
                 (of(Subject::Quorate), of(Subject::Etcd), of(Subject::Floor));
             let floor = floor.map_or_else(|| "-".to_owned(), |f| format!("{:.1}", f.cpu));
@@ -140,7 +140,7 @@ impl Report {
         if let Some(took) = median(self.synced_write_us.clone()) {
             let _ = writeln!(out, "disk floor: a small synced write takes {took:.0} µs");
         }
-        let single_put = |subject| self.figures(members, Case::SINGLE_CLIENT_PUT, subject);
+        let single_put = |subject| self.measurements(members, Case::SINGLE_CLIENT_PUT, subject);
         if let (Some(floor), Some(theirs)) =
             (single_put(Subject::Synced), single_put(Subject::Etcd))
         {
@@ -176,7 +176,7 @@ impl Report {
             let _ = writeln!(out, "goal: {what} ≤ {goal} × etcd's: {share:.2}, {word}");
         };
         for &case in cases {
-            let of = |subject| self.figures(members, case, subject);
+            let of = |subject| self.measurements(members, case, subject);
             let (Some(ours), Some(theirs)) = (of(Subject::Quorate), of(Subject::Etcd)) else {
                 continue;
             };
@@ -197,8 +197,8 @@ impl Report {
     }
 }
 
-fn columns(figures: Option<&Figures>) -> String {
-    figures.map_or_else(
+fn columns(measurements: Option<&Measurements>) -> String {
+    measurements.map_or_else(
         || format!("{:>39}", "-"),
         |f| {
             let errors = if f.errors == 0 { String::new() } else { format!("!{}", f.errors) };
@@ -208,7 +208,7 @@ fn columns(figures: Option<&Figures>) -> String {
     )
 }
 
-fn ratios(ours: Option<&Figures>, theirs: Option<&Figures>) -> String {
+fn ratios(ours: Option<&Measurements>, theirs: Option<&Measurements>) -> String {
     match (ours, theirs) {
         (Some(a), Some(b)) => {
             format!("{:>5.2} {:>5.2} {:>5.2}", a.rate / b.rate, a.p50 / b.p50, a.cpu / b.cpu)

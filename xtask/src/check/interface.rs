@@ -71,16 +71,16 @@ fn offered(programs: Option<PathBuf>) -> Result<BTreeSet<String>> {
     for name in old_names(&source::text(OLD_SPELLINGS)?)? {
         found.insert(format!("flag quorate-server --{name}"));
     }
-    let folder = tempfile::tempdir()?;
+    let dir = tempfile::tempdir()?;
     for (tool, word) in TOOLS {
-        let into = folder.path().join(tool);
+        let into = dir.path().join(tool);
         repo::output(Command::new(programs.join(tool)).arg(word).arg(&into))?;
         let script = into.join("completions").join(format!("{tool}.bash"));
         let script =
             std::fs::read_to_string(&script).with_context(|| script.display().to_string())?;
         found.extend(flags(&script));
     }
-    found.extend(shown_by_a_member(&programs, folder.path())?);
+    found.extend(runtime_interface(&programs, dir.path())?);
     Ok(found)
 }
 
@@ -112,10 +112,11 @@ fn flags(script: &str) -> Vec<String> {
 }
 
 /// Starts a member and collects its metric names and the tools' JSON fields.
-fn shown_by_a_member(programs: &Path, folder: &Path) -> Result<Vec<String>> {
+fn runtime_interface(programs: &Path, dir: &Path) -> Result<Vec<String>> {
     let server = programs.join("quorate-server");
     let extra = ["--metrics=extensive".to_owned()];
-    let cluster = Cluster::start(&Plan { program: &server, members: 1, folder, extra: &extra })?;
+    let cluster =
+        Cluster::start(&Plan { program: &server, members: 1, folder: dir, extra: &extra })?;
     let url = cluster.members[0].client_url.as_str();
     let ctl = |words: &[&str]| {
         let mut command = Command::new(programs.join("quoratectl"));
@@ -144,7 +145,7 @@ fn shown_by_a_member(programs: &Path, folder: &Path) -> Result<Vec<String>> {
         sample.join().map_err(|_| anyhow!("the thread that runs quorate-tui panicked"))?
     })?;
     json("quorate-tui --output json", &while_writing)?;
-    let store = format!("file://{}", folder.join("store").display());
+    let store = format!("file://{}", dir.join("store").display());
     for words in
         [&["backup", "now", "--endpoints", url][..], &["list"], &["check"], &["verify", "latest"]]
     {

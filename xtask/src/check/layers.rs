@@ -87,13 +87,13 @@ fn may_import(part: &str, target: &str) -> bool {
 /// `server/src/api/kv.rs` → `api`, `server/src/main.rs` → `main`, `crates/metrics/src/set.rs` → `metrics`. The `lib.rs` of a
 /// crate with several components belongs to none.
 fn part_of(path: &str) -> Option<&str> {
-    let (folder, inside) = split_at_src(path)?;
-    if CRATES.contains(&folder) {
-        return Some(folder);
+    let (dir, inside) = split_at_src(path)?;
+    if CRATES.contains(&dir) {
+        return Some(dir);
     }
     let first = inside.split('/').next()?;
     let part = first.trim_end_matches(".rs");
-    (SHARED.contains(&folder) && part != "lib" && part != "bin").then_some(part)
+    (SHARED.contains(&dir) && part != "lib" && part != "bin").then_some(part)
 }
 
 /// `crates/raft/src/log/mod.rs` → (`raft`, `log/mod.rs`).
@@ -107,7 +107,7 @@ pub fn is_interface(path: &str) -> bool {
 }
 
 /// The directory that holds a file's submodules.
-pub fn module_folder(path: &str) -> &str {
+pub fn module_dir(path: &str) -> &str {
     let stem = path.trim_end_matches(".rs");
     ["/mod", "/lib", "/main"].iter().find_map(|name| stem.strip_suffix(name)).unwrap_or(stem)
 }
@@ -117,10 +117,10 @@ pub fn module_folder(path: &str) -> &str {
 fn imports(source: &Source) -> Vec<(usize, String)> {
     let mut found = Vec::new();
     let mut roots: Vec<String> = SHARED.iter().map(|name| format!("quorate_{name}::")).collect();
-    let (folder, inside) = split_at_src(&source.path).unwrap_or_default();
-    if SHARED.contains(&folder) {
+    let (dir, inside) = split_at_src(&source.path).unwrap_or_default();
+    if SHARED.contains(&dir) {
         roots.push("crate::".to_owned());
-        let depth = module_folder(inside).split('/').count();
+        let depth = module_dir(inside).split('/').count();
         roots.push("super::".repeat(depth));
     }
     for root in roots {

@@ -139,8 +139,8 @@ pub fn check(manifests: &[(String, String)]) -> Vec<Violation> {
 }
 
 fn crate_manifest(path: &str, text: &str) -> Vec<Violation> {
-    let folder = path.trim_end_matches("/Cargo.toml");
-    let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| *name == folder) else {
+    let dir = path.trim_end_matches("/Cargo.toml");
+    let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| *name == dir) else {
         let message = "the crate is not in docs/ARCHITECTURE.md. Add a row there and in xtask/src/check/manifests.rs.";
         return vec![Violation::new(path, 0, message)];
     };
@@ -148,7 +148,7 @@ fn crate_manifest(path: &str, text: &str) -> Vec<Violation> {
     for (line, name) in entries(text, "[dependencies]") {
         if name.starts_with("quorate-") && !allowed.contains(&name.as_str()) {
             let message = format!(
-                "`{folder}` may not depend on `{name}`; see the layering in docs/ARCHITECTURE.md."
+                "`{dir}` may not depend on `{name}`; see the layering in docs/ARCHITECTURE.md."
             );
             found.push(Violation::new(path, line, message));
         }
@@ -168,21 +168,21 @@ fn crate_manifest(path: &str, text: &str) -> Vec<Violation> {
 pub fn plan(plan: &str, manifests: &[(String, String)]) -> Vec<Violation> {
     let short = |name: &str| name.trim_start_matches("quorate-").to_owned();
     let is_ours = |name: &String| name.starts_with("quorate-") || name == "testbed";
-    let row = |folder: &str| {
-        let begin = format!("| `{folder}` |");
+    let row = |dir: &str| {
+        let begin = format!("| `{dir}` |");
         plan.lines().enumerate().find(|(_, line)| line.starts_with(&begin))
     };
     let mut found = Vec::new();
     for (path, text) in manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY)) {
-        let folder = path.trim_end_matches("/Cargo.toml");
+        let dir = path.trim_end_matches("/Cargo.toml");
         let entries = entries(text, "[dependencies]").into_iter().map(|(_, name)| name);
         let real: BTreeSet<String> = entries.filter(is_ours).map(|name| short(&name)).collect();
-        let (n, line) = row(folder).unwrap_or_default();
+        let (n, line) = row(dir).unwrap_or_default();
         let cell = line.split('|').nth(3).unwrap_or_default();
-        let told: BTreeSet<String> = cell.split('`').skip(1).step_by(2).map(short).collect();
-        if line.is_empty() || told != real {
+        let documented: BTreeSet<String> = cell.split('`').skip(1).step_by(2).map(short).collect();
+        if line.is_empty() || documented != real {
             let real = Vec::from_iter(real).join(", ");
-            let message = format!("`{folder}` depends on: {real}. Update its row.");
+            let message = format!("`{dir}` depends on: {real}. Update its row.");
             found.push(Violation::new("docs/ARCHITECTURE.md", n + 1, message));
         }
     }
@@ -213,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn arrows_run_one_way() {
+    fn dependencies_follow_the_layering() {
         let good = "[lints]\nworkspace = true\n[dependencies]\nquorate-proto.workspace = true\n";
         assert!(lines("crates/etcd-files/Cargo.toml", good).is_empty());
         let bad = good.replace("quorate-proto", "quorate-client");
@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn the_plan_tells_what_crates_stand_on() {
+    fn documented_dependencies_match_the_manifests() {
         let text = "[dependencies]\nquorate-proto.workspace = true\nbytes.workspace = true\n";
         let found = |table: &str| {
             plan(table, &[("crates/tls/Cargo.toml".to_owned(), text.to_owned())]).len()
@@ -235,7 +235,7 @@ mod tests {
     }
 
     #[test]
-    fn crates_are_planned_and_linted() {
+    fn crates_must_be_documented_and_linted() {
         assert_eq!(lines("ctl/Cargo.toml", "[dependencies]\n"), [0]);
         assert_eq!(lines("extra/Cargo.toml", "[lints]\nworkspace = true\n"), [0]);
         assert!(lines("server/tests/clients/rust/Cargo.toml", "[dependencies]\n").is_empty());

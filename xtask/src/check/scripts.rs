@@ -35,8 +35,8 @@ pub fn check() -> Result<()> {
             Some(Language::Python) => {
                 let path = Path::new(&path);
                 let name = path.file_name().context("a file has a name")?;
-                let folder = repo::root().join(path.parent().unwrap_or(Path::new("")));
-                python.entry(folder).or_default().push(name.to_string_lossy().into_owned());
+                let dir = repo::root().join(path.parent().unwrap_or(Path::new("")));
+                python.entry(dir).or_default().push(name.to_string_lossy().into_owned());
             }
             Some(Language::Shell) => shell.push(path),
             Some(Language::Go) => go.push(path),
@@ -51,9 +51,9 @@ pub fn check() -> Result<()> {
         }
     };
     // Python modules import their siblings by bare name, so each directory is checked separately.
-    for (folder, files) in &python {
-        step("ruff", ruff(&tools, folder, files));
-        step("mypy", mypy(&tools, folder, files));
+    for (dir, files) in &python {
+        step("ruff", ruff(&tools, dir, files));
+        step("mypy", mypy(&tools, dir, files));
     }
     let mut shellcheck = Command::new(tools.join("bin/shellcheck"));
     step("shellcheck", repo::run(shellcheck.current_dir(repo::root()).args(shell)));
@@ -87,29 +87,29 @@ fn language(path: &str, text: impl Fn() -> String) -> Option<Language> {
 /// Returns the linters' directory, installing them if needed.
 fn tools() -> Result<PathBuf> {
     let versions = TOOLS.join("-").replace("==", "-");
-    let folder = repo::cache_dir().join("lint").join(versions);
-    if !folder.exists() {
+    let dir = repo::cache_dir().join("lint").join(versions);
+    if !dir.exists() {
         println!("check: fetching {}", TOOLS.join(" "));
-        reference::replace(&folder, |fresh| {
+        reference::replace(&dir, |fresh| {
             let mut pip = Command::new("python3");
             pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check"]);
             pip.arg("--root-user-action=ignore").arg("--target").arg(fresh).args(TOOLS);
             repo::output(&mut pip).map(drop)
         })?;
     }
-    Ok(folder)
+    Ok(dir)
 }
 
-fn ruff(tools: &Path, folder: &Path, files: &[String]) -> Result<()> {
+fn ruff(tools: &Path, dir: &Path, files: &[String]) -> Result<()> {
     let mut ruff = Command::new(tools.join("bin/ruff"));
-    ruff.current_dir(folder).args(["check", "--isolated", "--no-cache", "--quiet"]);
+    ruff.current_dir(dir).args(["check", "--isolated", "--no-cache", "--quiet"]);
     ruff.args(["--select", PYTHON_RULES, "--ignore", PYTHON_RULES_OFF]);
     repo::run(ruff.args(["--line-length", LINE_LENGTH]).args(files))
 }
 
-fn mypy(tools: &Path, folder: &Path, files: &[String]) -> Result<()> {
+fn mypy(tools: &Path, dir: &Path, files: &[String]) -> Result<()> {
     let mut mypy = Command::new("python3");
-    mypy.current_dir(folder).env("PYTHONPATH", tools).args(["-m", "mypy", "--strict"]);
+    mypy.current_dir(dir).env("PYTHONPATH", tools).args(["-m", "mypy", "--strict"]);
     // The clients' libraries have no types, and are not installed here.
     mypy.args(["--ignore-missing-imports", "--no-warn-return-any", "--no-error-summary"]);
     repo::run(mypy.args(["--cache-dir", "/dev/null"]).args(files))

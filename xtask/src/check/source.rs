@@ -110,8 +110,8 @@ fn mark_test_modules(sources: &mut [Source]) {
             let item = source.code[at + mark.len()..end].trim();
             let name = item.trim_start_matches("pub(crate) ").strip_prefix("mod ");
             if let Some(name) = name.and_then(|name| name.strip_suffix(';')) {
-                let folder = super::layers::module_folder(&source.path);
-                test_paths.push(format!("{folder}/{}", name.trim()));
+                let dir = super::layers::module_dir(&source.path);
+                test_paths.push(format!("{dir}/{}", name.trim()));
             }
         }
     }
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn words_are_whole() {
+    fn only_whole_words_match() {
         assert!(has_word("use redb::Database;", "redb"));
         assert!(!has_word("use quorate_redb::x; redbx", "redb"));
     }

@@ -27,89 +27,89 @@ pub fn recipe(client: Client) -> &'static str {
 }
 
 /// Builds the executable `client` and its dependencies into an empty directory.
-pub fn into(client: Client, folder: &Path) -> Result<()> {
+pub fn into(client: Client, dir: &Path) -> Result<()> {
     match client {
         Client::Go37 | Client::Kubernetes | Client::H2spec | Client::K3s | Client::Grafana => {
-            go(client, folder, &[])
+            go(client, dir, &[])
         }
-        Client::Kubeadm => go(client, folder, &[KUBEADM_VERSION]),
-        Client::Go35 => go(client, folder, &["-modfile=old.mod", "-tags=old"]),
-        Client::Python | Client::PythonV2 => python(client, folder),
-        Client::Rust => rust(client, folder),
-        Client::Java => java(client, folder),
-        Client::Node => node(client, folder),
+        Client::Kubeadm => go(client, dir, &[KUBEADM_VERSION]),
+        Client::Go35 => go(client, dir, &["-modfile=old.mod", "-tags=old"]),
+        Client::Python | Client::PythonV2 => python(client, dir),
+        Client::Rust => rust(client, dir),
+        Client::Java => java(client, dir),
+        Client::Node => node(client, dir),
     }
 }
 
-fn go(client: Client, folder: &Path, flags: &[&str]) -> Result<()> {
+fn go(client: Client, dir: &Path, flags: &[&str]) -> Result<()> {
     let work = tempfile::tempdir()?;
     let mut build = reference::go_build(work.path())?;
-    build.current_dir(client.sources()).args(flags).arg("-o").arg(folder.join("client"));
+    build.current_dir(client.sources()).args(flags).arg("-o").arg(dir.join("client"));
     repo::run(build.arg("."))
 }
 
 /// Dependencies are later downloaded next to the copy, so nothing is installed system-wide.
-fn copy_sources(client: Client, folder: &Path) -> Result<()> {
+fn copy_sources(client: Client, dir: &Path) -> Result<()> {
     for entry in fs::read_dir(client.sources())? {
         let path = entry?.path();
         if path.is_file() {
-            fs::copy(&path, folder.join(path.file_name().unwrap_or_default()))?;
+            fs::copy(&path, dir.join(path.file_name().unwrap_or_default()))?;
         }
     }
     Ok(())
 }
 
-fn python(client: Client, folder: &Path) -> Result<()> {
-    copy_sources(client, folder)?;
+fn python(client: Client, dir: &Path) -> Result<()> {
+    copy_sources(client, dir)?;
     let mut pip = Command::new("python3");
     pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-deps"]);
-    pip.arg("--root-user-action=ignore").arg("--target").arg(folder.join("modules"));
-    repo::output(pip.arg("--requirement").arg(folder.join("requirements.txt"))).map(drop)
+    pip.arg("--root-user-action=ignore").arg("--target").arg(dir.join("modules"));
+    repo::output(pip.arg("--requirement").arg(dir.join("requirements.txt"))).map(drop)
 }
 
 /// Built outside the workspace. The library needs `protoc`.
-fn rust(client: Client, folder: &Path) -> Result<()> {
+fn rust(client: Client, dir: &Path) -> Result<()> {
     // Cached, so that editing the program does not rebuild the library.
     let target = repo::cache_dir().join("clients/rust-target");
     let mut build = repo::cargo();
     build.current_dir(client.sources()).env("CARGO_TARGET_DIR", &target);
     repo::run(build.args(["build", "--locked", "--quiet"]))?;
-    fs::copy(target.join("debug/client"), folder.join("client"))?;
+    fs::copy(target.join("debug/client"), dir.join("client"))?;
     Ok(())
 }
 
 /// Maven only downloads the library. Its compiler plugin would need forty more packages.
-fn java(client: Client, folder: &Path) -> Result<()> {
-    copy_sources(client, folder)?;
+fn java(client: Client, dir: &Path) -> Result<()> {
+    copy_sources(client, dir)?;
     let mut maven = Command::new("mvn");
-    maven.current_dir(folder).args(["--batch-mode", "--quiet", "dependency:copy-dependencies"]);
+    maven.current_dir(dir).args(["--batch-mode", "--quiet", "dependency:copy-dependencies"]);
     repo::output(maven.arg("-DoutputDirectory=modules"))?;
     let mut sources = Vec::new();
-    for entry in fs::read_dir(folder)? {
+    for entry in fs::read_dir(dir)? {
         let path = entry?.path();
-        if path.extension().is_some_and(|ending| ending == "java") {
+        if path.extension().is_some_and(|extension| extension == "java") {
             sources.push(path);
         }
     }
     let mut compiler = Command::new("javac");
-    compiler.current_dir(folder).args(["-cp", "modules/*", "-d", "classes"]);
+    compiler.current_dir(dir).args(["-cp", "modules/*", "-d", "classes"]);
     repo::run(compiler.args(sources))
 }
 
 /// Installs the locked versions without running their install scripts.
-fn node(client: Client, folder: &Path) -> Result<()> {
-    copy_sources(client, folder)?;
+fn node(client: Client, dir: &Path) -> Result<()> {
+    copy_sources(client, dir)?;
     let mut npm = Command::new("npm");
-    npm.current_dir(folder).args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
+    npm.current_dir(dir).args(["ci", "--ignore-scripts", "--no-audit", "--no-fund"]);
     repo::output(&mut npm).map(drop)
 }
 
 /// Unpacks the Prometheus packages without installing them, which would start services.
-pub fn prometheus(folder: &Path) -> Result<()> {
+pub fn prometheus(dir: &Path) -> Result<()> {
     let work = tempfile::tempdir()?;
     reference::unpack_debian(&["prometheus", "prometheus-node-exporter"], work.path())?;
     for name in ["prometheus", "promtool", "prometheus-node-exporter"] {
-        fs::copy(work.path().join("usr/bin").join(name), folder.join(name))?;
+        fs::copy(work.path().join("usr/bin").join(name), dir.join(name))?;
     }
     Ok(())
 }

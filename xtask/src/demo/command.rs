@@ -14,7 +14,7 @@ use crate::repo;
 use crate::test;
 
 /// How often to check whether the dashboard has exited.
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -43,7 +43,7 @@ pub fn run(options: &Options) -> Result<()> {
         let binaries = ["quorate-server", "quorate-backup-agent", "quorate-tui"];
         repo::build_binaries(&binaries, options.release)?;
     }
-    let programs = Programs::in_folder(&repo::target_dir().join(profile), options.server.clone());
+    let programs = Programs::in_dir(&repo::target_dir().join(profile), options.server.clone());
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     runtime.block_on(async {
         // However the demo ends, dropping the environment kills its processes and removes its directory.
@@ -79,14 +79,14 @@ async fn dashboard(env: &mut Environment, with_tour: bool) -> Result<()> {
     let program = &env.programs.dashboard;
     let mut command = Command::new(program);
     command.arg("--endpoints").arg(env.cluster.client_urls().join(","));
-    let notes = env.folder().join("notes");
+    let notes = env.work_dir().join("notes");
     let tour = with_tour.then(|| Tour::new(notes.clone())).transpose()?;
     if tour.is_some() {
         command.arg("--notes").arg(&notes);
     }
     let child = command.spawn().with_context(|| program.display().to_string())?;
     let guard = Dashboard { child };
-    let told = async {
+    let narration = async {
         if let Some(tour) = tour {
             tour.run(env).await;
         }
@@ -94,7 +94,7 @@ async fn dashboard(env: &mut Environment, with_tour: bool) -> Result<()> {
     };
     tokio::select! {
         left = guard.left() => left,
-        () = told => Ok(()),
+        () = narration => Ok(()),
     }
 }
 
@@ -112,7 +112,7 @@ impl Dashboard {
                 }
                 return Ok(());
             }
-            tokio::time::sleep(LOOK_EVERY).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
     }
 }

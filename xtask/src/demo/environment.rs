@@ -13,7 +13,7 @@ use testbed::{Cluster, Plan, Process};
 
 const MEMBERS: usize = 3;
 /// About 40 puts per second: visible on the dashboard, but light on the host.
-const GENTLE: Pace = Pace { writers: 4, rest: Duration::from_millis(100), first: 0 };
+const LIGHT_LOAD: Pace = Pace { writers: 4, rest: Duration::from_millis(100), first: 0 };
 /// Small enough to fill up during the demo.
 const QUOTA_BYTES: u64 = 64 << 20;
 /// How long the agent may take to exit after SIGTERM.
@@ -26,12 +26,12 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// The binaries in `folder`. `server` overrides the server's.
-    pub fn in_folder(folder: &Path, server: Option<PathBuf>) -> Self {
+    /// The binaries in `dir`. `server` overrides the server's.
+    pub fn in_dir(dir: &Path, server: Option<PathBuf>) -> Self {
         Self {
-            server: server.unwrap_or_else(|| folder.join("quorate-server")),
-            agent: folder.join("quorate-backup-agent"),
-            dashboard: folder.join("quorate-tui"),
+            server: server.unwrap_or_else(|| dir.join("quorate-server")),
+            agent: dir.join("quorate-backup-agent"),
+            dashboard: dir.join("quorate-tui"),
         }
     }
 }
@@ -45,45 +45,41 @@ pub struct Environment {
     load: Option<Load>,
     store: ObjectStore,
     // Last, so that it is dropped after everything that writes to it.
-    folder: TempDir,
+    dir: TempDir,
 }
 
 impl Environment {
     pub async fn start(programs: Programs) -> Result<Self> {
-        let folder = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
+        let dir = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
         let extra = [format!("--quota-backend-bytes={QUOTA_BYTES}")];
-        let plan = Plan {
-            program: &programs.server,
-            members: MEMBERS,
-            folder: folder.path(),
-            extra: &extra,
-        };
-        println!("demo: starting {MEMBERS} members under {}", folder.path().display());
+        let plan =
+            Plan { program: &programs.server, members: MEMBERS, folder: dir.path(), extra: &extra };
+        println!("demo: starting {MEMBERS} members under {}", dir.path().display());
         let cluster = Cluster::start(&plan)?;
         let urls = cluster.client_urls();
         println!("demo: members are ready at {}", urls.join(" "));
 
-        let store = ObjectStore::start(&folder.path().join("s3")).await?;
+        let store = ObjectStore::start(&dir.path().join("s3")).await?;
         println!("demo: S3 store at {}, bucket {BUCKET}", store.url);
         let flags = ["run", "--schedule", "* * * * *"].map(str::to_owned);
-        let mut agent = agent(&programs, "backup-agent", folder.path(), &urls, &store, &flags);
+        let mut agent = agent(&programs, "backup-agent", dir.path(), &urls, &store, &flags);
         agent.start()?;
         println!("demo: backup agent takes a backup every minute");
 
         let ledger = Arc::new(Ledger::default());
-        let load = Some(Load::start(&urls, &ledger, GENTLE)?);
+        let load = Some(Load::start(&urls, &ledger, LIGHT_LOAD)?);
         println!("demo: writing about 40 keys per second");
-        Ok(Self { cluster, ledger, programs, agent, load, store, folder })
+        Ok(Self { cluster, ledger, programs, agent, load, store, dir })
     }
 
-    pub fn folder(&self) -> &Path {
-        self.folder.path()
+    pub fn work_dir(&self) -> &Path {
+        self.dir.path()
     }
 
     /// Prepares a one-off run of the backup agent against the demo's cluster and store.
     pub fn agent(&self, name: &str, flags: &[String]) -> Process {
         let urls = self.cluster.client_urls();
-        agent(&self.programs, name, self.folder.path(), &urls, &self.store, flags)
+        agent(&self.programs, name, self.dir.path(), &urls, &self.store, flags)
     }
 
     /// Stops the load and waits for its pending requests.
@@ -103,8 +99,8 @@ impl Environment {
         };
         let cluster = self.cluster.stop();
         drop(self.store);
-        let path = self.folder.path().display().to_string();
-        self.folder.close().with_context(|| format!("cannot remove {path}"))?;
+        let path = self.dir.path().display().to_string();
+        self.dir.close().with_context(|| format!("cannot remove {path}"))?;
         agent.and(cluster)
     }
 }
@@ -112,7 +108,7 @@ impl Environment {
 fn agent(
     programs: &Programs,
     name: &str,
-    folder: &Path,
+    dir: &Path,
     urls: &[String],
     store: &ObjectStore,
     flags: &[String],
@@ -122,11 +118,11 @@ fn agent(
         ("QUORATE_BACKUP_ENDPOINTS", urls.join(",")),
         ("QUORATE_BACKUP_STORE", format!("s3://{BUCKET}/demo")),
         ("QUORATE_BACKUP_S3_ENDPOINT", store.url.clone()),
-        ("QUORATE_BACKUP_SPOOL_DIR", folder.to_string_lossy().into_owned()),
+        ("QUORATE_BACKUP_SPOOL_DIR", dir.to_string_lossy().into_owned()),
         ("AWS_ACCESS_KEY_ID", ACCESS_KEY.to_owned()),
         ("AWS_SECRET_ACCESS_KEY", SECRET_KEY.to_owned()),
         ("AWS_EC2_METADATA_DISABLED", "true".to_owned()),
     ];
-    let process = Process::new(name, folder, &programs.agent, flags);
+    let process = Process::new(name, dir, &programs.agent, flags);
     variables.iter().fold(process, |process, (name, value)| process.with_variable(name, value))
 }

@@ -18,8 +18,8 @@ pub async fn run_demo(env: &mut Environment, length: Duration) -> Result<()> {
     let start = Instant::now();
     writes(env).await?;
     leader_killed(env).await?;
-    let taken = backup(env).await?;
-    restore(env, &taken).await?;
+    let saved = backup(env).await?;
+    restore(env, &saved).await?;
     while start.elapsed() < length {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
@@ -65,13 +65,13 @@ async fn leader_killed(env: &mut Environment) -> Result<()> {
     Ok(())
 }
 
-struct Taken {
+struct Backup {
     id: String,
     revision: i64,
 }
 
 /// Takes a backup in addition to the scheduled ones.
-async fn backup(env: &Environment) -> Result<Taken> {
+async fn backup(env: &Environment) -> Result<Backup> {
     let start = Instant::now();
     let manifest = agent(env, "backup-now", &["backup", "now", "--output", "json"]).await?;
     let manifest = json_in(&manifest)?;
@@ -79,15 +79,15 @@ async fn backup(env: &Environment) -> Result<Taken> {
         manifest["snapshot"]["revision"].as_i64().context("the manifest has no revision")?;
     let id = manifest["id"].as_str().context("the manifest has no id")?.to_owned();
     println!("demo: step 3: uploaded backup {id} at revision {revision} ({:.1?})", start.elapsed());
-    Ok(Taken { id, revision })
+    Ok(Backup { id, revision })
 }
 
 /// Restores that backup into a new directory, boots a member on it and compares every key.
-async fn restore(env: &Environment, taken: &Taken) -> Result<()> {
+async fn restore(env: &Environment, saved: &Backup) -> Result<()> {
     let start = Instant::now();
     let ports = free_ports(2)?;
     let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
-    let data = env.folder().join("restored").to_string_lossy().into_owned();
+    let data = env.work_dir().join("restored").to_string_lossy().into_owned();
     let cluster = format!("restored={peer}");
     let layout = [
         "--name=restored".to_owned(),
@@ -95,17 +95,17 @@ async fn restore(env: &Environment, taken: &Taken) -> Result<()> {
         format!("--initial-cluster={cluster}"),
         format!("--initial-advertise-peer-urls={peer}"),
     ];
-    let mut words = vec!["restore", taken.id.as_str()];
-    words.extend(layout.iter().map(String::as_str));
-    agent(env, "restore", &words).await?;
-    let revision = taken.revision;
+    let mut args = vec!["restore", saved.id.as_str()];
+    args.extend(layout.iter().map(String::as_str));
+    agent(env, "restore", &args).await?;
+    let revision = saved.revision;
     let mut flags = layout.to_vec();
     flags.extend([
         format!("--listen-client-urls={client}"),
         format!("--advertise-client-urls={client}"),
         format!("--listen-peer-urls={peer}"),
     ]);
-    let mut member = Process::new("restored", env.folder(), &env.programs.server, &flags);
+    let mut member = Process::new("restored", env.work_dir(), &env.programs.server, &flags);
     member.start()?;
     member.wait_ready(READY_MAX)?;
     let restored = reads::keys(&client, PREFIX, 0).await?;
@@ -128,10 +128,10 @@ async fn restore(env: &Environment, taken: &Taken) -> Result<()> {
 async fn nothing_was_lost(env: &mut Environment) -> Result<()> {
     env.stop_load().await;
     let urls = env.cluster.client_urls();
-    let wanted = env.ledger.keys();
+    let expected = env.ledger.keys();
     for url in &urls {
         let found = reads::counters(&reads::keys(url, PREFIX, 0).await?)?;
-        nothing_lost(&wanted, &found).with_context(|| format!("read from {url}"))?;
+        nothing_lost(&expected, &found).with_context(|| format!("read from {url}"))?;
     }
     let revision = reads::members_agree(&urls, ELECTION_MAX).await?;
     let count = env.ledger.count();
@@ -143,16 +143,16 @@ async fn nothing_was_lost(env: &mut Environment) -> Result<()> {
 }
 
 /// Runs the agent to completion, and returns its output.
-async fn agent(env: &Environment, name: &str, words: &[&str]) -> Result<String> {
-    let words: Vec<String> = words.iter().map(|word| (*word).to_owned()).collect();
-    let mut process = env.agent(name, &words);
+async fn agent(env: &Environment, name: &str, args: &[&str]) -> Result<String> {
+    let args: Vec<String> = args.iter().map(|word| (*word).to_owned()).collect();
+    let mut process = env.agent(name, &args);
     process.start()?;
     let start = Instant::now();
     while process.is_running() {
         if start.elapsed() > BACKUP_MAX {
             bail!(
                 "`{}` did not finish within {BACKUP_MAX:?}\n{}",
-                words.join(" "),
+                args.join(" "),
                 process.log_end()
             );
         }
@@ -162,7 +162,7 @@ async fn agent(env: &Environment, name: &str, words: &[&str]) -> Result<String> 
     if !status.success() {
         bail!(
             "the backup agent's `{}` failed with {status}\n{}",
-            words.join(" "),
+            args.join(" "),
             process.log_end()
         );
     }

@@ -26,11 +26,11 @@ pub struct ObjectStore {
 }
 
 impl ObjectStore {
-    /// Creates the bucket under `folder` and serves it.
-    pub async fn start(folder: &Path) -> Result<Self> {
-        fs::create_dir_all(folder.join(BUCKET)).with_context(|| folder.display().to_string())?;
-        let files = FileSystem::new(folder)
-            .map_err(|error| anyhow::anyhow!("{}: {error:?}", folder.display()))?;
+    /// Creates the bucket under `dir` and serves it.
+    pub async fn start(dir: &Path) -> Result<Self> {
+        fs::create_dir_all(dir.join(BUCKET)).with_context(|| dir.display().to_string())?;
+        let files = FileSystem::new(dir)
+            .map_err(|error| anyhow::anyhow!("{}: {error:?}", dir.display()))?;
         let mut service = S3ServiceBuilder::new(files);
         service.set_auth(SimpleAuth::from_single(ACCESS_KEY, SECRET_KEY));
         let listener = TcpListener::bind(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))).await?;

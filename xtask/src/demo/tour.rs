@@ -14,9 +14,9 @@ use super::environment::Environment;
 use crate::durability::reads;
 
 /// Time to read an announcement before anything happens.
-const TO_READ: Duration = Duration::from_secs(12);
+const READING_TIME: Duration = Duration::from_secs(12);
 /// How long the user gets to clear the NOSPACE alarm before the demo does.
-const TO_ACT: Duration = Duration::from_secs(60);
+const ACTION_TIMEOUT: Duration = Duration::from_secs(60);
 const LEADER_MAX: Duration = Duration::from_secs(15);
 const READY_MAX: Duration = Duration::from_secs(60);
 /// The prefix of the keys that fill the database.
@@ -32,7 +32,7 @@ impl Tour {
     /// The dashboard shows the last line of the file `notes`.
     pub fn new(notes: PathBuf) -> Result<Self> {
         let tour = Self { notes };
-        tour.say(
+        tour.announce(
             "Three members, 40 writes per second and a backup every minute. The leader is about to fail.",
         )?;
         Ok(tour)
@@ -40,43 +40,46 @@ impl Tour {
 
     /// Errors are shown as notes too, because the dashboard occupies the terminal.
     pub async fn run(&self, env: &mut Environment) {
-        let told = async {
+        let narration = async {
             self.kill_leader(env).await?;
             self.fill_quota(env).await?;
-            self.say("End of the tour. Press ? for help, : for commands, or q to quit the demo.")
+            self.announce(
+                "End of the tour. Press ? for help, : for commands, or q to quit the demo.",
+            )
         };
-        if let Err(error) = told.await {
+        if let Err(error) = narration.await {
             // If this fails too, there is nowhere to report it.
-            let _ = self.say(&format!("The tour failed: {error:#}. Press q to quit the demo."));
+            let _ =
+                self.announce(&format!("The tour failed: {error:#}. Press q to quit the demo."));
         }
     }
 
-    fn say(&self, line: &str) -> Result<()> {
+    fn announce(&self, line: &str) -> Result<()> {
         std::fs::write(&self.notes, format!("{line}\n"))
             .with_context(|| self.notes.display().to_string())
     }
 
     async fn kill_leader(&self, env: &mut Environment) -> Result<()> {
-        tokio::time::sleep(TO_READ).await;
+        tokio::time::sleep(READING_TIME).await;
         let url = reads::leader(&env.cluster.client_urls(), LEADER_MAX).await?;
         let name = env.cluster.by_url(&url)?.process.name.clone();
-        self.say(&format!(
+        self.announce(&format!(
             "Killing the leader {name} in 5 seconds. Watch the STATE column and the findings."
         ))?;
         tokio::time::sleep(Duration::from_secs(5)).await;
         env.cluster.by_url(&url)?.process.kill()?;
-        self.say(&format!("{name} is down. Writes continue under a new leader, but one more failure would lose quorum."))?;
-        tokio::time::sleep(TO_READ).await;
+        self.announce(&format!("{name} is down. Writes continue under a new leader, but one more failure would lose quorum."))?;
+        tokio::time::sleep(READING_TIME).await;
         let member = env.cluster.by_url(&url)?;
         member.process.start()?;
         member.process.wait_ready(READY_MAX)?;
-        self.say(&format!("{name} has restarted and caught up. Press 9 to see the events."))?;
-        tokio::time::sleep(TO_READ).await;
+        self.announce(&format!("{name} has restarted and caught up. Press 9 to see the events."))?;
+        tokio::time::sleep(READING_TIME).await;
         Ok(())
     }
 
     async fn fill_quota(&self, env: &mut Environment) -> Result<()> {
-        self.say(
+        self.announce(
             "A client is now filling the database up to its small quota. Watch the DATABASE column.",
         )?;
         let client = Client::connect(Config::new(env.cluster.client_urls())).await?;
@@ -89,26 +92,26 @@ impl Tour {
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
         }
-        self.say("NOSPACE: writes are rejected. Press 2 for the commands that fix this, or wait a minute for the demo to run them.")?;
+        self.announce("NOSPACE: writes are rejected. Press 2 for the commands that fix this, or wait a minute for the demo to run them.")?;
         let start = Instant::now();
-        while start.elapsed() < TO_ACT
+        while start.elapsed() < ACTION_TIMEOUT
             && !client.maintenance().alarm_list().await?.alarms.is_empty()
         {
             tokio::time::sleep(Duration::from_secs(1)).await;
         }
-        self.say(&format!(
+        self.announce(&format!(
             "Fixing it: delete {FILLER}, compact, defragment each member, disarm the alarm."
         ))?;
-        make_room(&client).await?;
-        tokio::time::sleep(TO_READ).await;
-        self.say("Writes work again. On a real cluster, press 4 and open SPACE to find the prefix that is growing.")?;
-        tokio::time::sleep(TO_READ).await;
+        free_space(&client).await?;
+        tokio::time::sleep(READING_TIME).await;
+        self.announce("Writes work again. On a real cluster, press 4 and open SPACE to find the prefix that is growing.")?;
+        tokio::time::sleep(READING_TIME).await;
         Ok(())
     }
 }
 
 /// Follows the NOSPACE runbook.
-async fn make_room(client: &Client) -> Result<()> {
+async fn free_space(client: &Client) -> Result<()> {
     let key = FILLER.as_bytes().to_vec();
     let range_end = prefix_end(&key);
     let delete = DeleteRangeRequest { key: key.into(), range_end, ..DeleteRangeRequest::default() };

@@ -57,17 +57,17 @@ impl Ledger {
     }
 }
 
-/// Fails if a key in `wanted` is missing from `found` or older there, and names the first few.
-pub fn nothing_lost(wanted: &BTreeMap<String, u64>, found: &BTreeMap<String, u64>) -> Result<()> {
+/// Fails if a key in `expected` is missing from `found` or older there, and names the first few.
+pub fn nothing_lost(expected: &BTreeMap<String, u64>, found: &BTreeMap<String, u64>) -> Result<()> {
     let is_lost = |(key, counter): &(&String, &u64)| found.get(*key) < Some(*counter);
-    let lost: Vec<String> = wanted
+    let lost: Vec<String> = expected
         .iter()
         .filter(is_lost)
         .map(|(key, counter)| format!("{key}: acknowledged {counter}, found {:?}", found.get(key)))
         .collect();
     if !lost.is_empty() {
         let first = lost[..lost.len().min(5)].join("\n  ");
-        bail!("{} of {} acknowledged keys are lost:\n  {first}", lost.len(), wanted.len());
+        bail!("{} of {} acknowledged keys are lost:\n  {first}", lost.len(), expected.len());
     }
     Ok(())
 }
@@ -82,9 +82,9 @@ mod tests {
 
     #[test]
     fn missing_and_older_values_are_losses() {
-        let wanted = map(&[("a", 3), ("b", 5)]);
-        assert!(nothing_lost(&wanted, &map(&[("a", 3), ("b", 6), ("c", 1)])).is_ok());
-        assert!(nothing_lost(&wanted, &map(&[("a", 3)])).is_err());
-        assert!(nothing_lost(&wanted, &map(&[("a", 2), ("b", 5)])).is_err());
+        let expected = map(&[("a", 3), ("b", 5)]);
+        assert!(nothing_lost(&expected, &map(&[("a", 3), ("b", 6), ("c", 1)])).is_ok());
+        assert!(nothing_lost(&expected, &map(&[("a", 3)])).is_err());
+        assert!(nothing_lost(&expected, &map(&[("a", 2), ("b", 5)])).is_err());
     }
 }

@@ -16,7 +16,7 @@ pub const PREFIX: &str = "ledger/";
 /// Keys of each writer, written in turn.
 const KEYS_PER_WRITER: u64 = 100;
 /// After this timeout, a put's outcome is unknown.
-const ANSWER_MAX: Duration = Duration::from_secs(2);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The number of writers, and the pause between each one's puts.
 #[derive(Clone, Copy, Debug)]
@@ -40,7 +40,7 @@ impl Load {
         for n in 0..pace.writers {
             let mut clients = Vec::new();
             for url in urls {
-                let endpoint = Endpoint::from_shared(url.clone())?.timeout(ANSWER_MAX);
+                let endpoint = Endpoint::from_shared(url.clone())?.timeout(REQUEST_TIMEOUT);
                 clients.push(KvClient::new(endpoint.connect_lazy()));
             }
             clients.rotate_left(n % urls.len().max(1));

@@ -10,12 +10,12 @@ use quorate_proto::etcdserverpb::{HashKvRequest, RangeRequest, StatusRequest, St
 use quorate_proto::mvccpb::KeyValue;
 use tonic::transport::{Channel, Endpoint};
 
-const ANSWER_MAX: Duration = Duration::from_secs(5);
-const LOOK_EVERY: Duration = Duration::from_millis(50);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 async fn channel(url: &str) -> Result<Channel> {
     let endpoint = Endpoint::from_shared(url.to_owned())?;
-    Ok(endpoint.connect_timeout(ANSWER_MAX).timeout(ANSWER_MAX).connect().await?)
+    Ok(endpoint.connect_timeout(REQUEST_TIMEOUT).timeout(REQUEST_TIMEOUT).connect().await?)
 }
 
 async fn status(url: &str) -> Result<StatusResponse> {
@@ -38,7 +38,7 @@ pub async fn leader(urls: &[String], limit: Duration) -> Result<String> {
         if start.elapsed() > limit {
             bail!("no leader among {} after {limit:?}", urls.join(", "));
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
@@ -94,6 +94,6 @@ async fn same_revision(urls: &[String], limit: Duration) -> Result<i64> {
         if start.elapsed() > limit {
             bail!("revisions still differ after {limit:?}: {revisions:?}");
         }
-        tokio::time::sleep(LOOK_EVERY).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }

@@ -50,8 +50,8 @@ pub fn run(options: &Options) -> Result<()> {
     let programs = link_programs(options, &home)?;
     let page = repo::root().join("docs/etcd-suites.md");
     let known = known(&fs::read_to_string(&page).with_context(|| page.display().to_string())?);
-    let wanted = |suite: &str| options.suite.as_deref().is_none_or(|only| only == suite);
-    let suites: Vec<_> = SUITES.into_iter().filter(|suite| wanted(suite)).collect();
+    let selected = |suite: &str| options.suite.as_deref().is_none_or(|only| only == suite);
+    let suites: Vec<_> = SUITES.into_iter().filter(|suite| selected(suite)).collect();
     if suites.is_empty() {
         bail!("no such suite. Choose one of {}.", SUITES.join(", "));
     }
@@ -62,15 +62,15 @@ pub fn run(options: &Options) -> Result<()> {
     for suite in &suites {
         tests.extend(suite.tests(&options.run)?.into_iter().map(|name| (suite, name)));
     }
-    let n_jobs = if network::has_own() { options.jobs.max(1) } else { 1 };
-    let folders = (0..n_jobs).map(|job| module.copy_files(&home, job));
-    let folders = folders.collect::<Result<Vec<_>>>()?;
-    let first = run_all(&tests, &folders, &programs)?;
+    let n_jobs = if network::is_isolated() { options.jobs.max(1) } else { 1 };
+    let dirs = (0..n_jobs).map(|job| module.copy_files(&home, job));
+    let dirs = dirs.collect::<Result<Vec<_>>>()?;
+    let first = run_all(&tests, &dirs, &programs)?;
     let mut summary = Summary::default();
     for ((suite, test), mut outcome) in tests.iter().zip(first) {
         let reason = known.get(test).map(String::as_str);
-        if outcome == Outcome::Failed && reason.is_none() && folders.len() > 1 {
-            outcome = suite.run(test, &programs, &folders[0])?;
+        if outcome == Outcome::Failed && reason.is_none() && dirs.len() > 1 {
+            outcome = suite.run(test, &programs, &dirs[0])?;
             println!("retried in isolation: {outcome} {test}");
         }
         summary.add(test, outcome, reason);
@@ -84,24 +84,20 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 /// Runs one worker per directory. Returns the outcomes in the order of `tests`.
-fn run_all(
-    tests: &[(&Suite, String)],
-    folders: &[PathBuf],
-    programs: &Path,
-) -> Result<Vec<Outcome>> {
+fn run_all(tests: &[(&Suite, String)], dirs: &[PathBuf], programs: &Path) -> Result<Vec<Outcome>> {
     let (next, outcomes) = (AtomicUsize::new(0), Mutex::new(vec![Outcome::Failed; tests.len()]));
-    let work = |folder: &Path| -> Result<()> {
+    let work = |dir: &Path| -> Result<()> {
         loop {
             let index = next.fetch_add(1, Ordering::Relaxed);
             let Some((suite, test)) = tests.get(index) else { return Ok(()) };
             let start = Instant::now();
-            let outcome = suite.run(test, programs, folder)?;
+            let outcome = suite.run(test, programs, dir)?;
             println!("{outcome} {test} {:.0} s", start.elapsed().as_secs_f64());
             outcomes.lock()[index] = outcome;
         }
     };
     thread::scope(|scope| {
-        let workers: Vec<_> = folders.iter().map(|folder| scope.spawn(|| work(folder))).collect();
+        let workers: Vec<_> = dirs.iter().map(|dir| scope.spawn(|| work(dir))).collect();
         workers
             .into_iter()
             .try_for_each(|worker| worker.join().map_err(|_| anyhow!("a test worker panicked"))?)
@@ -122,38 +118,38 @@ fn link_programs(options: &Options, home: &Path) -> Result<PathBuf> {
         let real = reference::ensure(reference::Version::V3_7_4, false)?;
         (real.join("etcdctl"), real.join("etcdutl"))
     };
-    let folder = home.join("bin");
-    reference::replace(&folder, |fresh| {
+    let dir = home.join("bin");
+    reference::replace(&dir, |fresh| {
         for (program, name) in [(server, "etcd"), (ctl, "etcdctl"), (utl, "etcdutl")] {
             let program = program.canonicalize().with_context(|| program.display().to_string())?;
             symlink(&program, fresh.join(name)).with_context(|| name.to_owned())?;
         }
         Ok(())
     })?;
-    folder.canonicalize().with_context(|| folder.display().to_string())
+    dir.canonicalize().with_context(|| dir.display().to_string())
 }
 
 /// A Go module that depends on etcd's tests.
 struct Module {
     /// The directory with its `go.mod`.
-    folder: PathBuf,
+    dir: PathBuf,
     /// The tests' directory in Go's module cache.
     source: PathBuf,
 }
 
 impl Module {
     fn fetch(home: &Path, suites: &[&str]) -> Result<Module> {
-        let folder = home.join("module");
-        fs::create_dir_all(&folder).with_context(|| folder.display().to_string())?;
-        let manifest = folder.join("go.mod");
+        let dir = home.join("module");
+        fs::create_dir_all(&dir).with_context(|| dir.display().to_string())?;
+        let manifest = dir.join("go.mod");
         if !manifest.exists() {
             fs::write(&manifest, "module quorate/etcd-suites\n\ngo 1.26.0\n")
                 .with_context(|| manifest.display().to_string())?;
         }
         let packages = suites.iter().map(|suite| format!("{MODULE}/{suite}@{RELEASE}"));
-        repo::run(go(&folder).args(["get", "-t"]).args(packages))?;
-        let found = repo::output(go(&folder).args(["list", "-m", "-f", "{{.Dir}}", MODULE]))?;
-        Ok(Module { folder, source: PathBuf::from(found.trim()) })
+        repo::run(go(&dir).args(["get", "-t"]).args(packages))?;
+        let found = repo::output(go(&dir).args(["list", "-m", "-f", "{{.Dir}}", MODULE]))?;
+        Ok(Module { dir, source: PathBuf::from(found.trim()) })
     }
 
     /// Copies the tests' files for one worker, because tests read certificates from their directory and also write there.
@@ -169,9 +165,9 @@ impl Module {
     }
 }
 
-fn go(folder: &Path) -> Command {
+fn go(dir: &Path) -> Command {
     let mut go = Command::new("go");
-    go.current_dir(folder).env("GOFLAGS", "-mod=mod").env("GOTOOLCHAIN", "local");
+    go.current_dir(dir).env("GOFLAGS", "-mod=mod").env("GOTOOLCHAIN", "local");
     go
 }
 
@@ -188,7 +184,7 @@ impl Suite {
         fs::create_dir_all(&logs).with_context(|| logs.display().to_string())?;
         let home = home.canonicalize().with_context(|| home.display().to_string())?;
         let program = home.join(format!("{name}.test"));
-        let mut build = go(&module.folder);
+        let mut build = go(&module.dir);
         build.args(["test", "-c", "-tags", "e2e", "-o"]).arg(&program);
         repo::run(build.arg(format!("{MODULE}/{name}")))?;
         Ok(Suite { name: name.to_owned(), program, logs })
@@ -205,7 +201,7 @@ impl Suite {
         let log = self.logs.join(format!("{test}.log"));
         let shown = || log.display().to_string();
         let file = fs::File::create(&log).with_context(shown)?;
-        network::alone(&self.program)
+        network::isolated(&self.program)
             .current_dir(files.join(&self.name))
             .args(["-test.v", "-test.timeout", TEST_TIME_MAX])
             .args(["-test.run", &format!("^{test}$")])

@@ -40,14 +40,14 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let wanted = |name: &str| options.target.as_deref().is_none_or(|target| target == name);
-    let targets: Vec<_> = TARGETS.iter().filter(|(name, _)| wanted(name)).collect();
+    let selected = |name: &str| options.target.as_deref().is_none_or(|target| target == name);
+    let targets: Vec<_> = TARGETS.iter().filter(|(name, _)| selected(name)).collect();
     if targets.is_empty() {
         let names = TARGETS.map(|(name, _)| name).join(", ");
         bail!("no such fuzzer. Choose one of {names}.");
     }
-    let folder = repo::root().join("testing/fuzz");
-    let programs = build(&folder)?;
+    let dir = repo::root().join("testing/fuzz");
+    let programs = build(&dir)?;
     let at_once = std::thread::available_parallelism().map_or(1, usize::from);
     let mut found = Vec::new();
     for several in targets.chunks(at_once) {
@@ -55,7 +55,7 @@ pub fn run(options: &Options) -> Result<()> {
             let running: Vec<_> = several
                 .iter()
                 .map(|(name, longest)| {
-                    scope.spawn(|| fuzz(options, &folder, &programs, name, *longest))
+                    scope.spawn(|| fuzz(options, &dir, &programs, name, *longest))
                 })
                 .collect();
             for fuzzer in running {
@@ -75,7 +75,7 @@ pub fn run(options: &Options) -> Result<()> {
 /// Runs one fuzzer. If it finds a failing input, returns a message with the input's location.
 fn fuzz(
     options: &Options,
-    folder: &Path,
+    dir: &Path,
     programs: &Path,
     name: &str,
     longest: u32,
@@ -86,8 +86,8 @@ fn fuzz(
         None => repo::target_dir().join("fuzz-corpus").join(name),
     };
     let artifacts = repo::target_dir().join("fuzz-found").join(name);
-    for folder in [&kept, &artifacts] {
-        std::fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+    for dir in [&kept, &artifacts] {
+        std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     }
     let mut fuzzer = Command::new(programs.join(name));
     fuzzer
@@ -97,7 +97,7 @@ fn fuzz(
         .arg(format!("-timeout={INPUT_TIME_MAX}"))
         .arg(format!("-artifact_prefix={}/", artifacts.display()))
         .args(["-print_final_stats=1", "-verbosity=0"])
-        .args([&kept, &folder.join("corpus").join(name)]);
+        .args([&kept, &dir.join("corpus").join(name)]);
     let is_broken =
         repo::run(&mut fuzzer).is_err() && !was_starved(&programs.join(name), &artifacts)?;
     Ok(is_broken.then(|| format!("{name}: see {}", artifacts.display())))
@@ -116,9 +116,9 @@ fn was_starved(fuzzer: &Path, artifacts: &Path) -> Result<bool> {
         slow.push(path);
     }
     for path in &slow {
-        let mut alone = Command::new(fuzzer);
-        alone.arg(format!("-timeout={INPUT_TIME_MAX}")).arg(path);
-        if repo::run(&mut alone).is_err() {
+        let mut isolated = Command::new(fuzzer);
+        isolated.arg(format!("-timeout={INPUT_TIME_MAX}")).arg(path);
+        if repo::run(&mut isolated).is_err() {
             return Ok(false);
         }
     }
@@ -130,11 +130,11 @@ fn was_starved(fuzzer: &Path, artifacts: &Path) -> Result<bool> {
 }
 
 /// Returns the directory with the fuzzer binaries.
-fn build(folder: &Path) -> Result<PathBuf> {
+fn build(dir: &Path) -> Result<PathBuf> {
     let target_dir = repo::target_dir().join("fuzz");
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let mut build = repo::cargo();
-    build.current_dir(folder).env("CARGO_TARGET_DIR", &target_dir).env("RUSTFLAGS", COUNTERS);
+    build.current_dir(dir).env("CARGO_TARGET_DIR", &target_dir).env("RUSTFLAGS", COUNTERS);
     // With an explicit target, build scripts and proc macros are not instrumented.
     repo::run(build.args(["build", "--release", "--locked", "--target", &triple]))?;
     Ok(target_dir.join(triple).join("release"))

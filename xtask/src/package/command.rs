@@ -33,10 +33,10 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     let programs = match &options.programs {
-        Some(folder) => folder.clone(),
+        Some(dir) => dir.clone(),
         None => built_programs(options.dev)?,
     };
-    let folder = options.to.clone().unwrap_or_else(|| repo::root().join("target/package"));
+    let dir = options.to.clone().unwrap_or_else(|| repo::root().join("target/package"));
     let made = tempfile::Builder::new().prefix("quorate-package-").tempdir()?;
     let pages = made.path().join("pages");
     generated::write(&programs, &pages)?;
@@ -52,7 +52,7 @@ pub fn run(options: &Options) -> Result<()> {
         symbols: &symbols,
         is_quick,
     };
-    let files = build_all(&built, &folder)?;
+    let files = build_all(&built, &dir)?;
     for file in &files {
         println!("{} ({} KiB)", file.display(), fs::metadata(file)?.len() / 1024);
     }
@@ -69,12 +69,12 @@ fn built_programs(dev: bool) -> Result<PathBuf> {
     Ok(repo::target_dir().join("dist"))
 }
 
-fn build_all(built: &Built<'_>, folder: &Path) -> Result<Vec<PathBuf>> {
-    fs::create_dir_all(folder).with_context(|| folder.display().to_string())?;
+fn build_all(built: &Built<'_>, dir: &Path) -> Result<Vec<PathBuf>> {
+    fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     let mut files = Vec::new();
     for package in &PACKAGES {
-        files.push(deb::build(package, built, folder)?);
-        files.push(redhat::build(package, built, folder)?);
+        files.push(deb::build(package, built, dir)?);
+        files.push(redhat::build(package, built, dir)?);
     }
     Ok(files)
 }
@@ -88,17 +88,17 @@ mod tests {
 
     /// Builds the packages in a temporary directory, with `/bin/true` standing in for the binaries.
     fn packages() -> (tempfile::TempDir, Vec<PathBuf>) {
-        let folder = tempfile::tempdir().unwrap();
-        let programs = folder.path().join("built");
+        let dir = tempfile::tempdir().unwrap();
+        let programs = dir.path().join("built");
         fs::create_dir(&programs).unwrap();
         for name in PACKAGES.iter().flat_map(|package| package.programs()) {
             fs::copy("/bin/true", programs.join(name)).unwrap();
         }
-        let pages = folder.path().join("pages");
+        let pages = dir.path().join("pages");
         for name in PACKAGES.iter().flat_map(|package| package.programs()) {
-            plant_pages(&pages.join(name), name);
+            write_stub_pages(&pages.join(name), name);
         }
-        let Split { programs, symbols } = symbols::split(&programs, folder.path()).unwrap();
+        let Split { programs, symbols } = symbols::split(&programs, dir.path()).unwrap();
         let release = &Release {
             version: "0.1.0+1.abc".to_owned(),
             maintainer: "Somebody <somebody@localhost>".to_owned(),
@@ -112,22 +112,22 @@ mod tests {
             symbols: &symbols,
             is_quick: true,
         };
-        let files = build_all(&built, &folder.path().join("out")).unwrap();
-        (folder, files)
+        let files = build_all(&built, &dir.path().join("out")).unwrap();
+        (dir, files)
     }
 
-    fn plant_pages(folder: &Path, name: &str) {
+    fn write_stub_pages(dir: &Path, name: &str) {
         let section = if name == "quorate-server" { 8 } else { 1 };
         let scripts = [format!("{name}.bash"), format!("_{name}"), format!("{name}.fish")];
-        let scripts = scripts.map(|script| folder.join("completions").join(script));
-        let others = [folder.join("man").join(format!("{name}.{section}")), folder.join(SETTINGS)];
+        let scripts = scripts.map(|script| dir.join("completions").join(script));
+        let others = [dir.join("man").join(format!("{name}.{section}")), dir.join(SETTINGS)];
         for file in scripts.iter().chain(&others) {
             fs::create_dir_all(file.parent().unwrap()).unwrap();
             fs::write(file, name).unwrap();
         }
     }
 
-    fn ending<'a>(files: &'a [PathBuf], name: &str, end: &str) -> &'a Path {
+    fn find_package<'a>(files: &'a [PathBuf], name: &str, end: &str) -> &'a Path {
         let is_it = |file: &&PathBuf| {
             let file = file.file_name().unwrap().to_string_lossy();
             file.starts_with(name) && file.ends_with(end)
@@ -137,8 +137,8 @@ mod tests {
 
     #[test]
     fn dpkg_reads_the_deb() {
-        let (_folder, files) = packages();
-        let deb = ending(&files, "quorate-server", ".deb");
+        let (_dir, files) = packages();
+        let deb = find_package(&files, "quorate-server", ".deb");
         let dpkg = |option| repo::output(Command::new("dpkg-deb").arg(option).arg(deb)).unwrap();
         let fields = dpkg("-I");
         for part in ["Package: quorate-server", "libc6 (>= 2.", "systemd", "postinst", "conffiles"]
@@ -157,8 +157,8 @@ mod tests {
 
     #[test]
     fn the_rpm_parses() {
-        let (_folder, files) = packages();
-        let package = rpm::Package::open(ending(&files, "quorate-server", ".rpm")).unwrap();
+        let (_dir, files) = packages();
+        let package = rpm::Package::open(find_package(&files, "quorate-server", ".rpm")).unwrap();
         let metadata = &package.metadata;
         assert_eq!(metadata.get_name().unwrap(), "quorate-server");
         let paths = metadata.get_file_paths().unwrap();
@@ -177,8 +177,8 @@ mod tests {
 
     #[test]
     fn rpm_reads_the_rpm() {
-        let (_folder, files) = packages();
-        let tools = ending(&files, "quorate-tools", ".rpm");
+        let (_dir, files) = packages();
+        let tools = find_package(&files, "quorate-tools", ".rpm");
         if !repo::has_program("rpm") {
             // `cargo xtask test` installs rpm. The test above covers hosts without it.
             return;

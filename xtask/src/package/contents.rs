@@ -16,7 +16,7 @@ pub enum Format {
 }
 
 /// A package file with its source resolved.
-pub struct Placed {
+pub struct PackageFile {
     pub from: PathBuf,
     pub to: String,
     pub mode: u16,
@@ -220,8 +220,8 @@ impl Item {
 
 impl Package {
     /// The listed items, plus generated man pages, completions, docs and symbols.
-    pub fn files(&self, built: &Built<'_>, format: Format) -> Result<Vec<Placed>> {
-        let item = |item: &Item| Placed {
+    pub fn files(&self, built: &Built<'_>, format: Format) -> Result<Vec<PackageFile>> {
+        let item = |item: &Item| PackageFile {
             from: item.source(built),
             to: item.to.to_owned(),
             mode: item.mode,
@@ -235,7 +235,7 @@ impl Package {
         if self.is_symbols {
             made.extend(symbols::files(built.symbols)?);
         }
-        let made = made.into_iter().map(|generated::Page { from, to }| Placed {
+        let made = made.into_iter().map(|generated::Page { from, to }| PackageFile {
             from,
             to,
             mode: 0o644,
@@ -253,7 +253,7 @@ impl Package {
         Ok(Some(text.replace("@NAME@", self.name).replace("@DATA@", data)))
     }
 
-    pub fn is_for_one_machine(&self) -> bool {
+    pub fn is_arch_specific(&self) -> bool {
         self.is_symbols || self.programs().next().is_some()
     }
 

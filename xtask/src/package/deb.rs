@@ -8,13 +8,13 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
-use super::contents::{Built, Format, Package, Placed};
+use super::contents::{Built, Format, Package, PackageFile};
 use super::glibc;
 use super::legal::Release;
 use crate::repo;
 
 /// Returns the path of the `.deb`.
-pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<PathBuf> {
+pub fn build(package: &Package, built: &Built<'_>, dir: &Path) -> Result<PathBuf> {
     let stage = tempfile::Builder::new().prefix("quorate-deb-").tempdir()?;
     let root = stage.path();
     fs::set_permissions(root, Permissions::from_mode(0o755))?;
@@ -22,7 +22,7 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
     let files = package.files(built, Format::Deb)?;
     for file in &files {
         let to = root.join(file.to.trim_start_matches('/'));
-        place(file, &to)?;
+        install_file(file, &to)?;
         bytes += fs::symlink_metadata(&to)?.len();
     }
     let control = root.join("DEBIAN");
@@ -41,7 +41,7 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
         }
     }
     let (architecture, version) = (architecture(package), &built.release.version);
-    let file = folder.join(format!("{}_{version}-1_{architecture}.deb", package.name));
+    let file = dir.join(format!("{}_{version}-1_{architecture}.deb", package.name));
     let mut build = Command::new("dpkg-deb");
     // Every Debian release reads xz.
     let compression: &[&str] = if built.is_quick { &["-Zgzip", "-z1"] } else { &["-Zxz"] };
@@ -50,12 +50,12 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
     Ok(file)
 }
 
-/// The paths of the package's binaries in `folder`.
-pub fn paths(package: &Package, folder: &Path) -> Vec<PathBuf> {
-    package.programs().map(|name| folder.join(name)).collect()
+/// The paths of the package's binaries in `dir`.
+pub fn paths(package: &Package, dir: &Path) -> Vec<PathBuf> {
+    package.programs().map(|name| dir.join(name)).collect()
 }
 
-fn place(file: &Placed, to: &Path) -> Result<()> {
+fn install_file(file: &PackageFile, to: &Path) -> Result<()> {
     if let Some(parent) = to.parent() {
         fs::create_dir_all(parent)?;
     }
@@ -103,7 +103,7 @@ fn control_text(package: &Package, release: &Release, glibc: u32, bytes: u64) ->
 }
 
 fn architecture(package: &Package) -> &'static str {
-    if !package.is_for_one_machine() {
+    if !package.is_arch_specific() {
         return "all";
     }
     match std::env::consts::ARCH {

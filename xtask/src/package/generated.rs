@@ -44,8 +44,8 @@ pub fn write(programs: &Path, into: &Path) -> Result<()> {
 type Key = (String, String, String);
 
 /// Writes a config file: the template in `packaging/FOLDER`, followed by all other variables, commented out.
-fn settings(folder: &str, program: &str, keys: &[Key], into: &Path) -> Result<()> {
-    let head = repo::root().join(format!("packaging/{folder}/{program}.default"));
+fn settings(dir: &str, program: &str, keys: &[Key], into: &Path) -> Result<()> {
+    let head = repo::root().join(format!("packaging/{dir}/{program}.default"));
     let head = std::fs::read_to_string(&head).with_context(|| head.display().to_string())?;
     let is_in_head = |variable: &str| {
         let mut names =
@@ -81,8 +81,8 @@ fn agent_keys(toml: &str) -> Vec<Key> {
 
 fn server(into: &Path) -> Result<()> {
     let (man, completions) = (into.join("man"), into.join("completions"));
-    for folder in [&man, &completions] {
-        std::fs::create_dir_all(folder)?;
+    for dir in [&man, &completions] {
+        std::fs::create_dir_all(dir)?;
     }
     let command = server_command()?;
     let mut page = Vec::new();
@@ -122,9 +122,9 @@ fn server_command() -> Result<clap::Command> {
 
 /// A binary's gzipped man pages and its completions, with their install paths for `format`.
 pub fn of(program: &str, made: &Path, format: Format) -> Result<Vec<Page>> {
-    let folder = made.join(program);
+    let dir = made.join(program);
     let mut pages = Vec::new();
-    for from in files(&folder.join("man"))? {
+    for from in files(&dir.join("man"))? {
         let name = from.file_name().context("a page has a name")?.to_string_lossy().into_owned();
         if let Some((_, section @ ("1" | "8"))) = name.rsplit_once('.') {
             let to = format!("/usr/share/man/man{section}/{name}.gz");
@@ -141,14 +141,14 @@ pub fn of(program: &str, made: &Path, format: Format) -> Result<Vec<Page>> {
         (format!("{program}.fish"), format!("fish/vendor_completions.d/{program}.fish")),
     ];
     for (name, to) in scripts {
-        let from = folder.join("completions").join(name);
+        let from = dir.join("completions").join(name);
         pages.push(Page { from, to: format!("/usr/share/{to}") });
     }
     Ok(pages)
 }
 
-fn files(folder: &Path) -> Result<Vec<PathBuf>> {
-    let entries = std::fs::read_dir(folder).with_context(|| folder.display().to_string())?;
+fn files(dir: &Path) -> Result<Vec<PathBuf>> {
+    let entries = std::fs::read_dir(dir).with_context(|| dir.display().to_string())?;
     let mut files = Vec::new();
     for entry in entries {
         files.push(entry?.path());
@@ -181,9 +181,9 @@ mod tests {
 
     #[test]
     fn the_server_has_pages() {
-        let folder = tempfile::tempdir().unwrap();
-        server(&folder.path().join("quorate-server")).unwrap();
-        let pages = of("quorate-server", folder.path(), Format::Deb).unwrap();
+        let dir = tempfile::tempdir().unwrap();
+        server(&dir.path().join("quorate-server")).unwrap();
+        let pages = of("quorate-server", dir.path(), Format::Deb).unwrap();
         let targets: Vec<&str> = pages.iter().map(|page| page.to.as_str()).collect();
         assert_eq!(
             targets,
@@ -202,9 +202,9 @@ mod tests {
 
     #[test]
     fn settings_have_every_key_once() {
-        let folder = tempfile::tempdir().unwrap();
-        server(&folder.path().join("quorate-server")).unwrap();
-        let text = folder.path().join("quorate-server").join(SETTINGS);
+        let dir = tempfile::tempdir().unwrap();
+        server(&dir.path().join("quorate-server")).unwrap();
+        let text = dir.path().join("quorate-server").join(SETTINGS);
         let text = std::fs::read_to_string(text).unwrap();
         assert!(text.lines().all(|line| line.is_empty() || line.starts_with('#')), "{text}");
         for flag in server_flags().unwrap() {

@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_newest_symbol_counts() {
+    fn the_newest_symbol_sets_the_version() {
         assert_eq!(minor_in("Name: GLIBC_2.2.5  Flags\nName: GLIBC_2.34\nName: GLIBC_2.17"), 34);
         assert_eq!(minor_in("No version information found in this file."), 0);
     }

@@ -7,26 +7,30 @@ use std::process::Command;
 use anyhow::{Result, bail};
 
 use crate::repo;
-use crate::test::{self, Need};
+use crate::test::{self, Prerequisite};
 
-const NEEDS: [Need; 9] = [
-    Need { program: "debootstrap", package: "debootstrap", why: "creating the test system" },
-    Need {
+const PREREQUISITES: [Prerequisite; 9] = [
+    Prerequisite {
+        program: "debootstrap",
+        package: "debootstrap",
+        why: "creating the test system",
+    },
+    Prerequisite {
         program: "systemd-nspawn",
         package: "systemd-container",
         why: "booting the test system",
     },
-    Need { program: "lintian", package: "lintian", why: "linting the .deb" },
-    Need { program: "rpmlint", package: "rpmlint", why: "linting the .rpm" },
-    Need { program: "podman", package: "podman", why: "a container engine" },
-    Need {
+    Prerequisite { program: "lintian", package: "lintian", why: "linting the .deb" },
+    Prerequisite { program: "rpmlint", package: "rpmlint", why: "linting the .rpm" },
+    Prerequisite { program: "podman", package: "podman", why: "a container engine" },
+    Prerequisite {
         program: "runc",
         package: "runc",
         why: "a container runtime that supports hybrid cgroups",
     },
-    Need { program: "docker-compose", package: "docker-compose", why: "the compose files" },
-    Need { program: "ip", package: "iproute2", why: "a network namespace for podman" },
-    Need { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
+    Prerequisite { program: "docker-compose", package: "docker-compose", why: "the compose files" },
+    Prerequisite { program: "ip", package: "iproute2", why: "a network namespace for podman" },
+    Prerequisite { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
 ];
 const RELEASE: &str = "bookworm";
 
@@ -35,9 +39,11 @@ pub fn run(files: &[PathBuf], programs: &Path) -> Result<()> {
     if !rustix::process::geteuid().is_root() {
         bail!("--try needs root to install the packages in a test system. Run it with sudo.");
     }
-    test::install("package", &NEEDS)?;
+    test::install("package", &PREREQUISITES)?;
     let of = |format: &'static str| {
-        files.iter().filter(move |file| file.extension().is_some_and(|ending| ending == format))
+        files
+            .iter()
+            .filter(move |file| file.extension().is_some_and(|extension| extension == format))
     };
     // The two files list the suppressed findings, with reasons.
     let mut debian = Command::new("lintian");

@@ -40,25 +40,30 @@ impl Release {
 
 /// The package's licence and changelog files, with their install paths for `format`.
 pub fn of(package: &Package, built: &Built<'_>, format: Format) -> Result<Vec<Page>> {
-    let mut papers = of_ours(package.name, built, format)?;
+    let mut documents = project_notices(package.name, built, format)?;
     let programs: Vec<&str> = package.programs().collect();
     if !programs.is_empty() {
-        papers.push(of_others(package.name, &programs, built, format)?);
+        documents.push(third_party_notices(package.name, &programs, built, format)?);
     }
-    Ok(papers)
+    Ok(documents)
 }
 
 /// The licences of the crates linked into the package's binaries.
-fn of_others(package: &str, programs: &[&str], built: &Built<'_>, format: Format) -> Result<Page> {
-    let folder = built.pages.join("papers").join(package);
-    fs::create_dir_all(&folder)?;
-    let (from, page) = (folder.join("third-party.gz"), built.licences.page(programs)?);
+fn third_party_notices(
+    package: &str,
+    programs: &[&str],
+    built: &Built<'_>,
+    format: Format,
+) -> Result<Page> {
+    let dir = built.pages.join("papers").join(package);
+    fs::create_dir_all(&dir)?;
+    let (from, page) = (dir.join("third-party.gz"), built.licences.page(programs)?);
     generated::write_gzip(page.as_bytes(), &from)?;
     let home = if format == Format::Rpm { "licenses" } else { "doc" };
     Ok(Page { from, to: format!("/usr/share/{home}/{package}/third-party.gz") })
 }
 
-fn of_ours(package: &str, built: &Built<'_>, format: Format) -> Result<Vec<Page>> {
+fn project_notices(package: &str, built: &Built<'_>, format: Format) -> Result<Vec<Page>> {
     let tree = repo::root();
     let docs = format!("/usr/share/doc/{package}");
     if format == Format::Rpm {
@@ -70,9 +75,9 @@ fn of_ours(package: &str, built: &Built<'_>, format: Format) -> Result<Vec<Page>
             Page { from: tree.join("CHANGELOG.md"), to: format!("{docs}/CHANGELOG.md") },
         ]);
     }
-    let folder = built.pages.join("papers").join(package);
-    fs::create_dir_all(&folder)?;
-    let (ours, theirs) = (folder.join("changelog.gz"), folder.join("changelog.Debian.gz"));
+    let dir = built.pages.join("papers").join(package);
+    fs::create_dir_all(&dir)?;
+    let (ours, theirs) = (dir.join("changelog.gz"), dir.join("changelog.Debian.gz"));
     generated::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &ours)?;
     generated::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &theirs)?;
     Ok(vec![

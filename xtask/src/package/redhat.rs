@@ -10,8 +10,8 @@ use super::legal::Release;
 use super::{deb, glibc};
 
 /// Returns the path of the `.rpm`.
-pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<PathBuf> {
-    let architecture = if package.is_for_one_machine() { std::env::consts::ARCH } else { "noarch" };
+pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<PathBuf> {
+    let architecture = if package.is_arch_specific() { std::env::consts::ARCH } else { "noarch" };
     let Release { version, maintainer, seconds } = built.release;
     let compression = if built.is_quick { CompressionType::None } else { CompressionType::Gzip };
     let mut builder =
@@ -29,16 +29,16 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
         )
         .build_host("localhost");
     // rpm removes only the directories that a package owns.
-    let mut folders =
-        ["doc", "licenses"].map(|papers| format!("/usr/share/{papers}/{}", package.name)).to_vec();
+    let mut dirs =
+        ["doc", "licenses"].map(|subdir| format!("/usr/share/{subdir}/{}", package.name)).to_vec();
     let files = package.files(built, Format::Rpm)?;
     let below = files.iter().filter_map(|file| Some(file.to.rsplit_once('/')?.0.to_owned()));
-    let own: Vec<String> = below.filter(|folder| folder.starts_with(&folders[0])).collect();
-    folders.extend(own);
-    folders.sort();
-    folders.dedup();
-    for folder in folders {
-        builder.with_dir_entry(FileOptions::dir(&folder).permissions(0o755))?;
+    let own: Vec<String> = below.filter(|directory| directory.starts_with(&dirs[0])).collect();
+    dirs.extend(own);
+    dirs.sort();
+    dirs.dedup();
+    for directory in dirs {
+        builder.with_dir_entry(FileOptions::dir(&directory).permissions(0o755))?;
     }
     for file in files {
         if file.is_link {
@@ -67,7 +67,7 @@ pub fn build(package: &Package, built: &Built<'_>, folder: &Path) -> Result<Path
     if let Some(script) = package.script("postun")? {
         builder.post_uninstall_script(script);
     }
-    let file = folder.join(format!("{}-{version}-1.{architecture}.rpm", package.name));
+    let file = directory.join(format!("{}-{version}-1.{architecture}.rpm", package.name));
     builder.build()?.write_file(&file)?;
     Ok(file)
 }

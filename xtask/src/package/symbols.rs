@@ -41,12 +41,12 @@ pub fn split(programs: &Path, into: &Path) -> Result<Split> {
 /// Every symbol file, with its install path.
 pub fn files(symbols: &Path) -> Result<Vec<Page>> {
     let mut files = Vec::new();
-    for folder in fs::read_dir(symbols).with_context(|| symbols.display().to_string())? {
-        let folder = folder?;
-        for file in fs::read_dir(folder.path())? {
+    for dir in fs::read_dir(symbols).with_context(|| symbols.display().to_string())? {
+        let dir = dir?;
+        for file in fs::read_dir(dir.path())? {
             let file = file?;
-            let (folder, name) = (folder.file_name(), file.file_name());
-            let to = format!("{HOME}/{}/{}", folder.to_string_lossy(), name.to_string_lossy());
+            let (dir, name) = (dir.file_name(), file.file_name());
+            let to = format!("{HOME}/{}/{}", dir.to_string_lossy(), name.to_string_lossy());
             files.push(Page { from: file.path(), to });
         }
     }

@@ -5,8 +5,8 @@ use std::time::Instant;
 
 use anyhow::Result;
 
+use super::cache;
 use super::obtain::{self, Version};
-use super::place;
 
 #[derive(clap::Args, Default)]
 pub struct Options {
@@ -19,27 +19,28 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let wanted = if options.only.is_empty() { Version::ALL.to_vec() } else { options.only.clone() };
-    for version in wanted {
+    let selected =
+        if options.only.is_empty() { Version::ALL.to_vec() } else { options.only.clone() };
+    for version in selected {
         let start = Instant::now();
-        let folder = ensure(version, options.force)?;
+        let dir = ensure(version, options.force)?;
         let seconds = start.elapsed().as_secs_f64();
-        println!("etcd {version}: {} ({seconds:.1} s)", folder.display());
+        println!("etcd {version}: {} ({seconds:.1} s)", dir.display());
     }
     Ok(())
 }
 
 /// Installs one version if needed, and returns its directory.
 pub fn ensure(version: Version, force: bool) -> Result<PathBuf> {
-    let target = place::folder(version);
-    if !force && place::is_whole(version, &target) {
+    let target = cache::version_dir(version);
+    if !force && cache::is_complete(version, &target) {
         return Ok(target);
     }
-    let cached = place::cached(version)?;
-    if force || !place::is_whole(version, &cached) {
+    let cached = cache::cached(version)?;
+    if force || !cache::is_complete(version, &cached) {
         println!("etcd {version}: installing ({})", version.recipe());
-        place::replace(&cached, |fresh| obtain::into(version, fresh))?;
+        cache::replace(&cached, |fresh| obtain::into(version, fresh))?;
     }
-    place::link(version, &cached, &target)?;
+    cache::link(version, &cached, &target)?;
     Ok(target)
 }

@@ -3,11 +3,11 @@
 //! Each version is built or unpacked into the cache once, then linked into `target/reference/VERSION/`, so a fresh clone on the
 //! same host needs only seconds. `QUORATE_REFERENCE_DIR` overrides the destination.
 
+mod cache;
 mod command;
 mod obtain;
-mod place;
 
+pub use cache::replace;
 pub use command::{Options, ensure, run};
 pub use obtain::{Version, go_build, go_install, unpack_debian};
-pub use place::replace;
-pub use testbed::reference_home as folder;
+pub use testbed::reference_home as install_dir;

@@ -38,7 +38,11 @@ pub fn run(options: &Options) -> Result<()> {
         let copy = planted::copy_with_bugs()?;
         let target = repo::target_dir().join("planted/target");
         let simulator = build(&copy, &target, options.release)?;
-        return planted::hunt(&simulator, options.seed.unwrap_or(1), options.runs.unwrap_or(5000));
+        return planted::find_bugs(
+            &simulator,
+            options.seed.unwrap_or(1),
+            options.runs.unwrap_or(5000),
+        );
     }
     let mut simulator = Command::new(build(&repo::root(), &repo::target_dir(), options.release)?);
     simulator.args(options.seed.map(|seed| format!("--seed={seed}")));

@@ -126,7 +126,7 @@ pub(super) fn copy_with_bugs() -> Result<PathBuf> {
 }
 
 /// Prints a Markdown table, and fails if a bug survives `runs` seeds.
-pub(super) fn hunt(simulator: &Path, first_seed: u64, runs: u64) -> Result<()> {
+pub(super) fn find_bugs(simulator: &Path, first_seed: u64, runs: u64) -> Result<()> {
     let mut survivors = Vec::new();
     println!("| planted bug | seeds | the check that failed |\n|---|---|---|");
     for Edit { bug, .. } in EDITS {

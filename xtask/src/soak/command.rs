@@ -15,7 +15,7 @@ const ROUNDS_PER_CHECK: u64 = 5;
 /// How long members may take to converge after the writers stop.
 const AGREE_MAX: Duration = Duration::from_secs(30);
 /// The counter range of the load between two checks.
-const COUNTERS_PER_STRETCH: u64 = 1_000_000_000;
+const COUNTERS_PER_BATCH: u64 = 1_000_000_000;
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -47,7 +47,7 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     if options.takeover {
-        return take_over(options.rounds);
+        return run_migration(options.rounds);
     }
     let server = match &options.server {
         Some(server) => server.clone(),
@@ -56,26 +56,25 @@ pub fn run(options: &Options) -> Result<()> {
     let seed = options.seed.unwrap_or_else(|| u64::from(std::process::id()));
     println!("soak: {} rounds, seed {seed}", options.rounds);
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let folder = tempfile::Builder::new().prefix("quorate-soak-").tempdir()?;
+    let dir = tempfile::Builder::new().prefix("quorate-soak-").tempdir()?;
     let members = options.members;
-    let plan =
-        Plan { program: &server, members, folder: folder.path(), extra: &options.server_flags };
+    let plan = Plan { program: &server, members, folder: dir.path(), extra: &options.server_flags };
     let soak = Soak { options, seed, cluster: Cluster::start(&plan)?, ledger: Arc::default() };
     let outcome = runtime.block_on(soak.run());
     if outcome.is_err() {
-        println!("soak: data and logs are kept in {}", folder.keep().display());
+        println!("soak: data and logs are kept in {}", dir.keep().display());
     }
     outcome.with_context(|| format!("repeat with --seed {seed}"))
 }
 
 /// Runs the migration suite's randomised tests.
-fn take_over(rounds: u64) -> Result<()> {
+fn run_migration(rounds: u64) -> Result<()> {
     let mut test = repo::cargo();
     // Selecting the whole workspace reuses the normal test build.
     test.args(["test", "--locked", "--workspace", "--test", "takeover", "--"]);
     test.args(["--nocapture", "--test-threads=1", "three_of_", "a_killed_etcd_"]);
     test.env("TAKEOVER_ROUNDS", rounds.to_string());
-    test.env("QUORATE_REFERENCE_DIR", reference::folder());
+    test.env("QUORATE_REFERENCE_DIR", reference::install_dir());
     repo::run(&mut test)
 }
 
@@ -94,9 +93,9 @@ impl Soak<'_> {
     async fn run(mut self) -> Result<()> {
         let start = Instant::now();
         let rounds: Vec<u64> = (1..=self.options.rounds).collect();
-        for (stretch, rounds) in (0..).zip(rounds.chunks(ROUNDS_PER_CHECK as usize)) {
+        for (batch, rounds) in (0..).zip(rounds.chunks(ROUNDS_PER_CHECK as usize)) {
             let urls = self.cluster.client_urls();
-            let first = stretch * COUNTERS_PER_STRETCH;
+            let first = batch * COUNTERS_PER_BATCH;
             let rest = Duration::from_millis(2);
             let pace = Pace { writers: self.options.writers, rest, first };
             let load = Load::start(&urls, &self.ledger, pace)?;
@@ -115,10 +114,10 @@ impl Soak<'_> {
 
     async fn verify(&mut self, start: Instant) -> Result<()> {
         let urls = self.cluster.client_urls();
-        let wanted = self.ledger.keys();
+        let expected = self.ledger.keys();
         for url in &urls {
             let found = reads::counters(&reads::keys(url, PREFIX, 0).await?)?;
-            nothing_lost(&wanted, &found).with_context(|| format!("read from {url}"))?;
+            nothing_lost(&expected, &found).with_context(|| format!("read from {url}"))?;
         }
         let revision = reads::members_agree(&urls, AGREE_MAX).await?;
         let count = self.ledger.count();

@@ -31,10 +31,10 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn install(folder: &Path) -> Result<()> {
+fn install(dir: &Path) -> Result<()> {
     let work = tempfile::tempdir()?;
     let mut install = reference::go_install(work.path())?;
-    install.env("GOBIN", folder);
+    install.env("GOBIN", dir);
     repo::run(install.arg(format!("github.com/versity/versitygw/cmd/versitygw@{VERSITYGW}")))
 }
 

@@ -10,7 +10,7 @@ use crate::{check, clients, fuzz, reference, repo, stores};
 /// Per fuzzer. Findings of longer runs are in the committed corpus.
 const FUZZ_SECONDS: u32 = 8;
 /// The target duration on CI's two cores, including a cold build. Exceeding it prints a warning.
-const RUN_WANTED: Duration = Duration::from_secs(40 * 60);
+const TARGET_DURATION: Duration = Duration::from_secs(40 * 60);
 
 #[derive(clap::Args)]
 pub struct Options {
@@ -93,8 +93,8 @@ fn print_summary(summary: &Summary) -> Result<()> {
         println!("{line}");
     }
     println!("{:>7.1} s  total", all.as_secs_f64());
-    if all > RUN_WANTED {
-        println!("test: exceeded the target of {} minutes", RUN_WANTED.as_secs() / 60);
+    if all > TARGET_DURATION {
+        println!("test: exceeded the target of {} minutes", TARGET_DURATION.as_secs() / 60);
     }
     if !summary.failures.is_empty() {
         let names: Vec<_> = summary.failures.iter().map(|(name, _)| *name).collect();

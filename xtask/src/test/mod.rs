@@ -8,4 +8,4 @@ mod prerequisites;
 mod suites;
 
 pub use command::{Options, run};
-pub use prerequisites::{MAKE, Need, install};
+pub use prerequisites::{MAKE, Prerequisite, install};

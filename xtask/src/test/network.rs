@@ -24,29 +24,29 @@ const NETWORK_AND_PROCESSES: &[&str] = &[
 ];
 
 static HAS_NETWORK: LazyLock<bool> = LazyLock::new(|| {
-    let may = may_enter(NETWORK);
-    if !may {
+    let allowed = can_unshare(NETWORK);
+    if !allowed {
         println!("test: network namespaces need root; using the host's network");
     }
-    may
+    allowed
 });
 
 /// The strongest isolation for a single test that this user and host allow.
-static ALONE: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
-    if *HAS_NETWORK && may_enter(NETWORK_AND_PROCESSES) {
+static ISOLATION_ARGS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
+    if *HAS_NETWORK && can_unshare(NETWORK_AND_PROCESSES) {
         return Some(NETWORK_AND_PROCESSES);
     }
     HAS_NETWORK.then_some(NETWORK)
 });
 
-fn may_enter(way: &[&str]) -> bool {
+fn can_unshare(unshare_args: &[&str]) -> bool {
     let mut attempt = Command::new("unshare");
-    attempt.args(way).arg("true").stdout(Stdio::null()).stderr(Stdio::null());
+    attempt.args(unshare_args).arg("true").stdout(Stdio::null()).stderr(Stdio::null());
     attempt.status().is_ok_and(|status| status.success())
 }
 
 /// Whether this user can create network namespaces.
-pub fn has_own() -> bool {
+pub fn is_isolated() -> bool {
     *HAS_NETWORK
 }
 
@@ -64,9 +64,9 @@ pub fn cargo_inside() -> Command {
 }
 
 /// A command that runs `program` in its own namespaces, if possible.
-pub fn alone(program: &Path) -> Command {
-    let Some(way) = *ALONE else { return Command::new(program) };
-    let mut alone = Command::new("unshare");
-    alone.args(way).arg(program);
-    alone
+pub fn isolated(program: &Path) -> Command {
+    let Some(unshare_args) = *ISOLATION_ARGS else { return Command::new(program) };
+    let mut isolated = Command::new("unshare");
+    isolated.args(unshare_args).arg(program);
+    isolated
 }

@@ -16,10 +16,10 @@ use super::network;
 use crate::{reference, repo};
 
 /// This many tests always run in parallel. More would compete for CPU, unless they are waiting for elections or timers.
-const AT_ONCE: usize = 4;
-/// Up to this many run while the CPUs are idle for more than `IDLE_WANTED` of the time.
-const AT_ONCE_MAX: usize = 8;
-const IDLE_WANTED: f64 = 0.3;
+const PARALLEL_MIN: usize = 4;
+/// Up to this many run while the CPUs are idle for more than `IDLE_THRESHOLD` of the time.
+const PARALLEL_MAX: usize = 8;
+const IDLE_THRESHOLD: f64 = 0.3;
 const CPU_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The slowest takes three or four minutes.
 const TIME_MAX: Duration = Duration::from_secs(15 * 60);
@@ -46,7 +46,7 @@ const NEVER_RETRIED: [&str; 19] = [
     "saved",
 ];
 /// If more tests than this fail, a busy host is not the cause, and none is retried.
-const SECOND_ATTEMPTS_MAX: usize = 4;
+const RETRIED_TESTS_MAX: usize = 4;
 /// How many trailing lines of a failed test's output are printed.
 const LINES_SHOWN: usize = 60;
 
@@ -54,7 +54,7 @@ const LINES_SHOWN: usize = 60;
 struct Suite {
     name: String,
     program: PathBuf,
-    folder: PathBuf,
+    dir: PathBuf,
 }
 
 struct Test<'a> {
@@ -85,10 +85,10 @@ impl Test<'_> {
 
     /// On failure, returns the tail of the output.
     fn run(&self) -> Result<(), String> {
-        let mut command = network::alone(&self.suite.program);
-        command.args(["--exact", &self.name, "--nocapture"]).current_dir(&self.suite.folder);
-        command.env("CARGO_MANIFEST_DIR", &self.suite.folder);
-        command.env("QUORATE_REFERENCE_DIR", reference::folder()).env("QUORATE_IS_BUILT", "1");
+        let mut command = network::isolated(&self.suite.program);
+        command.args(["--exact", &self.name, "--nocapture"]).current_dir(&self.suite.dir);
+        command.env("CARGO_MANIFEST_DIR", &self.suite.dir);
+        command.env("QUORATE_REFERENCE_DIR", reference::install_dir()).env("QUORATE_IS_BUILT", "1");
         if self.is_full {
             command.env(FULL_TESTS, "1").arg("--include-ignored");
         }
@@ -108,8 +108,8 @@ pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
         let ignored = listed(&suite.program, &["--ignored"])?;
         let is_left_out = |name: &String| !is_full && ignored.contains(name);
         let all = listed(&suite.program, &[])?.into_iter().filter(|name| !is_left_out(name));
-        let wanted = all.filter(|name| filter.is_none_or(|part| name.contains(part)));
-        tests.extend(wanted.map(|name| Test { suite, name, is_full }));
+        let selected = all.filter(|name| filter.is_none_or(|part| name.contains(part)));
+        tests.extend(selected.map(|name| Test { suite, name, is_full }));
     }
     fs::create_dir_all(logs())?;
     let mut times = Times::read();
@@ -118,7 +118,7 @@ pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
     let admission = Admission::default();
     let (next, found) = (AtomicUsize::new(0), Mutex::new((Vec::new(), &mut times)));
     thread::scope(|scope| {
-        for _ in 0..AT_ONCE_MAX {
+        for _ in 0..PARALLEL_MAX {
             scope.spawn(|| {
                 while let Some(test) = tests.get(next.fetch_add(1, Ordering::Relaxed)) {
                     admission.enter();
@@ -152,17 +152,21 @@ impl Admission {
     /// Blocks until another test may start. Callers wait one at a time, so that each sees the CPU load of the previous test.
     fn enter(&self) {
         let _next = self.next.lock();
-        let mut looked = (Instant::now(), processor_times());
-        while self.running.load(Ordering::Relaxed) >= AT_ONCE {
+        let mut last_sample = (Instant::now(), cpu_times());
+        while self.running.load(Ordering::Relaxed) >= PARALLEL_MIN {
             thread::sleep(Duration::from_millis(50));
-            if looked.0.elapsed() < CPU_SAMPLE_INTERVAL {
+            if last_sample.0.elapsed() < CPU_SAMPLE_INTERVAL {
                 continue;
             }
-            let now = processor_times();
-            if looked.1.zip(now).is_some_and(|(from, to)| idle_share(from, to) > IDLE_WANTED) {
+            let now = cpu_times();
+            if last_sample
+                .1
+                .zip(now)
+                .is_some_and(|(from, to)| idle_share(from, to) > IDLE_THRESHOLD)
+            {
                 break;
             }
-            looked = (Instant::now(), now);
+            last_sample = (Instant::now(), now);
         }
         self.running.fetch_add(1, Ordering::Relaxed);
     }
@@ -177,7 +181,7 @@ fn idle_share(from: (f64, f64), to: (f64, f64)) -> f64 {
 }
 
 /// Idle and total CPU time since boot.
-fn processor_times() -> Option<(f64, f64)> {
+fn cpu_times() -> Option<(f64, f64)> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     let times: Vec<f64> =
         text.lines().next()?.split_whitespace().skip(1).take(8).flat_map(str::parse).collect();
@@ -186,10 +190,10 @@ fn processor_times() -> Option<(f64, f64)> {
 
 /// Retries failed tests once, in isolation, in case they only timed out on a busy host.
 fn retry_failures(failures: Vec<Failure<'_>>) -> Result<()> {
-    let may_again = failures.len() <= SECOND_ATTEMPTS_MAX;
+    let can_retry = failures.len() <= RETRIED_TESTS_MAX;
     let mut reasons = Vec::new();
     for Failure { test, output } in failures {
-        let is_final = !may_again || test.is_never_retried();
+        let is_final = !can_retry || test.is_never_retried();
         match if is_final { Err(output.clone()) } else { test.run() } {
             Ok(()) => {
                 println!(
@@ -225,11 +229,11 @@ fn suites() -> Result<Vec<Suite>> {
             value.as_str().map(str::to_owned).context("cannot parse cargo's output")
         };
         let manifest = PathBuf::from(text(&message["manifest_path"])?);
-        let folder = manifest.parent().context("manifest path has no parent")?.to_owned();
+        let dir = manifest.parent().context("manifest path has no parent")?.to_owned();
         suites.push(Suite {
             name: text(&message["target"]["name"])?,
             program: program.into(),
-            folder,
+            dir,
         });
     }
     Ok(suites)

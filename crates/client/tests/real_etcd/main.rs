@@ -64,8 +64,8 @@ async fn fails_over_to_the_next_endpoint() {
     client.kv().put(put("who", "first")).await.unwrap();
     second_put(&second).await;
     tokio::task::spawn_blocking(move || first.kill()).await.unwrap();
-    let answer = client.kv().get("who").await.unwrap();
-    assert_eq!(&answer.kvs[0].value[..], b"second");
+    let response = client.kv().get("who").await.unwrap();
+    assert_eq!(&response.kvs[0].value[..], b"second");
     client.kv().put(put("w", "1")).await.unwrap();
     assert_eq!(client.current_endpoint(), second.endpoint());
 }
@@ -173,8 +173,8 @@ async fn no_write_is_applied_twice() {
     member.run();
     let mut failed = 0;
     for (key, result) in results {
-        let answer = client.kv().get(key.clone()).await.unwrap();
-        match (&result, answer.kvs.first()) {
+        let response = client.kv().get(key.clone()).await.unwrap();
+        match (&result, response.kvs.first()) {
             (_, Some(kv)) if kv.version > 1 => panic!("{key} was written {} times", kv.version),
             (Err(error), Some(_)) => {
                 assert!(error.is_outcome_unknown(), "{key}: {error:?}");

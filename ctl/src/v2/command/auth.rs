@@ -7,7 +7,7 @@ use crate::v2::session::Session;
 use http::{Method, StatusCode};
 
 pub async fn run(session: &Session, is_on: bool) -> Outcome {
-    session.expect_words(0, "No arguments accepted")?;
+    session.expect_args(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let method = if is_on { Method::PUT } else { Method::DELETE };
     let response = client.call(&HttpRequest::new(method, &["v2", "auth", "enable"])).await?;

@@ -33,7 +33,7 @@ pub fn run(session: &Session) -> Outcome {
         DataDir::new(Path::new(root), Some(Path::new(wal)).filter(|_| !wal.is_empty()))
     };
     if given.text("data-dir").is_empty() || given.text("backup-dir").is_empty() {
-        return Err(refused("--data-dir and --backup-dir are required"));
+        return Err(backup_error("--data-dir and --backup-dir are required"));
     }
     let source = directory("data-dir", "wal-dir");
     let target = directory("backup-dir", "backup-wal-dir");
@@ -41,11 +41,11 @@ pub fn run(session: &Session) -> Outcome {
     let name = target.root().display();
     if !target.is_empty() {
         let text = format!("refusing to overwrite {name}: not empty. Choose a new --backup-dir");
-        return Err(refused(text));
+        return Err(backup_error(text));
     }
     if target.wal().exists() {
         let name = target.wal().display().to_string();
-        return Err(refused(format!("refusing to overwrite {name}. Choose a new directory")));
+        return Err(backup_error(format!("refusing to overwrite {name}. Choose a new directory")));
     }
     let is_new = !target.root().exists();
     let building = target.root().join(UNFINISHED);
@@ -57,14 +57,14 @@ pub fn run(session: &Session) -> Outcome {
             let _ = fs::remove_dir(target.root());
         }
     }
-    let entries = copied.map_err(|error| refused(files_failure(error).text))?;
+    let entries = copied.map_err(|error| backup_error(files_failure(error).text))?;
     let fields = [("backup-dir", name.to_string()), ("entries", entries.to_string())];
     let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
     log("info", "saved a backup; start etcd on it with --force-new-cluster", &fields);
     Ok(())
 }
 
-fn refused(text: impl Into<String>) -> Failure {
+fn backup_error(text: impl Into<String>) -> Failure {
     Failure::new(exit::ARGUMENTS, text)
 }
 
@@ -72,11 +72,11 @@ fn refused(text: impl Into<String>) -> Failure {
 fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
     let root = source.root();
     let owner = StoppedMember::new(root, None, Some(Duration::ZERO)).owner();
-    match owner.map_err(|error| refused(stopped_failure(error).text))? {
+    match owner.map_err(|error| backup_error(stopped_failure(error).text))? {
         Owner::Etcd => Ok(()),
         Owner::Quorate(_) => {
             let quoted = shlex::try_quote(&root.to_string_lossy()).unwrap_or_default().into_owned();
-            Err(refused(format!(
+            Err(backup_error(format!(
                 "{} is a Quorate data directory, which `backup` does not support. If the member is running, use\n\
                  \tETCDCTL_API=3 {program} snapshot save FILE\nIf it is stopped, use\n\
                  \tETCDCTL_API=3 {program} snapshot export {quoted} FILE",
@@ -101,19 +101,19 @@ fn copy(
     let snapshot = newest_snapshot(&source.snap(), &replay)?;
     let log = Log::read(&disk, source, &replay, snapshot.as_ref(), with_v3)?;
 
-    let folder = building.join("snap");
-    fs::create_dir_all(&folder).map_err(Error::io("create", &folder))?;
+    let dir = building.join("snap");
+    fs::create_dir_all(&dir).map_err(Error::io("create", &dir))?;
     if let Some((_, path)) = &snapshot {
-        let copy = folder.join(path.file_name().unwrap_or_default());
+        let copy = dir.join(path.file_name().unwrap_or_default());
         fs::copy(path, &copy).map_err(Error::io("copy", path))?;
         sync(&copy)?;
     }
-    let database = folder.join("db");
+    let database = dir.join("db");
     match with_v3 {
         true => log.copy_database(&Database::open(&source.database())?, &database)?,
         false => log.write_database(&database)?,
     }
-    sync(&folder)?;
+    sync(&dir)?;
     let wal = match target.wal_in_member() {
         Some(below) => building.join(below),
         None => target.wal(),
@@ -143,9 +143,9 @@ fn claim(database: &Path) -> Result<FileLock, Error> {
 }
 
 /// The index and path of the newest intact `.snap` file that the log references.
-fn newest_snapshot(folder: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>, Error> {
+fn newest_snapshot(dir: &Path, replay: &Replay) -> Result<Option<(u64, PathBuf)>, Error> {
     let is_known = |index: u64| replay.snapshots.iter().any(|record| record.index() == index);
-    let mut files = snap::list(folder)?.into_iter();
+    let mut files = snap::list(dir)?.into_iter();
     let found = files.find(|(index, path)| {
         *index <= replay.hard_state.commit() && is_known(*index) && snap::read(path).is_ok()
     });
@@ -202,12 +202,12 @@ impl Log {
                 log.entries.push(entry);
             }
         }
-        log.hard_state.commit = Some(log.moved(replay.hard_state.commit()));
+        log.hard_state.commit = Some(log.shifted_index(replay.hard_state.commit()));
         Ok(log)
     }
 
     /// Maps an index of the source log to the corresponding index of the copy.
-    fn moved(&self, index: u64) -> u64 {
+    fn shifted_index(&self, index: u64) -> u64 {
         let start = self.start.index();
         let kept = self.before.partition_point(|before| *before <= index) as u64;
         if index <= start { index } else { start + kept }
@@ -248,7 +248,7 @@ impl Log {
         let known = source.bucket(bucket::META)?.map(|rows| rows.get(meta::CONSISTENT_INDEX));
         let known: Option<Bytes> = known.transpose()?.flatten();
         let index = known.and_then(|bytes| Some(u64::from_be_bytes(bytes[..].try_into().ok()?)));
-        let index = self.moved(index.unwrap_or_default()).to_be_bytes().to_vec();
+        let index = self.shifted_index(index.unwrap_or_default()).to_be_bytes().to_vec();
         let mut plan = RewritePlan::new();
         for name in [bucket::MEMBERS, bucket::MEMBERS_REMOVED, bucket::CLUSTER] {
             plan.insert(name.to_owned(), BucketPlan { drops_rows: true, ..BucketPlan::default() });

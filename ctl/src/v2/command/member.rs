@@ -15,7 +15,7 @@ struct PeerUrls {
 }
 
 pub async fn list(session: &Session) -> Outcome {
-    session.expect_words(0, "No arguments accepted")?;
+    session.expect_args(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let members = client.members().await?;
     let request = HttpRequest::new(Method::GET, &["v2", "members", "leader"]);
@@ -44,7 +44,7 @@ pub async fn list(session: &Session) -> Outcome {
 
 /// Adds a member and prints the settings to start it with.
 pub async fn add(session: &Session) -> Outcome {
-    let words = session.expect_words(2, "Provide a name and a single member peerURL")?;
+    let words = session.expect_args(2, "Provide a name and a single member peerURL")?;
     let mut client = session.client().await?;
     let (name, urls) = (&words[0], peer_urls(&words[1..])?);
     let request =
@@ -68,7 +68,7 @@ pub async fn add(session: &Session) -> Outcome {
 }
 
 pub async fn remove(session: &Session) -> Outcome {
-    let words = session.expect_words(1, "Provide a single member ID")?;
+    let words = session.expect_args(1, "Provide a single member ID")?;
     let mut client = session.client().await?;
     let id = words[0].as_str();
     let members = client.members().await.map_err(|error| {
@@ -98,7 +98,7 @@ pub async fn remove(session: &Session) -> Outcome {
 
 pub async fn update(session: &Session) -> Outcome {
     let usage = "Provide an ID and a list of comma separated peerURL (0xabcd http://example.com,http://example1.com)";
-    let words = session.expect_words(2, usage)?;
+    let words = session.expect_args(2, usage)?;
     let mut client = session.client().await?;
     let id = words[0].as_str();
     let urls: Vec<String> = words[1].split(',').map(str::to_owned).collect();

@@ -38,7 +38,7 @@ pub async fn list(session: &Session) -> Outcome {
     struct List {
         roles: Option<Vec<Role>>,
     }
-    session.expect_words(0, "No arguments accepted")?;
+    session.expect_args(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "roles"])).await?;
     let list: List = response.expect(&[StatusCode::OK])?.json()?;
@@ -138,7 +138,7 @@ async fn read(client: &mut Client, name: &str) -> Result<Role, RequestError> {
 }
 
 async fn begin(session: &Session) -> Outcome<(Client, String)> {
-    let mut words = session.expect_words(1, "Please provide a role name")?;
+    let mut words = session.expect_args(1, "Please provide a role name")?;
     Ok((session.client().await?, words.remove(0)))
 }
 

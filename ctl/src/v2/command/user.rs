@@ -4,7 +4,7 @@ use super::role::Role;
 use crate::terminal::print_line;
 use crate::v2::client::{Client, HttpRequest};
 use crate::v2::error::{Failure, Outcome, exit};
-use crate::v2::session::{Session, ask_password};
+use crate::v2::session::{Session, prompt_password};
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
 
@@ -34,7 +34,7 @@ pub async fn list(session: &Session) -> Outcome {
     struct List {
         users: Option<Vec<User>>,
     }
-    session.expect_words(0, "No arguments accepted")?;
+    session.expect_args(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "users"])).await?;
     let list: List = response.accept(&[StatusCode::OK])?.json()?;
@@ -47,7 +47,7 @@ pub async fn add(session: &Session) -> Outcome {
     let (mut client, word) = begin(session).await?;
     let (name, password) = match word.split_once(':') {
         Some((name, password)) => (name, password.to_owned()),
-        None => (word.as_str(), ask_password("New password: ")?),
+        None => (word.as_str(), prompt_password("New password: ")?),
     };
     let change = Change { user: name, password: &password, ..Change::default() };
     let response = client.call(&request(Method::PUT, name).json(&change)).await?;
@@ -96,7 +96,7 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
 
 pub async fn change_password(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
-    let password = ask_password("New password: ")?;
+    let password = prompt_password("New password: ")?;
     let change = Change { user: &name, password: &password, ..Change::default() };
     client.call(&request(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
     print_line("Password updated");
@@ -104,7 +104,7 @@ pub async fn change_password(session: &Session) -> Outcome {
 }
 
 async fn begin(session: &Session) -> Outcome<(Client, String)> {
-    let mut words = session.expect_words(1, "Please provide a username")?;
+    let mut words = session.expect_args(1, "Please provide a username")?;
     Ok((session.client().await?, words.remove(0)))
 }
 

@@ -13,12 +13,12 @@ BIN=/run/quorate-pages/bin
 export HOME=/tmp
 
 # Replaces a command that needs a user or a full system with a stub script.
-stand_in() {
+stub() {
     printf '#!/usr/bin/env bash\n%s\n' "$2" > "$BIN/$1"
     chmod +x "$BIN/$1"
 }
 # The dashboard draws one frame and exits, because nobody can press q.
-stand_in quorate-tui 'exec /run/quorate-pages/built/quorate-tui --once "$@"'
+stub quorate-tui 'exec /run/quorate-pages/built/quorate-tui --once "$@"'
 
 # Waits until the members on loopback serve requests, as a reader would before continuing.
 serving() {
@@ -41,12 +41,12 @@ as_a_clone() {
         ln -s "/run/quorate-pages/built/$program" target/release/
     done
     ln -s "$BIN/quorate-tui" target/release/
-    stand_in cargo 'exit 0'
+    stub cargo 'exit 0'
     export PATH=$BIN:/run/quorate-pages/etcd:$PATH
 }
 
 # Three hosts with the packages installed, each in its own network namespace.
-as_three_machines() {
+as_three_hosts() {
     local n
     mkdir -p /run/netns
     mount -t tmpfs tmpfs /run/netns
@@ -65,9 +65,9 @@ as_three_machines() {
     mount -t tmpfs tmpfs /etc/quorate
     mount -t tmpfs tmpfs /var/lib/quorate
     ln -s /var/lib/quorate/m1 /var/lib/quorate/data
-    # shellcheck disable=SC2016 # The stand-in expands it.
-    stand_in systemctl '[ "$*" = "enable --now quorate-server" ] && for n in 1 2 3; do /tmp/start "m$n"; done; /tmp/wait'
-    stand_in dpkg 'exit 0'
+    # shellcheck disable=SC2016 # The stub expands it.
+    stub systemctl '[ "$*" = "enable --now quorate-server" ] && for n in 1 2 3; do /tmp/start "m$n"; done; /tmp/wait'
+    stub dpkg 'exit 0'
     export PATH=$BIN:/run/quorate-pages/built:/run/quorate-pages/etcd:$PATH
     cat > /tmp/start << 'START'
 #!/usr/bin/env bash
@@ -106,7 +106,7 @@ id_of() {
     quoratectl member list | sed -n "s/^\([0-9a-f]*\), [a-z]*, $1, .*/\1/p;s/^\([0-9a-f]*\), unstarted, , .*/\1/p" | head -n 1
 }
 
-put_some() {
+put_keys() {
     local n
     for n in $(seq 20); do quoratectl put "some$n" "$n" > /dev/null; done
 }

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use anyhow::Result;
 
 use super::keys;
-use super::results::{Column, Figures, table};
-use super::watchers_and_leases::{self, Crowd};
+use super::results::{Column, Measurements, table};
+use super::watchers_and_leases::{self, Resource};
 use crate::bench::command::run_optimised;
 use crate::{reference, repo};
 
@@ -41,29 +41,30 @@ pub fn run(options: &Options) -> Result<()> {
         ours.unwrap_or_else(|| repo::target_dir().join("release/quorate-server")),
     )];
     if !options.skip_etcd {
-        let folder = reference::ensure(reference::Version::V3_7_4, false)?;
-        subjects.push(("etcd 3.7.4", folder.join("etcd")));
+        let dir = reference::ensure(reference::Version::V3_7_4, false)?;
+        subjects.push(("etcd 3.7.4", dir.join("etcd")));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let measure = |what: &str, sizes: &[u64], one: &dyn Fn(&PathBuf, u64) -> Result<Figures>| {
-        let mut columns = Vec::new();
-        for &size in sizes {
-            for (server, program) in &subjects {
-                eprintln!("bench: {server} with {size} {what}");
-                columns.push(Column { server, size, figures: one(program, size)? });
+    let measure =
+        |what: &str, sizes: &[u64], one: &dyn Fn(&PathBuf, u64) -> Result<Measurements>| {
+            let mut columns = Vec::new();
+            for &size in sizes {
+                for (server, program) in &subjects {
+                    eprintln!("bench: {server} with {size} {what}");
+                    columns.push(Column { server, size, measurements: one(program, size)? });
+                }
             }
-        }
-        if !columns.is_empty() {
-            println!("{}", table(what, &columns));
-        }
-        anyhow::Ok(())
-    };
+            if !columns.is_empty() {
+                println!("{}", table(what, &columns));
+            }
+            anyhow::Ok(())
+        };
     measure("keys", &options.keys, &|program, size| {
         runtime.block_on(keys::measure(program, size))
     })?;
-    for crowd in [Crowd::Watchers, Crowd::Leases] {
-        measure(crowd.name(), &options.crowds, &|program, size| {
-            runtime.block_on(watchers_and_leases::measure(program, crowd, size))
+    for resource in [Resource::Watchers, Resource::Leases] {
+        measure(resource.name(), &options.crowds, &|program, size| {
+            runtime.block_on(watchers_and_leases::measure(program, resource, size))
         })?;
     }
     Ok(())

@@ -37,11 +37,11 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     let arguments: Vec<_> = flags.into_iter().chain(plan.extra.iter().cloned()).collect();
     let mut process = Process::new("joining", plan.folder, plan.program, &arguments);
     let mut maintenance = MaintenanceClient::new(channel);
-    let wanted = maintenance.status(StatusRequest::default()).await?.into_inner().raft_index;
+    let target = maintenance.status(StatusRequest::default()).await?.into_inner().raft_index;
     let start = Instant::now();
     process.start()?;
     loop {
-        if applied(&client).await.is_ok_and(|applied| applied >= wanted) {
+        if applied(&client).await.is_ok_and(|applied| applied >= target) {
             return Ok(start.elapsed());
         }
         ensure!(process.is_running(), "the new member exited\n{}", process.log_end());

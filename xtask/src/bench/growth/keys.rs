@@ -14,45 +14,45 @@ use tonic::transport::Channel;
 
 use super::joining::join;
 use super::load::{load, name, puts, with_reads};
-use super::results::Figures;
+use super::results::Measurements;
 use crate::bench::operation::connect;
 
 /// Enough for ten million keys and their history on either server.
 const QUOTA_FLAG: &str = "--quota-backend-bytes=34359738368";
 /// Lets background work finish before memory is measured.
-const REST: Duration = Duration::from_secs(3);
+const SETTLE_TIME: Duration = Duration::from_secs(3);
 /// A start with ten million keys may take this long.
 const START_MAX: Duration = Duration::from_secs(600);
 
-pub async fn measure(program: &Path, n: u64) -> Result<Figures> {
-    let folder = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
+pub async fn measure(program: &Path, n: u64) -> Result<Measurements> {
+    let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
     let extra = [QUOTA_FLAG.to_owned()];
-    let plan = Plan { program, members: 1, folder: folder.path(), extra: &extra };
+    let plan = Plan { program, members: 1, folder: dir.path(), extra: &extra };
     let mut cluster = Cluster::start(&plan)?;
     let urls = cluster.client_urls();
-    let mut figures = Figures::default();
+    let mut measurements = Measurements::default();
 
     let start = Instant::now();
     load(&urls, n).await?;
     let rate = n as f64 / start.elapsed().as_secs_f64();
-    figures.note("keys loaded per second, 100 per txn", format!("{rate:.0}"));
-    puts(&urls, n, &mut figures, &|| Ok(cluster.usage()?.cpu)).await?;
-    tokio::time::sleep(REST).await;
-    figures.megabytes("resident memory, MB", cluster.usage()?.rss_bytes);
+    measurements.note("keys loaded per second, 100 per txn", format!("{rate:.0}"));
+    puts(&urls, n, &mut measurements, &|| Ok(cluster.usage()?.cpu)).await?;
+    tokio::time::sleep(SETTLE_TIME).await;
+    measurements.megabytes("resident memory, MB", cluster.usage()?.rss_bytes);
 
     cluster.members[0].process.kill()?;
     let start = Instant::now();
     cluster.members[0].process.start()?;
     cluster.members[0].process.wait_ready(START_MAX)?;
     first_read(&urls).await?;
-    figures.seconds("start after kill -9, s", start.elapsed());
-    figures.megabytes("resident memory after restart, MB", cluster.usage()?.rss_bytes);
+    measurements.seconds("start after kill -9, s", start.elapsed());
+    measurements.megabytes("resident memory after restart, MB", cluster.usage()?.rss_bytes);
 
-    maintenance_tasks(&urls, n, &mut figures).await?;
+    maintenance_tasks(&urls, n, &mut measurements).await?;
     let took = join(&plan, &urls[0]).await?;
-    figures.seconds("new member catch-up, s", took);
+    measurements.seconds("new member catch-up, s", took);
     cluster.stop()?;
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// Waits until a linearizable read succeeds.
@@ -61,8 +61,8 @@ async fn first_read(urls: &[String]) -> Result<()> {
     let deadline = Instant::now() + START_MAX;
     loop {
         match kv.range(RangeRequest { key: name(0), ..RangeRequest::default() }).await {
-            Ok(answer) => {
-                answer.into_inner().kvs.first().context("a key is gone after kill -9")?;
+            Ok(response) => {
+                response.into_inner().kvs.first().context("a key is gone after kill -9")?;
                 return Ok(());
             }
             Err(error) if Instant::now() > deadline => return Err(error.into()),
@@ -72,7 +72,7 @@ async fn first_read(urls: &[String]) -> Result<()> {
 }
 
 /// Measures compaction, defragmentation and a snapshot, each with a concurrent reader.
-async fn maintenance_tasks(urls: &[String], n: u64, figures: &mut Figures) -> Result<()> {
+async fn maintenance_tasks(urls: &[String], n: u64, measurements: &mut Measurements) -> Result<()> {
     // Rewrite a tenth of the keys, so that there is history to compact.
     load(urls, n / 10).await?;
     let channel = connect(urls, 1).await?.remove(0);
@@ -82,15 +82,15 @@ async fn maintenance_tasks(urls: &[String], n: u64, figures: &mut Figures) -> Re
     let mut kv = KvClient::new(channel.clone());
     let compaction = CompactionRequest { revision, physical: true };
     let (took, reads) = with_reads(urls, n, async { Ok(kv.compact(compaction).await?) }).await?;
-    figures.seconds("compaction, s", took);
-    figures.millis("gets during compaction: p99, ms", reads.percentile(0.99));
-    figures.millis("gets during compaction: max, ms", reads.percentile(1.0));
+    measurements.seconds("compaction, s", took);
+    measurements.millis("gets during compaction: p99, ms", reads.percentile(0.99));
+    measurements.millis("gets during compaction: max, ms", reads.percentile(1.0));
     let work = async { Ok(maintenance.defragment(DefragmentRequest {}).await?) };
     let (took, reads) = with_reads(urls, n, work).await?;
-    figures.seconds("defragment, s", took);
-    figures.millis("gets during defragmentation: max, ms", reads.percentile(1.0));
+    measurements.seconds("defragment, s", took);
+    measurements.millis("gets during defragmentation: max, ms", reads.percentile(1.0));
     let (took, _) = with_reads(urls, n, snapshot(channel)).await?;
-    figures.seconds("snapshot, s", took);
+    measurements.seconds("snapshot, s", took);
     Ok(())
 }
 

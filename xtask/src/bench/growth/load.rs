@@ -11,7 +11,7 @@ use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::etcdserverpb::{RangeRequest, RequestOp, TxnRequest};
 use tokio::task::JoinSet;
 
-use super::results::Figures;
+use super::results::Measurements;
 use crate::bench::drive::Phase;
 use crate::bench::histogram::Histogram;
 use crate::bench::operation::{connect, put, value};
@@ -60,7 +60,7 @@ pub async fn load(urls: &[String], n: u64) -> Result<()> {
 pub async fn puts(
     urls: &[String],
     n: u64,
-    figures: &mut Figures,
+    measurements: &mut Measurements,
     cpu: &dyn Fn() -> Result<Duration>,
 ) -> Result<()> {
     let phase = Phase::new();
@@ -90,9 +90,10 @@ pub async fn puts(
         latencies.merge(&ended??);
     }
     let count = latencies.count() as f64;
-    figures.note("puts per second, 64 clients", format!("{:.0}", count / elapsed.as_secs_f64()));
-    figures.millis("put p99, ms", latencies.percentile(0.99));
-    figures.note("server CPU per put, µs", format!("{:.1}", used.as_secs_f64() * 1e6 / count));
+    measurements
+        .note("puts per second, 64 clients", format!("{:.0}", count / elapsed.as_secs_f64()));
+    measurements.millis("put p99, ms", latencies.percentile(0.99));
+    measurements.note("server CPU per put, µs", format!("{:.1}", used.as_secs_f64() * 1e6 / count));
     Ok(())
 }
 

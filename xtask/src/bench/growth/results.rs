@@ -5,9 +5,9 @@ use std::time::Duration;
 
 /// Named measurements, in the order taken.
 #[derive(Default)]
-pub struct Figures(Vec<(&'static str, String)>);
+pub struct Measurements(Vec<(&'static str, String)>);
 
-impl Figures {
+impl Measurements {
     /// Records a measurement, and prints it as progress.
     pub fn note(&mut self, what: &'static str, value: String) {
         eprintln!("bench:   {what}: {value}");
@@ -31,7 +31,7 @@ impl Figures {
 pub struct Column<'a> {
     pub server: &'a str,
     pub size: u64,
-    pub figures: Figures,
+    pub measurements: Measurements,
 }
 
 /// A Markdown table for the docs.
@@ -42,11 +42,11 @@ pub fn table(what: &str, columns: &[Column<'_>]) -> String {
     }
     out += "\n|---|";
     out += &"---|".repeat(columns.len());
-    let rows = columns.first().map_or(&[][..], |column| &column.figures.0);
+    let rows = columns.first().map_or(&[][..], |column| &column.measurements.0);
     for (name, _) in rows {
         let _ = write!(out, "\n| {name} |");
         for column in columns {
-            let found = column.figures.0.iter().find(|(other, _)| other == name);
+            let found = column.measurements.0.iter().find(|(other, _)| other == name);
             let _ = write!(out, " {} |", found.map_or("-", |(_, value)| value));
         }
     }
@@ -59,12 +59,13 @@ mod tests {
 
     #[test]
     fn missing_values_are_shown_as_dashes() {
-        let (mut full, mut less) = (Figures::default(), Figures::default());
+        let (mut full, mut less) = (Measurements::default(), Measurements::default());
         full.seconds("start", Duration::from_millis(1500));
         full.megabytes("memory", 2_000_000);
         less.megabytes("memory", 3_000_000);
         let columns = [("a", full), ("b", less)];
-        let columns = columns.map(|(server, figures)| Column { server, size: 10, figures });
+        let columns =
+            columns.map(|(server, measurements)| Column { server, size: 10, measurements });
         let lines = [
             "| keys | 10, a | 10, b |",
             "|---|---|---|",

@@ -12,7 +12,7 @@ use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use super::load::{load, name, puts};
-use super::results::Figures;
+use super::results::Measurements;
 use crate::bench::fanout::open;
 use crate::bench::operation::{connect, put, value};
 
@@ -22,48 +22,48 @@ const CONNECTIONS: usize = 10;
 const WATCHERS_PER_STREAM: u64 = 1_000;
 /// Long enough that none expires during a run.
 const TTL_SECONDS: i64 = 3_600;
-const REST: Duration = Duration::from_secs(1);
+const SETTLE_TIME: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum Crowd {
+pub enum Resource {
     /// Each watches a different key.
     Watchers,
     /// Each has a key.
     Leases,
 }
 
-impl Crowd {
+impl Resource {
     pub fn name(self) -> &'static str {
         match self {
-            Crowd::Watchers => "watchers",
-            Crowd::Leases => "leases",
+            Resource::Watchers => "watchers",
+            Resource::Leases => "leases",
         }
     }
 }
 
-pub async fn measure(program: &Path, crowd: Crowd, size: u64) -> Result<Figures> {
-    let folder = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
-    let plan = Plan { program, members: 1, folder: folder.path(), extra: &[] };
+pub async fn measure(program: &Path, resource: Resource, size: u64) -> Result<Measurements> {
+    let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
+    let plan = Plan { program, members: 1, folder: dir.path(), extra: &[] };
     let mut cluster = Cluster::start(&plan)?;
     let urls = cluster.client_urls();
     load(&urls, KEYS).await?;
-    tokio::time::sleep(REST).await;
+    tokio::time::sleep(SETTLE_TIME).await;
     let before = cluster.usage()?.rss_bytes;
-    let mut figures = Figures::default();
+    let mut measurements = Measurements::default();
     let start = Instant::now();
     let channels = connect(&urls, CONNECTIONS).await?;
-    let watchers = match crowd {
-        Crowd::Watchers => watch(&channels, size).await?,
-        Crowd::Leases => grant(&channels, size).await.map(|()| JoinSet::new())?,
+    let watchers = match resource {
+        Resource::Watchers => watch(&channels, size).await?,
+        Resource::Leases => grant(&channels, size).await.map(|()| JoinSet::new())?,
     };
-    figures.seconds("time to create, s", start.elapsed());
-    tokio::time::sleep(REST).await;
+    measurements.seconds("time to create, s", start.elapsed());
+    tokio::time::sleep(SETTLE_TIME).await;
     let grown = cluster.usage()?.rss_bytes.saturating_sub(before);
-    figures.megabytes("added memory, MB", grown);
-    puts(&urls, KEYS, &mut figures, &|| Ok(cluster.usage()?.cpu)).await?;
+    measurements.megabytes("added memory, MB", grown);
+    puts(&urls, KEYS, &mut measurements, &|| Ok(cluster.usage()?.cpu)).await?;
     drop(watchers);
     cluster.stop()?;
-    Ok(figures)
+    Ok(measurements)
 }
 
 /// Opens the watchers. The returned tasks drain their events.

@@ -11,7 +11,7 @@ use testbed::reference_home;
 use super::obtain::Version;
 use crate::repo;
 
-pub fn folder(version: Version) -> PathBuf {
+pub fn version_dir(version: Version) -> PathBuf {
     reference_home().join(version.to_string())
 }
 
@@ -27,9 +27,9 @@ pub fn cached(version: Version) -> Result<PathBuf> {
 }
 
 /// Whether all binaries of the version exist and are executable.
-pub fn is_whole(version: Version, folder: &Path) -> bool {
+pub fn is_complete(version: Version, dir: &Path) -> bool {
     version.programs().iter().all(|name| {
-        fs::metadata(folder.join(name))
+        fs::metadata(dir.join(name))
             .is_ok_and(|data| data.len() > 0 && data.permissions().mode() & 0o111 != 0)
     })
 }
@@ -64,23 +64,23 @@ pub fn link(version: Version, cached: &Path, target: &Path) -> Result<()> {
 mod tests {
     use super::*;
 
-    fn plant(folder: &Path, names: &[&str]) {
+    fn plant(dir: &Path, names: &[&str]) {
         for name in names {
-            fs::write(folder.join(name), "#!/bin/sh\n").unwrap();
-            fs::set_permissions(folder.join(name), fs::Permissions::from_mode(0o755)).unwrap();
+            fs::write(dir.join(name), "#!/bin/sh\n").unwrap();
+            fs::set_permissions(dir.join(name), fs::Permissions::from_mode(0o755)).unwrap();
         }
     }
 
     #[test]
     fn missing_or_non_executable_binaries_are_detected() {
-        let folder = tempfile::tempdir().unwrap();
-        plant(folder.path(), &["etcd"]);
-        assert!(!is_whole(Version::V3_4_23, folder.path()));
-        plant(folder.path(), &["etcdctl"]);
-        assert!(is_whole(Version::V3_4_23, folder.path()));
-        let program = folder.path().join("etcdctl");
+        let dir = tempfile::tempdir().unwrap();
+        plant(dir.path(), &["etcd"]);
+        assert!(!is_complete(Version::V3_4_23, dir.path()));
+        plant(dir.path(), &["etcdctl"]);
+        assert!(is_complete(Version::V3_4_23, dir.path()));
+        let program = dir.path().join("etcdctl");
         fs::set_permissions(program, fs::Permissions::from_mode(0o644)).unwrap();
-        assert!(!is_whole(Version::V3_4_23, folder.path()));
+        assert!(!is_complete(Version::V3_4_23, dir.path()));
     }
 
     #[test]
@@ -99,6 +99,6 @@ mod tests {
         fs::create_dir(&cached).unwrap();
         plant(&cached, &["etcd", "etcdctl"]);
         link(Version::V3_4_23, &cached, &target).unwrap();
-        assert!(is_whole(Version::V3_4_23, &target));
+        assert!(is_complete(Version::V3_4_23, &target));
     }
 }
