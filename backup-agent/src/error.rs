@@ -182,8 +182,9 @@ impl AgentError {
             }
             Self::Store { what, .. } => {
                 let what = what.to_ascii_lowercase().replace(' ', "");
-                let words = ["storagefull", "quotaexceeded", "insufficientstorage", "nospaceleft"];
-                words.iter().any(|word| what.contains(word))
+                let keywords =
+                    ["storagefull", "quotaexceeded", "insufficientstorage", "nospaceleft"];
+                keywords.iter().any(|word| what.contains(word))
             }
             _ => false,
         }

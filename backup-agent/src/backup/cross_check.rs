@@ -23,7 +23,7 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(150);
 pub type HashAfterCompaction<'a> = &'a (dyn Fn(i64) -> Result<u32> + Send + Sync);
 
 /// Requests HashKV from every member except `source_id`, and derives the verdict.
-pub async fn prove(
+pub async fn cross_check_hash(
     client: &Client,
     survey: &Survey,
     source_id: u64,
@@ -32,7 +32,7 @@ pub async fn prove(
 ) -> Proof {
     let others = survey.states.iter().filter(|state| state.member_id != source_id);
     let asked = others.map(|state| async move {
-        let answer = ask(client, &state.endpoint, snapshot.revision).await;
+        let answer = request_hash(client, &state.endpoint, snapshot.revision).await;
         compare(state, snapshot, answer, hash_after)
     });
     let mut answers = join_all(asked).await;
@@ -47,7 +47,7 @@ pub async fn prove(
     Proof { verdict: Verdict::of(&answers), answers }
 }
 
-async fn ask(
+async fn request_hash(
     client: &Client,
     endpoint: &str,
     revision: i64,

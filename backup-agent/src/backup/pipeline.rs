@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use jiff::Timestamp;
 use quorate_client::Client;
 
-use super::cross_check::prove;
+use super::cross_check::cross_check_hash;
 use super::position::linearizable_read;
 use super::seal::{Provenance, seal};
 use super::select::rank;
@@ -22,7 +22,7 @@ use crate::format::packing::Packing;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
 use crate::snapshot::{SnapshotContent, SnapshotHistory, hash_after_compaction, inspect};
-use crate::store::{Place, SnapshotStore};
+use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
 use crate::timeline::{Capture, Evidence, Placement, mark_superseded, place};
@@ -40,7 +40,7 @@ pub struct TakeOptions {
 /// Takes one backup and returns its manifest, which is in the store by then.
 ///
 /// If the majority disagrees with the snapshot, the next member is tried. A backup that stays disputed is stored for investigation
-/// and returned, but is not valid; see [`Manifest::is_counted`].
+/// and returned, but is not valid; see [`Manifest::is_valid_backup`].
 pub async fn take(
     client: &Client,
     store: &dyn SnapshotStore,
@@ -64,7 +64,7 @@ pub async fn take(
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
         match context.take_from(state, &file, started_at).await {
-            Ok((manifest, placement)) if manifest.is_counted() => {
+            Ok((manifest, placement)) if manifest.is_valid_backup() => {
                 let manifest = Manifest { included, ..manifest };
                 return finish(manifest, placement, store, &file, options, spool.path()).await;
             }
@@ -112,7 +112,8 @@ impl Context<'_> {
         let provenance = Provenance::of_member(survey, state, &content);
         let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
         let after = |compact_revision| hash_after_compaction(file, &content, compact_revision);
-        manifest.proof = prove(client, survey, state.member_id, &manifest.snapshot, &after).await;
+        manifest.proof =
+            cross_check_hash(client, survey, state.member_id, &manifest.snapshot, &after).await;
         report_proof(&manifest);
 
         let previous = Capture::previous_timeline(catalogue, &manifest);
@@ -190,15 +191,15 @@ async fn finish(
 ) -> Result<Manifest> {
     let protect = placement.apply_to(&mut manifest);
     let object = pack_snapshot(&mut manifest.snapshot, file, &options.packing, spool).await?;
-    let places = store.places().iter().map(|Place { store, .. }| store.as_ref());
-    let places: Vec<_> = places.chain(store.places().is_empty().then_some(store)).collect();
+    let replicas = store.replicas().iter().map(|Replica { store, .. }| store.as_ref());
+    let replicas: Vec<_> = replicas.chain(store.replicas().is_empty().then_some(store)).collect();
     let (mut n_good, mut last_error) = (0, None);
-    for place in &places {
-        match store_at(*place, &mut manifest, &protect, &object, options, spool).await {
+    for replica in &replicas {
+        match store_at(*replica, &mut manifest, &protect, &object, options, spool).await {
             Ok(()) => n_good += 1,
             Err(error) => {
-                if places.len() > 1 {
-                    tracing::error!(store = %place.describe(), %error, "cannot upload the backup to this store");
+                if replicas.len() > 1 {
+                    tracing::error!(store = %replica.describe(), %error, "cannot upload the backup to this store");
                 }
                 last_error = Some(error);
             }

@@ -17,7 +17,7 @@ use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
 /// Idle timeout of the snapshot stream.
-const SILENCE_MAX: Duration = Duration::from_secs(60);
+const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
 const BUFFER_BYTES: usize = 1 << 20;
 
 /// A whole snapshot on the local disk, its digest checked.
@@ -45,7 +45,7 @@ pub async fn stream(
     target: &Path,
     expected_bytes: u64,
 ) -> Result<Streamed> {
-    check_room(target, expected_bytes)?;
+    check_free_space(target, expected_bytes)?;
     let cluster =
         |what: String| AgentError::Cluster { what: format!("snapshot of {endpoint}: {what}") };
     let at = client.at(endpoint).map_err(|error| cluster(error.to_string()))?;
@@ -57,12 +57,12 @@ pub async fn stream(
     let progress = Progress::bytes("receiving the snapshot", expected_bytes);
     let mut captured_at = None;
     loop {
-        let next = tokio::time::timeout(SILENCE_MAX, snapshot.next());
+        let next = tokio::time::timeout(IDLE_TIMEOUT, snapshot.next());
         let chunk = match next.await {
             Ok(Ok(Some(chunk))) => chunk,
             Ok(Ok(None)) => break,
             Ok(Err(error)) => return Err(cluster(error.to_string())),
-            Err(_) => return Err(cluster(format!("no data received for {SILENCE_MAX:?}"))),
+            Err(_) => return Err(cluster(format!("no data received for {IDLE_TIMEOUT:?}"))),
         };
         captured_at.get_or_insert_with(Timestamp::now);
         hasher.update(&chunk);
@@ -83,7 +83,7 @@ pub async fn stream(
     })
 }
 
-fn check_room(target: &Path, expected_bytes: u64) -> Result<()> {
+fn check_free_space(target: &Path, expected_bytes: u64) -> Result<()> {
     let directory = target.parent().unwrap_or(Path::new("."));
     let free = free_bytes(directory)?;
     // The member may grow while it streams.

@@ -91,16 +91,16 @@ impl Catalogue {
     }
 
     /// Whether a backup is neither disputed nor known to be damaged.
-    pub fn counts(&self, backup: &Manifest) -> bool {
-        backup.is_counted() && !self.suspects.contains_key(&backup.id)
+    pub fn is_valid(&self, backup: &Manifest) -> bool {
+        backup.is_valid_backup() && !self.suspects.contains_key(&backup.id)
     }
 
-    pub fn counted(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
-        self.of_timeline(timeline).filter(|backup| self.counts(backup))
+    pub fn valid_backups(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
+        self.of_timeline(timeline).filter(|backup| self.is_valid(backup))
     }
 
     pub fn newest_of(&self, timeline: &str) -> Option<&Manifest> {
-        self.newest_among(self.counted(Some(timeline)))
+        self.newest_among(self.valid_backups(Some(timeline)))
     }
 
     /// Within a timeline revisions only rise, while clocks can be wrong. So the revision decides before the date.
@@ -119,7 +119,7 @@ impl Catalogue {
 
     /// The start of the newest backup that is known to have held the cluster's current state.
     pub fn last_success(&self, timeline: Option<&str>) -> Option<Timestamp> {
-        let current = self.counted(timeline).filter(|backup| backup.has_quorum());
+        let current = self.valid_backups(timeline).filter(|backup| backup.has_quorum());
         current.map(|backup| backup.started_at).filter(|at| !self.is_in_future(*at)).max()
     }
 
@@ -208,7 +208,7 @@ impl Catalogue {
         clusters.into_iter().filter_map(|cluster_id| self.current_timeline(cluster_id)).collect()
     }
 
-    /// The timelines of the cluster that this timeline's cluster came from, followed by those of its own cluster.
+    /// The timelines of the predecessor cluster, followed by those of this timeline's cluster.
     pub fn related_timelines(&self, timeline: &str) -> Vec<&str> {
         let cluster_id = cluster_of(timeline);
         let own = self.timelines_of(cluster_id);
@@ -251,7 +251,7 @@ impl Catalogue {
 
     /// Until when the cluster is known to have had no change after `revision`.
     pub fn confirmed_until(&self, timeline: &str, revision: i64) -> Option<Timestamp> {
-        let backups = self.counted(Some(timeline)).filter(|backup| backup.has_quorum());
+        let backups = self.valid_backups(Some(timeline)).filter(|backup| backup.has_quorum());
         let backups = backups.map(|backup| (backup.snapshot.revision, backup.started_at));
         let recorded = self.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
         let all = backups.chain(recorded.map(|it| (it.revision, it.at)));

@@ -10,9 +10,9 @@ use crate::store::SnapshotStore;
 pub async fn read_parts(store: &dyn SnapshotStore, name: &DeltaName) -> Result<Vec<Bytes>> {
     let bytes = store.get_bytes(&name.object, DELTA_SIZE_MAX).await?;
     let mut parts = parts_of(name, &bytes);
-    for place in store.healthy_first() {
+    for replica in store.healthy_first() {
         if parts.is_err()
-            && let Ok(bytes) = place.store.get_bytes(&name.object, DELTA_SIZE_MAX).await
+            && let Ok(bytes) = replica.store.get_bytes(&name.object, DELTA_SIZE_MAX).await
         {
             parts = parts_of(name, &bytes);
         }

@@ -20,18 +20,18 @@ const ZSTD_LEVEL: i32 = 3;
 /// Largest index read, in bytes; one of 10,000 backups has about 2 MB.
 const SIZE_MAX: u64 = 256 << 20;
 /// The index is rewritten once it lacks this many manifests.
-pub const LACKING_MAX: usize = 20;
+pub const UNINDEXED_MAX: usize = 20;
 
 /// Copies of manifests by the names of their objects.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub struct Index {
     format_version: u32,
-    manifests: BTreeMap<String, Copied>,
+    manifests: BTreeMap<String, IndexEntry>,
 }
 
-/// A manifest as it was when it was read.
+/// A cached manifest, with the size and modification time of its object.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-struct Copied {
+struct IndexEntry {
     size: u64,
     modified: Timestamp,
     manifest: Manifest,
@@ -76,7 +76,7 @@ impl Index {
 
     pub fn add(&mut self, object: &StoredObject, manifest: &Manifest) {
         let StoredObject { name, size, modified, .. } = object.clone();
-        self.manifests.insert(name, Copied { size, modified, manifest: manifest.clone() });
+        self.manifests.insert(name, IndexEntry { size, modified, manifest: manifest.clone() });
     }
 
     pub async fn write(mut self, store: &dyn SnapshotStore, timeline: &str) -> Result<()> {

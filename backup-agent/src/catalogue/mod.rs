@@ -7,9 +7,9 @@ pub mod notes;
 pub mod pins;
 pub(crate) mod quarantine;
 mod read;
+mod selector;
 pub mod succession;
-mod wanted;
 
 pub use contents::{Catalogue, UNFINISHED_AGE};
 pub use delta_parts::read_parts;
-pub use wanted::Wanted;
+pub use selector::BackupSelector;

@@ -16,7 +16,7 @@ pub struct Notes {
     /// Present while old backups cannot be deleted.
     pub pruning_fails: Option<Failure>,
     /// The last backup that was restored, booted and compared, and when.
-    pub proved: Option<Proved>,
+    pub proved: Option<PassedDrill>,
     /// IDs of the clusters that `recover` and `restore` created from this one's backups, oldest first.
     pub successors: Vec<String>,
     /// The most recently restored members.
@@ -47,7 +47,7 @@ pub struct Failure {
 
 /// A drill that passed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Proved {
+pub struct PassedDrill {
     pub id: String,
     pub at: Timestamp,
 }

@@ -40,7 +40,7 @@ pub async fn read_quarantine(store: &dyn SnapshotStore, timeline: &str) -> Quara
 
 /// Returns the result of a full read, after adding the backup to the quarantine list or removing it. A failure to update the list is
 /// only logged.
-pub async fn judged<T>(
+pub async fn quarantine_if_damaged<T>(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     backup: &Manifest,

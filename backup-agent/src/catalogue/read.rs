@@ -6,7 +6,7 @@ use futures::{StreamExt, stream};
 use jiff::Timestamp;
 
 use super::contents::{Catalogue, Timeline};
-use super::index::{Index, LACKING_MAX, is_index};
+use super::index::{Index, UNINDEXED_MAX, is_index};
 use crate::catalogue::notes::{Notes, notes_object};
 use crate::catalogue::quarantine::{delta_marker, quarantine_object, read_quarantine};
 use crate::error::{AgentError, Result};
@@ -127,7 +127,7 @@ impl Catalogue {
 
     fn add(&mut self, manifest: Manifest, object: StoredObject, is_copy: bool, sizes: &Sizes<'_>) {
         let timeline = self.timelines.entry(manifest.cluster_id.clone()).or_default();
-        if manifest.is_counted() {
+        if manifest.is_valid_backup() {
             timeline.tip = timeline.tip.max(manifest.snapshot.revision);
         }
         if timeline.origin.is_none() {
@@ -152,8 +152,8 @@ impl Catalogue {
     }
 
     /// Rewrites a timeline's index if it lacks many manifests. Without an index everything works, only slower.
-    pub async fn keep_index(&self, store: &dyn SnapshotStore, timeline: &str) {
-        if self.timelines.get(timeline).is_none_or(|it| it.n_unindexed < LACKING_MAX) {
+    pub async fn refresh_index(&self, store: &dyn SnapshotStore, timeline: &str) {
+        if self.timelines.get(timeline).is_none_or(|it| it.n_unindexed < UNINDEXED_MAX) {
             return;
         }
         let mut index = Index::default();

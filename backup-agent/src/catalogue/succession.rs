@@ -1,4 +1,4 @@
-//! Which of several clusters in one store is the live one. A recovery creates a new cluster id, so timeline numbers cannot tell.
+//! Finds the live cluster among several in one store. Timeline numbers do not identify it, because a recovery creates a new cluster ID.
 //!
 //! If the answer is not clear, both clusters count as live, and the operator has to choose with `--cluster-id`.
 
@@ -43,7 +43,7 @@ pub(crate) fn predecessor<'a>(catalogue: &'a Catalogue, first: &Manifest) -> Opt
 
 /// `new` replaces `old` if it began after `old` had ended, at one of its addresses. A restored copy elsewhere replaces nothing.
 fn replaces(catalogue: &Catalogue, new: &str, old: &str) -> bool {
-    // A wrong clock must not turn a cluster into the successor of its own child.
+    // A wrong clock must not make a cluster the successor of a cluster that was recovered from it.
     let is_parent = catalogue.origin(old).is_some_and(|it| it.parent.as_deref() == Some(new));
     if cluster_of(new) == cluster_of(old) || is_parent || is_imported(new) || is_imported(old) {
         return false;

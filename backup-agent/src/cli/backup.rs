@@ -19,11 +19,11 @@ use crate::notify::{Event, Kind, no_quorum};
 #[derive(Args, Debug)]
 pub struct BackupCommand {
     #[command(subcommand)]
-    when: When,
+    when: BackupSubcommand,
 }
 
 #[derive(Debug, Subcommand)]
-enum When {
+enum BackupSubcommand {
     /// Take one backup now
     ///
     /// Streams a snapshot from one member (preferably an up-to-date follower), verifies it, cross-checks its hash with the other
@@ -49,14 +49,14 @@ struct NowCommand {
 
 impl BackupCommand {
     pub async fn run(self, output: Output) -> Result<()> {
-        let When::Now(command) = self.when;
+        let BackupSubcommand::Now(command) = self.when;
         let notifier = command.notify.notifier(&command.cluster, &command.store, &command.take)?;
         let taken = Box::pin(command.back_up(output)).await;
         let mut events = taken.as_ref().map(Event::findings).unwrap_or_default();
         let failed = |error: &AgentError| Event::of_error(Kind::BackupFailed, error);
         events.push(match &taken {
             Err(error) => failed(error),
-            Ok(backup) if !backup.is_counted() => failed(&disputed(backup)).about(backup),
+            Ok(backup) if !backup.is_valid_backup() => failed(&disputed(backup)).about(backup),
             Ok(backup) if !backup.has_quorum() => failed(&no_quorum(backup)).about(backup),
             Ok(backup) => match require_complete(backup) {
                 Ok(()) => Event::succeeded(backup),
@@ -68,7 +68,11 @@ impl BackupCommand {
             let _ = notifier.send(event).await;
         }
         let manifest = taken?;
-        if manifest.is_counted() { require_complete(&manifest) } else { Err(disputed(&manifest)) }
+        if manifest.is_valid_backup() {
+            require_complete(&manifest)
+        } else {
+            Err(disputed(&manifest))
+        }
     }
 }
 
@@ -89,10 +93,10 @@ impl NowCommand {
         }
         // The index speeds up later commands on a large store.
         if let Ok(catalogue) = Catalogue::read(store.as_ref()).await {
-            catalogue.keep_index(store.as_ref(), &manifest.cluster_id).await;
+            catalogue.refresh_index(store.as_ref(), &manifest.cluster_id).await;
         }
         if let Some(heartbeat) = heartbeat
-            && manifest.is_counted()
+            && manifest.is_valid_backup()
             && manifest.has_quorum()
             && require_complete(&manifest).is_ok()
             && let Err(error) = heartbeat.beat().await

@@ -7,10 +7,10 @@ use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::print;
-use super::store_summary::{Holding, holdings};
-use crate::catalogue::notes::{Failure, Proved};
+use super::store_summary::{StoreSummary, store_summaries};
+use crate::catalogue::notes::{Failure, PassedDrill};
 use crate::catalogue::pins::KeyLoss;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::timeline_name::{cluster_of, selector};
@@ -55,9 +55,9 @@ struct Checked<'a> {
     /// Present while old backups cannot be deleted.
     pruning_fails: Option<&'a Failure>,
     /// The last successful drill.
-    proved: Option<&'a Proved>,
+    proved: Option<&'a PassedDrill>,
     /// Each store's summary, if there are several.
-    stores: &'a [Holding],
+    stores: &'a [StoreSummary],
     /// The store has every change up to this time.
     recorded_at: Option<Timestamp>,
     key_loss: Option<&'a KeyLoss>,
@@ -68,10 +68,11 @@ impl CheckCommand {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let timeline = select_timeline(&catalogue, self.cluster_id.as_deref())?;
-        let manifest = &find_backup(&catalogue, Some(&selector(timeline)), &Wanted::Latest)?;
+        let manifest =
+            &find_backup(&catalogue, Some(&selector(timeline)), &BackupSelector::Latest)?;
         let (key_loss, recording) = (catalogue.key_loss(timeline), recording(&catalogue, timeline));
         if recording.is_some() && !self.ignore_recording {
-            judge_completeness(store.as_ref(), &catalogue, timeline).await?;
+            check_completeness(store.as_ref(), &catalogue, timeline).await?;
         }
         let cluster_id = Some(manifest.cluster_id.as_str());
         let from_future: Vec<_> = catalogue.from_future(cluster_id).map(|it| &it.id).collect();
@@ -85,7 +86,7 @@ impl CheckCommand {
         };
         let notes = catalogue.notes(timeline);
         let age = Timestamp::now().duration_since(taken_at);
-        let stores = holdings(&store, cluster_id).await;
+        let stores = store_summaries(&store, cluster_id).await;
         let checked = Checked {
             id: &manifest.id,
             cluster_id: &manifest.cluster_id,
@@ -116,9 +117,9 @@ impl CheckCommand {
         if age > self.max_age {
             return Err(AgentError::TooOld { what: text });
         }
-        judge_stores(&stores, store.n_needed(), self.max_age)?;
-        self.judge_recording(&catalogue, recording)?;
-        self.judge_drill(notes.proved.as_ref())?;
+        check_stores(&stores, store.n_needed(), self.max_age)?;
+        self.check_recording(&catalogue, recording)?;
+        self.check_drill(notes.proved.as_ref())?;
         let Some(Failure { since, error }) = &notes.pruning_fails else { return Ok(()) };
         Err(AgentError::Store {
             store: store.describe(),
@@ -127,7 +128,7 @@ impl CheckCommand {
         })
     }
 
-    fn judge_recording(&self, catalogue: &Catalogue, recording: Option<Recording>) -> Result<()> {
+    fn check_recording(&self, catalogue: &Catalogue, recording: Option<Recording>) -> Result<()> {
         let default = recording.map(|(_, interval)| interval + RECORDING_SLACK);
         let max_age = self.max_recording_age.or(default).filter(|_| !self.ignore_recording);
         let Some(max_age) = max_age else { return Ok(()) };
@@ -144,7 +145,7 @@ impl CheckCommand {
         Err(AgentError::TooOld { what })
     }
 
-    fn judge_drill(&self, proved: Option<&Proved>) -> Result<()> {
+    fn check_drill(&self, proved: Option<&PassedDrill>) -> Result<()> {
         let Some(max_age) = self.max_drill_age else { return Ok(()) };
         let proved = proved.map(|proved| proved.at);
         if proved.is_some_and(|at| Timestamp::now().duration_since(at) <= max_age) {
@@ -167,7 +168,7 @@ fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
 }
 
 /// Fails if the store cannot restore everything that the recorder has confirmed.
-async fn judge_completeness(
+async fn check_completeness(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     timeline: &str,
@@ -200,17 +201,17 @@ fn print_checked(text: &str, checked: &Checked<'_>) {
 }
 
 /// Requires a recent backup in `--stores-needed` stores.
-fn judge_stores(stores: &[Holding], n_needed: usize, max_age: SignedDuration) -> Result<()> {
-    let (young, old): (Vec<_>, Vec<_>) =
-        stores.iter().partition(|holding| holding.is_young(max_age));
-    if stores.is_empty() || young.len() >= n_needed {
+fn check_stores(stores: &[StoreSummary], n_needed: usize, max_age: SignedDuration) -> Result<()> {
+    let (recent, old): (Vec<_>, Vec<_>) =
+        stores.iter().partition(|holding| holding.is_recent(max_age));
+    if stores.is_empty() || recent.len() >= n_needed {
         return Ok(());
     }
-    let (n_young, n_stores) = (young.len(), stores.len());
+    let (n_recent, n_stores) = (recent.len(), stores.len());
     let old: Vec<_> = old.into_iter().map(ToString::to_string).collect();
     Err(AgentError::TooOld {
         what: format!(
-            "{n_young} of {n_stores} stores have a recent backup, but --stores-needed is {n_needed}: {}",
+            "{n_recent} of {n_stores} stores have a recent backup, but --stores-needed is {n_needed}: {}",
             old.join("; ")
         ),
     })

@@ -183,7 +183,7 @@ pub fn read_command_line() -> Result<CommandLine> {
     Ok(CommandLine { doubts, ..line })
 }
 
-/// Starts logging as the command line says. Call once.
+/// Initializes logging from the command-line flags. Call once.
 pub fn init_logs(line: &CommandLine) {
     let filter = EnvFilter::try_new(&line.log_level).unwrap_or_else(|_| EnvFilter::new("info"));
     let logs = tracing_subscriber::fmt()
@@ -194,8 +194,8 @@ pub fn init_logs(line: &CommandLine) {
         LogFormat::Text => logs.init(),
         LogFormat::Json => logs.json().init(),
     }
-    for doubt in &line.doubts {
-        tracing::warn!("{doubt}");
+    for warning in &line.doubts {
+        tracing::warn!("{warning}");
     }
 }
 

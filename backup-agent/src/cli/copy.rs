@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::flags::{Output, StoreFlags};
 use super::print;
 use crate::backup::copy_backup;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::delta::DELTA_SIZE_MAX;
@@ -17,14 +17,14 @@ use crate::format::manifest::Manifest;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::is_of;
 use crate::resolve::find_backup;
-use crate::store::{SnapshotStore, places};
+use crate::store::{SnapshotStore, replicas};
 use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
 pub struct CopyCommand {
     /// Backup ID, or `latest` [default: all backups]
     #[arg(value_name = "ID")]
-    id: Option<Wanted>,
+    id: Option<BackupSelector>,
     #[command(flatten)]
     store: StoreFlags,
     /// Copy only this cluster's backups (hex ID)
@@ -36,7 +36,7 @@ pub struct CopyCommand {
 }
 
 #[derive(Serialize)]
-struct Copied {
+struct CopiedBackup {
     id: BackupId,
     from: String,
     to: String,
@@ -44,21 +44,21 @@ struct Copied {
 
 impl CopyCommand {
     pub async fn run(self, output: Output) -> Result<()> {
-        let places = places(&self.store.open().await?);
-        if places.len() < 2 {
+        let replicas = replicas(&self.store.open().await?);
+        if replicas.len() < 2 {
             return Err(AgentError::configuration(
                 "copy needs at least two stores",
                 "Repeat --store for each: --store s3://here/x --store file:///mnt/there.",
             ));
         }
         let mut catalogues = Vec::new();
-        for place in &places {
-            catalogues.push((Catalogue::read(place.store.as_ref()).await?, &place.store));
+        for replica in &replicas {
+            catalogues.push((Catalogue::read(replica.store.as_ref()).await?, &replica.store));
         }
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
         for (catalogue, from) in &catalogues {
-            for backup in &self.wanted(catalogue)? {
+            for backup in &self.requested(catalogue)? {
                 for (other, to) in &catalogues {
                     let is_missing = |pin: &Pin| !other.pins(&backup.id).any(|has| has == *pin);
                     for pin in catalogue.pins(&backup.id).filter(is_missing) {
@@ -67,7 +67,7 @@ impl CopyCommand {
                     let is_there = other.backups.iter().any(|known| known.id == backup.id)
                         || copied
                             .iter()
-                            .any(|it: &Copied| it.id == backup.id && it.to == to.describe());
+                            .any(|it: &CopiedBackup| it.id == backup.id && it.to == to.describe());
                     if is_there {
                         continue;
                     }
@@ -76,7 +76,7 @@ impl CopyCommand {
                     if output == Output::Table {
                         println!("{} copied from {from} to {to}", backup.id);
                     }
-                    copied.push(Copied { id: backup.id.clone(), from, to });
+                    copied.push(CopiedBackup { id: backup.id.clone(), from, to });
                 }
             }
         }
@@ -109,12 +109,12 @@ impl CopyCommand {
         other: &Catalogue,
         to: &Arc<dyn SnapshotStore>,
     ) -> Result<usize> {
-        let wanted = self.cluster_id.as_deref();
+        let requested = self.cluster_id.as_deref();
         let mut n_copied = 0;
         for delta in catalogue.deltas() {
-            let is_wanted = wanted.is_none_or(|wanted| is_of(delta.timeline(), wanted));
+            let is_selected = requested.is_none_or(|requested| is_of(delta.timeline(), requested));
             let mut known = other.deltas_of(delta.timeline());
-            if is_wanted && !known.any(|it| it.after <= delta.after && it.last >= delta.last) {
+            if is_selected && !known.any(|it| it.after <= delta.after && it.last >= delta.last) {
                 let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
                 to.put_bytes(&delta.object, bytes).await?;
                 n_copied += 1;
@@ -123,14 +123,15 @@ impl CopyCommand {
         Ok(n_copied)
     }
 
-    fn wanted(&self, catalogue: &Catalogue) -> Result<Vec<Manifest>> {
+    fn requested(&self, catalogue: &Catalogue) -> Result<Vec<Manifest>> {
         let cluster_id = self.cluster_id.as_deref();
-        let Some(wanted) = &self.id else {
+        let Some(requested) = &self.id else {
             let all = catalogue.backups.iter();
-            let is_wanted = |it: &&Manifest| cluster_id.is_none_or(|id| is_of(&it.cluster_id, id));
-            return Ok(all.filter(is_wanted).cloned().collect());
+            let is_selected =
+                |it: &&Manifest| cluster_id.is_none_or(|id| is_of(&it.cluster_id, id));
+            return Ok(all.filter(is_selected).cloned().collect());
         };
-        match find_backup(catalogue, cluster_id, wanted).map_err(AgentError::from) {
+        match find_backup(catalogue, cluster_id, requested).map_err(AgentError::from) {
             Ok(backup) => Ok(vec![backup]),
             // Another store has it.
             Err(AgentError::NotFound { .. }) => Ok(Vec::new()),

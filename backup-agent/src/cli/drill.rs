@@ -8,9 +8,9 @@ use jiff::Timestamp;
 use super::flags::{AccessFlags, OptionalStoreFlags, Output};
 use super::print;
 use super::selection::required_store;
-use crate::catalogue::notes::Proved;
-use crate::catalogue::quarantine::judged;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::notes::PassedDrill;
+use crate::catalogue::quarantine::quarantine_if_damaged;
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::Result;
 use crate::resolve::find_backup;
 use crate::restore::drill::{DrillReport, drill, drill_file};
@@ -20,7 +20,7 @@ use crate::system::spool::Spool;
 pub struct DrillCommand {
     /// Backup ID, or `latest`
     #[arg(value_name = "ID", default_value = "latest")]
-    id: Wanted,
+    id: BackupSelector,
     /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "cluster_id"])]
     from_file: Option<PathBuf>,
@@ -74,9 +74,9 @@ impl DrillCommand {
         let keys = &self.store.keys()?;
         let drilled =
             drill(store.as_ref(), manifest, binary, spool.path(), credentials, keys).await;
-        let report = judged(store.as_ref(), &catalogue, manifest, drilled).await?;
+        let report = quarantine_if_damaged(store.as_ref(), &catalogue, manifest, drilled).await?;
         let mut notes = catalogue.fresh_notes(store.as_ref(), &manifest.cluster_id).await;
-        notes.proved = Some(Proved { id: report.id.clone(), at: Timestamp::now() });
+        notes.proved = Some(PassedDrill { id: report.id.clone(), at: Timestamp::now() });
         if let Err(error) = notes.write(store.as_ref(), &manifest.cluster_id).await {
             tracing::info!(%error, "cannot record the drill in the store");
         }

@@ -15,7 +15,7 @@ use crate::format::packing::{Compression, Packing};
 use crate::notify::heartbeat::Heartbeat;
 use crate::policy::{RetentionPolicy, parse_duration};
 use crate::store::{
-    LockMode, MultiStore, ObjectLock, Place, S3Checksum, S3Options, STORE_TIMEOUT, SnapshotStore,
+    LockMode, MultiStore, ObjectLock, Replica, S3Checksum, S3Options, STORE_TIMEOUT, SnapshotStore,
     StoreList, open_store,
 };
 use crate::system::secret::{first_line, systemd_credential};
@@ -308,7 +308,7 @@ impl S3Flags {
 
     async fn open(&self, lists: &[StoreList]) -> Result<Arc<dyn SnapshotStore>> {
         let common = self.options()?;
-        let (mut places, mut named) = (Vec::new(), Vec::new());
+        let (mut replicas, mut named) = (Vec::new(), Vec::new());
         for spec in lists.iter().flat_map(|list| &list.0) {
             let options = spec.s3_options(&common)?;
             let store = open_store(&spec.location, &options).await?;
@@ -320,13 +320,13 @@ impl S3Flags {
                 ));
             }
             named.push(identity);
-            places.push(Place { store, keep: spec.keep()? });
+            replicas.push(Replica { store, keep: spec.keep()? });
         }
-        if let [Place { store, keep: None }] = places.as_slice() {
+        if let [Replica { store, keep: None }] = replicas.as_slice() {
             return Ok(Arc::clone(store));
         }
-        let n_needed = self.stores_needed.unwrap_or(places.len()).clamp(1, places.len());
-        Ok(Arc::new(MultiStore::new(places, n_needed)))
+        let n_needed = self.stores_needed.unwrap_or(replicas.len()).clamp(1, replicas.len());
+        Ok(Arc::new(MultiStore::new(replicas, n_needed)))
     }
 
     fn options(&self) -> Result<S3Options> {

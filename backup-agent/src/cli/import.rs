@@ -113,7 +113,7 @@ impl ImportCommand {
         let spool = Spool::open(&self.spool_dir)?;
         let snapshot = ExternalSnapshot::open(file, spool.path(), self.taken_at).await?;
         let is_same = |it: &&Manifest| it.snapshot.sha256 == snapshot.manifest.snapshot.sha256;
-        if let Some(known) = catalogue.counted(Some(IMPORTED)).find(is_same) {
+        if let Some(known) = catalogue.valid_backups(Some(IMPORTED)).find(is_same) {
             let mut imported = Imported::of(file, known, false);
             if self.taken_at.is_some_and(|at| at != known.started_at) {
                 imported.warnings.push("--taken-at is ignored: an import keeps its date".into());

@@ -6,7 +6,7 @@ use serde::Serialize;
 use super::backup::verdict;
 use super::flags::{Output, StoreFlags};
 use super::print;
-use super::store_summary::{Holding, holdings};
+use super::store_summary::{StoreSummary, store_summaries};
 use super::timelines::{self, TimelineSummary};
 use crate::catalogue::Catalogue;
 use crate::catalogue::pins::KeyLoss;
@@ -42,7 +42,7 @@ struct Listing<'a> {
     pinned: Vec<&'a BackupId>,
     key_losses: &'a [KeyLoss],
     /// Each store's summary, if there are several.
-    stores: Vec<Holding>,
+    stores: Vec<StoreSummary>,
 }
 
 #[derive(Serialize)]
@@ -55,17 +55,17 @@ impl ListCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let is_wanted =
-            |id: &str| self.cluster_id.as_deref().is_none_or(|wanted| is_of(id, wanted));
-        let backups = catalogue.backups.iter().filter(|backup| is_wanted(&backup.cluster_id));
+        let is_selected =
+            |id: &str| self.cluster_id.as_deref().is_none_or(|requested| is_of(id, requested));
+        let backups = catalogue.backups.iter().filter(|backup| is_selected(&backup.cluster_id));
         let backups: Vec<_> = backups.collect();
-        let timelines = timelines::summaries(&catalogue, is_wanted);
+        let timelines = timelines::summaries(&catalogue, is_selected);
         let windows = timelines.iter().flat_map(|timeline| &timeline.windows);
         let pinned = backups.iter().map(|backup| &backup.id);
         let pinned: Vec<_> = pinned.filter(|id| catalogue.pins(id).next().is_some()).collect();
-        let live = live_clusters(&catalogue).into_iter().filter(|timeline| is_wanted(timeline));
+        let live = live_clusters(&catalogue).into_iter().filter(|timeline| is_selected(timeline));
         let key_losses: Vec<_> = live.filter_map(|timeline| catalogue.key_loss(timeline)).collect();
-        let stores = holdings(&store, self.cluster_id.as_deref()).await;
+        let stores = store_summaries(&store, self.cluster_id.as_deref()).await;
         match output {
             Output::Json => print::json(&Listing {
                 undone: undone(&backups, &catalogue),

@@ -5,7 +5,7 @@ use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
 use super::print;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
@@ -15,7 +15,7 @@ use crate::resolve::find_backup;
 pub struct PinCommand {
     /// Backup IDs, or `latest`
     #[arg(value_name = "ID", required = true)]
-    ids: Vec<Wanted>,
+    ids: Vec<BackupSelector>,
     /// The cluster that `latest` refers to, if several share the store
     #[arg(long, value_name = "ID")]
     cluster_id: Option<String>,
@@ -43,7 +43,7 @@ impl PinCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let find = |wanted| find_backup(&catalogue, self.cluster_id.as_deref(), wanted);
+        let find = |requested| find_backup(&catalogue, self.cluster_id.as_deref(), requested);
         let backups = self.ids.iter().map(find).collect::<Result<Vec<_>, _>>()?;
         let mut changes = Vec::new();
         for backup in backups {

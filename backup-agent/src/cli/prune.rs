@@ -14,7 +14,7 @@ use crate::format::pin::Pin;
 use crate::format::timeline_name::is_of;
 use crate::policy::Decision;
 use crate::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
-use crate::store::{PinsAcrossStores, Place, places};
+use crate::store::{PinsAcrossStores, Replica, replicas};
 
 #[derive(Args, Debug)]
 pub struct PruneCommand {
@@ -46,15 +46,15 @@ struct Outcome {
 impl PruneCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
-        let places = places(&store);
+        let replicas = replicas(&store);
         let mut outcomes = Vec::new();
-        for (index, place) in places.iter().enumerate() {
-            let name = (places.len() > 1).then(|| place.store.describe());
+        for (index, replica) in replicas.iter().enumerate() {
+            let name = (replicas.len() > 1).then(|| replica.store.describe());
             if let (Some(name), Output::Table) = (&name, output) {
                 println!("{name}");
             }
-            let pins = PinsAcrossStores::default().of_others(&places, index).await?;
-            outcomes.push(self.prune_place(place, pins, name, output).await?);
+            let pins = PinsAcrossStores::default().of_others(&replicas, index).await?;
+            outcomes.push(self.prune_replica(replica, pins, name, output).await?);
         }
         match (output, outcomes.as_slice()) {
             (Output::Json, [only]) => print::json(only),
@@ -64,20 +64,20 @@ impl PruneCommand {
         Ok(())
     }
 
-    async fn prune_place(
+    async fn prune_replica(
         &self,
-        place: &Place,
+        replica: &Replica,
         other_pins: Vec<(BackupId, Pin)>,
         name: Option<String>,
         output: Output,
     ) -> Result<Outcome> {
-        let store = place.store.as_ref();
+        let store = replica.store.as_ref();
         let mut catalogue = Catalogue::read(store).await?;
         catalogue.add_pins(other_pins);
-        let rules = place.retention(&self.retention.policy());
-        let wanted = self.cluster_id.as_deref();
-        let is_wanted = |id: &str| wanted.is_none_or(|wanted| is_of(id, wanted));
-        let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_wanted)?;
+        let rules = replica.retention(&self.retention.policy());
+        let requested = self.cluster_id.as_deref();
+        let is_selected = |id: &str| requested.is_none_or(|requested| is_of(id, requested));
+        let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_selected)?;
         if output == Output::Table {
             print_plan(&plan);
         }

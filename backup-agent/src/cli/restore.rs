@@ -121,8 +121,8 @@ impl TargetFlags {
 
     /// The complete command for one member. `source` are the arguments that select the state.
     fn command(&self, target: &Target, name: &str, source: &[String]) -> String {
-        let mut words = [&["restore".to_owned()], source].concat();
-        let mut flag = |flag: &str, value: String| words.extend([flag.to_owned(), value]);
+        let mut args = [&["restore".to_owned()], source].concat();
+        let mut flag = |flag: &str, value: String| args.extend([flag.to_owned(), value]);
         flag("--name", name.to_owned());
         flag("--data-dir", member_path(&self.data_dir, target, name));
         if let Some(wal_dir) = &self.wal_dir {
@@ -134,9 +134,9 @@ impl TargetFlags {
         }
         if let Some(bump) = target.bump_revision {
             flag("--bump-revision", bump.to_string());
-            words.push("--mark-compacted".to_owned());
+            args.push("--mark-compacted".to_owned());
         }
-        advice::command(words)
+        advice::command(args)
     }
 }
 
@@ -171,11 +171,11 @@ pub fn parse_initial_cluster(text: &str) -> Result<InitialUrls> {
 
 /// The arguments that select `revision`, built on `base`.
 fn stored_source(base: &Manifest, revision: i64) -> Vec<String> {
-    let mut words = vec![base.id.to_string()];
+    let mut args = vec![base.id.to_string()];
     if revision != base.snapshot.revision {
-        words.extend(["--revision".to_owned(), revision.to_string()]);
+        args.extend(["--revision".to_owned(), revision.to_string()]);
     }
-    words
+    args
 }
 
 impl RestoreCommand {
@@ -251,7 +251,7 @@ impl RestoreCommand {
         let (base, revision) = (&state.base, state.content.revision);
         let source = stored_source(base, revision);
         let restored = self.write(&state, &mut target, base.id.as_str(), &source).await?;
-        remember(store.as_ref(), &catalogue, base, &target, &restored.member).await;
+        record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
         if output == Output::Json {
             print::json(&restored);
             return Ok(());
@@ -279,7 +279,7 @@ impl RestoreCommand {
 
 /// Records the new cluster in the store, and warns if this member was restored before. IDs depend only on the restored state, so that
 /// members can restore independently.
-async fn remember(
+async fn record_restore(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     manifest: &Manifest,

@@ -1,4 +1,4 @@
-//! `run`: takes backups on a schedule until it is told to stop.
+//! `run`: takes backups on a schedule until it receives a stop signal.
 
 use std::net::SocketAddr;
 use std::path::PathBuf;

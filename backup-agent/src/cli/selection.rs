@@ -7,7 +7,7 @@ use clap::Args;
 use jiff::Timestamp;
 
 use super::flags::OptionalStoreFlags;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
@@ -18,7 +18,7 @@ use crate::store::SnapshotStore;
 pub struct StateFlags {
     /// Backup ID, or `latest` for the newest full backup
     #[arg(value_name = "ID", required_unless_present_any = ["revision", "time"])]
-    id: Option<Wanted>,
+    id: Option<BackupSelector>,
     /// The state right after this revision, from a backup and the changes recorded after it. With an ID, start from that backup
     #[arg(long, value_name = "N")]
     revision: Option<i64>,
@@ -34,9 +34,9 @@ impl StateFlags {
     pub fn target(&self) -> Target {
         match (self.id.clone(), self.revision, self.time) {
             (_, _, Some(time)) => Target::Time(time),
-            (Some(Wanted::Id(id)), Some(revision), _) => Target::RevisionFrom(id, revision),
+            (Some(BackupSelector::Id(id)), Some(revision), _) => Target::RevisionFrom(id, revision),
             (_, Some(revision), _) => Target::Revision(revision),
-            (id, None, None) => id.unwrap_or(Wanted::Latest).into(),
+            (id, None, None) => id.unwrap_or(BackupSelector::Latest).into(),
         }
     }
 

@@ -39,7 +39,7 @@ pub fn with_settings(
     Ok((without_empty_variables(apply(command, &settings)), doubts, settings))
 }
 
-/// The flags that tell another invocation where the store is and how to read it, whether they came as flags or as variables.
+/// The flags that another invocation needs to find and read the store. Includes values that were set by environment variables.
 pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
     let (mut leaf, mut given) = (command, matches);
     while let Some((name, below)) = given.subcommand() {
@@ -47,11 +47,11 @@ pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
         (leaf, given) = (subcommand, below);
     }
     let store_flags = StoreFlags::augment_args(Command::new("store"));
-    let is_wanted =
+    let is_selected =
         |arg: &&Arg| store_flags.get_arguments().any(|own| own.get_id() == arg.get_id());
     let config = command.get_arguments().filter(|arg| arg.get_id() == "config");
     let mut arguments = Vec::new();
-    for arg in config.chain(leaf.get_arguments().filter(is_wanted)) {
+    for arg in config.chain(leaf.get_arguments().filter(is_selected)) {
         let id = arg.get_id().as_str();
         let is_given = given.value_source(id).is_some_and(|it| it != ValueSource::DefaultValue);
         let Some(long) = arg.get_long().filter(|_| is_given) else { continue };
@@ -114,16 +114,16 @@ fn named_file(arguments: &[OsString]) -> Option<PathBuf> {
 
 fn read(path: &Path) -> Result<Vec<Setting>> {
     let bytes = std::fs::read(path).map_err(AgentError::io("read", path))?;
-    let wrong = |what: String| {
+    let invalid = |what: String| {
         AgentError::configuration(
             format!("{}: {what}", path.display()),
             "Write it as TOML: key = \"value\".",
         )
     };
-    let text = decode(&bytes).map_err(|error| wrong(error.to_string()))?;
-    let table: Table = text.parse().map_err(|error: toml::de::Error| wrong(error.to_string()))?;
+    let text = decode(&bytes).map_err(|error| invalid(error.to_string()))?;
+    let table: Table = text.parse().map_err(|error: toml::de::Error| invalid(error.to_string()))?;
     let mut settings = Vec::new();
-    flatten("", table, &mut settings).map_err(wrong)?;
+    flatten("", table, &mut settings).map_err(invalid)?;
     Ok(settings)
 }
 
@@ -210,23 +210,23 @@ fn doubts(command: &Command, arguments: &[OsString], settings: &[Setting]) -> Ve
         similar(&own_part(name), &parts).replace("did you mean ", &format!("did you mean {PREFIX}"))
     };
     let unknown = unknown.map(|name| format!("{name} is not a known setting{}", meant(&name)));
-    unknown.chain(encryption_to_nobody(arguments, settings)).collect()
+    unknown.chain(empty_recipients_warning(arguments, settings)).collect()
 }
 
-fn encryption_to_nobody(arguments: &[OsString], settings: &[Setting]) -> Option<String> {
+fn empty_recipients_warning(arguments: &[OsString], settings: &[Setting]) -> Option<String> {
     let flag = format!("--{ENCRYPTION_FLAG}");
     if arguments.iter().any(|argument| argument.to_string_lossy().starts_with(&flag)) {
         return None;
     }
-    let told = |place: &str| Some(format!("{place} is empty: nothing is encrypted"));
+    let message = |source_name: &str| Some(format!("{source_name} is empty: nothing is encrypted"));
     let is_blank = |value: &String| tidy(value).value.is_empty();
     let in_file = settings.iter().find(|(name, _)| name == ENCRYPTION_FLAG);
     let names_keys = in_file.is_some_and(|(_, keys)| !keys.iter().all(is_blank));
     match std::env::var(ENCRYPTION) {
         Ok(keys) if !is_blank(&keys) => None,
         _ if names_keys => None,
-        Ok(_) => told(ENCRYPTION),
-        Err(_) => in_file.and_then(|_| told(&format!("{ENCRYPTION_FLAG} in the config file"))),
+        Ok(_) => message(ENCRYPTION),
+        Err(_) => in_file.and_then(|_| message(&format!("{ENCRYPTION_FLAG} in the config file"))),
     }
 }
 
@@ -278,8 +278,8 @@ pub fn print_settings(command: &Command, matches: &ArgMatches, file: &[Setting])
     text
 }
 
-fn toml_value(words: &[String]) -> String {
-    match words {
+fn toml_value(items: &[String]) -> String {
+    match items {
         [] => "\"\"".to_owned(),
         [one] => one.clone(),
         several => format!("[{}]", several.join(", ")),
@@ -330,13 +330,13 @@ mod tests {
     /// The error names the line or the key.
     #[test]
     fn invalid_config_files_are_rejected() {
-        for (text, told) in [
+        for (text, message) in [
             ("store = ", "line 1"),
             ("store = 2026-06-01", "datetime"),
             ("keep-last = 1\n[keep]\nlast = 2", "twice"),
         ] {
             let error = settings(text.as_bytes()).expect_err(text);
-            assert!(error.to_string().contains(told), "{error}");
+            assert!(error.to_string().contains(message), "{error}");
             assert_eq!(error.exit_code(), 2);
         }
     }

@@ -9,10 +9,10 @@ use serde::Serialize;
 use super::print;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
-use crate::store::{SnapshotStore, places};
+use crate::store::{SnapshotStore, replicas};
 
 #[derive(Clone, Debug, Serialize)]
-pub struct Holding {
+pub struct StoreSummary {
     /// The store, without secrets.
     pub store: String,
     pub n_backups: usize,
@@ -22,14 +22,14 @@ pub struct Holding {
     pub error: Option<String>,
 }
 
-impl Holding {
+impl StoreSummary {
     /// Whether its newest backup is at most `max_age` old.
-    pub fn is_young(&self, max_age: SignedDuration) -> bool {
+    pub fn is_recent(&self, max_age: SignedDuration) -> bool {
         self.newest_at.is_some_and(|at| Timestamp::now().duration_since(at) <= max_age)
     }
 }
 
-impl fmt::Display for Holding {
+impl fmt::Display for StoreSummary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match (&self.error, self.newest_at) {
             (Some(error), _) => write!(f, "{}: cannot be read: {error}", self.store),
@@ -42,23 +42,26 @@ impl fmt::Display for Holding {
 }
 
 /// Summarizes each store. Returns nothing if there is only one.
-pub async fn holdings(store: &Arc<dyn SnapshotStore>, cluster_id: Option<&str>) -> Vec<Holding> {
-    let places = places(store);
+pub async fn store_summaries(
+    store: &Arc<dyn SnapshotStore>,
+    cluster_id: Option<&str>,
+) -> Vec<StoreSummary> {
+    let replicas = replicas(store);
     let mut all = Vec::new();
-    for (number, place) in places.iter().enumerate().filter(|_| places.len() > 1) {
-        let name = place.store.describe();
-        let read = match store.is_resting(number) {
-            false => Catalogue::read(place.store.as_ref()).await,
+    for (number, replica) in replicas.iter().enumerate().filter(|_| replicas.len() > 1) {
+        let name = replica.store.describe();
+        let read = match store.is_in_cooldown(number) {
+            false => Catalogue::read(replica.store.as_ref()).await,
             true => Err(AgentError::Cluster { what: "the last request to it failed".into() }),
         };
         all.push(match read {
-            Ok(catalogue) => Holding {
+            Ok(catalogue) => StoreSummary {
                 store: name,
                 n_backups: catalogue.of_timeline(cluster_id).count(),
                 newest_at: catalogue.last_success(cluster_id),
                 error: None,
             },
-            Err(error) => Holding {
+            Err(error) => StoreSummary {
                 store: name,
                 n_backups: 0,
                 newest_at: None,

@@ -25,15 +25,18 @@ pub struct TimelineSummary {
     pub windows: Vec<Window>,
 }
 
-pub fn summaries(catalogue: &Catalogue, is_wanted: impl Fn(&str) -> bool) -> Vec<TimelineSummary> {
-    let mut timelines: Vec<_> = catalogue.timelines().filter(|it| is_wanted(it)).collect();
+pub fn summaries(
+    catalogue: &Catalogue,
+    is_selected: impl Fn(&str) -> bool,
+) -> Vec<TimelineSummary> {
+    let mut timelines: Vec<_> = catalogue.timelines().filter(|it| is_selected(it)).collect();
     timelines.sort_by_key(|timeline| (cluster_of(timeline), number(timeline)));
     let summary = |timeline: &str| TimelineSummary {
         id: selector(timeline),
         is_current: catalogue.current_timeline(cluster_of(timeline)) == Some(timeline),
         origin: catalogue.origin(timeline).cloned(),
         began_at: catalogue.began_at(timeline),
-        n_backups: catalogue.counted(Some(timeline)).count(),
+        n_backups: catalogue.valid_backups(Some(timeline)).count(),
         total_keys: catalogue.newest_of(timeline).map(|newest| newest.snapshot.total_keys),
         windows: windows(catalogue, timeline),
     };

@@ -10,8 +10,8 @@ use super::print;
 use super::selection::required_store;
 use crate::backup::import::ExternalSnapshot;
 use crate::backup::{check_stored, included};
-use crate::catalogue::quarantine::judged;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::quarantine::quarantine_if_damaged;
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::Result;
 use crate::format::manifest::Manifest;
 use crate::resolve::find_backup;
@@ -22,7 +22,7 @@ use crate::system::spool::Spool;
 pub struct VerifyCommand {
     /// Backup ID, or `latest`
     #[arg(value_name = "ID", required_unless_present = "from_file")]
-    id: Option<Wanted>,
+    id: Option<BackupSelector>,
     /// Use a snapshot file instead of a store (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
     #[arg(long, value_name = "FILE", conflicts_with_all = ["id", "cluster_id"])]
     from_file: Option<PathBuf>,
@@ -86,15 +86,15 @@ impl VerifyCommand {
     async fn verify_backup(&self, spool: &Spool) -> Result<Manifest> {
         let store = required_store(&self.store).await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let wanted = self.id.as_ref().unwrap_or(&Wanted::Latest);
-        let manifest = find_backup(&catalogue, self.cluster_id.as_deref(), wanted)?;
+        let requested = self.id.as_ref().unwrap_or(&BackupSelector::Latest);
+        let manifest = find_backup(&catalogue, self.cluster_id.as_deref(), requested)?;
         let (file, keys) = (spool.path().join("snapshot.db"), self.store.keys()?);
         let read = async {
             check_stored(store.as_ref(), &manifest.snapshot).await?;
             fetch(store.as_ref(), &manifest.snapshot, &file, &keys).await?;
             verify_against(&file, &manifest.snapshot).await
         };
-        judged(store.as_ref(), &catalogue, &manifest, read.await).await?;
+        quarantine_if_damaged(store.as_ref(), &catalogue, &manifest, read.await).await?;
         // Checked separately: damage here must not keep the snapshot from being restored.
         if manifest.included.is_some() {
             let archive = spool.path().join("included.tar");

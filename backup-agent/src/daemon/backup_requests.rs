@@ -7,17 +7,17 @@ use tokio::sync::watch;
 use crate::format::manifest::Manifest;
 
 #[derive(Clone, Copy, Debug, Default)]
-struct Open {
+struct PendingRequests {
     /// Recording is blocked. Any backup will do, also one that is already running.
     to_resume: bool,
-    /// Something has changed that deltas do not show. Only a backup that starts later has it.
+    /// Something has changed that deltas do not show. Only a backup that starts later includes the change.
     fresh: bool,
 }
 
 /// Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct BackupRequests {
-    open: watch::Sender<Open>,
+    open: watch::Sender<PendingRequests>,
     stored: watch::Sender<Option<Arc<Manifest>>>,
 }
 
@@ -41,7 +41,7 @@ impl BackupRequests {
 
     /// The scheduler retries failed backups itself, so starting a backup clears all requests.
     pub fn backup_started(&self) {
-        self.open.send_replace(Open::default());
+        self.open.send_replace(PendingRequests::default());
     }
 
     pub fn backup_stored(&self, manifest: &Manifest) {

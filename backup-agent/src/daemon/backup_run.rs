@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use tokio_util::sync::CancellationToken;
 
-use super::scheduled_drill::prove_when_due;
+use super::scheduled_drill::drill_if_due;
 use super::scheduler::{Daemon, Retry, with_grace};
 use super::status_file::{DaemonState, LastBackup, Status};
 use crate::backup::included::require_complete;
@@ -35,7 +35,7 @@ impl Daemon {
             Err(error) => {
                 self.note_failure(&error, None, Retry::AfterPause);
                 let cleanup = async {
-                    self.note_half_stored(started_at).await;
+                    self.note_partial_upload(started_at).await;
                     // Prune before retrying if a store is full, or if at least one store has the backup.
                     if error.is_full() || self.half_stored.is_some() {
                         self.prune().await;
@@ -54,7 +54,7 @@ impl Daemon {
             Some(manifest) => self.complete(manifest).await?,
             None => take(&self.connections.client, &*self.store, &self.connections.take).await?,
         };
-        if manifest.is_counted() {
+        if manifest.is_valid_backup() {
             self.filled.note(&self.store, &manifest).await;
             // A disk may have been unmounted during the backup.
             if let Some(emptied) = self.filled.check(&self.store).await? {
@@ -67,7 +67,7 @@ impl Daemon {
     async fn conclude(&mut self, manifest: &Manifest, stop: &CancellationToken) {
         self.last_run_at = Some(manifest.started_at);
         Event::findings(manifest).into_iter().for_each(|event| self.notifications.send(event));
-        if !manifest.is_counted() {
+        if !manifest.is_valid_backup() {
             let error = disputed(manifest);
             self.note_failure(&error, Some(manifest), Retry::OnSchedule);
             self.last_failure = Some(error);
@@ -91,17 +91,17 @@ impl Daemon {
         }
         self.last_failure = complete.err();
         // Both are safe to interrupt, and are repeated after the next backup.
-        let upkeep = async {
+        let maintenance = async {
             self.expect_next_backup(manifest, "pruning");
             self.refresh_timeline().await;
             // Backups that may be stale must not push out those that a quorum has confirmed.
             if manifest.has_quorum() {
                 self.prune().await;
                 self.expect_next_backup(manifest, "a drill");
-                self.prove(manifest).await;
+                self.run_due_drill(manifest).await;
             }
         };
-        stop.run_until_cancelled(Box::pin(upkeep)).await;
+        stop.run_until_cancelled(Box::pin(maintenance)).await;
     }
 
     fn expect_next_backup(&self, last: &Manifest, activity: &str) {
@@ -157,11 +157,11 @@ impl Daemon {
     }
 
     /// A failed drill is reported and retried after the next backup.
-    async fn prove(&mut self, manifest: &Manifest) {
+    async fn run_due_drill(&mut self, manifest: &Manifest) {
         let Some(options) = &self.options.drill else { return };
         self.manager.status("running a restore drill");
         let deadline = self.options.deadline;
-        let drill = Box::pin(prove_when_due(options, &self.connections, manifest));
+        let drill = Box::pin(drill_if_due(options, &self.connections, manifest));
         let timed_out = AgentError::Server { what: format!("not finished within {deadline:?}") };
         match tokio::time::timeout(deadline, drill).await.unwrap_or(Err(timed_out)) {
             Ok(None) => {}

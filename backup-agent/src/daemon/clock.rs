@@ -8,39 +8,39 @@ use tokio_util::sync::CancellationToken;
 /// The clock is checked at least this often, because it may be adjusted or the host suspended.
 const SLEEP_MAX: Duration = Duration::from_secs(20);
 /// A larger backward jump means that the clock was wrong, and so is every time computed from it.
-const SET_BACK_MIN: SignedDuration = SignedDuration::from_mins(1);
+const BACKWARD_JUMP_MIN: SignedDuration = SignedDuration::from_mins(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Woken {
+pub(super) enum WakeReason {
     Due,
-    SetBack,
+    ClockJumpedBack,
     Stopped,
 }
 
 /// Waits until the clock shows `at`.
-pub(super) async fn wait_until(at: Timestamp, stop: &CancellationToken) -> Woken {
+pub(super) async fn wait_until(at: Timestamp, stop: &CancellationToken) -> WakeReason {
     loop {
         let (now, began) = (Timestamp::now(), Instant::now());
         let left = Duration::try_from(at.duration_since(now)).unwrap_or_default();
         if stop.is_cancelled() {
-            return Woken::Stopped;
+            return WakeReason::Stopped;
         }
         if left.is_zero() {
-            return Woken::Due;
+            return WakeReason::Due;
         }
         tokio::select! {
-            () = stop.cancelled() => return Woken::Stopped,
+            () = stop.cancelled() => return WakeReason::Stopped,
             () = tokio::time::sleep(left.min(SLEEP_MAX)) => {}
         }
-        if is_set_back(now, began.elapsed(), Timestamp::now()) {
-            return Woken::SetBack;
+        if is_backward_jump(now, began.elapsed(), Timestamp::now()) {
+            return WakeReason::ClockJumpedBack;
         }
     }
 }
 
-fn is_set_back(then: Timestamp, passed: Duration, now: Timestamp) -> bool {
+fn is_backward_jump(then: Timestamp, passed: Duration, now: Timestamp) -> bool {
     let passed = SignedDuration::try_from(passed).unwrap_or(SignedDuration::MAX);
-    passed - now.duration_since(then) > SET_BACK_MIN
+    passed - now.duration_since(then) > BACKWARD_JUMP_MIN
 }
 
 #[cfg(test)]
@@ -52,7 +52,11 @@ mod tests {
     fn a_backward_clock_jump_is_detected() {
         let then: Timestamp = "2026-06-01T12:00:00Z".parse().expect("a time");
         let is_back = |seconds: i64| {
-            is_set_back(then, Duration::from_secs(20), then + SignedDuration::from_secs(seconds))
+            is_backward_jump(
+                then,
+                Duration::from_secs(20),
+                then + SignedDuration::from_secs(seconds),
+            )
         };
         assert!(!is_back(20) && !is_back(0) && !is_back(86_400));
         assert!(is_back(-41) && is_back(-30 * 86_400));

@@ -10,27 +10,27 @@ use futures::stream::FuturesUnordered;
 
 use crate::error::{AgentError, Result};
 use crate::format::delta::DELTA_SIZE_MAX;
-use crate::store::{Place, SnapshotStore, places};
+use crate::store::{Replica, SnapshotStore, replicas};
 
 /// Once one store has the changes, the others get this long.
 const OTHERS_WAIT: Duration = Duration::from_secs(5);
 /// The maximum backlog of objects per store. Beyond it, the next full backup closes the gap.
-const LACKING_MAX: usize = 10_000;
+const BACKLOG_MAX: usize = 10_000;
 
 /// The maximum number of backlog objects copied after each write, so that new deltas are not delayed.
 const CATCH_UP_MAX: usize = 50;
 
 pub struct DeltaWriter {
     all: Arc<dyn SnapshotStore>,
-    places: Vec<Place>,
+    replicas: Vec<Replica>,
     /// Each store's backlog, oldest first.
-    lacking: Vec<VecDeque<String>>,
+    backlog: Vec<VecDeque<String>>,
 }
 
 impl DeltaWriter {
     pub fn new(all: Arc<dyn SnapshotStore>) -> Self {
-        let places = places(&all);
-        Self { all, lacking: vec![VecDeque::new(); places.len()], places }
+        let replicas = replicas(&all);
+        Self { all, backlog: vec![VecDeque::new(); replicas.len()], replicas }
     }
 
     pub fn store(&self) -> &dyn SnapshotStore {
@@ -51,63 +51,64 @@ impl DeltaWriter {
     }
 
     async fn write(&mut self, name: &str, bytes: &Bytes, is_final: bool) -> Result<Option<String>> {
-        let write = |(at, place): (usize, &Place)| {
-            let (store, bytes) = (Arc::clone(&place.store), bytes.clone());
+        let write = |(at, replica): (usize, &Replica)| {
+            let (store, bytes) = (Arc::clone(&replica.store), bytes.clone());
             async move { (at, store.put_bytes(name, bytes).await) }
         };
-        let mut writing: FuturesUnordered<_> = self.places.iter().enumerate().map(write).collect();
-        let mut outcomes: Vec<Option<Result<()>>> = self.places.iter().map(|_| None).collect();
+        let mut writing: FuturesUnordered<_> =
+            self.replicas.iter().enumerate().map(write).collect();
+        let mut outcomes: Vec<Option<Result<()>>> = self.replicas.iter().map(|_| None).collect();
         loop {
             let has_one = outcomes.iter().flatten().any(Result::is_ok);
-            let patience = if has_one { OTHERS_WAIT } else { Duration::MAX };
-            match tokio::time::timeout(patience, writing.next()).await {
+            let wait_limit = if has_one { OTHERS_WAIT } else { Duration::MAX };
+            match tokio::time::timeout(wait_limit, writing.next()).await {
                 Ok(Some((at, outcome))) => outcomes[at] = Some(outcome),
                 Ok(None) | Err(_) => break,
             }
         }
         drop(writing);
-        let (mut troubles, mut last) = (Vec::new(), None);
+        let (mut failures, mut last) = (Vec::new(), None);
         let has_one = outcomes.iter().flatten().any(Result::is_ok);
         for (at, outcome) in outcomes.into_iter().enumerate() {
             match outcome {
                 Some(Ok(())) => self.catch_up(at).await,
                 Some(Err(error)) => {
-                    troubles.push(error.to_string());
+                    failures.push(error.to_string());
                     last = Some(error);
-                    self.note_lack(at, name, has_one && is_final);
+                    self.add_to_backlog(at, name, has_one && is_final);
                 }
                 None => {
-                    let store = self.places[at].store.describe();
-                    troubles.push(format!("{store}: slower than the others"));
-                    self.note_lack(at, name, has_one && is_final);
+                    let store = self.replicas[at].store.describe();
+                    failures.push(format!("{store}: slower than the others"));
+                    self.add_to_backlog(at, name, has_one && is_final);
                 }
             }
         }
         match has_one {
-            true => Ok((!troubles.is_empty()).then(|| troubles.join("; "))),
+            true => Ok((!failures.is_empty()).then(|| failures.join("; "))),
             false => Err(last.unwrap_or(AgentError::Cancelled)),
         }
     }
 
     /// If no store has the object, the caller retries the write instead.
-    fn note_lack(&mut self, at: usize, name: &str, has_one: bool) {
-        let lacking = &mut self.lacking[at];
-        if has_one && lacking.len() < LACKING_MAX {
-            lacking.push_back(name.to_owned());
+    fn add_to_backlog(&mut self, at: usize, name: &str, has_one: bool) {
+        let backlog = &mut self.backlog[at];
+        if has_one && backlog.len() < BACKLOG_MAX {
+            backlog.push_back(name.to_owned());
         }
     }
 
     /// Copies part of a store's backlog from another store. Stops at the first failed write.
     async fn catch_up(&mut self, at: usize) {
         for _ in 0..CATCH_UP_MAX {
-            let Some(name) = self.lacking[at].front() else { return };
+            let Some(name) = self.backlog[at].front() else { return };
             // An unreadable object was merged or pruned, which happens only after a newer full backup.
             if let Ok(bytes) = self.all.get_bytes(name, DELTA_SIZE_MAX).await
-                && self.places[at].store.put_bytes(name, bytes).await.is_err()
+                && self.replicas[at].store.put_bytes(name, bytes).await.is_err()
             {
                 return;
             }
-            self.lacking[at].pop_front();
+            self.backlog[at].pop_front();
         }
     }
 }
@@ -120,29 +121,29 @@ mod tests {
     /// A failing store does not block the other, and catches up when it recovers.
     #[tokio::test]
     async fn a_failing_store_catches_up() {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let at = |name: &str| folder.path().join(name);
-        let place = |name: &str| {
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let at = |name: &str| dir.path().join(name);
+        let replica = |name: &str| {
             let store: Arc<dyn SnapshotStore> = Arc::new(DirectoryStore::new(at(name)));
-            Place { store, keep: None }
+            Replica { store, keep: None }
         };
-        let both = MultiStore::new(vec![place("bad"), place("good")], 2);
+        let both = MultiStore::new(vec![replica("bad"), replica("good")], 2);
         let mut writer = DeltaWriter::new(Arc::new(both));
         // A file where the directory should be.
         std::fs::write(at("bad"), "").expect("written");
         for name in ["c/1", "c/2"] {
-            let trouble =
+            let warning =
                 writer.put(name, &Bytes::from(name.to_owned())).await.expect("one is enough");
-            assert!(trouble.expect("the other").contains("bad"));
+            assert!(warning.expect("the other").contains("bad"));
         }
         std::fs::remove_file(at("bad")).expect("removed");
         assert_eq!(writer.put("c/3", &Bytes::from_static(b"c/3")).await.expect("both"), None);
         for name in ["c/1", "c/2", "c/3"] {
             assert_eq!(std::fs::read(at("bad").join(name)).expect("there"), name.as_bytes());
         }
-        std::fs::remove_dir_all(folder.path()).expect("removed");
-        std::fs::write(folder.path(), "").expect("written");
+        std::fs::remove_dir_all(dir.path()).expect("removed");
+        std::fs::write(dir.path(), "").expect("written");
         assert!(writer.put("c/4", &Bytes::new()).await.is_err());
-        std::fs::remove_file(folder.path()).expect("removed");
+        std::fs::remove_file(dir.path()).expect("removed");
     }
 }

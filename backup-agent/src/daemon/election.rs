@@ -12,10 +12,10 @@ use tokio_util::sync::CancellationToken;
 
 use super::identity::Identity;
 use super::lease::{Candidate, Claim, Lease};
-use super::probe::{Contact, Reach};
+use super::probe::{Contact, Reachability};
 use super::reload::Connections;
 use super::status_file::{Role, StatusFile};
-use crate::store::{Place, places};
+use crate::store::{Replica, replicas};
 
 /// How long one store may take before the next one is tried.
 const STORE_TIMEOUT: Duration = Duration::from_secs(8);
@@ -25,7 +25,7 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) struct Decision {
     pub(super) role: Role,
     pub(super) at: Instant,
-    pub(super) reach: Reach,
+    pub(super) reach: Reachability,
     /// For a standby: the active agent's lease.
     pub(super) holder: Option<Box<Lease>>,
     pub(super) is_renewed: bool,
@@ -35,7 +35,7 @@ pub(super) struct Decision {
 
 impl Decision {
     pub(super) fn new(role: Role) -> Self {
-        let (at, reach) = (Instant::now(), Reach::Nothing);
+        let (at, reach) = (Instant::now(), Reachability::Nothing);
         Self { role, at, reach, holder: None, is_renewed: false, error: None }
     }
 }
@@ -130,8 +130,8 @@ impl Election {
             }
             Err(error) => {
                 let failing_for = self.failing_since.get_or_insert_with(Instant::now).elapsed();
-                let is_patient = role == Role::Standby && failing_for < self.duration;
-                let role = if is_patient { Role::Standby } else { Role::Uncoordinated };
+                let is_in_grace_period = role == Role::Standby && failing_for < self.duration;
+                let role = if is_in_grace_period { Role::Standby } else { Role::Uncoordinated };
                 Decision { error: Some(error), ..Decision::new(role) }
             }
         }
@@ -147,7 +147,7 @@ impl Election {
             self.candidates = stores.iter().map(|_| Candidate::new(cluster_id)).collect();
         }
         let mut errors = Vec::new();
-        for (candidate, Place { store, .. }) in self.candidates.iter_mut().zip(&stores) {
+        for (candidate, Replica { store, .. }) in self.candidates.iter_mut().zip(&stores) {
             match timeout(STORE_TIMEOUT, candidate.claim(store.as_ref(), &self.own)).await {
                 Ok(Ok(claim)) => return Ok(claim),
                 Ok(Err(error)) => errors.push(error.to_string()),
@@ -159,7 +159,7 @@ impl Election {
 
     async fn release(&self) {
         let stores = self.stores();
-        for (candidate, Place { store, .. }) in self.candidates.iter().zip(&stores) {
+        for (candidate, Replica { store, .. }) in self.candidates.iter().zip(&stores) {
             let released = timeout(STORE_TIMEOUT, candidate.release(store.as_ref(), &self.own));
             if !matches!(released.await, Ok(Ok(()))) {
                 tracing::warn!(store = %store.describe(), "cannot release the lease; it will expire");
@@ -168,9 +168,9 @@ impl Election {
     }
 
     /// Sorted, because agents may list the same stores in different orders. Buckets come first: a directory may be local to each host.
-    fn stores(&self) -> Vec<Place> {
-        let mut stores = places(&self.connections.borrow().store);
-        stores.sort_by_key(|place| std::cmp::Reverse(place.store.describe()));
+    fn stores(&self) -> Vec<Replica> {
+        let mut stores = replicas(&self.connections.borrow().store);
+        stores.sort_by_key(|replica| std::cmp::Reverse(replica.store.describe()));
         stores
     }
 }

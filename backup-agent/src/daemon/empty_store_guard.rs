@@ -7,46 +7,50 @@ use std::sync::Arc;
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::format::manifest::Manifest;
-use crate::store::{SnapshotStore, places};
+use crate::store::{SnapshotStore, replicas};
 
 /// The stores that have had a backup since the agent started, by index.
 #[derive(Debug, Default)]
-pub(super) struct Filled(BTreeMap<usize, Held>);
+pub(super) struct EmptyStoreGuard(BTreeMap<usize, KnownManifests>);
 
 /// The manifests that a store is known to have held.
 #[derive(Debug)]
-struct Held {
+struct KnownManifests {
     /// Checked first, because a full listing may be slow.
     newest: String,
     /// Manifests written to the bare mount point during an unmount. They do not show that the disk is back.
     strays: BTreeSet<String>,
 }
 
-impl Held {
+impl KnownManifests {
     async fn is_gone(&self, store: &Arc<dyn SnapshotStore>) -> bool {
-        let counts = |name: &str| {
+        let is_evidence = |name: &str| {
             matches!(object_kind(name), ObjectKind::Manifest(_)) && !self.strays.contains(name)
         };
         matches!(store.stat(&self.newest).await, Ok(None))
-            && store.list().await.is_ok_and(|all| !all.iter().any(|object| counts(&object.name)))
+            && store
+                .list()
+                .await
+                .is_ok_and(|all| !all.iter().any(|object| is_evidence(&object.name)))
     }
 }
 
-impl Filled {
+impl EmptyStoreGuard {
     /// Records which stores have this backup.
     pub(super) async fn note(&mut self, store: &Arc<dyn SnapshotStore>, backup: &Manifest) {
         let object = backup.id.manifest_object(&backup.cluster_id);
-        for (number, place) in places(store).iter().enumerate() {
-            if !matches!(place.store.stat(&object).await, Ok(Some(_))) {
+        for (number, replica) in replicas(store).iter().enumerate() {
+            if !matches!(replica.store.stat(&object).await, Ok(Some(_))) {
                 continue;
             }
             if let Some(held) = self.0.get_mut(&number) {
                 held.strays.insert(object.clone());
-                if held.is_gone(&place.store).await {
+                if held.is_gone(&replica.store).await {
                     continue;
                 }
             }
-            self.0.insert(number, Held { newest: object.clone(), strays: BTreeSet::new() });
+            self.0
+                .insert(number, KnownManifests { newest: object.clone(), strays: BTreeSet::new() });
         }
     }
 
@@ -55,17 +59,17 @@ impl Filled {
     /// # Errors
     /// Too few stores are left for a successful backup.
     pub(super) async fn check(&self, store: &Arc<dyn SnapshotStore>) -> Result<Option<String>> {
-        let (places, mut emptied) = (places(store), Vec::new());
+        let (replicas, mut emptied) = (replicas(store), Vec::new());
         for (number, held) in &self.0 {
-            let Some(place) = places.get(*number) else { continue };
-            if held.is_gone(&place.store).await {
-                emptied.push(place.store.describe());
+            let Some(replica) = replicas.get(*number) else { continue };
+            if held.is_gone(&replica.store).await {
+                emptied.push(replica.store.describe());
             }
         }
         if emptied.is_empty() {
             return Ok(None);
         }
-        let (store_names, n_left) = (emptied.join(", "), places.len() - emptied.len());
+        let (store_names, n_left) = (emptied.join(", "), replicas.len() - emptied.len());
         let what = "it had backups and is empty: is its disk mounted? To start over with an empty store, restart the agent";
         if n_left < store.n_needed().max(1) {
             let what = what.to_owned();

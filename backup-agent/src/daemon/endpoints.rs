@@ -64,9 +64,9 @@ fn problem(status: &Status) -> Option<&str> {
 }
 
 /// A metric's name, help text and value, if it has one yet.
-type Figure = (&'static str, &'static str, Option<f64>);
+type Metric = (&'static str, &'static str, Option<f64>);
 
-fn figures(status: &Status) -> [Figure; 14] {
+fn status_metrics(status: &Status) -> [Metric; 14] {
     let time = |at: Option<Timestamp>| at.map(|at| at.as_duration().as_secs_f64());
     [
         (
@@ -126,7 +126,7 @@ fn figures(status: &Status) -> [Figure; 14] {
     ]
 }
 
-fn backup_figures(status: &Status) -> [Figure; 6] {
+fn backup_metrics(status: &Status) -> [Metric; 6] {
     let last = status.last_backup.as_ref();
     [
         ("stored_total", "Backups stored since the start.", Some(status.n_stored as f64)),
@@ -146,7 +146,7 @@ fn backup_figures(status: &Status) -> [Figure; 6] {
     ]
 }
 
-fn health_figures(status: &Status) -> [Figure; 7] {
+fn health_metrics(status: &Status) -> [Metric; 7] {
     let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
     let timeline = status.timeline.as_deref();
     [
@@ -186,8 +186,8 @@ fn flag(is_so: bool) -> Option<f64> {
 
 fn metrics_text(status: &Status) -> Vec<u8> {
     let registry = Registry::new();
-    let all = figures(status).into_iter().chain(backup_figures(status));
-    for (name, help, value) in all.chain(health_figures(status)) {
+    let all = status_metrics(status).into_iter().chain(backup_metrics(status));
+    for (name, help, value) in all.chain(health_metrics(status)) {
         let Some(value) = value else { continue };
         let gauge = Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name");
         gauge.set(value);

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use super::probe::Reach;
+use super::probe::Reachability;
 use super::status_file::Report;
 use crate::error::Result;
 use crate::store::{Observed, SnapshotStore};
@@ -25,7 +25,7 @@ const DURATION_MAX: Duration = Duration::from_secs(86_400);
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub(super) struct Lease {
-    /// For people: the host and the process id.
+    /// The host and the process ID, for display.
     pub(super) holder: String,
     /// See `Identity`.
     pub(super) agent: String,
@@ -35,7 +35,7 @@ pub(super) struct Lease {
     pub(super) sequence: u64,
     pub(super) duration_seconds: u64,
     pub(super) is_released: bool,
-    pub(super) reach: Reach,
+    pub(super) reach: Reachability,
     pub(super) report: Report,
 }
 
@@ -64,14 +64,14 @@ pub(super) enum Claim {
 /// One agent's view of the lease in one store.
 pub(super) struct Candidate {
     object: String,
-    sighting: Option<Sighting>,
+    observation: Option<LeaseObservation>,
     /// Since when this agent has had better contact with the cluster than the holder.
     better_since: Option<Instant>,
     /// Hosts cloned from one image can share an identity. Inheriting only once keeps them from taking the lease from each other.
     has_held: bool,
 }
 
-struct Sighting {
+struct LeaseObservation {
     bytes: Bytes,
     since: Instant,
     is_renewal: bool,
@@ -80,7 +80,7 @@ struct Sighting {
 impl Candidate {
     pub(super) fn new(cluster_id: u64) -> Self {
         let object = format!("{cluster_id:x}/lease.json");
-        Self { object, sighting: None, better_since: None, has_held: false }
+        Self { object, observation: None, better_since: None, has_held: false }
     }
 
     /// Renews the lease, takes it if that is allowed, or reports who has it.
@@ -99,7 +99,7 @@ impl Candidate {
             tokio::time::sleep(SETTLE_TIME).await;
             has_won = store.observe(&self.object).await?.is_some_and(|it| it.bytes == bytes);
         }
-        (self.sighting, self.better_since) = (None, None);
+        (self.observation, self.better_since) = (None, None);
         self.has_held |= has_won;
         Ok(if has_won { Claim::Won } else { Claim::Lost { holder: None, is_renewed: false } })
     }
@@ -111,16 +111,16 @@ impl Candidate {
         holder: Option<&Lease>,
         own: &Lease,
     ) -> Option<bool> {
-        let sighting = match self.sighting.take() {
+        let observation = match self.observation.take() {
             Some(last) if last.bytes == current.bytes => last,
-            last => Sighting {
+            last => LeaseObservation {
                 bytes: current.bytes.clone(),
                 since: Instant::now(),
                 is_renewal: last.is_some(),
             },
         };
-        let (age, is_renewal) = (sighting.since.elapsed(), sighting.is_renewal);
-        self.sighting = Some(sighting);
+        let (age, is_renewal) = (observation.since.elapsed(), observation.is_renewal);
+        self.observation = Some(observation);
         let Some(holder) = holder else {
             return (age < Duration::from_secs(own.duration_seconds)).then_some(false);
         };

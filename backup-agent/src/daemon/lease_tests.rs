@@ -13,7 +13,7 @@ impl Agent {
             agent: agent.to_owned(),
             process: rand::random::<u64>().to_string(),
             duration_seconds: 30,
-            reach: Reach::Quorum,
+            reach: Reachability::Quorum,
             ..Lease::default()
         };
         Self(Candidate::new(1), lease, DirectoryStore::new(store.path()))
@@ -68,7 +68,7 @@ async fn racing_agents_agree_without_conditional_writes() {
 #[tokio::test(start_paused = true)]
 async fn better_contact_with_the_cluster_wins() {
     let (_store, mut a, mut b) = two_agents();
-    a.1.reach = Reach::MemberWithoutQuorum;
+    a.1.reach = Reachability::MemberWithoutQuorum;
     assert!(a.wins().await && !b.wins().await);
     advance(Duration::from_secs(10)).await;
     assert!(a.wins().await && b.wins().await && !a.wins().await);

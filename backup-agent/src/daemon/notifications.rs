@@ -65,7 +65,7 @@ async fn deliver(
         let event = notifier.track_failure(event);
         let is_repeat = event.kind == Kind::BackupFailed && is_failure_posted;
         let post = async { if is_repeat { Ok(()) } else { notifier.post(&event).await } };
-        let (posted, ran) = tokio::join!(post, notifier.run_hook(&event));
+        let (posted, hook_result) = tokio::join!(post, notifier.run_hook(&event));
         match event.kind {
             Kind::BackupFailed => is_failure_posted = posted.is_ok(),
             Kind::BackupRecovered => is_failure_posted = false,
@@ -75,7 +75,7 @@ async fn deliver(
         if event.kind != Kind::BackupSucceeded {
             post_error = posted.err();
         }
-        let error = ran.err().or_else(|| post_error.clone());
+        let error = hook_result.err().or_else(|| post_error.clone());
         status.update_if_changed(|status| status.last_notification_error = error);
     }
 }

@@ -12,8 +12,9 @@ use crate::system::spool::Spool;
 
 impl Daemon {
     /// Remembers a backup that the failed run stored in some of the stores.
-    pub(super) async fn note_half_stored(&mut self, started_at: Timestamp) {
-        let Some(cluster_id) = self.cluster_id.as_deref().filter(|_| self.store.places().len() > 1)
+    pub(super) async fn note_partial_upload(&mut self, started_at: Timestamp) {
+        let Some(cluster_id) =
+            self.cluster_id.as_deref().filter(|_| self.store.replicas().len() > 1)
         else {
             return;
         };
@@ -35,10 +36,10 @@ impl Daemon {
         let object = backup.id.manifest_object(&backup.cluster_id);
         let (mut having, mut lacking) = (Vec::new(), Vec::new());
         let mut failed = None;
-        for place in self.store.places() {
-            match place.store.stat(&object).await {
-                Ok(Some(_)) => having.push(&place.store),
-                Ok(None) => lacking.push(&place.store),
+        for replica in self.store.replicas() {
+            match replica.store.stat(&object).await {
+                Ok(Some(_)) => having.push(&replica.store),
+                Ok(None) => lacking.push(&replica.store),
                 Err(error) => failed = Some(error),
             }
         }

@@ -17,7 +17,7 @@ const TIMEOUT: Duration = Duration::from_secs(5);
 /// Ordered from worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
-pub(super) enum Reach {
+pub(super) enum Reachability {
     #[default]
     Nothing,
     MemberWithoutQuorum,
@@ -26,7 +26,7 @@ pub(super) enum Reach {
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Contact {
-    pub(super) reach: Reach,
+    pub(super) reach: Reachability,
     /// The cluster that answered last, even if it does not answer now.
     pub(super) cluster_id: Option<u64>,
 }
@@ -50,15 +50,20 @@ pub(super) async fn keep_probing(
 async fn probe(client: &Client, known: Option<u64>) -> Contact {
     let mut answers = FuturesUnordered::new();
     for endpoint in client.endpoints() {
-        for reach in [Reach::Quorum, Reach::MemberWithoutQuorum] {
-            answers.push(tokio::time::timeout(TIMEOUT, ask(client, endpoint.clone(), reach)));
+        for reach in [Reachability::Quorum, Reachability::MemberWithoutQuorum] {
+            answers.push(tokio::time::timeout(
+                TIMEOUT,
+                probe_endpoint(client, endpoint.clone(), reach),
+            ));
         }
     }
-    let mut best = Contact { reach: Reach::Nothing, cluster_id: known };
+    let mut best = Contact { reach: Reachability::Nothing, cluster_id: known };
     while let Some(answer) = answers.next().await {
         let Ok(Some(answer)) = answer else { continue };
         // Among equals the known cluster wins, so that a stray endpoint cannot make the agent alternate between two leases.
-        if answer.reach == Reach::Quorum && known.is_none_or(|id| answer.cluster_id == Some(id)) {
+        if answer.reach == Reachability::Quorum
+            && known.is_none_or(|id| answer.cluster_id == Some(id))
+        {
             return answer;
         }
         if (answer.reach, answer.cluster_id == known) > (best.reach, best.cluster_id == known) {
@@ -68,10 +73,10 @@ async fn probe(client: &Client, known: Option<u64>) -> Contact {
     best
 }
 
-async fn ask(client: &Client, endpoint: String, reach: Reach) -> Option<Contact> {
+async fn probe_endpoint(client: &Client, endpoint: String, reach: Reachability) -> Option<Contact> {
     let member = client.at(&endpoint).ok()?;
     let header = match reach {
-        Reach::Quorum => linearizable_read(&member).await.ok()?,
+        Reachability::Quorum => linearizable_read(&member).await.ok()?,
         _ => member.maintenance().status().await.ok()?.header?,
     };
     Some(Contact { reach, cluster_id: Some(header.cluster_id) })

@@ -10,19 +10,19 @@ use crate::format::checkpoint::{Checkpoint, checkpoint_object};
 use crate::format::timeline_name::cluster_of;
 use crate::retention::delta_merge::merge_deltas;
 use crate::retention::prune::{Pruned, plan_prune, prune};
-use crate::store::{Place, SnapshotStore, places};
+use crate::store::{Replica, SnapshotStore, replicas};
 
 impl Daemon {
     /// A failed prune is reported and retried after the next backup. It does not fail the backup or block pruning of other stores.
     pub(super) async fn prune(&mut self) {
         let cluster_id = self.cluster_id.clone().unwrap_or_default();
         let (mut all, mut failed) = (Pruned::default(), None);
-        let (places, deadline) = (places(&self.store), self.options.deadline);
-        for (index, place) in places.iter().enumerate() {
-            let pruned = Box::pin(self.prune_place(&places, index, &cluster_id));
+        let (replicas, deadline) = (replicas(&self.store), self.options.deadline);
+        for (index, replica) in replicas.iter().enumerate() {
+            let pruned = Box::pin(self.prune_replica(&replicas, index, &cluster_id));
             let timed_out = |_| {
                 let what = format!("pruning was not finished within {deadline:?}");
-                Err(AgentError::Store { store: place.store.describe(), what, retryable: true })
+                Err(AgentError::Store { store: replica.store.describe(), what, retryable: true })
             };
             match tokio::time::timeout(deadline, pruned).await.unwrap_or_else(timed_out) {
                 Ok(done) => {
@@ -54,14 +54,14 @@ impl Daemon {
         }
     }
 
-    async fn prune_place(
+    async fn prune_replica(
         &mut self,
-        places: &[Place],
+        replicas: &[Replica],
         index: usize,
         cluster_id: &str,
     ) -> Result<Pruned> {
-        let place = &places[index];
-        let (store, rules) = (&*place.store, place.retention(&self.options.retention));
+        let replica = &replicas[index];
+        let (store, rules) = (&*replica.store, replica.retention(&self.options.retention));
         let mut catalogue = Catalogue::read(store).await?;
         if self.options.delta_every.is_some()
             && let Err(error) = merge_deltas(store, &catalogue, cluster_id).await
@@ -72,11 +72,11 @@ impl Daemon {
             note_recording_is_off(store, &catalogue, cluster_id).await;
         }
         if rules.is_empty() {
-            catalogue.keep_index(store, cluster_id).await;
+            catalogue.refresh_index(store, cluster_id).await;
             return Ok(Pruned::default());
         }
-        catalogue.add_pins(self.pins.of_others(places, index).await?);
-        // Other clusters in the store have agents and rules of their own.
+        catalogue.add_pins(self.pins.of_others(replicas, index).await?);
+        // Other clusters in the store have separate agents and retention rules.
         let ours = own_clusters(&catalogue, cluster_id);
         let is_ours = |timeline: &str| ours.contains(&cluster_of(timeline));
         let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_ours)?;
@@ -97,8 +97,8 @@ async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue,
     }
 }
 
-/// This cluster and those it was recovered from. Only what `recover` and `restore` recorded counts, because another site may use the same
-/// addresses.
+/// This cluster and those it was recovered from. Uses only the lineage that `recover` and `restore` recorded, because another
+/// site may use the same addresses.
 fn own_clusters<'a>(catalogue: &'a Catalogue, timeline: &'a str) -> Vec<&'a str> {
     let mut own = vec![cluster_of(timeline)];
     let mut open: Vec<_> = replaced_by(catalogue, timeline).into_iter().map(cluster_of).collect();

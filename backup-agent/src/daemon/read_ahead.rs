@@ -13,18 +13,18 @@ use tokio::task::JoinSet;
 /// Queue limit, in messages.
 const WAITING_MAX: usize = 4096;
 /// Queue limit, in KiB. It equals the maximum size of a delta.
-const ROOM_KIB: u32 = 16 << 10;
+const QUEUE_MAX_KIB: u32 = 16 << 10;
 
-pub struct Seen {
+pub struct ReceivedMessage {
     pub at: Timestamp,
     /// An error is always the last message.
     pub message: Result<WatchResponse, ClientError>,
-    /// This message's share of `ROOM_KIB`.
-    _room: OwnedSemaphorePermit,
+    /// This message's share of `QUEUE_MAX_KIB`.
+    _permit: OwnedSemaphorePermit,
 }
 
 pub struct ReadAhead {
-    queue: mpsc::Receiver<Seen>,
+    queue: mpsc::Receiver<ReceivedMessage>,
     _reader: JoinSet<()>,
 }
 
@@ -37,21 +37,21 @@ impl ReadAhead {
     }
 
     /// Returns `None` when the watch has ended.
-    pub async fn next(&mut self) -> Option<Seen> {
+    pub async fn next(&mut self) -> Option<ReceivedMessage> {
         self.queue.recv().await
     }
 }
 
-async fn read(mut watcher: Watcher, queue: mpsc::Sender<Seen>) {
-    let room = Arc::new(Semaphore::new(ROOM_KIB as usize));
+async fn read(mut watcher: Watcher, queue: mpsc::Sender<ReceivedMessage>) {
+    let budget = Arc::new(Semaphore::new(QUEUE_MAX_KIB as usize));
     while let Some(message) = watcher.next().await {
         let at = Timestamp::now();
         let n_bytes = message.as_ref().map_or(0, Message::encoded_len);
-        let n_kib = u32::try_from(n_bytes / 1024).unwrap_or(ROOM_KIB).clamp(1, ROOM_KIB);
+        let n_kib = u32::try_from(n_bytes / 1024).unwrap_or(QUEUE_MAX_KIB).clamp(1, QUEUE_MAX_KIB);
         // The semaphore is never closed.
-        let Ok(part) = Arc::clone(&room).acquire_many_owned(n_kib).await else { return };
+        let Ok(part) = Arc::clone(&budget).acquire_many_owned(n_kib).await else { return };
         let is_last = message.is_err();
-        if queue.send(Seen { at, message, _room: part }).await.is_err() || is_last {
+        if queue.send(ReceivedMessage { at, message, _permit: part }).await.is_err() || is_last {
             return;
         }
     }

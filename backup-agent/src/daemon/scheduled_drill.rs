@@ -6,7 +6,7 @@ use jiff::Timestamp;
 
 use super::reload::Connections;
 use crate::catalogue::Catalogue;
-use crate::catalogue::notes::Proved;
+use crate::catalogue::notes::PassedDrill;
 use crate::error::Result;
 use crate::format::manifest::Manifest;
 use crate::policy::{Due, Jitter, Schedule, next_due};
@@ -21,11 +21,11 @@ pub struct DrillOptions {
 }
 
 /// Runs a drill if one is due.
-pub async fn prove_when_due(
+pub async fn drill_if_due(
     options: &DrillOptions,
     connections: &Connections,
     manifest: &Manifest,
-) -> Result<Option<Proved>> {
+) -> Result<Option<PassedDrill>> {
     let (store, take) = (connections.store.as_ref(), &connections.take);
     let catalogue = Catalogue::read(store).await?;
     let notes = catalogue.notes(&manifest.cluster_id);
@@ -39,7 +39,7 @@ pub async fn prove_when_due(
     let keys = &take.packing.keys;
     let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
     tracing::info!(id = %report.id, seconds = report.seconds, "restore drill passed");
-    let proved = Proved { id: report.id, at: Timestamp::now() };
+    let proved = PassedDrill { id: report.id, at: Timestamp::now() };
     let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
     notes.proved = Some(proved.clone());
     notes.write(store, &manifest.cluster_id).await?;

@@ -13,17 +13,17 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::backup_requests::BackupRequests;
-use super::clock::{Woken, wait_until};
+use super::clock::{WakeReason, wait_until};
 use super::delta_writer::DeltaWriter;
 use super::election::Decision;
-use super::empty_store_guard::Filled;
+use super::empty_store_guard::EmptyStoreGuard;
 use super::notifications::Notifications;
-use super::probe::Reach;
+use super::probe::Reachability;
 use super::recorder::Recorder;
 use super::reload::{Connections, Reloader};
 use super::scheduled_drill::DrillOptions;
 use super::status_file::StatusFile;
-use super::watchdog::Expectation;
+use super::watchdog::WatchdogDeadline;
 use crate::backup::Survey;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
@@ -80,7 +80,7 @@ pub struct Daemon {
     pub(super) manager: ServiceManager,
     pub(super) notifications: Notifications,
     pub(super) decisions: watch::Receiver<Decision>,
-    pub(super) expectation: watch::Sender<Option<Expectation>>,
+    pub(super) expectation: watch::Sender<Option<WatchdogDeadline>>,
     pub(super) cluster_id: Option<String>,
     pub(super) last_run_at: Option<Timestamp>,
     pub(super) retry: Retry,
@@ -88,7 +88,7 @@ pub struct Daemon {
     /// The store has been usable, so a later error is no reason to exit.
     pub(super) has_started: bool,
     /// Stores that have had a backup.
-    pub(super) filled: Filled,
+    pub(super) filled: EmptyStoreGuard,
     /// A backup that reached too few stores.
     pub(super) half_stored: Option<Manifest>,
     /// The last run's error, which becomes the exit status with `--runs`.
@@ -125,7 +125,7 @@ impl Daemon {
             retry: Retry::OnSchedule,
             n_runs: 0,
             has_started: false,
-            filled: Filled::default(),
+            filled: EmptyStoreGuard::default(),
             half_stored: None,
             last_failure: None,
             requests: BackupRequests::default(),
@@ -154,8 +154,8 @@ impl Daemon {
                 Some(Ok(due_at)) => due_at,
                 Some(Err(error)) => {
                     self.note_failure(&error, None, Retry::AfterPause);
-                    let may_pass = error.is_retryable() || self.has_started;
-                    if !may_pass || self.options.runs_max.is_some() {
+                    let is_transient = error.is_retryable() || self.has_started;
+                    if !is_transient || self.options.runs_max.is_some() {
                         break Err(error);
                     }
                     now + retry_pause(self.status.status().n_failures)
@@ -168,9 +168,9 @@ impl Daemon {
                 format!("the backup due at {due_at:.0} has not started"),
             );
             match Box::pin(self.wait(due_at, term)).await {
-                Woken::Stopped => break Ok(()),
-                Woken::SetBack => self.forget_times(),
-                Woken::Due => {
+                WakeReason::Stopped => break Ok(()),
+                WakeReason::ClockJumpedBack => self.forget_times(),
+                WakeReason::Due => {
                     Box::pin(self.run_once(term)).await;
                     self.n_runs += 1;
                 }
@@ -187,11 +187,11 @@ impl Daemon {
     /// The watchdog reports `otherwise` unless the next expectation is set within `--overdue-after` of `at`.
     pub(super) fn expect(&self, at: Timestamp, otherwise: String) {
         let by = at.checked_add(self.options.overdue_after).unwrap_or(Timestamp::MAX);
-        self.expectation.send_replace(Some(Expectation { by, otherwise }));
+        self.expectation.send_replace(Some(WatchdogDeadline { by, otherwise }));
     }
 
     /// Waits until a backup is due, is requested, or is worth retrying early.
-    async fn wait(&mut self, due_at: Timestamp, term: &CancellationToken) -> Woken {
+    async fn wait(&mut self, due_at: Timestamp, term: &CancellationToken) -> WakeReason {
         let (requests, mut decisions) = (self.requests.clone(), self.decisions.clone());
         let (retry, mut reloads) = (self.retry, self.reloader.subscribe());
         let pause = retry_pause(self.status.status().n_failures).unsigned_abs();
@@ -199,24 +199,24 @@ impl Daemon {
         let woken = loop {
             // New credentials may be what the failed backup was missing.
             if self.adopt_reload(term).await && retry == Retry::AfterPause {
-                break Woken::Due;
+                break WakeReason::Due;
             }
             let quorum = async {
                 tokio::time::sleep_until(quorum_retry_at).await;
-                let _ = decisions.wait_for(|decision| decision.reach == Reach::Quorum).await;
+                let _ = decisions.wait_for(|decision| decision.reach == Reachability::Quorum).await;
             };
             tokio::select! {
                 woken = wait_until(due_at, term) => break woken,
-                () = quorum, if retry == Retry::WithQuorum => break Woken::Due,
+                () = quorum, if retry == Retry::WithQuorum => break WakeReason::Due,
                 () = requests.requested() => {
                     self.half_stored = None;
-                    break Woken::Due;
+                    break WakeReason::Due;
                 }
                 _ = reloads.changed() => {}
                 never = self.watch_timeline() => match never {},
             }
         };
-        if woken != Woken::Due {
+        if woken != WakeReason::Due {
             return woken;
         }
         self.reloader.reload(false).await;
@@ -227,8 +227,8 @@ impl Daemon {
         let is_current =
             |it: &Decision| it.role.is_working() && (has_no_lease || it.at.elapsed() < age_max);
         match term.run_until_cancelled(decisions.wait_for(is_current)).await {
-            Some(_) => Woken::Due,
-            None => Woken::Stopped,
+            Some(_) => WakeReason::Due,
+            None => WakeReason::Stopped,
         }
     }
 
@@ -288,7 +288,7 @@ impl Daemon {
             return Ok(now + retry_pause(self.status.status().n_failures));
         }
         if self.last_run_at.is_none() {
-            self.learn_history().await?;
+            self.load_history().await?;
         }
         let due = next_due(&self.options.schedule, self.options.jitter, self.last_run_at, now)?;
         Ok(match due {
@@ -309,7 +309,7 @@ impl Daemon {
 
     /// Reads the time of this cluster's last backup from the store. If the cluster is down its ID is unknown, so any backup is used,
     /// and the next run reports the outage.
-    async fn learn_history(&mut self) -> Result<()> {
+    async fn load_history(&mut self) -> Result<()> {
         let catalogue = Catalogue::read(self.store.as_ref()).await?;
         if self.cluster_id.is_none() {
             match Survey::make(&self.connections.client).await {

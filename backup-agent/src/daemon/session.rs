@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::read_ahead::{ReadAhead, Seen};
+use super::read_ahead::{ReadAhead, ReceivedMessage};
 use super::recorder::Recorder;
 use crate::backup::linearizable_read;
 use crate::catalogue::Catalogue;
@@ -132,11 +132,11 @@ impl<'a> Session<'a> {
             }
             self.publish().await;
             let next_round = flush_at.min(Instant::now() + CONFIRM_EVERY);
-            while let Some(Ok(seen)) = stop
+            while let Some(Ok(received)) = stop
                 .run_until_cancelled(tokio::time::timeout_at(next_round, self.watch.next()))
                 .await
             {
-                self.receive(seen).await?;
+                self.receive(received).await?;
                 if Instant::now() >= next_round {
                     break;
                 }
@@ -174,19 +174,21 @@ impl<'a> Session<'a> {
             return Err(broken("another cluster answers at this endpoint"));
         }
         while !self.recording.has_reached(header.revision) {
-            let seen = tokio::time::timeout(WATCH_TIMEOUT, self.watch.next()).await;
+            let received = tokio::time::timeout(WATCH_TIMEOUT, self.watch.next()).await;
             let stalled =
                 |_| broken(format!("the watch has not delivered revision {}", header.revision));
-            self.receive(seen.map_err(stalled)?).await?;
+            self.receive(received.map_err(stalled)?).await?;
         }
         self.recording.confirm(Confirmed { revision: header.revision, at });
         Ok(())
     }
 
-    async fn receive(&mut self, seen: Option<Seen>) -> Result<(), Interruption> {
-        let Some(Seen { at, message, .. }) = seen else { return Err(broken("the watch ended")) };
+    async fn receive(&mut self, received: Option<ReceivedMessage>) -> Result<(), Interruption> {
+        let Some(ReceivedMessage { at, message, .. }) = received else {
+            return Err(broken("the watch ended"));
+        };
         let message = message.map_err(broken)?;
-        // The client reconnected by itself, so continuity has not been verified.
+        // The client reconnected automatically, so continuity has not been verified.
         if message.created {
             return Err(broken("the watch was interrupted"));
         }
@@ -216,7 +218,7 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
-    /// Stores the pending changes. Retries until a store takes them, or the agent is told to stop.
+    /// Stores the pending changes. Retries until a store accepts them or the agent shuts down.
     async fn flush(&mut self) -> Result<(), Interruption> {
         let Some(delta) = self.recording.pending() else { return Ok(()) };
         // Any member knows the leases, and this session's member may just have failed.
@@ -286,7 +288,7 @@ impl<'a> Session<'a> {
         });
     }
 
-    /// A watch does not report changes of users and roles, so they need a full backup. etcd 3.4 has no way to ask.
+    /// A watch does not report changes of users and roles, so they need a full backup. etcd 3.4 cannot be queried for them.
     async fn check_auth_revision(&mut self) {
         let Ok(status) = self.member.auth().status().await else { return };
         let known = self.state.auth_revision.replace(status.auth_revision);
@@ -344,7 +346,7 @@ async fn open_watch(member: &Client, recording: &mut Recording) -> Result<ReadAh
     let created = tokio::time::timeout(REQUEST_TIMEOUT, watch.next()).await.ok().flatten();
     created.ok_or_else(|| broken("the watch was not created"))?.message.map_err(broken)?;
     if let Some(expected) = start.hash {
-        recording.prove_by_hash(hash_kv(member, expected.revision).await?)?;
+        recording.verify_by_hash(hash_kv(member, expected.revision).await?)?;
     }
     Ok(watch)
 }

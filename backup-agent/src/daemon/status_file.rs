@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
-use crate::system::durable::write_whole;
+use crate::system::durable::write_atomic;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -33,7 +33,7 @@ pub enum Role {
     Active,
     /// Another agent holds the lease.
     Standby,
-    /// It does the work without a lease: because of `--runs`, or because of `lease_error`.
+    /// The agent is active without a lease, because of `--runs`, or because of `lease_error`.
     Uncoordinated,
 }
 
@@ -131,7 +131,7 @@ pub struct Status {
 }
 
 impl Status {
-    fn judge(&mut self) {
+    fn update_health(&mut self) {
         let by_state = match (self.state, self.role) {
             (DaemonState::Stopped, _) => Some("the agent has stopped"),
             (_, Role::Starting) => Some("the agent is starting"),
@@ -178,7 +178,7 @@ impl StatusFile {
     /// Nothing is written until the first update.
     pub fn new(path: Option<PathBuf>) -> Self {
         let mut status = Status { pid: std::process::id(), ..Status::default() };
-        status.judge();
+        status.update_health();
         Self { path, published: watch::Sender::new(status), writing: Arc::default() }
     }
 
@@ -200,7 +200,7 @@ impl StatusFile {
         let _writing = self.writing.lock().unwrap_or_else(PoisonError::into_inner);
         let mut status = self.status();
         change(&mut status);
-        status.judge();
+        status.update_health();
         if !is_forced && status == *self.published.borrow() {
             return;
         }
@@ -208,7 +208,7 @@ impl StatusFile {
         self.published.send_replace(status);
         let Some(path) = &self.path else { return };
         let bytes = serde_json::to_vec_pretty(&self.status()).expect("a status is plain data");
-        if let Err(error) = write_whole(path, &bytes) {
+        if let Err(error) = write_atomic(path, &bytes) {
             tracing::warn!(path = %path.display(), %error, "cannot write the status file");
         }
     }

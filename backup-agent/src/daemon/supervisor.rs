@@ -11,7 +11,7 @@ use tokio_util::sync::CancellationToken;
 use super::election::{Decision, Election};
 use super::identity::Identity;
 use super::notifications::Notifications;
-use super::probe::{Reach, keep_probing};
+use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::scheduler::{Daemon, DaemonOptions};
 use super::status_file::{DaemonState, Role, Status, StatusFile};
@@ -152,7 +152,7 @@ fn mirror(status: &mut Status, decision: &Decision) {
         (Some(error), _) => Some(format!("cannot read or write the lease: {error}")),
         (None, Some(lease)) if decision.is_renewed => match &report.problem {
             Some(problem) => Some(format!("the active agent {} reports: {problem}", lease.holder)),
-            None if decision.reach == Reach::Quorum => None,
+            None if decision.reach == Reachability::Quorum => None,
             None => Some("this standby cannot reach a quorum of the cluster".to_owned()),
         },
         (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),

@@ -13,15 +13,15 @@ const CHECK_EVERY: Duration = Duration::from_secs(1);
 /// The status is rewritten this often, so that an old `updated_at` proves that the agent is dead or frozen.
 const REFRESH_EVERY_CHECKS: u64 = 10;
 
-/// When the scheduler must have moved on, and what to report if it has not.
+/// The time by which the scheduler must make progress, and the error to report otherwise.
 #[derive(Clone, Debug)]
-pub(super) struct Expectation {
+pub(super) struct WatchdogDeadline {
     pub(super) by: Timestamp,
     pub(super) otherwise: String,
 }
 
 pub(super) async fn run(
-    expectations: watch::Receiver<Option<Expectation>>,
+    expectations: watch::Receiver<Option<WatchdogDeadline>>,
     status: StatusFile,
     notifications: Notifications,
 ) {

@@ -18,7 +18,7 @@ pub const TAIL_LENGTH: usize = 16;
 pub struct Fingerprint {
     #[prost(int64, tag = "1")]
     pub revision: i64,
-    /// Tells a revision that has lost events to compaction from one that differs.
+    /// Distinguishes a revision that lost events to compaction from a revision with different content.
     #[prost(uint32, tag = "2")]
     pub n_events: u32,
     #[prost(fixed32, tag = "3")]

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Takes the place of the cluster ID. It is not hexadecimal, so no real cluster has it.
+/// A placeholder for the cluster ID. It is not hexadecimal, so no real cluster has it.
 pub const IMPORTED: &str = "imported";
 
 pub fn is_imported(timeline: &str) -> bool {
@@ -21,7 +21,7 @@ pub struct ImportFacts {
 pub enum DateSource {
     Flag,
     FileName,
-    /// Copying a file often resets it, so it says nothing about the order of two files.
+    /// Copying a file often resets this time, so it cannot be used to order files.
     ModificationTime,
 }
 

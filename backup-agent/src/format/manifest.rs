@@ -220,7 +220,7 @@ struct EnvelopeIn<'a> {
 
 impl Manifest {
     /// True unless the backup is disputed. Only such backups count for retention and as `latest`.
-    pub fn is_counted(&self) -> bool {
+    pub fn is_valid_backup(&self) -> bool {
         self.proof.verdict != Verdict::Disputed
     }
 
@@ -247,7 +247,7 @@ impl Manifest {
         answers.filter(move |answer| is_known && answer.outcome == HashOutcome::Different)
     }
 
-    /// What an imported file may lack.
+    /// A warning about data that an imported file may be missing.
     pub fn import_warning(&self) -> Option<String> {
         self.import.as_ref()?.warning()
     }
@@ -385,7 +385,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn every_changed_byte_is_refused() {
+    fn every_changed_byte_is_rejected() {
         let good = sample(ID).encode();
         for position in 0..good.len() - 1 {
             let mut bad = good.clone();
@@ -398,7 +398,7 @@ pub(crate) mod tests {
     }
 
     #[test]
-    fn a_newer_format_is_refused() {
+    fn a_newer_format_is_rejected() {
         let text = String::from_utf8(sample(ID).encode()).expect("text");
         let newer = text.replacen("\"format_version\":1", "\"format_version\":3", 1);
         let error = Manifest::decode("m", newer.as_bytes()).expect_err("refused");

@@ -22,7 +22,7 @@ pub const ENCRYPTED_SUFFIX: &str = ".age";
 /// How manifests name the encryption.
 const ENCRYPTION: &str = "age";
 
-/// What is done to a snapshot before it is stored.
+/// How a snapshot is compressed and encrypted before it is stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Compression {

@@ -128,7 +128,7 @@ impl Oracle {
         self.saved_eras.push(self.eras.len() - 1);
     }
 
-    /// Names the saved snapshot that is restored next. Its content cannot tell: two histories may pass through the same state.
+    /// Names the saved snapshot that is restored next. Content is ambiguous: two histories may pass through the same state.
     pub fn rolling_back_to(&mut self, snapshot: usize) {
         self.source_era = Some(self.saved_eras[snapshot]);
     }
@@ -319,12 +319,12 @@ impl Oracle {
         (0..n).filter_map(|_| question()).collect()
     }
 
-    pub fn judge(&mut self, question: &Question, answer: &Answer) -> Verdict {
+    pub fn evaluate(&mut self, question: &Question, answer: &Answer) -> Verdict {
         let due = self.due(question);
         let is_required = due.as_ref().is_some_and(|due| self.is_required(question, due));
         self.n_required += usize::from(is_required);
         let verdict = match answer {
-            Ok((state, timeline)) => self.judge_state(question, state, timeline, due.as_ref()),
+            Ok((state, timeline)) => self.evaluate_state(question, state, timeline, due.as_ref()),
             Err(error) if is_required && !self.may_ask_about_keys(question, error) => {
                 Err(format!("refused with \"{error}\" despite {due:?}"))
             }
@@ -383,7 +383,7 @@ impl Oracle {
             && (self.eras.len() > 1 || self.promises.iter().any(has_filled))
     }
 
-    fn judge_state(
+    fn evaluate_state(
         &self,
         question: &Question,
         state: &State,

@@ -102,7 +102,7 @@ impl World {
         }
         if let Some(KvHash { revision, .. }) = start.hash {
             let hash = data.hash_kv(revision).ok();
-            recording.prove_by_hash(hash.map(|hash| KvHash {
+            recording.verify_by_hash(hash.map(|hash| KvHash {
                 revision,
                 compact_revision,
                 hash,

@@ -3,7 +3,7 @@
 use super::cluster::Data;
 use super::oracle::{Goal, Question};
 use super::world::World;
-use crate::catalogue::quarantine::judged;
+use crate::catalogue::quarantine::quarantine_if_damaged;
 use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{AgentError, Result};
 use crate::format::delta::Delta;
@@ -44,7 +44,7 @@ impl World {
             let data = is_intact.then(|| self.snapshots[&base.id].clone());
             data.ok_or_else(|| AgentError::damaged("the snapshot is damaged"))
         });
-        let read = judged(&self.store, catalogue, base, read).await;
+        let read = quarantine_if_damaged(&self.store, catalogue, base, read).await;
         let mut data = read.map_err(|error| blame(&base.snapshot.object, error))?;
         let mut replay = Replay::new(plan, &data).map_err(Failure::Fatal)?;
         for name in &plan.deltas {

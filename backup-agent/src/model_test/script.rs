@@ -70,7 +70,7 @@ pub enum Op {
     Heal,
     Damage {
         pick: usize,
-        how: Harm,
+        how: Corruption,
     },
     Prune,
     Restore {
@@ -79,7 +79,7 @@ pub enum Op {
 }
 
 #[derive(Clone, Copy, Debug)]
-pub enum Harm {
+pub enum Corruption {
     FlipByte,
     Truncate,
     Delete,
@@ -144,7 +144,7 @@ impl Generator {
             let op = self.op();
             let is_restart = matches!(op, Op::Rollback { .. } | Op::Wipe);
             self.ops.push(op);
-            // The hard case: before any agent looks, the cluster has passed its old revision and its old Raft index.
+            // The hard case: before any agent checks, the cluster has passed its old revision and its old Raft index.
             if is_restart && self.rng.random_bool(0.5) {
                 let n = self.rng.random_range(1..12);
                 let writes = self.txns(n);
@@ -203,9 +203,10 @@ impl Generator {
             66..68 if clocks => Op::ClockJump { agent, seconds: [-86_400, -20, 20, 86_400][small] },
             68..70 if outages => Op::Outage { after: small },
             70..76 if outages || partitions => Op::Heal,
-            76..79 if damage => {
-                Op::Damage { pick, how: [Harm::FlipByte, Harm::Truncate, Harm::Delete][small % 3] }
-            }
+            76..79 if damage => Op::Damage {
+                pick,
+                how: [Corruption::FlipByte, Corruption::Truncate, Corruption::Delete][small % 3],
+            },
             79..85 if pruning => Op::Prune,
             85 if pruning && flag => Op::Trickle(self.txns(N_TRICKLED)),
             86 if flag => Op::Write(vec![(0..N_FILLED).map(|key| (100 + key, None)).collect()]),

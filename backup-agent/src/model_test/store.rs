@@ -8,7 +8,7 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
 
-use super::script::Harm;
+use super::script::Corruption;
 use crate::error::{AgentError, Result};
 use crate::store::{ObjectFacts, SnapshotStore, StoredObject};
 
@@ -29,16 +29,16 @@ impl MemoryStore {
     }
 
     /// Returns the name of the damaged object. Pins are spared, because deleting one is how an operator unpins.
-    pub fn damage(&self, pick: usize, how: Harm) -> Option<String> {
+    pub fn damage(&self, pick: usize, how: Corruption) -> Option<String> {
         let Contents { objects, now, .. } = &mut *self.contents();
         let names: Vec<_> = objects.keys().filter(|name| !name.ends_with(".pin")).collect();
         let name = names[pick.checked_rem(names.len())?].clone();
         let mut bytes = objects.remove(&name)?.0.to_vec();
         let middle = bytes.len() / 2;
         match how {
-            Harm::FlipByte => *bytes.get_mut(middle)? ^= 1,
-            Harm::Truncate => bytes.truncate(middle),
-            Harm::Delete => return Some(name),
+            Corruption::FlipByte => *bytes.get_mut(middle)? ^= 1,
+            Corruption::Truncate => bytes.truncate(middle),
+            Corruption::Delete => return Some(name),
         }
         objects.insert(name.clone(), (bytes.into(), *now));
         Some(name)

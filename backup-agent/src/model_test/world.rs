@@ -129,12 +129,12 @@ impl World {
                     self.prune(planned).await?;
                 }
             }
-            Op::Restore { seed } => self.ask(seed).await?,
+            Op::Restore { seed } => self.check_restores(seed).await?,
         }
         Ok(())
     }
 
-    /// Every reading takes a moment, so that no two events have the same time.
+    /// Every read advances the clock, so that no two events have the same time.
     pub fn clock(&mut self, agent: usize) -> Timestamp {
         self.now += SignedDuration::from_micros(2_300);
         self.now + self.clock_errors[agent]
@@ -285,13 +285,13 @@ impl World {
         self.oracle.pruned(&kept, self.policy.keep_last, cutoff)
     }
 
-    async fn ask(&mut self, seed: u64) -> Verdict {
+    async fn check_restores(&mut self, seed: u64) -> Verdict {
         let outage = self.store.contents().outage_after.take();
         let catalogue = self.catalogue(0).await.map_err(|error| error.to_string())?;
         for question in self.oracle.questions(seed, QUESTIONS_PER_RESTORE, catalogue.read_at()) {
             let restored = self.restore(&catalogue, &question).await;
             let answer = restored.map(|(data, timeline)| (data.state, timeline));
-            self.oracle.judge(&question, &answer.map_err(|error| error.to_string()))?;
+            self.oracle.evaluate(&question, &answer.map_err(|error| error.to_string()))?;
         }
         self.store.contents().outage_after = outage;
         Ok(())

@@ -1,4 +1,4 @@
-//! What a notification says. The webhook and the commands get the same fields.
+//! The content of a notification. The webhook and the commands get the same fields.
 
 use serde::Serialize;
 

@@ -27,8 +27,8 @@ impl Notifier {
     /// Posts the event and runs its command.
     pub async fn send(&self, event: Event) -> Result<(), String> {
         let event = self.track_failure(event);
-        let (posted, ran) = tokio::join!(self.post(&event), self.run_hook(&event));
-        posted.and(ran)
+        let (posted, hook_result) = tokio::join!(self.post(&event), self.run_hook(&event));
+        posted.and(hook_result)
     }
 
     /// Turns the first success after a failure into a recovery.
@@ -62,8 +62,8 @@ impl Notifier {
             false => ("--on-failure", &self.on_failure),
         };
         let Some(command) = command else { return Ok(()) };
-        let ran = hook::run(command, &self.facts(event), HOOK_TIMEOUT).await;
-        ran.map_err(|error| logged(format!("the {flag} command failed: {error}")))
+        let hook_result = hook::run(command, &self.facts(event), HOOK_TIMEOUT).await;
+        hook_result.map_err(|error| logged(format!("the {flag} command failed: {error}")))
     }
 
     fn facts(&self, event: &Event) -> Map<String, Value> {
@@ -104,7 +104,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn text_stays_text_for_slack_and_for_the_shell() {
+    async fn text_is_escaped_for_slack_and_for_the_shell() {
         let directory = tempfile::tempdir().expect("a temporary directory");
         let output = directory.path().join("output");
         let notifier = Notifier {

@@ -32,20 +32,20 @@ impl Webhook {
     /// Checks the URL without calling it. `purpose` names it in errors.
     pub fn new(purpose: &str, url: &str) -> Result<Self> {
         let url = quorate_input::tidy(url).value.to_owned();
-        let wrong = |what: &str| {
+        let invalid = |what: &str| {
             AgentError::configuration(
                 format!("the {purpose} URL {what}"),
                 "Use the complete URL, for example https://host/path.",
             )
         };
-        let parsed: Uri = url.parse().map_err(|_| wrong("is not a valid URL"))?;
+        let parsed: Uri = url.parse().map_err(|_| invalid("is not a valid URL"))?;
         if !matches!(parsed.scheme_str(), Some("http" | "https")) {
-            return Err(wrong("begins with neither https:// nor http://"));
+            return Err(invalid("begins with neither https:// nor http://"));
         }
         if parsed.authority().is_some_and(|authority| authority.as_str().contains('@')) {
-            return Err(wrong("contains credentials, which are not supported"));
+            return Err(invalid("contains credentials, which are not supported"));
         }
-        let host = parsed.host().ok_or_else(|| wrong("has no host"))?.to_owned();
+        let host = parsed.host().ok_or_else(|| invalid("has no host"))?.to_owned();
         Ok(Self { url, host, connector: connector(None)? })
     }
 

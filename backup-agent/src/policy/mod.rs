@@ -5,5 +5,7 @@ mod retention;
 mod schedule;
 
 pub use duration::parse_duration;
-pub use retention::{Decision, KeptBackup, Reason, RetentionPolicy, counted_from, plan_retention};
+pub use retention::{
+    Decision, KeptBackup, Reason, RetentionPolicy, plan_retention, retention_reference,
+};
 pub use schedule::{Due, Jitter, Schedule, next_due};

@@ -2,7 +2,7 @@
 //!
 //! Rules, in order of precedence:
 //! 1. Clusters are evaluated separately, so that one cluster's backups cannot push out another's.
-//! 2. Only valid (`is_counted`) backups fill a rule's slots. The newest valid backup is never deleted.
+//! 2. Only valid (`is_valid_backup`) backups fill a rule's slots. The newest valid backup is never deleted.
 //! 3. A backup dated in the future is kept and fills no slot: a wrong clock must not delete good backups.
 //! 4. A disputed backup is evidence: it is kept until [`RetentionPolicy::keep_disputed_days`] have passed.
 //! 5. Every decision carries its reasons, so that a dry run explains itself.
@@ -16,7 +16,7 @@ use serde::Serialize;
 
 use crate::error::{AgentError, Result};
 
-/// How many backups to keep, by rule. A backup stays when at least one rule wants it.
+/// How many backups to keep, by rule. A backup is kept if at least one rule selects it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct RetentionPolicy {
     /// The newest n.
@@ -56,7 +56,7 @@ pub struct KeptBackup {
     pub series: String,
     pub taken_at: Timestamp,
     /// False if other members contradicted the backup.
-    pub is_counted: bool,
+    pub is_valid_backup: bool,
     /// True for the cluster's valid backup with the highest revision, whatever its date.
     pub is_newest: bool,
 }
@@ -164,9 +164,10 @@ fn decide_cluster(
     now: Timestamp,
     decisions: &mut Vec<Decision>,
 ) {
-    let counted = backups.iter().filter(|backup| backup.is_counted).map(|backup| backup.taken_at);
+    let valid =
+        backups.iter().filter(|backup| backup.is_valid_backup).map(|backup| backup.taken_at);
     let within = policy.keep_within.map(|within| {
-        let from = counted_from(counted, now, within);
+        let from = retention_reference(valid, now, within);
         from.checked_sub(within).unwrap_or(Timestamp::MIN)
     });
     let mut slots = Slots::new(policy, within);
@@ -175,7 +176,7 @@ fn decide_cluster(
         let mut reasons = Vec::new();
         if backup.taken_at > now {
             reasons.push(Reason::Future);
-        } else if backup.is_counted {
+        } else if backup.is_valid_backup {
             slots.claim(backup.taken_at, &mut reasons);
             if (is_newest || backup.is_newest) && reasons.is_empty() {
                 reasons.push(Reason::Newest);
@@ -209,7 +210,7 @@ const BEHIND_GAP: usize = 3;
 
 /// The reference time for ages, given backup times, newest first. Normally it is now. After a gap longer than the age limit it is the
 /// time before the gap, so that a clock jump cannot delete recent backups.
-pub fn counted_from(
+pub fn retention_reference(
     taken: impl IntoIterator<Item = Timestamp>,
     now: Timestamp,
     age: SignedDuration,

@@ -9,10 +9,10 @@ fn at(text: &str) -> Timestamp {
     text.parse().expect("a timestamp")
 }
 
-fn backup(cluster_id: &str, taken_at: Timestamp, is_counted: bool) -> KeptBackup {
+fn backup(cluster_id: &str, taken_at: Timestamp, is_valid_backup: bool) -> KeptBackup {
     let id = format!("{cluster_id}-{taken_at}");
     let (cluster_id, series) = (cluster_id.to_owned(), cluster_id.to_owned());
-    KeptBackup { id, cluster_id, series, taken_at, is_counted, is_newest: false }
+    KeptBackup { id, cluster_id, series, taken_at, is_valid_backup, is_newest: false }
 }
 
 fn hourly_history(n: i64, newest: Timestamp) -> Vec<KeptBackup> {
@@ -39,7 +39,7 @@ fn keeps_the_newest_of_each_period() {
 }
 
 #[test]
-fn an_empty_policy_is_refused() {
+fn an_empty_policy_is_rejected() {
     let error = plan_retention(&RetentionPolicy::default(), &[], at("2026-11-21T12:00:00Z"))
         .expect_err("refused");
     assert_eq!(error.exit_code(), 7);
@@ -90,9 +90,9 @@ fn any_history() -> impl Strategy<Value = Vec<KeptBackup>> {
         let base = at("2026-10-30T00:00:00Z");
         rows.into_iter()
             .enumerate()
-            .map(|(i, (cluster, seconds, counted))| {
+            .map(|(i, (cluster, seconds, valid))| {
                 let taken_at = base + SignedDuration::from_secs(seconds);
-                let mut row = backup(&format!("c{cluster}"), taken_at, counted);
+                let mut row = backup(&format!("c{cluster}"), taken_at, valid);
                 row.id.push_str(&format!("-{i}"));
                 row
             })
@@ -128,10 +128,10 @@ proptest! {
         prop_assert!(plan.iter().all(|d| !d.reasons.is_empty()));
 
         for cluster in ["c0", "c1", "c2"] {
-            let counted: Vec<_> = history.iter()
-                .filter(|b| b.cluster_id == cluster && b.is_counted && b.taken_at <= now).collect();
+            let valid: Vec<_> = history.iter()
+                .filter(|b| b.cluster_id == cluster && b.is_valid_backup && b.taken_at <= now).collect();
             let kept = |b: &KeptBackup| plan.iter().any(|d| d.id == b.id && d.keep);
-            if let Some(newest) = counted.iter().max_by_key(|b| (b.taken_at, b.id.clone())) {
+            if let Some(newest) = valid.iter().max_by_key(|b| (b.taken_at, b.id.clone())) {
                 prop_assert!(kept(newest));
             }
         }

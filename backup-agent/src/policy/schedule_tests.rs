@@ -59,7 +59,7 @@ fn a_skipped_midnight_still_runs_that_day() {
     );
 }
 
-/// 02:30 comes twice on the last Sunday of October in Berlin: the first counts, the second does not.
+/// 02:30 comes twice on the last Sunday of October in Berlin: the schedule runs only the first time.
 #[test]
 fn a_repeated_time_runs_once() {
     assert_eq!(

@@ -17,15 +17,18 @@ pub async fn execute(workspace: &Workspace, journal: &mut Journal) -> Result<Vec
         let planned = step.describe(&workspace.request);
         if journal.progress(&planned.id) == Some(Progress::Checked) {
             step.still_holds(workspace).await?;
-            (workspace.say)(&format!("[{number}/{n_steps}] {}: already done", planned.title));
+            (workspace.print_line)(&format!(
+                "[{number}/{n_steps}] {}: already done",
+                planned.title
+            ));
             continue;
         }
-        (workspace.say)(&format!("[{number}/{n_steps}] {}", planned.title));
+        (workspace.print_line)(&format!("[{number}/{n_steps}] {}", planned.title));
         journal.note(&planned.id, Progress::Begun, "")?;
         match run(step.as_ref(), workspace).await {
             Ok(found) => {
                 journal.note(&planned.id, Progress::Checked, &found)?;
-                (workspace.say)(&format!("      checked: {found}"));
+                (workspace.print_line)(&format!("      checked: {found}"));
                 evidence.push(format!("{}: {found}", planned.id));
             }
             Err(error) => {
@@ -38,7 +41,7 @@ pub async fn execute(workspace: &Workspace, journal: &mut Journal) -> Result<Vec
 }
 
 async fn run(step: &dyn Step, workspace: &Workspace) -> Result<String> {
-    step.act(workspace).await?;
+    step.apply(workspace).await?;
     step.check(workspace).await
 }
 
@@ -64,21 +67,21 @@ pub async fn undo(workspace: &Workspace, journal: &mut Journal) -> Result<()> {
     }
     // Include the store's steps: the recovery may have had a store even if this run has none.
     let steps = build(&workspace.request, true);
-    let was_told = ["keep", "backup"].iter().any(|id| journal.progress(id).is_some());
+    let store_was_updated = ["keep", "backup"].iter().any(|id| journal.progress(id).is_some());
     for step in steps.iter().rev() {
         let planned = step.describe(&workspace.request);
         let progress = journal.progress(&planned.id);
         // Record the rollback in a store that an earlier --undo did not have.
-        let is_to_be_told = planned.id == "restore" && workspace.store.is_some();
-        if progress.is_none() || (progress == Some(Progress::Undone) && !is_to_be_told) {
+        let must_update_store = planned.id == "restore" && workspace.store.is_some();
+        if progress.is_none() || (progress == Some(Progress::Undone) && !must_update_store) {
             continue;
         }
         let done = step.undo(workspace).await?;
         journal.note(&planned.id, Progress::Undone, &done)?;
-        (workspace.say)(&format!("undone {}: {done}", planned.id));
+        (workspace.print_line)(&format!("undone {}: {done}", planned.id));
     }
-    if was_told && workspace.store.is_none() {
-        (workspace.say)(
+    if store_was_updated && workspace.store.is_none() {
+        (workspace.print_line)(
             "The store still lists the rolled-back cluster as current, which affects `latest` and `check`. Run this command again with --store.",
         );
     }

@@ -21,7 +21,7 @@ use crate::snapshot::{file_error, member_facts, stored_alarms};
 /// Tail entries that are described one by one; further ones are only counted.
 const TAIL_SHOWN_MAX: usize = 20;
 /// How long to wait for a stopping server to release its directory.
-pub const STOP_PATIENCE: Duration = Duration::from_secs(2);
+pub const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longest key shown.
 const KEY_SHOWN_MAX: usize = 60;
 
@@ -188,7 +188,7 @@ impl SurvivorFacts {
 /// # Errors
 /// A server has it open, the database or WAL is damaged, or there is a gap between them.
 pub async fn read_survivor(path: &Path, wal_dir: Option<&Path>) -> Result<SurvivorFacts> {
-    let member = StoppedMember::new(path, wal_dir, Some(STOP_PATIENCE));
+    let member = StoppedMember::new(path, wal_dir, Some(STOP_TIMEOUT));
     let root = path.to_owned();
     let read = tokio::task::spawn_blocking(move || {
         member.outline().and_then(|open| facts(&open).map_err(StoppedError::Files))

@@ -41,7 +41,7 @@ pub struct StepRecord {
     pub id: String,
     pub progress: Progress,
     /// When the last attempt started.
-    pub begun_at: Timestamp,
+    pub started_at: Timestamp,
     /// When the last event was recorded.
     pub ended_at: Timestamp,
     pub n_tries: u32,
@@ -54,7 +54,7 @@ pub struct Journal {
     path: PathBuf,
     file: File,
     request: RecoverRequest,
-    begun_at: Timestamp,
+    started_at: Timestamp,
     /// The steps, in the order of their first events.
     steps: Vec<StepRecord>,
 }
@@ -90,15 +90,15 @@ impl Journal {
         let file = options.append(true).create_new(true).owner_only().open(path);
         let file = file.map_err(AgentError::io("create", path))?;
         sync_parent(path)?;
-        let begun_at = Timestamp::now();
+        let started_at = Timestamp::now();
         let (path, request) = (path.to_owned(), request.clone());
-        let mut journal = Self { path, file, request, begun_at, steps: Vec::new() };
+        let mut journal = Self { path, file, request, started_at, steps: Vec::new() };
         journal.lock()?;
         journal.append_header()?;
         Ok(journal)
     }
 
-    /// Whether a request may continue this recovery. How it is done may differ from run to run: the hook, the timeouts, the fencing.
+    /// Whether a request may continue this recovery. The hook, the timeouts and the fencing may differ between runs.
     fn allows(&self, new: &RecoverRequest) -> bool {
         let old = &self.request;
         let is_same_target = old.data_dir == new.data_dir && old.bump_revision == new.bump_revision;
@@ -154,7 +154,7 @@ impl Journal {
 
     /// When the journal is read, the last header wins.
     fn append_header(&mut self) -> Result<()> {
-        let (at, request) = (self.begun_at, Box::new(self.request.clone()));
+        let (at, request) = (self.started_at, Box::new(self.request.clone()));
         self.append(&Line::Header { format_version: FORMAT_VERSION, at, request })
     }
 
@@ -199,7 +199,7 @@ impl Journal {
             return Err(damaged("has no header".into()));
         }
         let path = path.to_owned();
-        Ok(request.map(|(request, begun_at)| Self { path, file, request, begun_at, steps }))
+        Ok(request.map(|(request, started_at)| Self { path, file, request, started_at, steps }))
     }
 
     pub fn request(&self) -> &RecoverRequest {
@@ -226,8 +226,8 @@ impl Journal {
         self.steps.iter().find(|record| record.id == step)
     }
 
-    pub fn begun_at(&self) -> Timestamp {
-        self.begun_at
+    pub fn started_at(&self) -> Timestamp {
+        self.started_at
     }
 
     /// Appends an event and syncs it.
@@ -258,12 +258,19 @@ fn note(steps: &mut Vec<StepRecord>, id: &str, progress: Progress, at: Timestamp
         Some(known) => &mut steps[known],
         None => {
             let (id, detail) = (id.to_owned(), String::new());
-            steps.push(StepRecord { id, progress, begun_at: at, ended_at: at, n_tries: 0, detail });
+            steps.push(StepRecord {
+                id,
+                progress,
+                started_at: at,
+                ended_at: at,
+                n_tries: 0,
+                detail,
+            });
             steps.last_mut().expect("just pushed")
         }
     };
     if progress == Progress::Begun {
-        record.begun_at = at;
+        record.started_at = at;
         record.n_tries += 1;
     }
     (record.progress, record.ended_at) = (progress, at);

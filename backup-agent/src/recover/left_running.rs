@@ -15,12 +15,12 @@ use crate::restore::loopback_server::log_tail;
 /// The processes that start hooks left running.
 #[derive(Debug, Default)]
 pub struct LeftRunning {
-    alive: Vec<Left>,
-    failed: Vec<(Left, String)>,
+    alive: Vec<HookProcess>,
+    failed: Vec<(HookProcess, String)>,
 }
 
 #[derive(Clone, Debug)]
-struct Left {
+struct HookProcess {
     member: String,
     pid: Pid,
     log: Option<PathBuf>,
@@ -36,19 +36,19 @@ impl LeftRunning {
     }
 
     /// Finds the processes that this member's hook left running.
-    pub fn look(&mut self, member: &str) {
+    pub fn scan_children(&mut self, member: &str) {
         for pid in children() {
             let log = log_of(pid);
             match self.alive.iter_mut().find(|left| left.pid == pid) {
                 Some(left) => left.log = log.or(left.log.take()),
-                None => self.alive.push(Left { member: member.to_owned(), pid, log }),
+                None => self.alive.push(HookProcess { member: member.to_owned(), pid, log }),
             }
         }
     }
 
     /// Fails if all processes started for this member have exited with an error.
     pub fn check(&mut self, member: &str) -> Result<()> {
-        self.look(member);
+        self.scan_children(member);
         let failed = &mut self.failed;
         self.alive.retain(|left| match waitpid(Some(left.pid), WaitOptions::NOHANG) {
             Ok(Some((_, status))) => {

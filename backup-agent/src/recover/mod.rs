@@ -24,7 +24,7 @@ mod workspace;
 pub use compare::{Comparison, Unreadable, age};
 pub use execute::{execute, undo};
 pub use inventory::{
-    BackupFacts, Inventory, RecordedFacts, STOP_PATIENCE, ServerKind, SurvivorFacts, TailEntry,
+    BackupFacts, Inventory, RecordedFacts, STOP_TIMEOUT, ServerKind, SurvivorFacts, TailEntry,
     read_survivor, survivor_error,
 };
 pub use journal::{Journal, Progress, StepRecord};
@@ -34,4 +34,4 @@ pub use request::{MemberTarget, RecoverRequest, SourceRequest, Tail};
 pub use sources::{Origin, Source, Trust, in_store, recorded_at};
 pub use steps::check_dropped;
 pub use urls::moved_client_url;
-pub use workspace::{Access, JOURNAL, Seen, Workspace};
+pub use workspace::{Access, JOURNAL, StepCache, Workspace};

@@ -14,7 +14,7 @@ pub struct PlannedStep {
     pub id: String,
     /// What the step does.
     pub title: String,
-    /// What is checked after it.
+    /// The check that follows the step.
     pub check: String,
     /// The equivalent manual commands.
     pub equivalent: Vec<String>,

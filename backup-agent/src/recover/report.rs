@@ -14,7 +14,7 @@ use super::steps::build;
 use super::workspace::Workspace;
 use crate::error::Result;
 use crate::snapshot::file_error;
-use crate::system::durable::write_whole;
+use crate::system::durable::write_atomic;
 
 /// The report's file name in the work directory.
 const FILE: &str = "report.txt";
@@ -56,7 +56,7 @@ impl RecoveryReport {
         let request = &workspace.request;
         let until = |id: &str| {
             let done = journal.record(id).filter(|step| step.progress == Progress::Checked)?;
-            Some(done.ended_at.duration_since(journal.begun_at()).as_secs_f64())
+            Some(done.ended_at.duration_since(journal.started_at()).as_secs_f64())
         };
         let steps = build(request, workspace.store.is_some());
         let steps = steps.iter().filter_map(|step| {
@@ -77,14 +77,14 @@ impl RecoveryReport {
     /// Writes the report next to the journal.
     pub fn write(&self, workspace: &Workspace) -> Result<PathBuf> {
         let path = workspace.directory.join(FILE);
-        write_whole(&path, self.to_string().as_bytes())?;
+        write_atomic(&path, self.to_string().as_bytes())?;
         Ok(path)
     }
 }
 
 impl StepReport {
     fn of(title: String, record: &StepRecord) -> Self {
-        let seconds = record.ended_at.duration_since(record.begun_at).as_secs_f64();
+        let seconds = record.ended_at.duration_since(record.started_at).as_secs_f64();
         Self { title, seconds, n_tries: record.n_tries, found: record.detail.clone() }
     }
 }

@@ -42,16 +42,16 @@ pub struct Workspace {
     pub keys: Keys,
     pub access: Access,
     /// Prints a progress message.
-    pub say: fn(&str),
-    /// Members that start hooks have started on this machine.
+    pub print_line: fn(&str),
+    /// Members that start hooks have started on this host.
     pub left_running: Mutex<LeftRunning>,
     /// What was read whole in this run.
-    pub seen: Seen,
+    pub cache: StepCache,
 }
 
 /// Cached results, so that large files are read only once during an outage.
 #[derive(Debug, Default)]
-pub struct Seen {
+pub struct StepCache {
     pub snapshot: OnceCell<SnapshotContent>,
     /// The backup that the snapshot was stored as.
     pub kept: OnceCell<BackupId>,
@@ -81,7 +81,7 @@ impl Workspace {
             let path = self.snapshot();
             inspect(&path).await
         };
-        self.seen.snapshot.get_or_try_init(read).await
+        self.cache.snapshot.get_or_try_init(read).await
     }
 
     pub fn journal(&self) -> PathBuf {
@@ -90,7 +90,7 @@ impl Workspace {
 
     /// Starts a wait that is limited to `wait_seconds`.
     pub fn waiting(&self, what: String) -> Waiting {
-        Waiting::new(what, Duration::from_secs(self.request.wait_seconds), self.say)
+        Waiting::new(what, Duration::from_secs(self.request.wait_seconds), self.print_line)
     }
 
     pub fn left_running(&self) -> MutexGuard<'_, LeftRunning> {

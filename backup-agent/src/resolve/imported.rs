@@ -7,7 +7,7 @@ use crate::format::manifest::Manifest;
 
 /// The newest import, if members, dates and revisions all agree on it.
 pub(super) fn newest(catalogue: &Catalogue) -> Result<&Manifest, Refusal> {
-    let all: Vec<_> = catalogue.counted(Some(IMPORTED)).collect();
+    let all: Vec<_> = catalogue.valid_backups(Some(IMPORTED)).collect();
     let Some(newest) = all.iter().copied().max_by_key(|backup| backup.started_at) else {
         return Err(Refusal::NoUsableBackup { timeline: IMPORTED.to_owned(), elsewhere: None });
     };

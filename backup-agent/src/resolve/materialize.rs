@@ -8,7 +8,7 @@ use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
 use super::rows::{Rows, apply};
-use crate::catalogue::quarantine::{judged, quarantine_delta};
+use crate::catalogue::quarantine::{quarantine_delta, quarantine_if_damaged};
 use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{AgentError, Result};
 use crate::format::delta::{Delta, DeltaName};
@@ -58,15 +58,15 @@ impl From<AgentError> for Failure {
 pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result<Materialized> {
     let mut catalogue = catalogue.clone();
     let mut skipped: Vec<(String, AgentError)> = Vec::new();
-    let room = request.directory.join("restore");
+    let scratch_dir = request.directory.join("restore");
     loop {
         let plan = match resolve(&catalogue, request.scope, request.target) {
             Ok(plan) => plan,
             Err(refusal) if skipped.is_empty() => return Err(refusal.into()),
             Err(_) => return Err(skipped.swap_remove(0).1),
         };
-        create_private_dir(&room)?;
-        match execute(request, &catalogue, &plan, &room).await {
+        create_private_dir(&scratch_dir)?;
+        match execute(request, &catalogue, &plan, &scratch_dir).await {
             Ok(mut state) => {
                 let skipped =
                     skipped.iter().map(|(object, error)| format!("skipped {object}: {error}"));
@@ -76,7 +76,8 @@ pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result
             Err(Failure::Fatal(error)) => return Err(error),
             Err(Failure::Unusable { object, error }) => {
                 tracing::warn!(%object, %error, "object is not usable, planning without it");
-                std::fs::remove_dir_all(&room).map_err(AgentError::io("remove", &room))?;
+                std::fs::remove_dir_all(&scratch_dir)
+                    .map_err(AgentError::io("remove", &scratch_dir))?;
                 // A running agent joins small deltas, so a missing object may have a successor.
                 if matches!(request.store.stat(&object).await, Ok(None)) {
                     catalogue = Catalogue::read(request.store).await?;
@@ -92,19 +93,19 @@ async fn execute(
     request: &Request<'_>,
     catalogue: &Catalogue,
     plan: &Plan,
-    room: &Path,
+    scratch_dir: &Path,
 ) -> Result<Materialized, Failure> {
-    let (base, mut file) = (&plan.base, room.join("base.db"));
+    let (base, mut file) = (&plan.base, scratch_dir.join("base.db"));
     let read = async {
         fetch(request.store, &base.snapshot, &file, request.keys).await?;
         verify_against(&file, &base.snapshot).await
     };
-    let read = judged(request.store, catalogue, base, read.await).await;
-    let mut content = read.map_err(|error| blame(&base.snapshot.object, error, room))?;
+    let read = quarantine_if_damaged(request.store, catalogue, base, read.await).await;
+    let mut content = read.map_err(|error| blame(&base.snapshot.object, error, scratch_dir))?;
     let mut replay = Replay::new(plan, &SnapshotHistory::open(&file, &content)?)?;
     let mut rows = Rows::default();
     for name in &plan.deltas {
-        let unusable = |error| blame(&name.object, error, room);
+        let unusable = |error| blame(&name.object, error, scratch_dir);
         let parts = read_parts(request.store, name).await;
         if matches!(parts, Err(AgentError::Integrity { .. })) {
             quarantine_delta(request.store, name).await;
@@ -133,8 +134,8 @@ async fn execute(
 }
 
 /// Only a lasting fault of one object justifies another plan. An outage must not silently lead to older data.
-fn blame(object: &str, error: AgentError, room: &Path) -> Failure {
-    let is_local = matches!(&error, AgentError::Io { path, .. } if path.starts_with(room));
+fn blame(object: &str, error: AgentError, scratch_dir: &Path) -> Failure {
+    let is_local = matches!(&error, AgentError::Io { path, .. } if path.starts_with(scratch_dir));
     match error.is_unreadable_object() && !is_local {
         true => Failure::Unusable { object: object.to_owned(), error },
         false => Failure::Fatal(error),

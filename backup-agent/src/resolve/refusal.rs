@@ -9,7 +9,7 @@ use crate::error::AgentError;
 use crate::format::backup_id::BackupId;
 use crate::format::timeline_name::selector;
 
-/// `elsewhere` names another timeline that has what was asked for. The resolver never switches to it on its own.
+/// `elsewhere` names another timeline that contains the target. The resolver never switches to it automatically.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Refusal {
     EmptyStore,

@@ -8,7 +8,7 @@ use super::imported;
 use super::refusal::Refusal;
 use super::windows::windows;
 use crate::catalogue::succession::live_clusters;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::format::backup_id::BackupId;
 use crate::format::delta::DeltaName;
 use crate::format::import_facts::is_imported;
@@ -31,11 +31,11 @@ pub enum Target {
     Time(Timestamp),
 }
 
-impl From<Wanted> for Target {
-    fn from(wanted: Wanted) -> Self {
-        match wanted {
-            Wanted::Latest => Self::Latest,
-            Wanted::Id(id) => Self::Backup(id),
+impl From<BackupSelector> for Target {
+    fn from(requested: BackupSelector) -> Self {
+        match requested {
+            BackupSelector::Latest => Self::Latest,
+            BackupSelector::Id(id) => Self::Backup(id),
         }
     }
 }
@@ -51,7 +51,7 @@ pub struct Plan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Stop {
     Revision(i64),
-    /// Before the first change that is dated later. Only the content of a delta tells where that is.
+    /// Stop before the first change with a later time. Finding that change requires reading the delta.
     Time(Timestamp),
 }
 
@@ -80,7 +80,7 @@ pub fn resolve(
         Target::Backup(id) => Ok(Plan::of_backup(by_id(catalogue, scope, id)?)),
         Target::RevisionFrom(id, revision) => {
             let base = by_id(catalogue, scope, id)?;
-            let plan = Some(base).filter(|base| base.is_counted());
+            let plan = Some(base).filter(|base| base.is_valid_backup());
             let plan = plan.and_then(|base| to_revision(catalogue, base, *revision));
             plan.ok_or(Refusal::NotReachedFrom { id: id.clone(), revision: *revision })
         }
@@ -107,9 +107,9 @@ pub fn resolve(
 pub fn find_backup(
     catalogue: &Catalogue,
     scope: Option<&str>,
-    wanted: &Wanted,
+    requested: &BackupSelector,
 ) -> Result<Manifest, Refusal> {
-    Ok(resolve(catalogue, scope, &wanted.clone().into())?.base)
+    Ok(resolve(catalogue, scope, &requested.clone().into())?.base)
 }
 
 /// The timeline that a scope names, else the current timeline of the only live cluster.
@@ -175,7 +175,8 @@ fn newest<'a>(catalogue: &'a Catalogue, scope: Option<&str>) -> Result<&'a Manif
 }
 
 fn at_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Plan> {
-    let bases = catalogue.counted(Some(timeline)).filter(|it| it.snapshot.revision <= revision);
+    let bases =
+        catalogue.valid_backups(Some(timeline)).filter(|it| it.snapshot.revision <= revision);
     to_revision(catalogue, catalogue.newest_among(bases)?, revision)
 }
 
@@ -211,20 +212,21 @@ fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Resul
     let has_begun = |timeline: &&&str| catalogue.began_at(timeline).is_some_and(|at| at <= time);
     let timeline = candidates.iter().rfind(has_begun).or(candidates.first()).unwrap_or(&current);
     let base_in = |timeline: &str| {
-        let backups = catalogue.counted(Some(timeline));
+        let backups = catalogue.valid_backups(Some(timeline));
         catalogue.newest_among(backups.filter(|backup| backup.captured_at() <= time))
     };
     let Some(base) = base_in(timeline) else {
         return Err(Refusal::NoStateAtTime {
             timeline: (*timeline).to_owned(),
             time,
-            oldest: catalogue.counted(Some(timeline)).map(Manifest::captured_at).min(),
+            oldest: catalogue.valid_backups(Some(timeline)).map(Manifest::captured_at).min(),
             elsewhere: other_timeline(catalogue, timeline, |other| base_in(other).is_some()),
         });
     };
     // An older state that was still current after `time` contradicts the base's date. One of the two clocks was wrong.
     let position = |backup: &Manifest| (number(&backup.cluster_id), backup.snapshot.revision);
-    let mut backups = candidates.iter().flat_map(|timeline| catalogue.counted(Some(timeline)));
+    let mut backups =
+        candidates.iter().flat_map(|timeline| catalogue.valid_backups(Some(timeline)));
     let is_base_suspect = backups.any(|older| {
         position(older) < position(base)
             && older.has_quorum()
@@ -259,7 +261,7 @@ fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp)
     chain
 }
 
-/// Another timeline of the same cluster, or of the one that it came from, that has what was asked for.
+/// Another timeline that contains the target, in the same cluster or its predecessor.
 fn other_timeline(
     catalogue: &Catalogue,
     timeline: &str,

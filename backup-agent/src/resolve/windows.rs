@@ -21,7 +21,7 @@ pub struct Window {
 
 /// A timeline's windows, oldest first.
 pub fn windows(catalogue: &Catalogue, timeline: &str) -> Vec<Window> {
-    let mut backups: Vec<_> = catalogue.counted(Some(timeline)).collect();
+    let mut backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
     backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
     let mut deltas = catalogue.deltas_of(timeline).peekable();
     let mut all: Vec<Window> = Vec::new();

@@ -73,7 +73,7 @@ pub async fn restore(
     content: &SnapshotContent,
     target: &Target,
 ) -> Result<RestoredMember> {
-    check_room(snapshot, &target.data_dir)?;
+    check_free_space(snapshot, &target.data_dir)?;
     let data_dir = DataDir::new(&target.data_dir, target.wal_dir.as_deref());
     let staging = Staging::begin(&data_dir)?;
     let data_dir = staging.as_ref().map_or(data_dir, |staging| staging.data_dir.clone());
@@ -141,7 +141,7 @@ fn compare(
     Ok(())
 }
 
-fn check_room(snapshot: &Path, data_dir: &Path) -> Result<()> {
+fn check_free_space(snapshot: &Path, data_dir: &Path) -> Result<()> {
     /// The first WAL segment is preallocated (64 MB), and etcd creates a second one at startup.
     const LOG_BYTES: u64 = 128_000_000;
     let size = std::fs::metadata(snapshot).map_err(AgentError::io("read", snapshot))?.len();

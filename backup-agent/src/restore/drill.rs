@@ -110,13 +110,13 @@ async fn compare(
     manifest: &Manifest,
     started: Instant,
 ) -> Result<DrillReport> {
-    let SnapshotFacts { revision: wanted, hash_kv, compact_revision, .. } = manifest.snapshot;
+    let SnapshotFacts { revision: expected, hash_kv, compact_revision, .. } = manifest.snapshot;
     let status = server.status().await?;
     let seconds = started.elapsed().as_secs_f64();
     let revision = status.header.unwrap_or_default().revision;
-    if revision != wanted {
+    if revision != expected {
         return Err(AgentError::damaged(format!(
-            "the server started at revision {revision}, but the manifest says {wanted}"
+            "the server started at revision {revision}, but the manifest says {expected}"
         )));
     }
     let report = |hash_kv| DrillReport {
@@ -126,7 +126,7 @@ async fn compare(
         hash_kv,
         seconds,
     };
-    let answer = match server.client().await?.maintenance().hash_kv(wanted).await {
+    let answer = match server.client().await?.maintenance().hash_kv(expected).await {
         Ok(answer) => answer,
         Err(error) if is_auth_error(&error) => {
             tracing::warn!("auth is enabled in this backup: pass --user to compare HashKV too");

@@ -10,7 +10,9 @@ use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{number, selector};
-use crate::policy::{Decision, KeptBackup, Reason, RetentionPolicy, counted_from, plan_retention};
+use crate::policy::{
+    Decision, KeptBackup, Reason, RetentionPolicy, plan_retention, retention_reference,
+};
 use crate::resolve::{Target, resolve, windows};
 use crate::store::SnapshotStore;
 
@@ -51,9 +53,10 @@ pub fn plan_prune(
     catalogue: &Catalogue,
     policy: &RetentionPolicy,
     now: Timestamp,
-    is_wanted: impl Fn(&str) -> bool,
+    is_selected: impl Fn(&str) -> bool,
 ) -> Result<PrunePlan> {
-    let timelines: Vec<_> = catalogue.timelines().filter(|timeline| is_wanted(timeline)).collect();
+    let timelines: Vec<_> =
+        catalogue.timelines().filter(|timeline| is_selected(timeline)).collect();
     let history: Vec<_> = timelines.iter().flat_map(|it| history(catalogue, it)).collect();
     let (mut decisions, mut deltas) = (plan_retention(policy, &history, now)?, Vec::new());
     let mut needed = Vec::new();
@@ -77,7 +80,7 @@ pub fn plan_prune(
         }
     }
     let abandoned = catalogue.abandoned(now).map(|object| object.name.clone());
-    let is_ours = |name: &String| is_wanted(name.split('/').next().unwrap_or_default());
+    let is_ours = |name: &String| is_selected(name.split('/').next().unwrap_or_default());
     Ok(PrunePlan {
         decisions,
         abandoned: abandoned.filter(is_ours).collect(),
@@ -100,7 +103,7 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
         cluster_id: timeline.to_owned(),
         series: series.to_owned(),
         taken_at: backup.started_at,
-        is_counted: catalogue.counts(backup),
+        is_valid_backup: catalogue.is_valid(backup),
         is_newest: latest.as_ref().is_some_and(|plan| plan.base.id == backup.id),
     };
     catalogue.of_timeline(Some(timeline)).map(kept).collect()
@@ -109,9 +112,9 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
 /// The oldest time that `--keep-deltas` still covers.
 fn cutoff(catalogue: &Catalogue, timeline: &str, age: SignedDuration, now: Timestamp) -> Timestamp {
     let series = catalogue.series(timeline);
-    let backups = catalogue.backups.iter().rev().filter(|backup| catalogue.counts(backup));
+    let backups = catalogue.backups.iter().rev().filter(|backup| catalogue.is_valid(backup));
     let backups = backups.filter(|backup| catalogue.series(&backup.cluster_id) == series);
-    let from = counted_from(backups.map(|backup| backup.started_at), now, age);
+    let from = retention_reference(backups.map(|backup| backup.started_at), now, age);
     from.checked_sub(age).unwrap_or(Timestamp::MIN)
 }
 
@@ -136,7 +139,7 @@ fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Kept
     let bases = ranges.iter().filter_map(|(from, _)| plan(Target::Revision(*from)));
     let bases = bases.map(|plan| plan.base.id.to_string()).collect();
     ranges.extend(plan(Target::LatestRecorded).map(|it| (it.base.snapshot.revision, i64::MAX)));
-    let backups: Vec<_> = catalogue.counted(Some(timeline)).collect();
+    let backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
     for pinned in backups.iter().filter(|it| catalogue.pins(&it.id).any(|pin| pin == Pin::KeyLoss))
     {
         let from = pinned.snapshot.revision;
@@ -160,7 +163,7 @@ pub async fn prune(
     let error = done.as_ref().err().map(AgentError::to_string);
     let clusters: BTreeSet<_> = plan.decisions.iter().map(|it| it.cluster_id.as_str()).collect();
     for cluster_id in clusters {
-        catalogue.keep_index(store, cluster_id).await;
+        catalogue.refresh_index(store, cluster_id).await;
         let mut notes = catalogue.fresh_notes(store, cluster_id).await;
         let known = notes.pruning_fails.take();
         let since = known.as_ref().map_or_else(Timestamp::now, |failure| failure.since);

@@ -16,15 +16,15 @@ pub async fn fetch(
     target: &Path,
     keys: &Keys,
 ) -> Result<()> {
-    let places = store.healthy_first();
-    let Some((last, others)) = places.split_last() else {
+    let replicas = store.healthy_first();
+    let Some((last, others)) = replicas.split_last() else {
         return fetch_from(store, snapshot, target, keys).await;
     };
-    for place in others {
-        match fetch_from(place.store.as_ref(), snapshot, target, keys).await {
+    for replica in others {
+        match fetch_from(replica.store.as_ref(), snapshot, target, keys).await {
             Ok(()) => return Ok(()),
             Err(error) => {
-                let store = place.store.describe();
+                let store = replica.store.describe();
                 tracing::warn!(%store, %error, "cannot read the backup, trying the next store");
             }
         }

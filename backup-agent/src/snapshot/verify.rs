@@ -1,4 +1,4 @@
-//! Verifies a snapshot file: digest, structure of every page, and what it holds: revision, keys, hashes, versions.
+//! Verifies a snapshot file: its digest, the structure of every page, and its content (revision, keys, hashes, versions).
 //!
 //! The whole file is read twice, row by row; memory grows with the number of live keys (16 bytes and a revision each),
 //! not with their size.
@@ -47,14 +47,14 @@ pub async fn inspect(path: &Path) -> Result<SnapshotContent> {
     inspected.await.map_err(|_| AgentError::Cancelled)?.map_err(file_error)
 }
 
-/// Inspects a file and compares it with what the manifest says it holds.
+/// Inspects a file and compares its content with the manifest.
 pub async fn verify_against(path: &Path, expected: &SnapshotFacts) -> Result<SnapshotContent> {
     let content = inspect(path).await?;
     compare(&content, expected)?;
     Ok(content)
 }
 
-/// Compares what a file holds with what its manifest says.
+/// Compares a file's content with its manifest.
 pub fn compare(content: &SnapshotContent, expected: &SnapshotFacts) -> Result<()> {
     let pairs = [
         ("revision", content.revision, expected.revision),
@@ -62,10 +62,10 @@ pub fn compare(content: &SnapshotContent, expected: &SnapshotFacts) -> Result<()
         ("hash", content.status_hash.into(), expected.status_hash.into()),
         ("HashKV", content.hash_kv.into(), expected.hash_kv.into()),
     ];
-    for (what, found, wanted) in pairs {
-        if found != wanted {
+    for (what, found, in_manifest) in pairs {
+        if found != in_manifest {
             return Err(AgentError::damaged(format!(
-                "the snapshot has {what} {found}, its manifest says {wanted}"
+                "the snapshot has {what} {found}, its manifest says {in_manifest}"
             )));
         }
     }

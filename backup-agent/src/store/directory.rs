@@ -88,7 +88,7 @@ impl DirectoryStore {
     }
 }
 
-/// Copies all of `input` and counts as it goes. Errors name the side that failed.
+/// Copies all of `input` and tracks the progress. Errors name the side that failed.
 fn copy(
     input: (&mut File, &Path),
     output: (&mut impl Write, &Path),

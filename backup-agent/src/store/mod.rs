@@ -21,6 +21,6 @@ pub use s3::S3Store;
 pub use s3_lock::{LockMode, ObjectLock};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{
-    ObjectFacts, Observed, Place, SnapshotStore, StoredObject, check_name, places,
+    ObjectFacts, Observed, Replica, SnapshotStore, StoredObject, check_name, replicas,
 };
 pub use spec::{StoreList, StoreSpec};

@@ -10,15 +10,15 @@ use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
 
-use super::snapshot_store::{ObjectFacts, Place, SnapshotStore, StoredObject};
+use super::snapshot_store::{ObjectFacts, Replica, SnapshotStore, StoredObject};
 use crate::error::{AgentError, Result};
 
 /// A failed store is tried last for this long, because each request to it may take the full timeout.
-const REST_TIME: Duration = Duration::from_secs(60);
+const COOLDOWN: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct MultiStore {
-    places: Vec<Place>,
+    replicas: Vec<Replica>,
     n_needed: usize,
     /// When each store last failed.
     failed_at: Mutex<Vec<Option<Instant>>>,
@@ -26,16 +26,16 @@ pub struct MultiStore {
 
 impl MultiStore {
     /// A backup succeeds once `n_needed` of the stores have it.
-    pub fn new(places: Vec<Place>, n_needed: usize) -> Self {
-        let failed_at = Mutex::new(vec![None; places.len()]);
-        Self { places, n_needed, failed_at }
+    pub fn new(replicas: Vec<Replica>, n_needed: usize) -> Self {
+        let failed_at = Mutex::new(vec![None; replicas.len()]);
+        Self { replicas, n_needed, failed_at }
     }
 
     /// The stores with their indexes, healthy ones first.
-    fn by_health(&self) -> Vec<(usize, &Place)> {
-        let mut places: Vec<_> = self.places.iter().enumerate().collect();
-        places.sort_by_key(|(number, _)| self.is_resting(*number));
-        places
+    fn by_health(&self) -> Vec<(usize, &Replica)> {
+        let mut replicas: Vec<_> = self.replicas.iter().enumerate().collect();
+        replicas.sort_by_key(|(number, _)| self.is_in_cooldown(*number));
+        replicas
     }
 
     fn note_failure(&self, number: usize, error: &AgentError) {
@@ -47,7 +47,7 @@ impl MultiStore {
     }
 
     fn stores(&self) -> impl Iterator<Item = &Arc<dyn SnapshotStore>> {
-        self.places.iter().map(|place| &place.store)
+        self.replicas.iter().map(|replica| &replica.store)
     }
 }
 
@@ -55,8 +55,8 @@ impl MultiStore {
 macro_rules! first {
     ($self:ident, $store:ident => $call:expr) => {{
         let mut last = None;
-        for (number, place) in $self.by_health() {
-            let $store = &place.store;
+        for (number, replica) in $self.by_health() {
+            let $store = &replica.store;
             match $call.await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
@@ -89,17 +89,17 @@ impl SnapshotStore for MultiStore {
         self.stores().map(|store| store.describe()).collect::<Vec<_>>().join(", ")
     }
 
-    fn places(&self) -> &[Place] {
-        &self.places
+    fn replicas(&self) -> &[Replica] {
+        &self.replicas
     }
 
-    fn healthy_first(&self) -> Vec<Place> {
-        self.by_health().into_iter().map(|(_, place)| place.clone()).collect()
+    fn healthy_first(&self) -> Vec<Replica> {
+        self.by_health().into_iter().map(|(_, replica)| replica.clone()).collect()
     }
 
-    fn is_resting(&self, number: usize) -> bool {
+    fn is_in_cooldown(&self, number: usize) -> bool {
         let failed_at = self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
-        failed_at.get(number).is_some_and(|at| at.is_some_and(|at| at.elapsed() < REST_TIME))
+        failed_at.get(number).is_some_and(|at| at.is_some_and(|at| at.elapsed() < COOLDOWN))
     }
 
     fn n_needed(&self) -> usize {
@@ -138,8 +138,8 @@ impl SnapshotStore for MultiStore {
     async fn list(&self) -> Result<Vec<StoredObject>> {
         let (mut all, mut last) = (BTreeMap::new(), None);
         let mut n_answers = 0;
-        for (number, Place { store, .. }) in self.by_health() {
-            if n_answers > 0 && self.is_resting(number) {
+        for (number, Replica { store, .. }) in self.by_health() {
+            if n_answers > 0 && self.is_in_cooldown(number) {
                 continue;
             }
             match store.list().await {

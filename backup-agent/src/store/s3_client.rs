@@ -87,9 +87,9 @@ fn read_keys((id_file, secret_file): &(PathBuf, PathBuf)) -> Result<Credentials>
 /// The error's causes, without the outermost error, which has no detail.
 fn causes(error: &dyn std::error::Error) -> String {
     let causes = std::iter::successors(error.source(), |error| (**error).source());
-    let mut told: Vec<String> = causes.map(ToString::to_string).collect();
-    told.dedup();
-    if told.is_empty() { DisplayErrorContext(error).to_string() } else { told.join(": ") }
+    let mut messages: Vec<String> = causes.map(ToString::to_string).collect();
+    messages.dedup();
+    if messages.is_empty() { DisplayErrorContext(error).to_string() } else { messages.join(": ") }
 }
 
 /// Converts an SDK error, keeping the store's own message.
@@ -97,7 +97,7 @@ pub fn store_error<E>(store: &str, action: &str, error: &SdkError<E>) -> AgentEr
 where
     E: ProvideErrorMetadata + std::error::Error + 'static,
 {
-    let (words, retryable) = match error {
+    let (description, retryable) = match error {
         SdkError::ServiceError(service) => {
             let status = service.raw().status().as_u16();
             let code = service.err().code().unwrap_or("no error code");
@@ -109,5 +109,9 @@ where
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),
         _ => (causes(error), false),
     };
-    AgentError::Store { store: store.to_owned(), what: format!("{action}: {words}"), retryable }
+    AgentError::Store {
+        store: store.to_owned(),
+        what: format!("{action}: {description}"),
+        retryable,
+    }
 }

@@ -21,10 +21,10 @@ const CONCURRENT_LOOKUPS: usize = 16;
 
 /// What the last listing found.
 #[derive(Debug, Default)]
-pub(super) struct HiddenVersions(Mutex<Known>);
+pub(super) struct HiddenVersions(Mutex<VersionCache>);
 
 #[derive(Debug, Default)]
-struct Known {
+struct VersionCache {
     may_have_locks: Option<bool>,
     /// The version to read, by key.
     versions: BTreeMap<String, String>,
@@ -33,7 +33,7 @@ struct Known {
 }
 
 impl HiddenVersions {
-    fn known(&self) -> MutexGuard<'_, Known> {
+    fn known(&self) -> MutexGuard<'_, VersionCache> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -77,7 +77,7 @@ impl S3Store {
             let lookups: Vec<_> = chunk.iter().map(|deleted| self.lock_end(deleted)).collect();
             ends.extend(try_join_all(lookups).await?);
         }
-        let (mut found, mut objects) = (Known::default(), Vec::new());
+        let (mut found, mut objects) = (VersionCache::default(), Vec::new());
         for (Deleted { key, version, object }, end) in deleted.into_iter().zip(ends) {
             if end.is_some_and(|end| end > Timestamp::now()) {
                 found.versions.insert(key.clone(), version.clone());
@@ -93,11 +93,11 @@ impl S3Store {
                 "locked backups were deleted by someone else; they can be read until their locks end, so remove the delete markers"
             );
         }
-        *known = Known { may_have_locks: Some(true), ..found };
+        *known = VersionCache { may_have_locks: Some(true), ..found };
         Ok(objects)
     }
 
-    /// Whoever restores may not know that the backups were locked, so the bucket is asked.
+    /// Queries the bucket, because the operator who restores may not know that the backups were locked.
     async fn may_have_locks(&self) -> Result<bool> {
         let known = self.hidden.known().may_have_locks;
         if let Some(known) = known.or(self.options.lock.map(|_| true)) {

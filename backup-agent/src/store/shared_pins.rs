@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use super::snapshot_store::Place;
+use super::snapshot_store::Replica;
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
@@ -18,15 +18,15 @@ impl PinsAcrossStores {
     /// A store cannot be listed, and has not been listed before.
     pub async fn of_others(
         &mut self,
-        places: &[Place],
+        replicas: &[Replica],
         own: usize,
     ) -> Result<Vec<(BackupId, Pin)>> {
         let mut all = Vec::new();
-        for (index, place) in places.iter().enumerate() {
+        for (index, replica) in replicas.iter().enumerate() {
             if index == own {
                 continue;
             }
-            match place.store.list().await {
+            match replica.store.list().await {
                 Ok(objects) => {
                     let pins = objects.iter().filter_map(|object| Pin::parse(&object.name));
                     self.0.insert(index, pins.collect());
@@ -36,7 +36,7 @@ impl PinsAcrossStores {
                 }
                 Err(error) => {
                     return Err(AgentError::Store {
-                        store: places[own].store.describe(),
+                        store: replicas[own].store.describe(),
                         what: format!(
                             "not pruned, because the pins in another store cannot be read: {error}"
                         ),

@@ -45,13 +45,13 @@ pub struct ObjectFacts {
 
 /// One of several stores.
 #[derive(Clone, Debug)]
-pub struct Place {
+pub struct Replica {
     pub store: Arc<dyn SnapshotStore>,
     /// Keep rules that override the common ones.
     pub keep: Option<RetentionPolicy>,
 }
 
-impl Place {
+impl Replica {
     /// The effective retention policy of this store.
     pub fn retention(&self, common: &RetentionPolicy) -> RetentionPolicy {
         let RetentionPolicy { keep_disputed_days, keep_deltas, .. } = *common;
@@ -63,9 +63,9 @@ impl Place {
 }
 
 /// The underlying stores, or the store itself if there is only one.
-pub fn places(store: &Arc<dyn SnapshotStore>) -> Vec<Place> {
-    match store.places() {
-        [] => vec![Place { store: Arc::clone(store), keep: None }],
+pub fn replicas(store: &Arc<dyn SnapshotStore>) -> Vec<Replica> {
+    match store.replicas() {
+        [] => vec![Replica { store: Arc::clone(store), keep: None }],
         several => several.to_vec(),
     }
 }
@@ -77,17 +77,17 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
     fn describe(&self) -> String;
 
     /// The underlying stores. Empty for a single store.
-    fn places(&self) -> &[Place] {
+    fn replicas(&self) -> &[Replica] {
         &[]
     }
 
     /// The underlying stores, with recently failed ones last.
-    fn healthy_first(&self) -> Vec<Place> {
-        self.places().to_vec()
+    fn healthy_first(&self) -> Vec<Replica> {
+        self.replicas().to_vec()
     }
 
     /// Whether this underlying store failed recently, so that retrying now would waste time.
-    fn is_resting(&self, _number: usize) -> bool {
+    fn is_in_cooldown(&self, _number: usize) -> bool {
         false
     }
 

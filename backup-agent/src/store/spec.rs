@@ -79,7 +79,7 @@ impl FromStr for StoreSpec {
             Some(options) => {
                 let unknown = options.iter().find(|(name, _)| !OPTIONS.contains(&name.as_str()));
                 if let Some((name, _)) = unknown {
-                    return Err(wrong(format!("\"{name}\" is not a store option")));
+                    return Err(invalid(format!("\"{name}\" is not a store option")));
                 }
                 let spec = Self { location: url.parse()?, options };
                 spec.s3_options(&S3Options::default())?;
@@ -92,7 +92,7 @@ impl FromStr for StoreSpec {
     }
 }
 
-fn wrong(what: String) -> AgentError {
+fn invalid(what: String) -> AgentError {
     AgentError::configuration(what, format!("Valid options: {}.", OPTIONS.join(", ")))
 }
 
@@ -112,7 +112,7 @@ impl StoreSpec {
                 "sse-kms-key-id" => all.sse_kms_key_id = text(),
                 "checksum" => {
                     all.checksum = S3Checksum::from_str(value, true)
-                        .map_err(|_| wrong(format!("invalid option {name}={value}")))?;
+                        .map_err(|_| invalid(format!("invalid option {name}={value}")))?;
                 }
                 "cacert" => all.ca_file = Some(value.into()),
                 "access-key-id-file" => id_file = Some(PathBuf::from(value)),
@@ -121,7 +121,7 @@ impl StoreSpec {
                 "object-lock-mode" => {
                     let mode = LockMode::from_str(value, true);
                     lock_mode =
-                        Some(mode.map_err(|_| wrong(format!("invalid option {name}={value}")))?);
+                        Some(mode.map_err(|_| invalid(format!("invalid option {name}={value}")))?);
                 }
                 _ => {}
             }
@@ -146,7 +146,7 @@ impl StoreSpec {
                 "keep-within" => {
                     let within = parse_duration(value);
                     own.keep_within =
-                        Some(within.map_err(|error| wrong(format!("{name}={value}: {error}")))?);
+                        Some(within.map_err(|error| invalid(format!("{name}={value}: {error}")))?);
                 }
                 _ => {}
             }
@@ -156,7 +156,7 @@ impl StoreSpec {
 }
 
 fn parsed<T: FromStr>(name: &str, value: &str) -> Result<T> {
-    value.parse().map_err(|_| wrong(format!("invalid option {name}={value}")))
+    value.parse().map_err(|_| invalid(format!("invalid option {name}={value}")))
 }
 
 #[cfg(test)]

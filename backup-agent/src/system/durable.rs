@@ -46,7 +46,7 @@ pub fn seal_file(part: &Path, path: &Path) -> Result<()> {
 }
 
 /// Writes a small file atomically and durably.
-pub fn write_whole(path: &Path, bytes: &[u8]) -> Result<()> {
+pub fn write_atomic(path: &Path, bytes: &[u8]) -> Result<()> {
     let part = part_path(path);
     let mut file = create_private_file(&part)?;
     let written = file.write_all(bytes).map_err(AgentError::io("write", &part));

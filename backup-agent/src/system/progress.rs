@@ -50,7 +50,7 @@ impl Progress {
         self.0.set_length(total);
     }
 
-    /// Counts what is read.
+    /// Advances the bar by the number of bytes read.
     pub fn reading<R: Read>(&self, input: R) -> impl Read + use<R> {
         self.0.wrap_read(input)
     }
@@ -64,7 +64,7 @@ impl Drop for Progress {
 }
 
 /// Prints a line to standard error, above the progress bars.
-pub fn say(line: &str) {
+pub fn print_line(line: &str) {
     LINES.suspend(|| eprintln!("{line}"));
 }
 

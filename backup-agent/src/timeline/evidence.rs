@@ -21,7 +21,7 @@ pub struct Evidence {
     complete: BTreeSet<Fingerprint>,
     /// Fingerprints of revisions that may have lost events to compaction.
     samples: BTreeSet<Fingerprint>,
-    /// The HashKV of each backup of the highest revision. They differ by compaction, and dates cannot tell which one is current.
+    /// The HashKV of each backup of the highest revision. They differ by compaction, and dates do not show which one is current.
     pub kv_hashes: Vec<KvHash>,
     /// That revision and its number of keys.
     n_keys: Option<(i64, u64)>,
@@ -60,7 +60,7 @@ impl Evidence {
         let mut evidence = Self { tip: catalogue.tip(timeline), ..Self::default() };
         // A backup whose snapshot is damaged is still a witness of the history. A disputed one is not.
         let mut backups: Vec<_> =
-            catalogue.manifests(timeline).filter(|it| it.is_counted()).collect();
+            catalogue.manifests(timeline).filter(|it| it.is_valid_backup()).collect();
         backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
         let lineages = backups.iter().rev().take(BACKUPS_COMPARED).flat_map(|it| &it.lineage);
         for lineage in lineages {
@@ -173,7 +173,12 @@ impl Evidence {
     }
 
     /// `has_quorum`: the snapshot is known to hold every committed change, so it cannot merely be lagging.
-    pub fn judge(&self, history: &dyn History, overlap: Overlap, has_quorum: bool) -> Continuity {
+    pub fn evaluate(
+        &self,
+        history: &dyn History,
+        overlap: Overlap,
+        has_quorum: bool,
+    ) -> Continuity {
         let revision = history.revision();
         if overlap.is_contradicted || self.is_log_restarted(revision, history.raft_index()) {
             return Continuity::Diverged;

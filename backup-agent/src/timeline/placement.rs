@@ -104,7 +104,7 @@ pub fn place(
     };
     let is_same_cluster = crate::format::timeline_name::cluster_of(previous) == cluster_id;
     // A disputed snapshot may be corrupt. It is kept as evidence and says nothing about the history.
-    if !manifest.is_counted() {
+    if !manifest.is_valid_backup() {
         return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });
     }
     let mut overlap = evidence.overlap(history)?;
@@ -117,7 +117,7 @@ pub fn place(
     let start = |timeline, cause, series| {
         capture.starting(timeline, cause, Some(previous), overlap.shared, series)
     };
-    let mut placement = match evidence.judge(history, overlap, has_quorum) {
+    let mut placement = match evidence.evaluate(history, overlap, has_quorum) {
         _ if !is_same_cluster => start(cluster_id, Cause::NewCluster, None)?,
         Continuity::Proved => capture.within(catalogue, previous)?,
         Continuity::Diverged => start(next(previous), Cause::Diverged, None)?,
@@ -145,14 +145,14 @@ fn protect_from_key_loss(
     n_keys: u64,
     placement: &mut Placement,
 ) {
-    let mut backups: Vec<_> = catalogue.counted(Some(previous)).collect();
+    let mut backups: Vec<_> = catalogue.valid_backups(Some(previous)).collect();
     backups.sort_by_key(|backup| std::cmp::Reverse((backup.snapshot.revision, backup.started_at)));
     let Some(newest) = backups.first() else { return };
     let before = newest.snapshot.total_keys;
     let origin = placement.lineage.origin.as_ref().filter(|_| placement.timeline != previous);
     let is_unrelated =
         origin.is_some_and(|it| it.cause != Cause::Unproved && it.fork_revision.is_none());
-    // A cluster that came back empty has lost its keys, however many new ones it has by now. That needs fingerprints to tell.
+    // A cluster that came back empty has lost its keys, however many new ones it has by now. Detecting this requires fingerprints.
     let is_restored = catalogue.notes(previous).successors.contains(&placement.timeline);
     let is_replaced = newest.lineage.is_some() && !is_restored && before > 0;
     if has_lost_most_keys(before, n_keys) || (is_unrelated && (is_replaced || n_keys * 2 < before))

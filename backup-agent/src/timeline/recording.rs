@@ -16,7 +16,7 @@ use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
 use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
 use crate::resolve::{Target, resolve};
 
-/// A running recorder confirms its position more often than this. After a longer pause, arrival times say little.
+/// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
 const STALL: SignedDuration = SignedDuration::from_secs(15);
 
 /// Why recording cannot continue without a new full backup.
@@ -51,7 +51,7 @@ pub struct ClusterPosition {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct WatchStart {
     pub revision: i64,
-    /// Set if too little can be replayed. Ask the member for this HashKV and call [`Recording::prove_by_hash`].
+    /// Set if too little can be replayed. Ask the member for this HashKV and call [`Recording::verify_by_hash`].
     pub hash: Option<KvHash>,
 }
 
@@ -69,7 +69,7 @@ pub struct Recording {
     /// The last revision that this connection has delivered.
     cursor: i64,
     is_proved: bool,
-    /// Changes up to here happened before this connection, so their arrival time says little.
+    /// Changes up to here happened before this connection, so their arrival time is unreliable.
     late_until: i64,
     /// When the watch was last known to be up to date.
     current_at: Option<Timestamp>,
@@ -174,7 +174,7 @@ impl Recording {
     }
 
     /// Takes the member's answer to [`WatchStart::hash`], or `None` if it could not compute one.
-    pub fn prove_by_hash(&mut self, answer: Option<KvHash>) -> Result<(), NeedsBackup> {
+    pub fn verify_by_hash(&mut self, answer: Option<KvHash>) -> Result<(), NeedsBackup> {
         let equal = answer.filter(|answer| self.evidence.kv_hashes.contains(answer));
         let equal = equal.ok_or(NeedsBackup::Unproved(self.known_revision))?;
         // The watch still has to replay the revisions after the hashed one.

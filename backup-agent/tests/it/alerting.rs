@@ -104,11 +104,13 @@ async fn backup_now_notifies_and_runs_commands() {
         .with("--spool-dir", text(directory.path()))
         .with("--on-success", &hook("good"))
         .with_variable("QUORATE_BACKUP_ON_FAILURE", &hook("bad"));
-    let ran = agent.run(&["backup", "now", "--output", "json"]).await.ok();
-    assert!(ran.json()["id"].is_string() && ran.stderr.contains("--on-success command failed"));
+    let output = agent.run(&["backup", "now", "--output", "json"]).await.ok();
+    assert!(
+        output.json()["id"].is_string() && output.stderr.contains("--on-success command failed")
+    );
     cluster.kill(0);
-    let ran = agent.run(&["backup", "now", "--log-level", "debug"]).await.fails(5);
-    assert!(!ran.stderr.contains(Inbox::SECRET));
+    let output = agent.run(&["backup", "now", "--log-level", "debug"]).await.fails(5);
+    assert!(!output.stderr.contains(Inbox::SECRET));
     std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
     cluster.restart(0).await;
     agent.run(&["backup", "now"]).await.ok();

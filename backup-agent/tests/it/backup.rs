@@ -104,8 +104,12 @@ async fn a_corrupted_object_is_detected() {
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&path, &bytes).expect("written");
-    let ran = agent.run(&["verify", id]).await.fails(3);
-    assert!(ran.stderr.contains("hint:") && ran.stderr.contains("damaged"), "{}", ran.stderr);
+    let run_output = agent.run(&["verify", id]).await.fails(3);
+    assert!(
+        run_output.stderr.contains("hint:") && run_output.stderr.contains("damaged"),
+        "{}",
+        run_output.stderr
+    );
 
     std::fs::remove_file(&path).expect("removed");
     let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
@@ -116,7 +120,7 @@ async fn a_corrupted_object_is_detected() {
 
 /// An upload that is rejected halfway leaves no valid backup, and the next run succeeds.
 #[tokio::test(flavor = "multi_thread")]
-async fn an_interrupted_upload_does_not_count() {
+async fn an_interrupted_upload_is_not_a_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
     let server = S3Server::start().await;
@@ -125,8 +129,8 @@ async fn an_interrupted_upload_does_not_count() {
         agent.clone().with("--endpoints", &cluster.endpoints()).with("--compression", "none");
 
     server.set_fault(Fault::WritesRefused);
-    let ran = take.run(&["backup", "now"]).await.fails(6);
-    assert!(ran.stderr.contains("403"), "{}", ran.stderr);
+    let run_output = take.run(&["backup", "now"]).await.fails(6);
+    assert!(run_output.stderr.contains("403"), "{}", run_output.stderr);
     server.set_fault(Fault::None);
     let listed = agent.run(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 0, "{listed}");
@@ -138,7 +142,7 @@ async fn an_interrupted_upload_does_not_count() {
 
 /// A run killed before its manifest leaves an unfinished snapshot that no command takes for a backup.
 #[tokio::test(flavor = "multi_thread")]
-async fn a_snapshot_without_manifest_does_not_count() {
+async fn a_snapshot_without_manifest_is_not_a_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_directory(directory.path());
@@ -186,10 +190,10 @@ async fn prune_explains_then_deletes() {
 async fn bad_input_fails_with_a_hint() {
     let directory = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_directory(directory.path());
-    let ran = agent
+    let run_output = agent
         .run(&["backup", "now", "--endpoints", "http://127.0.0.1:1", "--dial-timeout", "1"])
         .await;
-    assert!(ran.fails(5).stderr.contains("hint:"));
+    assert!(run_output.fails(5).stderr.contains("hint:"));
     assert!(
         Agent::default()
             .run(&["list", "--store", "ftp://x"])
@@ -270,30 +274,30 @@ async fn encrypted_backups_need_their_key() {
     use age::secrecy::ExposeSecret;
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "secret-name", 20, 100).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     #[expect(deprecated, reason = "the keys that people have")]
     let identity = age::x25519::Identity::generate();
-    let key = folder.path().join("key.txt");
+    let key = dir.path().join("key.txt");
     std::fs::write(&key, identity.to_string().expose_secret()).expect("written");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let store = Agent::with_directory(&dir.path().join("store"));
     let take = store
         .clone()
         .with("--endpoints", &cluster.endpoints())
         .with("--encrypt-to", &identity.to_public().to_string());
     let plain = take.run(&["backup", "now", "--compression", "none", "--output", "json"]).await;
     let object = plain.ok().json()["snapshot"]["object"].as_str().expect("a name").to_owned();
-    let bytes = std::fs::read(folder.path().join("store").join(object)).expect("the object");
+    let bytes = std::fs::read(dir.path().join("store").join(object)).expect("the object");
     assert!(!bytes.windows(11).any(|window| window == b"secret-name"));
     take.run(&["backup", "now", "--verify", "full"]).await.ok();
     // An operator who has lost a key can see which backups needed it.
     let listed = store.run(&["list"]).await.ok().stdout;
     let to = format!("encrypted to {}: 2 backups, ", identity.to_public());
     assert!(listed.contains(&to), "{listed}");
-    let ran = store.run(&["verify", "latest"]).await.fails(7);
-    assert!(ran.stderr.contains("--identity-file"), "{}", ran.stderr);
+    let run_output = store.run(&["verify", "latest"]).await.fails(7);
+    assert!(run_output.stderr.contains("--identity-file"), "{}", run_output.stderr);
     let reader = store.clone().with("--identity-file", key.to_str().expect("text"));
     reader.run(&["verify", "latest"]).await.ok();
-    let data_dir = folder.path().join("data");
+    let data_dir = dir.path().join("data");
     reader.run(&["restore", "latest", "--data-dir", data_dir.to_str().expect("text")]).await.ok();
 }
 
@@ -301,12 +305,12 @@ async fn encrypted_backups_need_their_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_backup_from_the_future_hides_no_other() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(folder.path());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(dir.path());
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let first = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
     let year = jiff::SignedDuration::from_hours(24 * 365);
-    let ahead = redate(folder.path(), &first, jiff::Timestamp::now() + year);
+    let ahead = redate(dir.path(), &first, jiff::Timestamp::now() + year);
     store.run(&["check"]).await.fails(9);
 
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
@@ -330,8 +334,8 @@ async fn a_backup_from_the_future_hides_no_other() {
 /// Changes a backup's date, as a wrong clock would, and returns its new ID.
 fn redate(store: &std::path::Path, backup: &serde_json::Value, date: jiff::Timestamp) -> String {
     let text = |value: &serde_json::Value| value.as_str().expect("text").to_owned();
-    let (folder, id) = (store.join(text(&backup["cluster_id"])), text(&backup["id"]));
-    let old = folder.join(format!("{id}.manifest.json"));
+    let (dir, id) = (store.join(text(&backup["cluster_id"])), text(&backup["id"]));
+    let old = dir.join(format!("{id}.manifest.json"));
     let bytes = std::fs::read(&old).expect("a manifest");
     let mut manifest = Manifest::decode("m", &bytes).expect("a manifest");
     manifest.id = BackupId::new(date, manifest.snapshot.revision, 7);

@@ -7,11 +7,11 @@ use crate::support::Agent;
 
 fn unpack_store(release: &Path) -> tempfile::TempDir {
     let archive = release.join("backup-store.tar.gz");
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let mut unpack = Command::new("tar");
-    unpack.arg("-xzf").arg(&archive).arg("-C").arg(folder.path());
+    unpack.arg("-xzf").arg(&archive).arg("-C").arg(dir.path());
     assert!(unpack.status().expect("tar").success(), "{}", archive.display());
-    folder
+    dir
 }
 
 /// Every backup of every release verifies, and the newest one restores.
@@ -20,15 +20,15 @@ async fn stores_of_every_release_restore() {
     let releases = testbed::repository().join("testing/released");
     let mut opened = 0;
     for release in std::fs::read_dir(&releases).expect("the releases") {
-        let folder = unpack_store(&release.expect("a release").path());
-        let store = Agent::with_directory(&folder.path().join("store"));
+        let dir = unpack_store(&release.expect("a release").path());
+        let store = Agent::with_directory(&dir.path().join("store"));
         let listed = store.run(&["list", "--output", "json"]).await.ok().json();
         let backups = listed["backups"].as_array().or(listed.as_array()).expect("a list");
         assert!(!backups.is_empty(), "{listed}");
         for backup in backups {
             store.run(&["verify", backup["id"].as_str().expect("an id")]).await.ok();
         }
-        let data_dir = folder.path().join("new");
+        let data_dir = dir.path().join("new");
         let restore = store.with("--data-dir", data_dir.to_str().expect("text"));
         let restore =
             restore.with("--name", "m1").with("--initial-cluster", "m1=http://127.0.0.1:2380");
@@ -42,10 +42,10 @@ async fn stores_of_every_release_restore() {
 /// The store of f015747 has a snapshot at revision 11 and deltas up to 31. Revision N put the key `/app/N-1`.
 #[tokio::test(flavor = "multi_thread")]
 async fn released_deltas_restore_to_a_revision() {
-    let folder = unpack_store(&testbed::repository().join("testing/released/f015747"));
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = unpack_store(&testbed::repository().join("testing/released/f015747"));
+    let store = Agent::with_directory(&dir.path().join("store"));
     for revision in [20, 31] {
-        let data_dir = folder.path().join(revision.to_string());
+        let data_dir = dir.path().join(revision.to_string());
         let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
         let restore = restore.with("--revision", &revision.to_string());
         let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();

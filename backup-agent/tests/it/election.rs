@@ -8,8 +8,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::task::{JoinHandle, JoinSet};
 
 use crate::support::{
-    Agent, BUCKET, Cluster, Observed, StrictS3, Trouble, TroubledS3, YEARLY, client, key_files,
-    put_many, text,
+    Agent, BUCKET, Cluster, FaultyS3Proxy, Observed, ProxyFault, StrictS3, YEARLY, client,
+    key_files, put_many, text,
 };
 
 fn recorder(agent: &Agent, lease: &str) -> Observed {
@@ -27,8 +27,8 @@ async fn n_backups(store: &Agent) -> usize {
 async fn a_standby_takes_over_from_a_frozen_agent() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
-    proxy.set(Trouble::Refuse("DELETE", 403, "AccessDenied"));
+    let proxy = FaultyS3Proxy::start(&server.url).await;
+    proxy.set(ProxyFault::Refuse("DELETE", 403, "AccessDenied"));
     let store = Agent::with_s3_at(&proxy.url, "b");
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let first = recorder(&agent, "8s");
@@ -129,7 +129,7 @@ async fn one_agent_works_after_the_cluster_id_has_changed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_stale_write_is_rejected_with_and_without_conditional_writes() {
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
+    let proxy = FaultyS3Proxy::start(&server.url).await;
     let keys = tempfile::tempdir().expect("a temporary directory");
     let options = S3Options {
         // Without a region the SDK would ask the instance metadata service.
@@ -138,8 +138,8 @@ async fn a_stale_write_is_rejected_with_and_without_conditional_writes() {
         key_files: Some(key_files(keys.path())),
         ..S3Options::default()
     };
-    for (prefix, trouble) in [("with", Trouble::None), ("without", Trouble::RefuseConditions)] {
-        proxy.set(trouble);
+    for (prefix, fault) in [("with", ProxyFault::None), ("without", ProxyFault::RefuseConditions)] {
+        proxy.set(fault);
         let store = S3Store::open(BUCKET, prefix, &options).await.expect("a store");
         assert_eq!(store.observe("l").await.expect("read"), None);
         assert!(store.replace("l", "1".into(), None).await.expect("written"));

@@ -43,17 +43,17 @@ async fn monitor(answer: Option<&'static str>) -> (String, Arc<Mutex<Vec<String>
 #[tokio::test(flavor = "multi_thread")]
 async fn only_successful_backups_send_a_heartbeat() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let (url, calls) = monitor(Some("200 OK")).await;
-    let file = folder.path().join("heartbeat");
+    let file = dir.path().join("heartbeat");
     std::fs::write(&file, format!("{url}/{SECRET}?from=agent\r\n")).expect("written");
-    let agent = Agent::with_directory(&folder.path().join("store"))
+    let agent = Agent::with_directory(&dir.path().join("store"))
         .with("--heartbeat-url-file", file.to_str().expect("text"))
         .with("--log-level", "debug");
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
     let run = take.clone().with("--schedule", "* * * * * *");
-    let ran = run.run(&["run", "--runs", "2"]).await.ok();
-    assert!(!ran.stderr.contains(SECRET), "{}", ran.stderr);
+    let output = run.run(&["run", "--runs", "2"]).await.ok();
+    assert!(!output.stderr.contains(SECRET), "{}", output.stderr);
     take.run(&["backup", "now"]).await.ok();
     let down = agent.with("--endpoints", "http://127.0.0.1:1").with("--dial-timeout", "1");
     down.run(&["backup", "now"]).await.fails(5);
@@ -65,25 +65,25 @@ async fn only_successful_backups_send_a_heartbeat() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unresponsive_monitor_does_not_fail_the_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    for (answer, told) in [(None, "no answer within"), (Some("404 Not Found"), "answered 404")] {
-        let folder = tempfile::tempdir().expect("a temporary directory");
+    for (answer, message) in [(None, "no answer within"), (Some("404 Not Found"), "answered 404")] {
+        let dir = tempfile::tempdir().expect("a temporary directory");
         let (url, _) = monitor(answer).await;
-        let status_file = folder.path().join("status.json");
-        let store = Agent::with_directory(&folder.path().join("store"));
+        let status_file = dir.path().join("status.json");
+        let store = Agent::with_directory(&dir.path().join("store"));
         let run = store
             .clone()
             .with_variable("QUORATE_BACKUP_HEARTBEAT_URL", &format!("{url}/{SECRET}"))
             .with("--endpoints", &cluster.endpoints())
             .with("--status-file", status_file.to_str().expect("text"));
         let began = Instant::now();
-        let ran = run.run(&["run", "--runs", "1"]).await.ok();
+        let output = run.run(&["run", "--runs", "1"]).await.ok();
         assert!(began.elapsed() < Duration::from_secs(40), "{:?}", began.elapsed());
         let status = std::fs::read_to_string(&status_file).expect("a status");
         let parsed: serde_json::Value = serde_json::from_str(&status).expect("JSON");
         let error = parsed["last_heartbeat_error"].as_str().expect("an error");
-        assert!(error.contains(told), "{error}");
+        assert!(error.contains(message), "{error}");
         assert!(parsed["last_error"].is_null() && parsed["n_stored"] == 1, "{status}");
-        assert!(!status.contains(SECRET) && !ran.stderr.contains(SECRET), "{status}");
+        assert!(!status.contains(SECRET) && !output.stderr.contains(SECRET), "{status}");
         store.run(&["check"]).await.ok();
     }
 }
@@ -92,18 +92,18 @@ async fn an_unresponsive_monitor_does_not_fail_the_backup() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_https_certificate_is_verified() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let pki = Pki::new(folder.path()).expect("an authority");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let pki = Pki::new(dir.path()).expect("an authority");
     let pair = pki.issue(&Leaf { file: "monitor", ..Leaf::default() }).expect("a certificate");
     // The S3 server's health endpoint serves as the monitor.
     let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
-    let take = Agent::with_directory(&folder.path().join("store"))
+    let take = Agent::with_directory(&dir.path().join("store"))
         .with("--endpoints", &cluster.endpoints())
         .with_variable("QUORATE_BACKUP_HEARTBEAT_URL", &format!("{}/health", server.url));
     let distrusted = take.run(&["backup", "now"]).await.ok();
     assert!(distrusted.stderr.contains("heartbeat URL is unreachable"), "{}", distrusted.stderr);
     let trusted = take.with_variable("SSL_CERT_FILE", pki.ca().to_str().expect("text"));
     let trusted = trusted.with_variable("SSL_CERT_DIR", "/nonexistent");
-    let told = trusted.run(&["backup", "now"]).await.ok();
-    assert!(!told.stderr.contains("heartbeat"), "{}", told.stderr);
+    let message = trusted.run(&["backup", "now"]).await.ok();
+    assert!(!message.stderr.contains("heartbeat"), "{}", message.stderr);
 }

@@ -91,8 +91,8 @@ async fn files_are_recognised_verified_dated_and_imported_once() {
     let bad = [&flipped[..], &bytes[..9000], &bytes[..8192], &zipped[..200], b"hello", b""];
     for content in bad {
         std::fs::write(path("bad"), content).expect("written");
-        let ran = store.run(&["import", text(&path("bad")), text(&k3s)]).await.fails(3);
-        assert!(ran.stdout.contains("already imported"), "{}", ran.stdout);
+        let run_output = store.run(&["import", text(&path("bad")), text(&k3s)]).await.fails(3);
+        assert!(run_output.stdout.contains("already imported"), "{}", run_output.stdout);
     }
 
     let database = cluster.members[0].data_dir.join("member/snap/db");
@@ -193,7 +193,7 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     let printed = shell(Path::new("/"), command);
     assert!(printed.contains(restored["cluster_id"].as_str().expect("an ID")), "{printed}");
 
-    let place = Agent::default().with("--work-dir", text(&path("work")));
+    let in_work_dir = Agent::default().with("--work-dir", text(&path("work")));
     let recover = agent.with("--work-dir", text(&path("work")));
     let recover = recover.with("--data-dir", text(&path("new")));
     let refused = recover.run(&["recover", "--yes"]).await.fails(7);
@@ -204,7 +204,7 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     assert!(offline.contains("again with --client-urls m1=URL"), "{offline}");
     std::fs::remove_file(path("my snapshot.gz")).expect("removed");
     let hook = Hook::new(VERSION);
-    let resume = place.with("--start-hook", &hook.command()).with("--wait", "60");
+    let resume = in_work_dir.with("--start-hook", &hook.command()).with("--wait", "60");
     let resume = resume.with("--client-urls", &format!("m1={}", cluster.endpoints()));
     cluster.restart(0).await;
     let refused = resume.run(&["recover", "--yes"]).await.fails(7);

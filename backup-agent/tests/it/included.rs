@@ -6,7 +6,7 @@ use crate::import::shell;
 use crate::support::{Agent, Cluster, text};
 
 #[tokio::test(flavor = "multi_thread")]
-async fn included_files_follow_their_backup_and_come_back() {
+async fn included_files_are_stored_with_their_backup_and_restored() {
     let cluster = Cluster::start("3.5.1", 1).await;
     let directory = tempfile::tempdir().expect("a temporary directory");
     let (root, path) = (directory.path(), |name: &str| directory.path().join(name));
@@ -47,7 +47,7 @@ async fn included_files_follow_their_backup_and_come_back() {
     copy.run(&["verify", "latest"]).await.fails(3);
     copy.run(&["fetch", "latest", text(&path("snapshot.db"))]).await.ok();
 
-    // A file that has gone fails the run, but the backup is stored and retention goes on.
+    // A missing file fails the run, but the backup is stored and retention still runs.
     shell(root, "rm real");
     let once = ["run", "--schedule", "* * * * * *", "--runs", "1", "--keep-last", "1"];
     for command in [&["backup", "now"][..], &once] {

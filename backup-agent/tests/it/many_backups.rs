@@ -38,10 +38,10 @@ async fn measure(what: &str, agent: &Agent, take: &Agent, store: &Path) {
     for index in ["without an index", "with the index"] {
         for command in ["list", "check"] {
             let began = Instant::now();
-            let ran = agent.run(&[command]).await.ok();
+            let output = agent.run(&[command]).await.ok();
             let seconds = began.elapsed().as_secs_f64();
             println!("{what}, {index}: {command} takes {seconds:.2} s");
-            assert!(command != "list" || ran.stdout.lines().count() > N_BACKUPS as usize);
+            assert!(command != "list" || output.stdout.lines().count() > N_BACKUPS as usize);
         }
         // Any backup leaves an index where one is missing.
         take.run(&["backup", "now"]).await.ok();
@@ -54,10 +54,10 @@ async fn measure(what: &str, agent: &Agent, take: &Agent, store: &Path) {
 async fn ten_thousand_backups() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let agent = Agent::with_directory(folder.path());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let agent = Agent::with_directory(dir.path());
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    measure("a directory", &agent, &take, folder.path()).await;
+    measure("a directory", &agent, &take, dir.path()).await;
     let server = StrictS3::start().await;
     let agent = Agent::with_s3_at(&server.url, "b");
     let take = agent.clone().with("--endpoints", &cluster.endpoints());

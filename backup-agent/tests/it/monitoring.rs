@@ -25,21 +25,22 @@ fn rules_pass_their_tests() {
         (["check", "config"], "prometheus.yaml"),
         (["test", "rules"], "alerts.test.yaml"),
     ] {
-        let ran = Command::new(prometheus("promtool")).args(verb).arg(shipped(file)).output();
-        let ran = ran.expect("promtool runs");
-        let said = [ran.stdout, ran.stderr].concat();
-        assert!(ran.status.success(), "{file}:\n{}", String::from_utf8_lossy(&said));
+        let run_output =
+            Command::new(prometheus("promtool")).args(verb).arg(shipped(file)).output();
+        let run_output = run_output.expect("promtool runs");
+        let printed = [run_output.stdout, run_output.stderr].concat();
+        assert!(run_output.status.success(), "{file}:\n{}", String::from_utf8_lossy(&printed));
     }
 }
 
 /// A Prometheus server and its scrape targets.
-struct Stage {
+struct Fixture {
     url: String,
     _parts: (Vec<Cluster>, Vec<Process>, tempfile::TempDir),
 }
 
-impl Stage {
-    fn start() -> Stage {
+impl Fixture {
+    fn start() -> Fixture {
         let folder = tempfile::tempdir().expect("a temporary directory");
         let path = folder.path();
         let pki = Pki::new(&path.join("pki")).expect("an authority");
@@ -99,10 +100,10 @@ impl Stage {
             run("prometheus", &prometheus("prometheus"), &reader),
         ];
         let url = format!("http://127.0.0.1:{page}/api/v1");
-        Stage { url, _parts: (vec![ours, theirs], parts, folder) }
+        Fixture { url, _parts: (vec![ours, theirs], parts, folder) }
     }
 
-    fn ask(&self, path: &str, query: &str) -> Value {
+    fn query_api(&self, path: &str, query: &str) -> Value {
         let mut curl = Command::new("curl");
         curl.args(["--silent", "--get", "--data-urlencode", &format!("query={query}")]);
         let answer = curl.arg(format!("{}/{path}", self.url)).output().expect("curl runs");
@@ -112,7 +113,7 @@ impl Stage {
     /// Polls until the query returns a result. An invalid expression fails the test.
     fn wait_for(&self, expression: &str, deadline: Instant) {
         loop {
-            let answer = self.ask("query", expression);
+            let answer = self.query_api("query", expression);
             assert_ne!(answer["status"], "error", "{expression}: {answer}");
             if answer["data"]["result"].as_array().is_some_and(|found| !found.is_empty()) {
                 return;
@@ -154,8 +155,8 @@ fn selections(expression: &str) -> Vec<String> {
 }
 
 /// Every rule evaluates without an error, and every runbook link has a heading.
-fn check_rules(stage: &Stage, deadline: Instant) {
-    let answer = stage.ask("rules", "");
+fn check_rules(fixture: &Fixture, deadline: Instant) {
+    let answer = fixture.query_api("rules", "");
     let groups = answer["data"]["groups"].as_array().expect("groups");
     let rules: Vec<&Value> =
         groups.iter().flat_map(|group| group["rules"].as_array().expect("rules")).collect();
@@ -163,7 +164,7 @@ fn check_rules(stage: &Stage, deadline: Instant) {
     for rule in rules {
         assert_ne!(rule["health"], "err", "{rule}");
         for selection in selections(rule["query"].as_str().expect("an expression")) {
-            stage.wait_for(&selection, deadline);
+            fixture.wait_for(&selection, deadline);
         }
         let runbook = rule["annotations"]["runbook"].as_str().expect("a runbook");
         let (page, heading) = runbook.split_once('#').expect("a heading");
@@ -175,8 +176,8 @@ fn check_rules(stage: &Stage, deadline: Instant) {
 
 /// The Markdown anchor of a heading.
 fn anchor(heading: &str) -> String {
-    let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
-    words.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
+    let slug = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+    slug.chars().filter(|c| c.is_alphanumeric() || *c == '-').collect()
 }
 
 /// Every dashboard field and value is valid for Grafana.
@@ -190,10 +191,10 @@ fn the_dashboard_is_valid_for_grafana() {
 /// Every alert and dashboard panel finds its metrics. On etcd, only the Quorate-specific ones are empty.
 #[test]
 fn every_expression_finds_its_metrics() {
-    let stage = Stage::start();
+    let fixture = Fixture::start();
     let deadline = Instant::now() + Duration::from_secs(60);
-    stage.wait_for("quorate_backup_recorded_timestamp_seconds", deadline);
-    check_rules(&stage, deadline);
+    fixture.wait_for("quorate_backup_recorded_timestamp_seconds", deadline);
+    check_rules(&fixture, deadline);
     let dashboard = fs::read(shipped("dashboard.json")).expect("a dashboard");
     let dashboard: Value = serde_json::from_slice(&dashboard).expect("JSON");
     let panels = dashboard["panels"].as_array().expect("panels");
@@ -202,9 +203,9 @@ fn every_expression_finds_its_metrics() {
         let expression = target["expr"].as_str().expect("an expression");
         let on =
             |cluster| expression.replace("$cluster", cluster).replace("$__rate_interval", "5s");
-        stage.wait_for(&on("prod"), deadline);
+        fixture.wait_for(&on("prod"), deadline);
         if selections(expression).iter().all(|metric| metric.starts_with("etcd_")) {
-            stage.wait_for(&on("etcd"), deadline);
+            fixture.wait_for(&on("etcd"), deadline);
         }
     }
 }

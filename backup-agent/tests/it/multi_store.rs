@@ -1,16 +1,16 @@
 //! More than one `--store`.
 
-use crate::support::{Agent, Cluster, StrictS3, Trouble, TroubledS3};
+use crate::support::{Agent, Cluster, FaultyS3Proxy, ProxyFault, StrictS3};
 
 /// Every store gets every backup, and a failing store does not fail a run that needs fewer. `copy` catches it up, any intact copy restores,
 /// and each store has its own retention.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failing_store_does_not_block_the_others() {
     let cluster = Cluster::start("3.7.4", 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
-    let near = format!("file://{}/near", folder.path().display());
+    let proxy = FaultyS3Proxy::start(&server.url).await;
+    let near = format!("file://{}/near", dir.path().display());
     let far = format!("s3://backups/far?endpoint={}&keep-last=1", proxy.url);
     let agent = Agent::with_s3_at("http://127.0.0.1:1", "unused").without_store();
     let both = agent.clone().with("--store", &format!("{near},{far}"));
@@ -26,24 +26,24 @@ async fn a_failing_store_does_not_block_the_others() {
 
     take.run(&["backup", "now"]).await.ok();
     assert_eq!(list(&near).await, list(&far).await);
-    proxy.set(Trouble::Refuse("PUT", 403, "AccessDenied"));
+    proxy.set(ProxyFault::Refuse("PUT", 403, "AccessDenied"));
     take.run(&["backup", "now"]).await.fails(6);
     take.run(&["backup", "now", "--stores-needed", "1"]).await.ok();
     assert_eq!((list(&near).await.len(), list(&far).await.len()), (3, 1));
-    proxy.set(Trouble::None);
+    proxy.set(ProxyFault::None);
     both.run(&["copy"]).await.ok();
     assert_eq!(list(&near).await, list(&far).await);
 
     // The first store's copy is damaged in a way that the listing does not show, so the second store's is used.
     let newest = list(&near).await.pop().expect("a backup");
-    let object = std::fs::read_dir(folder.path().join("near")).expect("a store");
-    let cluster_folder = object.map(|entry| entry.expect("an entry").path()).next().expect("one");
-    let object = cluster_folder.join(format!("{newest}.snapshot.db.zst"));
+    let object = std::fs::read_dir(dir.path().join("near")).expect("a store");
+    let cluster_dir = object.map(|entry| entry.expect("an entry").path()).next().expect("one");
+    let object = cluster_dir.join(format!("{newest}.snapshot.db.zst"));
     let mut bytes = std::fs::read(&object).expect("the object");
     let middle = bytes.len() / 2;
     bytes[middle] ^= 1;
     std::fs::write(&object, bytes).expect("written");
-    let data_dir = folder.path().join("data");
+    let data_dir = dir.path().join("data");
     let data_dir = data_dir.to_str().expect("text");
     both.run(&["restore", "latest", "--data-dir", data_dir]).await.ok();
 

@@ -28,9 +28,8 @@ async fn backups_are_locked_for_their_days() {
         let now = jiff::Timestamp::now().as_second();
         for backup in [&parts, &whole.json()] {
             let snapshot = backup["snapshot"]["object"].as_str().expect("a name");
-            let folder = snapshot.split('/').next().expect("a folder");
-            let manifest =
-                format!("{folder}/{}.manifest.json", backup["id"].as_str().expect("an id"));
+            let dir = snapshot.split('/').next().expect("a folder");
+            let manifest = format!("{dir}/{}.manifest.json", backup["id"].as_str().expect("an id"));
             for name in [snapshot, &manifest] {
                 let head = s3.head_object().bucket(BUCKET).key(format!("b/{name}")).send().await;
                 let head = head.expect("there");
@@ -56,7 +55,7 @@ async fn a_bucket_without_object_lock_is_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
     let agent = Agent::with_s3_at(&server.url, "b").with("--endpoints", &cluster.endpoints());
-    let ran = agent.run(&["backup", "now", "--object-lock-days", "3"]).await.fails(6);
-    assert!(ran.stderr.contains("--object-lock-enabled-for-bucket"), "{}", ran.stderr);
+    let output = agent.run(&["backup", "now", "--object-lock-days", "3"]).await.fails(6);
+    assert!(output.stderr.contains("--object-lock-enabled-for-bucket"), "{}", output.stderr);
     agent.run(&["backup", "now", "--object-lock-days", "0"]).await.fails(2);
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::{Agent, Cluster, Hook, QUORATE, Running, client, put_many, text};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// How many backups there are, by cluster.
 async fn n_backups(store: &Agent, cluster_id: &str) -> usize {
@@ -21,14 +21,14 @@ async fn a_finished_recovery_is_not_reused_for_a_second_disaster() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
     cluster.kill(0);
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::default()
         .with("--from-data-dir", text(&cluster.members[0].data_dir))
         .with("--client-urls", &format!("m1={}", cluster.members[0].client_url))
-        .with("--data-dir", text(&folder.path().join("new")))
-        .with("--work-dir", text(&folder.path().join("work")));
-    let slip = agent.clone().with("--start-hook", "false");
-    assert!(slip.run(&["recover", "--yes"]).await.fails(8).stderr.contains("start hook"));
+        .with("--data-dir", text(&dir.path().join("new")))
+        .with("--work-dir", text(&dir.path().join("work")));
+    let failing_hook = agent.clone().with("--start-hook", "false");
+    assert!(failing_hook.run(&["recover", "--yes"]).await.fails(8).stderr.contains("start hook"));
 
     let hook = Hook::new(QUORATE);
     let right = agent.with("--start-hook", &hook.command());
@@ -45,8 +45,8 @@ async fn a_finished_recovery_is_not_reused_for_a_second_disaster() {
 #[tokio::test(flavor = "multi_thread")]
 async fn other_sites_keep_their_backups() {
     let mut cluster = Cluster::start_with(QUORATE, 1, &["--initial-cluster-token=elsewhere"]).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(folder.path());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(dir.path());
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let mut theirs = String::new();
     for _ in 0..3 {
@@ -64,16 +64,16 @@ async fn other_sites_keep_their_backups() {
 #[tokio::test(flavor = "multi_thread")]
 async fn an_unmounted_disk_is_detected() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let (disk, status) = (folder.path().join("disk"), folder.path().join("status.json"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (disk, status) = (dir.path().join("disk"), dir.path().join("status.json"));
     let store = Agent::with_directory(&disk);
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let _running =
         Running::start(&agent, &["--schedule", "*/2 * * * * *", "--status-file", text(&status)]);
     store.wait_for_backups(1).await;
-    std::fs::rename(&disk, folder.path().join("taken-off")).expect("renamed");
+    std::fs::rename(&disk, dir.path().join("taken-off")).expect("renamed");
     std::fs::create_dir(&disk).expect("empty mount point");
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while !std::fs::read_to_string(&status).unwrap_or_default().contains("is its disk mounted?") {
         assert!(Instant::now() < deadline, "the status file never reports the missing disk");
         tokio::time::sleep(Duration::from_millis(100)).await;
@@ -84,8 +84,8 @@ async fn an_unmounted_disk_is_detected() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_backup_is_quarantined() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let mut ids = Vec::new();
     for _ in 0..2 {
@@ -94,7 +94,7 @@ async fn a_damaged_backup_is_quarantined() {
         ids.push((taken["id"].as_str().expect("an id").to_owned(), name));
         tokio::time::sleep(Duration::from_secs(1)).await;
     }
-    let object = folder.path().join("store").join(&ids[1].1);
+    let object = dir.path().join("store").join(&ids[1].1);
     let whole = std::fs::read(&object).expect("an object");
     let mut bytes = whole.clone();
     bytes[300] ^= 0xff;
@@ -110,7 +110,7 @@ async fn a_damaged_backup_is_quarantined() {
     std::fs::write(&object, &bytes).expect("damaged");
     store.run(&["verify", "latest"]).await.fails(3);
     store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok();
-    let restore = store.with("--data-dir", text(&folder.path().join("restored")));
+    let restore = store.with("--data-dir", text(&dir.path().join("restored")));
     restore.run(&["restore", "latest"]).await.ok();
 }
 
@@ -118,8 +118,8 @@ async fn a_damaged_backup_is_quarantined() {
 #[tokio::test(flavor = "multi_thread")]
 async fn retention_keeps_the_base_backup_of_deltas() {
     let cluster = Cluster::start(QUORATE, 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let flags = ["--schedule", "*/2 * * * * *", "--keep-last", "1", "--delta-every", "200ms"];
     let running = Running::start(&agent, &flags);
@@ -130,7 +130,7 @@ async fn retention_keeps_the_base_backup_of_deltas() {
     put_many(&member, "late", 3, 10).await;
     tokio::time::sleep(Duration::from_secs(3)).await;
     drop(running);
-    let restore = store.with("--data-dir", text(&folder.path().join("restored")));
+    let restore = store.with("--data-dir", text(&dir.path().join("restored")));
     let revision = early.to_string();
     let restored = restore.run(&["restore", "--revision", &revision, "--output", "json"]).await;
     assert_eq!(restored.ok().json()["revision"], early);

@@ -20,7 +20,7 @@ use rand::{Rng, SeedableRng};
 use crate::support::{Agent, Cluster, QUORATE, Running, client};
 
 /// How many revisions, and how many times, are restored.
-const MOMENTS: usize = 50;
+const N_RESTORE_POINTS: usize = 50;
 
 /// Writes while the agent records.
 const WRITES: usize = 200;
@@ -124,7 +124,7 @@ pub fn keys_in(data_dir: &Path) -> Keys {
 }
 
 /// Records random changes, then restores random points in time. An unrecorded target is rejected with the available range.
-async fn any_moment_comes_back(version: &str) {
+async fn restores_to_any_point_in_time(version: &str) {
     let seed = std::env::var("QUORATE_MOMENTS_SEED").ok().and_then(|seed| seed.parse().ok());
     let seed = seed.unwrap_or_else(rand::random::<u64>);
     println!("QUORATE_MOMENTS_SEED={seed}");
@@ -136,8 +136,8 @@ async fn any_moment_comes_back(version: &str) {
     for _ in 0..20 {
         model.change(&member, lease, &mut random).await;
     }
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let recorder = Running::recorder(&take, "300ms");
     store.wait_for_backups(1).await;
@@ -151,15 +151,15 @@ async fn any_moment_comes_back(version: &str) {
     drop(recorder);
 
     let restore = async |flag: &str, value: &str| {
-        let data_dir = folder.path().join("restored");
+        let data_dir = dir.path().join("restored");
         let path = data_dir.to_str().expect("text");
         let arguments = ["restore", "--output", "json", "--data-dir", path];
-        let told = store.clone().with(flag, value).run(&arguments).await.ok().json();
+        let report = store.clone().with(flag, value).run(&arguments).await.ok().json();
         let keys = keys_in(&data_dir);
         std::fs::remove_dir_all(&data_dir).expect("removed");
-        (told["revision"].as_i64().expect("a revision"), told["hash_kv"].clone(), keys)
+        (report["revision"].as_i64().expect("a revision"), report["hash_kv"].clone(), keys)
     };
-    for _ in 0..MOMENTS {
+    for _ in 0..N_RESTORE_POINTS {
         let wanted = random.random_range(first..=last);
         let (revision, hash, keys) = restore("--revision", &wanted.to_string()).await;
         assert_eq!((revision, &keys), (wanted, &model.revisions[&wanted]));
@@ -174,23 +174,23 @@ async fn any_moment_comes_back(version: &str) {
         assert_eq!(hash, member.maintenance().hash_kv(revision).await.expect("a hash").hash);
     }
     let later = (last + 1).to_string();
-    let data_dir = folder.path().join("later");
+    let data_dir = dir.path().join("later");
     let arguments = ["restore", "--data-dir", data_dir.to_str().expect("text")];
-    let ran = store.clone().with("--revision", &later).run(&arguments).await.fails(4);
-    assert!(ran.stderr.contains(&format!("up to {last}")), "{}", ran.stderr);
+    let output = store.clone().with("--revision", &later).run(&arguments).await.fails(4);
+    assert!(output.stderr.contains(&format!("up to {last}")), "{}", output.stderr);
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn quorate_restores_to_any_point_in_time() {
-    any_moment_comes_back(QUORATE).await;
+    restores_to_any_point_in_time(QUORATE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn etcd_restores_to_any_point_in_time() {
-    any_moment_comes_back("3.7.4").await;
+    restores_to_any_point_in_time("3.7.4").await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_old_etcd_restores_to_any_point_in_time() {
-    any_moment_comes_back("3.4.23").await;
+    restores_to_any_point_in_time("3.4.23").await;
 }

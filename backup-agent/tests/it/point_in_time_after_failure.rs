@@ -10,11 +10,11 @@ use crate::support::{
 };
 
 const PASSWORD: &str = "a word for tests";
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Waits for a backup of the cluster that replaced the first one.
 async fn wait_for_second_cluster(store: &Agent) {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     loop {
         let listed = store.run(&["list", "--output", "json"]).await.ok().json();
         let backups = listed["backups"].as_array().expect("backups").iter();
@@ -94,8 +94,8 @@ async fn every_revision_restores_despite_a_failing_store() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
     put_many(&member, "k", 5, 10).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let (good, bad) = (folder.path().join("good"), folder.path().join("bad"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (good, bad) = (dir.path().join("good"), dir.path().join("bad"));
     std::fs::write(&bad, "no folder").expect("written");
     let both = format!("file://{},file://{}", text(&bad), text(&good));
     let take = Agent::default().with("--store", &both).with("--stores-needed", "1");
@@ -119,7 +119,7 @@ async fn every_revision_restores_despite_a_failing_store() {
     std::fs::write(&object, bytes).expect("written");
     let restored = store
         .clone()
-        .with("--data-dir", text(&folder.path().join("restored")))
+        .with("--data-dir", text(&dir.path().join("restored")))
         .with("--revision", &last.to_string());
     assert_eq!(restored.run(&["restore", "--output", "json"]).await.ok().json()["revision"], last);
 

@@ -11,9 +11,8 @@ use crate::support::{Agent, Cluster, QUORATE, Running, client, put_many, text};
 /// Names of the objects that hold changes.
 fn deltas(store: &Path) -> Vec<String> {
     let clusters = std::fs::read_dir(store).into_iter().flatten().flatten();
-    let folders =
-        clusters.filter_map(|cluster| std::fs::read_dir(cluster.path().join("deltas")).ok());
-    let files = folders.flatten().flatten();
+    let dirs = clusters.filter_map(|cluster| std::fs::read_dir(cluster.path().join("deltas")).ok());
+    let files = dirs.flatten().flatten();
     files.map(|file| file.file_name().into_string().expect("text")).collect()
 }
 
@@ -22,11 +21,11 @@ fn deltas(store: &Path) -> Vec<String> {
 async fn encrypted_deltas_are_merged_without_a_key() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let identity = age::pq::Identity::generate();
-    let key = folder.path().join("key.txt");
+    let key = dir.path().join("key.txt");
     std::fs::write(&key, identity.to_string().expose_secret()).expect("written");
-    let root = folder.path().join("store");
+    let root = dir.path().join("store");
     let store = Agent::with_directory(&root);
     let take = store
         .clone()
@@ -53,7 +52,7 @@ async fn encrypted_deltas_are_merged_without_a_key() {
 
     let reader = store.clone().with("--identity-file", text(&key));
     for revision in [last / 3, last / 2, last - 1] {
-        let data_dir = folder.path().join(format!("data-{revision}"));
+        let data_dir = dir.path().join(format!("data-{revision}"));
         let restore = reader.clone().with("--data-dir", text(&data_dir));
         let restore = restore.with("--revision", &revision.to_string());
         let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
@@ -69,8 +68,8 @@ async fn a_compacted_gap_needs_a_backup() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let member = client(&cluster.endpoints()).await;
     put_many(&member, "k", 5, 10).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let recorder = Running::recorder(&take, "200ms");
     store.wait_for_backups(1).await;
@@ -89,7 +88,7 @@ async fn a_compacted_gap_needs_a_backup() {
     drop(recorder);
 
     let restore = |revision: i64| {
-        let data_dir = folder.path().join(format!("data-{revision}"));
+        let data_dir = dir.path().join(format!("data-{revision}"));
         let agent = store.clone().with("--revision", &revision.to_string());
         async move {
             let flags = ["restore", "--output", "json", "--data-dir", text(&data_dir)];
@@ -112,8 +111,8 @@ async fn a_compacted_gap_needs_a_backup() {
 async fn changed_users_are_backed_up() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let member = client(&cluster.endpoints()).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let recorder = Running::recorder(&take, "200ms");
     store.wait_for_backups(1).await;
@@ -125,7 +124,7 @@ async fn changed_users_are_backed_up() {
     store.wait_recorded(last).await;
     drop(recorder);
 
-    let data_dir = folder.path().join("data");
+    let data_dir = dir.path().join("data");
     let restore = store.with("--data-dir", text(&data_dir)).with("--revision", &last.to_string());
     restore.run(&["restore"]).await.ok();
     let booted = Cluster::boot("3.7.4", &data_dir, "default").await;
@@ -138,8 +137,8 @@ async fn changed_users_are_backed_up() {
 async fn changes_during_a_store_outage_keep_their_times() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let member = client(&cluster.endpoints()).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let (root, away) = (folder.path().join("store"), folder.path().join("away"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (root, away) = (dir.path().join("store"), dir.path().join("away"));
     let store = Agent::with_directory(&root);
     let recorder =
         Running::recorder(&store.clone().with("--endpoints", &cluster.endpoints()), "200ms");
@@ -149,21 +148,21 @@ async fn changes_during_a_store_outage_keep_their_times() {
     // Replace the directory with a file, so that every write fails.
     std::fs::rename(&root, &away).expect("moved");
     std::fs::write(&root, "").expect("written");
-    let mut moments = Vec::new();
+    let mut points = Vec::new();
     for _ in 0..8 {
         let revision = put_many(&member, "meanwhile", 1, 10).await;
         tokio::time::sleep(Duration::from_millis(300)).await;
-        moments.push((jiff::Timestamp::now(), revision));
+        points.push((jiff::Timestamp::now(), revision));
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
     std::fs::remove_file(&root).expect("removed");
     std::fs::rename(&away, &root).expect("moved back");
-    let (_, last) = moments[moments.len() - 1];
+    let (_, last) = points[points.len() - 1];
     store.wait_recorded(last).await;
     drop(recorder);
 
-    for (at, revision) in [moments[1], moments[4], moments[7]] {
-        let data_dir = folder.path().join(format!("data-{revision}"));
+    for (at, revision) in [points[1], points[4], points[7]] {
+        let data_dir = dir.path().join(format!("data-{revision}"));
         let restore = store.clone().with("--time", &at.to_string());
         let restore = restore.with("--data-dir", text(&data_dir));
         let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();

@@ -9,7 +9,7 @@ async fn progress_bars_appear_only_on_a_terminal() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 40, 1_000_000).await;
     let server = StrictS3::start().await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_s3_at(&server.url, "b");
     let take =
         agent.clone().with("--endpoints", &cluster.endpoints()).with("--compression", "none");
@@ -23,11 +23,11 @@ async fn progress_bars_appear_only_on_a_terminal() {
     // The progress bar is cleared, so the last line has only the result.
     let last = shown.trim_end().rsplit(['\r', '\n']).next().expect("a line");
     assert!(last.contains(" is intact: ") && !last.contains("checking"), "{last:?}");
-    let data_dir = folder.path().join("data");
+    let data_dir = dir.path().join("data");
     let restore = agent.clone().with("--data-dir", data_dir.to_str().expect("text"));
     let shown = restore.on_terminal(&["restore", "latest"], &[]).await.ok().stdout;
     assert!(shown.contains("writing the data directory"), "{shown}");
-    let there = format!("file://{}", folder.path().join("there").display());
+    let there = format!("file://{}", dir.path().join("there").display());
     let shown = agent.clone().with("--store", &there).on_terminal(&["copy"], &[]).await.ok().stdout;
     assert!(shown.contains("copying ["), "{shown}");
 

@@ -25,7 +25,7 @@ fn tree(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
-/// Writes until told to stop; returns what was acknowledged, with its revision.
+/// Writes until stopped. Returns the acknowledged writes with their revisions.
 async fn write_until(stop: Arc<AtomicBool>, endpoint: String) -> Vec<(String, i64)> {
     let client = client(&endpoint).await;
     let mut acknowledged = Vec::new();
@@ -51,21 +51,21 @@ async fn write_until(stop: Arc<AtomicBool>, endpoint: String) -> Vec<(String, i6
 /// members with every acknowledged write, without modifying the survivor's directory. A second run has nothing to do.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_etcd_survivor_recovers_every_acknowledged_write() {
-    survivor_brings_back_every_acknowledged_write("3.7.4", 3).await;
+    survivor_recovers_every_acknowledged_write("3.7.4", 3).await;
 }
 
 /// The same with a Quorate cluster, brought back as a cluster of one.
 #[tokio::test(flavor = "multi_thread")]
 async fn one_quorate_survivor_recovers_every_acknowledged_write() {
-    survivor_brings_back_every_acknowledged_write(QUORATE, 3).await;
+    survivor_recovers_every_acknowledged_write(QUORATE, 3).await;
 }
 
-async fn survivor_brings_back_every_acknowledged_write(version: &str, n_back: usize) {
+async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize) {
     let mut cluster = Cluster::start(version, 3).await;
     put_many(&client(&cluster.endpoints()).await, "before", 50, 20).await;
     let leader = cluster.leader().await;
     let (lost, survivor) = ((leader + 1) % 3, (leader + 2) % 3);
-    // With one member gone, whatever is acknowledged is on the two that are left.
+    // With one member down, every acknowledged write is on both remaining members.
     cluster.kill(lost);
     let stop = Arc::new(AtomicBool::new(false));
     let endpoint = cluster.members[leader].client_url.clone();
@@ -106,8 +106,8 @@ async fn survivor_brings_back_every_acknowledged_write(version: &str, n_back: us
     // Without a terminal there is no prompt, so --yes is required.
     agent.run(&["recover"]).await.fails(7);
 
-    let ran = agent.run(&["recover", "--yes", "--output", "json"]).await.ok();
-    let done = ran.json()["done"].as_array().expect("steps").len();
+    let output = agent.run(&["recover", "--yes", "--output", "json"]).await.ok();
+    let done = output.json()["done"].as_array().expect("steps").len();
     assert_eq!(tree(&source), before, "the survivor's directory is only read");
 
     let recovered = client(&survivor.client_url).await;
@@ -144,13 +144,13 @@ async fn a_live_member_stops_the_recovery() {
         .with("--data-dir", text(&work.path().join("new")))
         .with("--work-dir", text(&work.path().join("work")))
         .with("--server-binary", text(&server_binary("3.7.4")));
-    let ran = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(ran.stderr.contains("running server"), "{}", ran.stderr);
+    let output = agent.run(&["recover", "--yes"]).await.fails(7);
+    assert!(output.stderr.contains("running server"), "{}", output.stderr);
 
     cluster.kill(0);
-    let ran = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(ran.stderr.contains("old members are still running: m2, m3"), "{}", ran.stderr);
-    assert!(ran.stderr.contains("majority responds"), "{}", ran.stderr);
+    let output = agent.run(&["recover", "--yes"]).await.fails(7);
+    assert!(output.stderr.contains("old members are still running: m2, m3"), "{}", output.stderr);
+    assert!(output.stderr.contains("majority responds"), "{}", output.stderr);
     assert!(!work.path().join("new").exists());
 }
 
@@ -178,11 +178,11 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
         .with("--server-binary", text(&server_binary("3.5.1")))
         .with("--start-hook", &hook.command())
         .with("--wait", "30");
-    let ran = agent.run(&["recover", "--yes"]).await.fails(8);
-    assert!(ran.stderr.contains("start hook of m1 failed with"), "{}", ran.stderr);
+    let output = agent.run(&["recover", "--yes"]).await.fails(8);
+    assert!(output.stderr.contains("start hook of m1 failed with"), "{}", output.stderr);
     hook.write(&works);
-    let ran = agent.run(&["recover", "--yes"]).await.ok();
-    assert!(ran.stderr.contains("already done"), "{}", ran.stderr);
+    let output = agent.run(&["recover", "--yes"]).await.ok();
+    assert!(output.stderr.contains("already done"), "{}", output.stderr);
 
     let (pairs, now) = get_all(&client(&cluster.endpoints()).await).await;
     assert_eq!((pairs.len(), now), (20, revision + 1_000_000_000));
@@ -191,8 +191,13 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     assert!(refused.stderr.contains("is still running"), "{}", refused.stderr);
     drop(hook);
     // The journal has the original flags, so --work-dir is enough.
-    let place = work.path().join("work");
-    store.clone().with("--work-dir", text(&place)).run(&["recover", "--yes", "--undo"]).await.ok();
+    let work_dir = work.path().join("work");
+    store
+        .clone()
+        .with("--work-dir", text(&work_dir))
+        .run(&["recover", "--yes", "--undo"])
+        .await
+        .ok();
     assert!(!data_dir.exists());
     let aside = std::fs::read_dir(work.path()).expect("a directory").filter_map(|entry| {
         let name = entry.expect("an entry").file_name().into_string().expect("text");
@@ -206,7 +211,7 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     let table = store.run(&["list"]).await.ok().stdout;
     assert!(table.contains(&format!("undone: cluster {given_up} ")), "{table}");
 
-    // The old cluster runs again: its backups count, before and after the first new one.
+    // The old cluster runs again: its backups are valid, before and after the first new one.
     let latest = async |name: &str| {
         let restore = store.clone().with("--data-dir", text(&work.path().join(name)));
         let made = restore.run(&["restore", "latest", "--output", "json"]).await.ok().json();

@@ -58,15 +58,15 @@ async fn recovers_from_a_purged_wal() {
 /// With password auth, all members are recovered. A learner cannot authenticate clients, so the recovery must not wait for that.
 #[tokio::test(flavor = "multi_thread")]
 async fn recovers_quorate_with_password_auth() {
-    passwords_are_enough(QUORATE).await;
+    recovers_with_password_auth(QUORATE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn recovers_etcd_with_password_auth() {
-    passwords_are_enough("3.7.4").await;
+    recovers_with_password_auth("3.7.4").await;
 }
 
-async fn passwords_are_enough(version: &str) {
+async fn recovers_with_password_auth(version: &str) {
     let mut cluster = Cluster::start(version, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
     cluster.enable_auth(PASSWORD).await;
@@ -83,8 +83,8 @@ async fn passwords_are_enough(version: &str) {
     // A wrong password is reported at once, without retries.
     std::fs::write(&password, "wrong\n").expect("written");
     let began = Instant::now();
-    let ran = agent.run(&["recover", "--yes"]).await.fails(7);
-    assert!(ran.stderr.contains("--password-file"), "{}", ran.stderr);
+    let output = agent.run(&["recover", "--yes"]).await.fails(7);
+    assert!(output.stderr.contains("--password-file"), "{}", output.stderr);
     assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
 
     std::fs::write(&password, format!("{PASSWORD}\r\n")).expect("written");
@@ -103,7 +103,7 @@ async fn passwords_are_enough(version: &str) {
 async fn a_crash_at_startup_is_reported_immediately() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
-    // The members' client URLs are in the database a moment after they were published.
+    // The members' client URLs are in the database shortly after they were published.
     tokio::time::sleep(Duration::from_millis(500)).await;
     (0..3).for_each(|index| cluster.kill(index));
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -121,9 +121,13 @@ async fn a_crash_at_startup_is_reported_immediately() {
     {
         hook.write(&broken);
         let began = Instant::now();
-        let ran = agent.run(&["recover", "--yes"]).await.fails(8);
-        assert!(ran.stderr.contains(&format!("{name} exited with exit code")), "{}", ran.stderr);
-        assert!(ran.stderr.contains("no-such-flag"), "its log is shown: {}", ran.stderr);
+        let output = agent.run(&["recover", "--yes"]).await.fails(8);
+        assert!(
+            output.stderr.contains(&format!("{name} exited with exit code")),
+            "{}",
+            output.stderr
+        );
+        assert!(output.stderr.contains("no-such-flag"), "its log is shown: {}", output.stderr);
         assert!(began.elapsed() < Duration::from_secs(30), "{:?}", began.elapsed());
     }
     hook.write(&works);
@@ -163,9 +167,9 @@ async fn an_insufficient_quota_is_reported() {
         recovery(QUORATE, &cluster, work.path(), &hook).with("--quota-backend-bytes", "8000000");
     let plan = small.run(&["recover", "--dry-run"]).await.ok().stdout;
     assert!(plan.contains("--quota-backend-bytes 8000000"), "{plan}");
-    let ran = small.run(&["recover", "--yes"]).await.fails(7);
-    assert!(ran.stderr.contains("m1 rejects writes"), "{}", ran.stderr);
-    assert!(ran.stderr.contains("larger --quota-backend-bytes"), "{}", ran.stderr);
+    let output = small.run(&["recover", "--yes"]).await.fails(7);
+    assert!(output.stderr.contains("m1 rejects writes"), "{}", output.stderr);
+    assert!(output.stderr.contains("larger --quota-backend-bytes"), "{}", output.stderr);
 }
 
 /// For a database above the default quota, the start commands set a larger one, and the cluster accepts writes at once.

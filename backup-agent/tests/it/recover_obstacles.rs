@@ -1,4 +1,4 @@
-//! Recoveries that used to get stuck: a stored alarm, a damaged backup, a replaced host, and a data directory that is a volume.
+//! Recovery despite obstacles: a stored alarm, a damaged backup, a replaced host, and a data directory that is a volume.
 
 use std::path::Path;
 
@@ -30,8 +30,8 @@ async fn a_nospace_alarm_is_shown_and_cleared() {
         let agent = recovery(Agent::default(), work.path())
             .with("--from-data-dir", text(&cluster.members[0].data_dir))
             .with("--start-hook", &hook.command());
-        let ran = agent.run(&["recover", "--yes"]).await.ok();
-        assert!(ran.stdout.contains("alarm NOSPACE"), "{}", ran.stdout);
+        let output = agent.run(&["recover", "--yes"]).await.ok();
+        assert!(output.stdout.contains("alarm NOSPACE"), "{}", output.stdout);
         put_many(&client(&cluster.endpoints()).await, "after", 1, 10).await;
     }
 }

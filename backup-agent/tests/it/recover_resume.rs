@@ -5,14 +5,14 @@ use std::path::Path;
 use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, text};
 
 /// The flags that all these tests share: the source and target directories.
-fn recovery(cluster: &Cluster, folder: &Path, name: &str) -> Agent {
+fn recovery(cluster: &Cluster, dir: &Path, name: &str) -> Agent {
     let client_urls = cluster.members.iter().map(|it| format!("{}={}", it.name, it.client_url));
     Agent::default()
         // Operators often pass the `member` subdirectory.
         .with("--from-data-dir", text(&cluster.members[0].data_dir.join("member")))
         .with("--client-urls", &client_urls.collect::<Vec<_>>().join(","))
-        .with("--data-dir", text(&folder.join(name)))
-        .with("--work-dir", text(&folder.join(format!("{name}-work"))))
+        .with("--data-dir", text(&dir.join(name)))
+        .with("--work-dir", text(&dir.join(format!("{name}-work"))))
 }
 
 /// The first recovery's source is rejected for the second, with or without the old work directory.
@@ -20,19 +20,19 @@ fn recovery(cluster: &Cluster, folder: &Path, name: &str) -> Agent {
 async fn the_source_of_an_earlier_recovery_is_rejected() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "early", 3, 10).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = format!("file://{}", folder.path().join("store").display());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = format!("file://{}", dir.path().join("store").display());
     let take = Agent::default().with("--store", &store).with("--endpoints", &cluster.endpoints());
     cluster.kill(0);
     let hook = Hook::new(QUORATE);
-    let first = recovery(&cluster, folder.path(), "first").with("--store", &store);
+    let first = recovery(&cluster, dir.path(), "first").with("--store", &store);
     first.with("--start-hook", &hook.command()).run(&["recover", "--yes"]).await.ok();
     put_many(&client(&cluster.endpoints()).await, "late", 3, 10).await;
     take.run(&["backup", "now"]).await.ok();
     drop(hook);
 
     let hook = Hook::new(QUORATE);
-    let second = recovery(&cluster, folder.path(), "second").with("--start-hook", &hook.command());
+    let second = recovery(&cluster, dir.path(), "second").with("--start-hook", &hook.command());
     let refused = second.clone().with("--store", &store).run(&["recover", "--yes"]).await.fails(7);
     assert!(refused.stderr.contains("--from-backup latest --cluster-id"), "{}", refused.stderr);
     // The operator can still choose the old state.
@@ -46,8 +46,8 @@ async fn writes_between_two_runs_are_not_dropped() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "early", 3, 10).await;
     cluster.kill(0);
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let agent = recovery(&cluster, folder.path(), "new");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let agent = recovery(&cluster, dir.path(), "new");
     agent.clone().with("--start-hook", "false").run(&["recover", "--yes"]).await.fails(8);
 
     let hook = Hook::new(QUORATE);
@@ -72,11 +72,11 @@ async fn an_old_member_is_not_mistaken_for_a_new_one() {
     for index in 0..3 {
         cluster.kill(index);
     }
-    let folder = tempfile::tempdir().expect("a temporary directory");
+    let dir = tempfile::tempdir().expect("a temporary directory");
     let hook = Hook::new(QUORATE);
     // The hook starts the first member only; the others are left to their old units.
     let only_first = format!("test -z \"$QUORATE_RECOVER_DATA_DIR\" || {}", hook.command());
-    let agent = recovery(&cluster, folder.path(), "new")
+    let agent = recovery(&cluster, dir.path(), "new")
         .with("--start-hook", &only_first)
         .with("--wait", "60");
     let command = tokio::spawn(async move { agent.run(&["recover", "--yes"]).await });

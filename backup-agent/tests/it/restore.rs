@@ -94,8 +94,8 @@ async fn backups_restore_across_etcd_and_quorate() {
         assert!(empty.stdout.contains("no backups in file://"), "{}", empty.stdout);
         let take = store.clone().with("--endpoints", &cluster.endpoints());
         let manifest = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
-        let young = store.run(&["check", "--max-age", "1h"]).await.ok();
-        assert!(young.stdout.contains("newest backup"), "{}", young.stdout);
+        let recent = store.run(&["check", "--max-age", "1h"]).await.ok();
+        assert!(recent.stdout.contains("newest backup"), "{}", recent.stdout);
         store.run(&["check", "--max-age", "0s"]).await.fails(9);
         let binary = server_binary(into);
         let drill = store.with("--server-binary", binary.to_str().expect("text"));

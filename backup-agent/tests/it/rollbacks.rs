@@ -10,7 +10,7 @@ use quorate_client::proto::etcdserverpb as pb;
 
 use crate::support::{Agent, Cluster, QUORATE, Running, client, get_all, put_many, text, tool};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(command: &mut Command) {
     let output = command.output().expect("it starts");
@@ -29,8 +29,8 @@ fn save(cluster: &Cluster, file: &Path) {
     run(save.args(["snapshot", "save"]).arg(file));
 }
 
-/// Stops a cluster of one and starts it again from a snapshot, as etcd's documentation says.
-pub async fn take_back(cluster: &mut Cluster, snapshot: &Path) {
+/// Stops a single-node cluster and restarts it from a snapshot, following etcd's documentation.
+pub async fn restore_from_snapshot(cluster: &mut Cluster, snapshot: &Path) {
     cluster.kill(0);
     let member = &cluster.members[0];
     std::fs::remove_dir_all(&member.data_dir).expect("removed");
@@ -44,8 +44,8 @@ pub async fn take_back(cluster: &mut Cluster, snapshot: &Path) {
 
 /// The keys that `restore` produces with these arguments.
 pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<String> {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let data_dir = folder.path().join("restored");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let data_dir = dir.path().join("restored");
     let restore = store.clone().with("--data-dir", text(&data_dir));
     restore.run(&[&["restore"], arguments].concat()).await.ok();
     let cluster = Cluster::boot(version, &data_dir, "default").await;
@@ -56,10 +56,10 @@ pub async fn restored(store: &Agent, version: &str, arguments: &[&str]) -> Vec<S
 
 /// `latest` is the current timeline, even though a rolled-back backup has a higher revision. An earlier time restores the rolled-back
 /// state.
-async fn the_undone_stays_undone(version: &str) {
+async fn rolled_back_writes_do_not_return(version: &str) {
     let mut cluster = Cluster::start(version, 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let (good, store) = (folder.path().join("good.db"), folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (good, store) = (dir.path().join("good.db"), dir.path().join("store"));
     let store = Agent::with_directory(&store);
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let member = client(&cluster.endpoints()).await;
@@ -69,7 +69,7 @@ async fn the_undone_stays_undone(version: &str) {
         put(&member, "state", "bad").await;
     }
     let first = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    take_back(&mut cluster, &good).await;
+    restore_from_snapshot(&mut cluster, &good).await;
     put(&client(&cluster.endpoints()).await, "new", "yes").await;
     let taken = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
     assert_eq!(taken["cluster_id"], format!("{}.2", first["cluster_id"].as_str().expect("an id")));
@@ -83,19 +83,19 @@ async fn the_undone_stays_undone(version: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolled_back_writes_do_not_return_on_quorate() {
-    the_undone_stays_undone(QUORATE).await;
+    rolled_back_writes_do_not_return(QUORATE).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolled_back_writes_do_not_return_on_etcd() {
-    the_undone_stays_undone("3.7.4").await;
+    rolled_back_writes_do_not_return("3.7.4").await;
 }
 
 /// Deltas from before and after a rollback are never mixed, whether or not the agent was running during it.
-async fn recorded_changes_are_not_mixed(version: &str, is_away: bool) {
+async fn recorded_changes_are_not_mixed(version: &str, is_agent_stopped: bool) {
     let mut cluster = Cluster::start(version, 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let (good, store) = (folder.path().join("good.db"), folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (good, store) = (dir.path().join("good.db"), dir.path().join("store"));
     let store = Agent::with_directory(&store);
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let member = client(&cluster.endpoints()).await;
@@ -108,17 +108,17 @@ async fn recorded_changes_are_not_mixed(version: &str, is_away: bool) {
     }
     let undone = put(&member, "a", "bad").await;
     store.wait_recorded(undone).await;
-    if is_away {
+    if is_agent_stopped {
         drop(recorder.take());
     }
-    take_back(&mut cluster, &good).await;
+    restore_from_snapshot(&mut cluster, &good).await;
     let member = client(&cluster.endpoints()).await;
     let last = put_many(&member, "new", 10, 1).await;
     assert!(last > undone);
     let recorder = recorder.unwrap_or_else(|| Running::recorder(&take, "200ms"));
     put(&member, "more", "x").await;
     // The agent has to find out, and to take a backup, before it records again.
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + WAIT_TIMEOUT;
     while store.run(&["list"]).await.ok().stdout.matches(".2 ").count() == 0 {
         assert!(Instant::now() < deadline, "no new history: {}", store.run(&["list"]).await.stdout);
         put(&member, "more", "x").await;
@@ -146,8 +146,8 @@ async fn a_restarted_recorder_detects_a_rollback() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_key_stays_deleted() {
     let cluster = Cluster::start("3.5.1", 1).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     let member = client(&cluster.endpoints()).await;
     put(&member, "secret", "x").await;
@@ -176,8 +176,8 @@ async fn a_deleted_key_stays_deleted() {
 /// An agent prunes only its own cluster, by its own rules. `copy` includes deltas.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_share_a_store() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let path = folder.path().join("store");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let path = dir.path().join("store");
     let store = Agent::with_directory(&path);
     let (ours, theirs) = (Cluster::start(QUORATE, 1).await, Cluster::start("3.7.4", 1).await);
     put(&client(&theirs.endpoints()).await, "a", "1").await;
@@ -196,7 +196,7 @@ async fn clusters_share_a_store() {
     let listed = store.run(&["list", "--output", "json"]).await.ok().json();
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 4, "{listed}");
 
-    let other = folder.path().join("other");
+    let other = dir.path().join("other");
     let both = format!("file://{},file://{}", text(&path), text(&other));
     Agent::default().with("--store", &both).run(&["copy"]).await.ok();
     std::fs::remove_dir_all(&path).expect("removed");

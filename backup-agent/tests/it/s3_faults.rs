@@ -7,7 +7,7 @@ use quorate_backup_agent::store::{S3Options, S3Store, SnapshotStore};
 use testbed::{Leaf, Pki};
 
 use crate::support::{
-    Agent, BUCKET, Cluster, StrictS3, Trouble, TroubledS3, client, key_files, put_many,
+    Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, StrictS3, client, key_files, put_many,
 };
 
 /// A server as strict as AWS accepts small and large backups with every checksum mode, and returns them intact.
@@ -35,7 +35,7 @@ async fn a_strict_store_accepts_all_uploads() {
 async fn an_unresponsive_store_times_out() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
+    let proxy = FaultyS3Proxy::start(&server.url).await;
     let agent = Agent::with_s3_at(&proxy.url, "b").with("--store-timeout", "2");
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
     take.run(&["backup", "now"]).await.ok();
@@ -44,17 +44,17 @@ async fn an_unresponsive_store_times_out() {
     let restore = ["restore", "latest", "--data-dir", data_dir.to_str().expect("text")];
     let commands: [&[&str]; 5] =
         [&["check"], &["list"], &["prune", "--keep-last", "1"], &["verify", "latest"], &restore];
-    for trouble in [Trouble::Hang, Trouble::SilentAfter(100)] {
-        proxy.set(trouble.clone());
+    for fault in [ProxyFault::Hang, ProxyFault::SilentAfter(100)] {
+        proxy.set(fault.clone());
         for command in commands {
             let began = Instant::now();
-            let ran = agent.run(command).await.fails(6);
-            assert!(ran.stderr.contains("hint:"), "{}", ran.stderr);
+            let output = agent.run(command).await.fails(6);
+            assert!(output.stderr.contains("hint:"), "{}", output.stderr);
             let waited = began.elapsed();
-            assert!(waited < Duration::from_secs(10), "{trouble:?} {command:?}: {waited:?}");
+            assert!(waited < Duration::from_secs(10), "{fault:?} {command:?}: {waited:?}");
         }
-        let ran = take.run(&["run", "--runs", "1"]).await;
-        assert_eq!(ran.code, 6, "{}", ran.stderr);
+        let output = take.run(&["run", "--runs", "1"]).await;
+        assert_eq!(output.code, 6, "{}", output.stderr);
     }
 }
 
@@ -64,24 +64,28 @@ async fn a_broken_download_is_resumed() {
     let cluster = Cluster::start("3.7.4", 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 5, 1_000_000).await;
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
+    let proxy = FaultyS3Proxy::start(&server.url).await;
     let agent = Agent::with_s3_at(&proxy.url, "b");
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
     take.run(&["backup", "now", "--compression", "none"]).await.ok();
     // Larger than any list or manifest here.
-    proxy.set(Trouble::CutAfter(1_000_000));
-    let ran = agent.run(&["verify", "latest"]).await.ok();
-    assert!(ran.stderr.matches("download interrupted, resuming").count() >= 4, "{}", ran.stderr);
+    proxy.set(ProxyFault::CutAfter(1_000_000));
+    let output = agent.run(&["verify", "latest"]).await.ok();
+    assert!(
+        output.stderr.matches("download interrupted, resuming").count() >= 4,
+        "{}",
+        output.stderr
+    );
 }
 
 /// `HTTPS_PROXY` is honored.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_proxy_is_used() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let pki = Pki::new(folder.path()).expect("an authority");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let pki = Pki::new(dir.path()).expect("an authority");
     let pair = pki.issue(&Leaf { file: "store", ..Leaf::default() }).expect("a certificate");
     let server = StrictS3::start_with(Some((&pair.cert, &pair.key))).await;
-    let proxy = TroubledS3::start(&server.url).await;
+    let proxy = FaultyS3Proxy::start(&server.url).await;
     let agent = Agent::with_s3_at(&server.url, "b")
         .with("--s3-cacert", pki.ca().to_str().expect("text"))
         .with_variable("HTTPS_PROXY", &proxy.url);
@@ -131,16 +135,16 @@ async fn only_our_unfinished_uploads_are_aborted() {
 async fn missing_checksum_support_is_detected() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
-    proxy.set(Trouble::RefuseChecksums);
+    let proxy = FaultyS3Proxy::start(&server.url).await;
+    proxy.set(ProxyFault::RefuseChecksums);
     let agent = Agent::with_s3_at(&proxy.url, "b");
     let take = agent.clone().with("--endpoints", &cluster.endpoints());
-    let ran = take.run(&["backup", "now"]).await.ok();
-    assert!(ran.stderr.contains("--s3-checksum none"), "{}", ran.stderr);
+    let output = take.run(&["backup", "now"]).await.ok();
+    assert!(output.stderr.contains("--s3-checksum none"), "{}", output.stderr);
     assert_eq!(proxy.n_refused(), 1, "the result must be cached");
     agent.run(&["verify", "latest"]).await.ok();
-    let ran = take.with("--s3-checksum", "crc32c").run(&["backup", "now"]).await.fails(6);
-    assert!(ran.stderr.contains("hint: ") && ran.stderr.contains("--s3-checksum none"));
+    let output = take.with("--s3-checksum", "crc32c").run(&["backup", "now"]).await.fails(6);
+    assert!(output.stderr.contains("hint: ") && output.stderr.contains("--s3-checksum none"));
 }
 
 /// Without delete permission the backup is stored, and both the status file and `check` report that pruning fails.
@@ -148,9 +152,9 @@ async fn missing_checksum_support_is_detected() {
 async fn denied_deletions_are_reported() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let status_file = folder.path().join("status.json");
+    let proxy = FaultyS3Proxy::start(&server.url).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let status_file = dir.path().join("status.json");
     let agent = Agent::with_s3_at(&proxy.url, "b");
     let run = agent
         .clone()
@@ -161,15 +165,18 @@ async fn denied_deletions_are_reported() {
     let status = || -> serde_json::Value {
         serde_json::from_slice(&std::fs::read(&status_file).expect("a status")).expect("JSON")
     };
-    proxy.set(Trouble::Refuse("DELETE", 403, "AccessDenied"));
+    proxy.set(ProxyFault::Refuse("DELETE", 403, "AccessDenied"));
     run.run(&["run", "--runs", "2"]).await.ok();
-    let told = status();
-    assert!(told["last_error"].as_str().expect("an error").contains("AccessDenied"), "{told}");
-    assert!(told["last_success_at"].is_string() && told["n_failures"] == 0, "{told}");
+    let reported = status();
+    assert!(
+        reported["last_error"].as_str().expect("an error").contains("AccessDenied"),
+        "{reported}"
+    );
+    assert!(reported["last_success_at"].is_string() && reported["n_failures"] == 0, "{reported}");
     let checked = agent.run(&["check"]).await.fails(6);
     assert!(checked.stderr.contains("pruning has been failing since"), "{}", checked.stderr);
 
-    proxy.set(Trouble::None);
+    proxy.set(ProxyFault::None);
     run.run(&["run", "--runs", "1"]).await.ok();
     assert!(status()["last_error"].is_null(), "{}", status());
     agent.run(&["check"]).await.ok();

@@ -66,8 +66,8 @@ async fn drills_follow_their_schedule() {
         .expect("the agent starts");
     let page = |path: &str| {
         let url = format!("http://127.0.0.1:{port}{path}");
-        let ran = std::process::Command::new("curl").args(["-s", &url]).output();
-        String::from_utf8(ran.expect("curl runs").stdout).expect("text")
+        let run_output = std::process::Command::new("curl").args(["-s", &url]).output();
+        String::from_utf8(run_output.expect("curl runs").stdout).expect("text")
     };
     let deadline = Instant::now() + Duration::from_secs(30);
     while !page("/metrics").contains("quorate_backup_last_proved_timestamp_seconds") {

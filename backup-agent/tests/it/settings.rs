@@ -5,27 +5,27 @@ use crate::support::Agent;
 /// Flags override variables, which override the file. An unknown key is rejected with a suggestion.
 #[tokio::test(flavor = "multi_thread")]
 async fn flags_and_variables_override_the_config_file() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let config = folder.path().join("backup.toml");
-    let store = |name: &str| format!("file://{}/{name}", folder.path().display());
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let config = dir.path().join("backup.toml");
+    let store = |name: &str| format!("file://{}/{name}", dir.path().display());
     std::fs::write(&config, format!("\u{feff}store = \"{}\"\r\n", store("a"))).expect("written");
     let agent = Agent::default().with("--config", config.to_str().expect("text"));
-    let told = |ran: crate::support::Ran| ran.ok().stdout;
-    assert!(told(agent.run(&["list"]).await).contains(&store("a")));
+    let stdout_of = |output: crate::support::RunOutput| output.ok().stdout;
+    assert!(stdout_of(agent.run(&["list"]).await).contains(&store("a")));
     let agent = agent.with_variable("QUORATE_BACKUP_STORE", &store("b"));
-    assert!(told(agent.run(&["list"]).await).contains(&store("b")));
-    assert!(told(agent.run(&["list", "--store", &store("c")]).await).contains(&store("c")));
+    assert!(stdout_of(agent.run(&["list"]).await).contains(&store("b")));
+    assert!(stdout_of(agent.run(&["list", "--store", &store("c")]).await).contains(&store("c")));
 
     std::fs::write(&config, "keep-weakly = 5\n").expect("written");
-    let ran = agent.run(&["list"]).await.fails(2);
-    assert!(ran.stderr.contains("keep-weekly"), "{}", ran.stderr);
+    let output = agent.run(&["list"]).await.fails(2);
+    assert!(output.stderr.contains("keep-weekly"), "{}", output.stderr);
 }
 
 /// `--print-config` shows every setting, and its output is an equivalent config file.
 #[tokio::test(flavor = "multi_thread")]
 async fn print_config_output_is_a_valid_config_file() {
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let config = folder.path().join("backup.toml");
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let config = dir.path().join("backup.toml");
     let printed = Agent::default()
         .run(&["run", "--print-config", "--keep-daily", "7", "--store", "file:///b"])
         .await
@@ -48,20 +48,20 @@ async fn print_config_output_is_a_valid_config_file() {
 /// An empty recipient list may come from a failed template, so it is logged, unless a source with higher precedence sets a key.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_recipient_list_logs_a_warning() {
-    const TOLD: &str = "is empty: nothing is encrypted";
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let config = folder.path().join("backup.toml");
-    let store = format!("store = \"file://{}/b\"\n", folder.path().display());
+    const WARNING: &str = "is empty: nothing is encrypted";
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let config = dir.path().join("backup.toml");
+    let store = format!("store = \"file://{}/b\"\n", dir.path().display());
     std::fs::write(&config, format!("{store}encrypt_to = \"\"\n")).expect("written");
     let agent = Agent::default().with("--config", config.to_str().expect("text"));
     let list = async |agent: &Agent| agent.run(&["list"]).await.ok().stderr;
-    assert!(list(&agent).await.contains(&format!("encrypt-to in the config file {TOLD}")));
+    assert!(list(&agent).await.contains(&format!("encrypt-to in the config file {WARNING}")));
 
     let key = age::pq::Identity::generate().to_public().to_string();
     let keyed = agent.clone().with_variable("QUORATE_BACKUP_ENCRYPT_TO", &key);
-    assert!(!list(&keyed).await.contains(TOLD));
+    assert!(!list(&keyed).await.contains(WARNING));
     std::fs::write(&config, store).expect("written");
-    assert!(!list(&agent).await.contains(TOLD));
+    assert!(!list(&agent).await.contains(WARNING));
     let blank = agent.with_variable("QUORATE_BACKUP_ENCRYPT_TO", " ");
-    assert!(list(&blank).await.contains(&format!("QUORATE_BACKUP_ENCRYPT_TO {TOLD}")));
+    assert!(list(&blank).await.contains(&format!("QUORATE_BACKUP_ENCRYPT_TO {WARNING}")));
 }

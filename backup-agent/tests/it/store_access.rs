@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 
 use serde_json::Value;
 
-use crate::support::{Agent, BUCKET, Cluster, StrictS3, Trouble, TroubledS3, text};
+use crate::support::{Agent, BUCKET, Cluster, FaultyS3Proxy, ProxyFault, StrictS3, text};
 
 const NOBODY: u32 = 65_534;
 
@@ -72,17 +72,17 @@ async fn files_keep_their_owner_and_unreadable_ones_stop_nothing() {
 async fn an_archived_manifest_stops_nothing_and_snapshots_are_read_back() {
     let cluster = Cluster::start("3.7.4", 1).await;
     let server = StrictS3::start().await;
-    let proxy = TroubledS3::start(&server.url).await;
+    let proxy = FaultyS3Proxy::start(&server.url).await;
     let store = Agent::with_s3_at(&proxy.url, "b");
     let old = object(&back_up(&store, &cluster).await, "manifest.json");
     let request = format!("GET /{BUCKET}/b/{old}").leak();
-    proxy.set(Trouble::Refuse(request, 403, "InvalidObjectState"));
+    proxy.set(ProxyFault::Refuse(request, 403, "InvalidObjectState"));
     back_up(&store, &cluster).await;
     let listed = store.run(&["list"]).await.ok().stdout;
     assert!(listed.contains("unreadable") && listed.contains("InvalidObjectState"), "{listed}");
     store.run(&["verify", "latest"]).await.ok();
 
-    proxy.set(Trouble::RefuseSnapshotReads);
+    proxy.set(ProxyFault::RefuseSnapshotReads);
     let take = store.with("--endpoints", &cluster.endpoints());
     take.run(&["backup", "now"]).await.fails(6);
     take.run(&["backup", "now", "--verify", "head"]).await.ok();

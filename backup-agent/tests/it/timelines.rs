@@ -10,34 +10,34 @@ use quorate_client::proto::etcdserverpb as pb;
 use serde_json::Value;
 
 use crate::point_in_time::keys_in;
-use crate::rollbacks::{put, restored, take_back};
+use crate::rollbacks::{put, restore_from_snapshot, restored};
 use crate::support::{
     Agent, Cluster, Hook, QUORATE, Running, client, put_many, server_binary, text,
 };
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 const THREE: &str = "m1=http://127.0.0.1:1380,m2=http://127.0.0.1:2380,m3=http://127.0.0.1:3380";
 
-struct Stage {
+struct Fixture {
     cluster: Cluster,
-    folder: tempfile::TempDir,
+    temp_dir: tempfile::TempDir,
     /// The agent with only the store.
     store: Agent,
     /// The agent with the store and the endpoints.
     agent: Agent,
 }
 
-impl Stage {
+impl Fixture {
     async fn start(version: &str, n_members: usize) -> Self {
         let cluster = Cluster::start(version, n_members).await;
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let store = Agent::with_directory(&folder.path().join("the store"));
+        let temp_dir = tempfile::tempdir().expect("a temporary directory");
+        let store = Agent::with_directory(&temp_dir.path().join("the store"));
         let agent = store.clone().with("--endpoints", &cluster.endpoints());
-        Self { cluster, folder, store, agent }
+        Self { cluster, temp_dir, store, agent }
     }
 
     fn path(&self, name: &str) -> String {
-        text(&self.folder.path().join(name)).to_owned()
+        text(&self.temp_dir.path().join(name)).to_owned()
     }
 
     async fn backup(&self) -> Value {
@@ -52,12 +52,12 @@ impl Stage {
     }
 
     /// Waits until the status file satisfies a condition.
-    async fn status(&self, wanted: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+    async fn status(&self, predicate: impl Fn(&Value) -> bool) -> Value {
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let bytes = std::fs::read(self.path("status.json")).unwrap_or_default();
             let status = serde_json::from_slice(&bytes).unwrap_or_default();
-            if wanted(&status) {
+            if predicate(&status) {
                 return status;
             }
             assert!(Instant::now() < deadline, "{status}");
@@ -95,17 +95,17 @@ fn field<'a>(output: &'a str, name: &str) -> &'a str {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn printed_commands_restore_the_same_state_on_every_member() {
-    let stage = Stage::start("3.7.4", 1).await;
-    let recorder = stage.recorder("100ms");
-    stage.store.wait_for_backups(1).await;
-    let last = put_many(&client(&stage.cluster.endpoints()).await, "k", 5, 10).await;
-    stage.store.wait_recorded(last).await;
+    let fixture = Fixture::start("3.7.4", 1).await;
+    let recorder = fixture.recorder("100ms");
+    fixture.store.wait_for_backups(1).await;
+    let last = put_many(&client(&fixture.cluster.endpoints()).await, "k", 5, 10).await;
+    fixture.store.wait_recorded(last).await;
     drop(recorder);
 
     let restore =
-        stage.store.clone().with("--initial-cluster", THREE).with("--initial-cluster-token", "t");
+        fixture.store.clone().with("--initial-cluster", THREE).with("--initial-cluster-token", "t");
     let member = |name: &str, dir: &str| {
-        restore.clone().with("--name", name).with("--data-dir", &stage.path(dir))
+        restore.clone().with("--name", name).with("--data-dir", &fixture.path(dir))
     };
     let (now, bump) =
         (Timestamp::now().to_string(), ["--bump-revision", "1000", "--mark-compacted"]);
@@ -121,7 +121,7 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
         assert_eq!(field(&other, "cluster"), field(&first, "cluster"));
         assert_eq!(field(&other, "revision"), (last + 1000).to_string());
         assert_eq!(field(&other, "keys"), "5");
-        assert!(Path::new(&stage.path(name)).join("member").is_dir());
+        assert!(Path::new(&fixture.path(name)).join("member").is_dir());
     }
 
     // With the same token but another state or bump, a member gets another cluster id and cannot join.
@@ -131,37 +131,37 @@ async fn printed_commands_restore_the_same_state_on_every_member() {
     assert_ne!(field(&base, "cluster"), field(&first, "cluster"));
     assert_ne!(field(&unbumped, "cluster"), field(&first, "cluster"));
 
-    std::fs::remove_dir_all(stage.path("base")).expect("removed");
+    std::fs::remove_dir_all(fixture.path("base")).expect("removed");
     let with_deltas = run_as_printed(printed_commands(&base).last().expect("a command"));
     assert_eq!(field(&with_deltas, "cluster"), field(&first, "cluster"));
 }
 
 async fn a_rollback_starts_a_timeline(version: &str) {
-    let mut stage = Stage::start(version, 1).await;
-    let member = client(&stage.cluster.endpoints()).await;
+    let mut fixture = Fixture::start(version, 1).await;
+    let member = client(&fixture.cluster.endpoints()).await;
     put(&member, "a", "1").await;
-    let recorder = stage.recorder("100ms");
-    stage.store.wait_for_backups(1).await;
-    let first = stage.backup().await["cluster_id"].as_str().expect("an id").to_owned();
-    let snapshot = stage.path("snap.db");
-    stage.store.run(&["fetch", "latest", &snapshot]).await.ok();
+    let recorder = fixture.recorder("100ms");
+    fixture.store.wait_for_backups(1).await;
+    let first = fixture.backup().await["cluster_id"].as_str().expect("an id").to_owned();
+    let snapshot = fixture.path("snap.db");
+    fixture.store.run(&["fetch", "latest", &snapshot]).await.ok();
     let undone = put_many(&member, "undone", 3, 1).await;
-    stage.store.wait_recorded(undone).await;
+    fixture.store.wait_recorded(undone).await;
 
-    take_back(&mut stage.cluster, Path::new(&snapshot)).await;
-    stage.store.wait_for_backups(3).await;
-    let last = put_many(&client(&stage.cluster.endpoints()).await, "new", 6, 1).await;
-    stage.store.wait_recorded_of(".2", last).await;
-    stage.status(|status| status["recorded_revision"] == last).await;
+    restore_from_snapshot(&mut fixture.cluster, Path::new(&snapshot)).await;
+    fixture.store.wait_for_backups(3).await;
+    let last = put_many(&client(&fixture.cluster.endpoints()).await, "new", 6, 1).await;
+    fixture.store.wait_recorded_of(".2", last).await;
+    fixture.status(|status| status["recorded_revision"] == last).await;
     drop(recorder);
 
-    let keys = restored(&stage.store, version, &["--revision", &last.to_string()]).await;
+    let keys = restored(&fixture.store, version, &["--revision", &last.to_string()]).await;
     assert!(keys.len() == 7 && !keys.iter().any(|key| key.starts_with("undone")), "{keys:?}");
-    let old = stage.store.clone().with("--cluster-id", &format!("{first}.1"));
-    old.run(&["fetch", "--revision", &last.to_string(), &stage.path("mixed.db")]).await.fails(4);
+    let old = fixture.store.clone().with("--cluster-id", &format!("{first}.1"));
+    old.run(&["fetch", "--revision", &last.to_string(), &fixture.path("mixed.db")]).await.fails(4);
     let keys = restored(&old, version, &["--revision", &undone.to_string()]).await;
     assert!(keys.len() == 4 && !keys.iter().any(|key| key.starts_with("new")), "{keys:?}");
-    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
     let origin = &listed["timelines"][1]["origin"];
     assert_eq!(
         (&origin["parent"], &origin["fork_revision"]),
@@ -184,8 +184,8 @@ async fn a_rollback_of_quorate_starts_a_timeline() {
 #[tokio::test(flavor = "multi_thread")]
 async fn compaction_between_backups_keeps_the_timeline() {
     for version in ["3.4.23", "3.5.1", "3.7.4", QUORATE] {
-        let stage = Stage::start(version, 1).await;
-        let member = client(&stage.cluster.endpoints()).await;
+        let fixture = Fixture::start(version, 1).await;
+        let member = client(&fixture.cluster.endpoints()).await;
         put_many(&member, "stable", 3, 1).await;
         for _ in 0..3 {
             let revision = put_many(&member, "churn", 20, 1).await;
@@ -194,34 +194,34 @@ async fn compaction_between_backups_keeps_the_timeline() {
                 .compact(pb::CompactionRequest { revision, physical: true })
                 .await
                 .expect("compacted");
-            let timeline = stage.backup().await["cluster_id"].to_string();
+            let timeline = fixture.backup().await["cluster_id"].to_string();
             assert!(!timeline.contains('.'), "{version}: {timeline}");
         }
     }
 }
 
 async fn status_follows_the_quorum(version: &str) {
-    let mut stage = Stage::start(version, 3).await;
-    let _recorder = stage.recorder("100ms");
-    stage.status(|status| status["recorded_at"].is_string()).await;
+    let mut fixture = Fixture::start(version, 3).await;
+    let _recorder = fixture.recorder("100ms");
+    fixture.status(|status| status["recorded_at"].is_string()).await;
 
     // The member that serves the watch still answers, but has lost its peers.
-    stage.cluster.kill(1);
-    stage.cluster.kill(2);
+    fixture.cluster.kill(1);
+    fixture.cluster.kill(2);
     let cut_at = Timestamp::now();
-    let failing = stage.status(|status| status["recording_error"].is_string()).await;
+    let failing = fixture.status(|status| status["recording_error"].is_string()).await;
     let recorded_at: Timestamp =
         failing["recorded_at"].as_str().expect("a time").parse().expect("a time");
     assert!(recorded_at <= cut_at, "{failing}");
-    stage.store.run(&["check", "--max-recording-age", "1s"]).await.fails(9);
+    fixture.store.run(&["check", "--max-recording-age", "1s"]).await.fails(9);
 
-    stage.cluster.kill(0);
-    stage.cluster.restart_all(&[1, 2]).await;
-    let last = put_many(&client(&stage.cluster.members[1].client_url).await, "k", 5, 1).await;
-    stage
+    fixture.cluster.kill(0);
+    fixture.cluster.restart_all(&[1, 2]).await;
+    let last = put_many(&client(&fixture.cluster.members[1].client_url).await, "k", 5, 1).await;
+    fixture
         .status(|status| status["recorded_revision"] == last && status["recording_error"].is_null())
         .await;
-    stage.store.run(&["check"]).await.ok();
+    fixture.store.run(&["check"]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -236,24 +236,24 @@ async fn status_follows_the_quorum_of_quorate() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_time_between_backups_gives_the_earlier_state() {
-    let stage = Stage::start("3.7.4", 1).await;
-    let member = client(&stage.cluster.endpoints()).await;
+    let fixture = Fixture::start("3.7.4", 1).await;
+    let member = client(&fixture.cluster.endpoints()).await;
     let too_early = Timestamp::now().to_string();
     put(&member, "a", "1").await;
-    stage.backup().await;
+    fixture.backup().await;
     let between = Timestamp::now().to_string();
-    stage.delete("a").await;
-    stage.backup().await;
-    let recorder = stage.recorder("100ms");
-    stage.store.wait_recorded(put(&member, "b", "1").await).await;
+    fixture.delete("a").await;
+    fixture.backup().await;
+    let recorder = fixture.recorder("100ms");
+    fixture.store.wait_recorded(put(&member, "b", "1").await).await;
     drop(recorder);
 
-    let restore = stage.store.clone().with("--data-dir", &stage.path("r"));
+    let restore = fixture.store.clone().with("--data-dir", &fixture.path("r"));
     restore.run(&["restore", "--time", &too_early]).await.fails(4);
     restore.run(&["restore", "--time", "2999-01-01T00:00:00Z"]).await.fails(4);
     let result =
         restore.run(&["restore", "--time", &between, "--output", "json"]).await.ok().json();
-    assert_eq!(keys_in(Path::new(&stage.path("r"))).into_keys().collect::<Vec<_>>(), [b"a"]);
+    assert_eq!(keys_in(Path::new(&fixture.path("r"))).into_keys().collect::<Vec<_>>(), [b"a"]);
     let time = |text: &str| text.parse::<Timestamp>().expect("a time");
     assert!(time(result["as_of"].as_str().expect("a time")) <= time(&between));
     assert!(
@@ -264,37 +264,40 @@ async fn a_time_between_backups_gives_the_earlier_state() {
 
 /// `n_new` revisions are written after the wipe: fewer than before it, or more.
 async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
-    let mut stage = Stage::start(version, 3).await;
-    put_many(&client(&stage.cluster.endpoints()).await, "k", 20, 1).await;
-    let good = stage.backup().await;
-    (0..3).for_each(|index| stage.cluster.kill(index));
-    for member in &stage.cluster.members[..2] {
+    let mut fixture = Fixture::start(version, 3).await;
+    put_many(&client(&fixture.cluster.endpoints()).await, "k", 20, 1).await;
+    let good = fixture.backup().await;
+    (0..3).for_each(|index| fixture.cluster.kill(index));
+    for member in &fixture.cluster.members[..2] {
         std::fs::remove_dir_all(&member.data_dir).expect("wiped");
     }
-    stage.cluster.restart_all(&[0, 1]).await;
-    let member = client(&stage.cluster.members[0].client_url).await;
+    fixture.cluster.restart_all(&[0, 1]).await;
+    let member = client(&fixture.cluster.members[0].client_url).await;
     for _ in 0..n_new {
         put(&member, "new", "x").await;
     }
-    stage.backup().await;
-    (0..2).for_each(|index| stage.cluster.kill(index));
+    fixture.backup().await;
+    (0..2).for_each(|index| fixture.cluster.kill(index));
 
     let old = format!("{}.1", good["cluster_id"].as_str().expect("an id"));
     let asked =
-        stage.store.run(&["restore", "latest", "--data-dir", &stage.path("r")]).await.fails(7);
+        fixture.store.run(&["restore", "latest", "--data-dir", &fixture.path("r")]).await.fails(7);
     assert!(
         asked.stderr.contains(&format!("--cluster-id {old} for the data from before")),
         "{}",
         asked.stderr
     );
-    assert_eq!(restored(&stage.store, version, &["latest", "--cluster-id", &old]).await.len(), 20);
-    stage.store.run(&["check"]).await.fails(3);
+    assert_eq!(
+        restored(&fixture.store, version, &["latest", "--cluster-id", &old]).await.len(),
+        20
+    );
+    fixture.store.run(&["check"]).await.fails(3);
 
     let hook = Hook::new(version);
-    let recover = (stage.store.clone())
-        .with("--from-data-dir", text(&stage.cluster.members[2].data_dir))
-        .with("--data-dir", &stage.path("new"))
-        .with("--work-dir", &stage.path("work"))
+    let recover = (fixture.store.clone())
+        .with("--from-data-dir", text(&fixture.cluster.members[2].data_dir))
+        .with("--data-dir", &fixture.path("new"))
+        .with("--work-dir", &fixture.path("work"))
         .with("--server-binary", text(&server_binary(version)))
         .with("--start-hook", &hook.command());
     let recovered = recover.run(&["recover", "--yes"]).await.ok();
@@ -303,7 +306,7 @@ async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
         "{}",
         recovered.stderr
     );
-    let (keys, _) = crate::support::get_all(&client(&stage.cluster.endpoints()).await).await;
+    let (keys, _) = crate::support::get_all(&client(&fixture.cluster.endpoints()).await).await;
     assert_eq!(keys.len(), 20);
 }
 
@@ -319,32 +322,33 @@ async fn an_empty_quorate_does_not_become_latest() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_mass_deletion_raises_an_alert_and_protects_the_last_backup() {
-    let stage = Stage::start(QUORATE, 1).await;
-    put_many(&client(&stage.cluster.endpoints()).await, "k", 30, 1).await;
-    let recorder = Running::recorder(&stage.agent.clone().with("--keep-last", "1"), "100ms");
-    stage.store.wait_for_backups(1).await;
-    stage.delete("k").await;
+    let fixture = Fixture::start(QUORATE, 1).await;
+    put_many(&client(&fixture.cluster.endpoints()).await, "k", 30, 1).await;
+    let recorder = Running::recorder(&fixture.agent.clone().with("--keep-last", "1"), "100ms");
+    fixture.store.wait_for_backups(1).await;
+    fixture.delete("k").await;
     // The schedule is yearly, so this backup is the recorder's reaction.
-    stage.store.wait_for_backups(2).await;
+    fixture.store.wait_for_backups(2).await;
     drop(recorder);
-    stage.backup().await;
-    stage.store.run(&["prune", "--keep-last", "1"]).await.ok();
-    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    fixture.backup().await;
+    fixture.store.run(&["prune", "--keep-last", "1"]).await.ok();
+    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
     let backups = listed["backups"].as_array().expect("backups").iter();
     assert_eq!(backups.map(|it| &it["snapshot"]["total_keys"]).collect::<Vec<_>>(), [30, 0]);
-    let alert = stage.store.run(&["check"]).await.fails(3).stderr;
+    let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
     assert!(alert.contains("lost most of its keys"), "{alert}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sigterm_stores_the_changes_received_so_far() {
-    let stage = Stage::start(QUORATE, 1).await;
-    let mut recorder = stage.recorder("1h");
-    stage.status(|status| status["recorded_at"].is_string()).await;
-    let last = put_many(&client(&stage.cluster.endpoints()).await, "k", 5, 1).await;
+    let fixture = Fixture::start(QUORATE, 1).await;
+    let mut recorder = fixture.recorder("1h");
+    fixture.status(|status| status["recorded_at"].is_string()).await;
+    let last = put_many(&client(&fixture.cluster.endpoints()).await, "k", 5, 1).await;
     recorder.terminate();
-    let fetch = ["fetch", "--revision", &last.to_string(), &stage.path("s.db"), "--output", "json"];
-    assert_eq!(stage.store.run(&fetch).await.ok().json()["revision"], last);
+    let fetch =
+        ["fetch", "--revision", &last.to_string(), &fixture.path("s.db"), "--output", "json"];
+    assert_eq!(fixture.store.run(&fetch).await.ok().json()["revision"], last);
 }
 
 /// The response is far above the size at which etcd would split it into fragments.
@@ -362,19 +366,19 @@ async fn one_revision_with_many_deletions_is_recorded() {
         let success = (0..100).map(put).collect();
         member.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.expect("written");
     }
-    let folder = tempfile::tempdir().expect("a temporary directory");
-    let store = Agent::with_directory(&folder.path().join("store"));
+    let temp_dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&temp_dir.path().join("store"));
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let stage = Stage { cluster, folder, store, agent };
-    let _recorder = stage.recorder("100ms");
-    stage.status(|status| status["recorded_at"].is_string()).await;
-    stage.delete("k").await;
-    stage.store.wait_recorded(42).await;
-    let listed = stage.store.run(&["list", "--output", "json"]).await.ok().json();
+    let fixture = Fixture { cluster, temp_dir, store, agent };
+    let _recorder = fixture.recorder("100ms");
+    fixture.status(|status| status["recorded_at"].is_string()).await;
+    fixture.delete("k").await;
+    fixture.store.wait_recorded(42).await;
+    let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
     let base = listed["backups"][0]["id"].as_str().expect("an id");
     let restore =
-        ["restore", base, "--revision", "42", "--data-dir", &stage.path("r"), "--output", "json"];
-    let restored = stage.store.run(&restore).await.ok().json();
+        ["restore", base, "--revision", "42", "--data-dir", &fixture.path("r"), "--output", "json"];
+    let restored = fixture.store.run(&restore).await.ok().json();
     assert_eq!(restored["hash_kv"], member.maintenance().hash_kv(42).await.expect("a hash").hash);
     assert_eq!(restored["total_keys"], 0);
 }
@@ -382,80 +386,81 @@ async fn one_revision_with_many_deletions_is_recorded() {
 /// The loss lies inside the old timeline, whose newest backup is therefore the empty one.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_repair_the_alert_names_the_last_good_backup() {
-    let mut stage = Stage::start("3.7.4", 1).await;
-    put_many(&client(&stage.cluster.endpoints()).await, "k", 20, 1).await;
-    let good = stage.backup().await["id"].as_str().expect("an id").to_owned();
-    stage.delete("k").await;
-    stage.backup().await;
-    let emptied = stage.store.run(&["fetch", "latest", &stage.path("empty.db")]).await.ok();
+    let mut fixture = Fixture::start("3.7.4", 1).await;
+    put_many(&client(&fixture.cluster.endpoints()).await, "k", 20, 1).await;
+    let good = fixture.backup().await["id"].as_str().expect("an id").to_owned();
+    fixture.delete("k").await;
+    fixture.backup().await;
+    let emptied = fixture.store.run(&["fetch", "latest", &fixture.path("empty.db")]).await.ok();
     assert!(emptied.stderr.contains(&format!("name backup {good}")), "{}", emptied.stderr);
 
-    let snapshot = stage.path("good.db");
-    stage.store.run(&["fetch", &good, &snapshot]).await.ok();
-    take_back(&mut stage.cluster, Path::new(&snapshot)).await;
-    stage.backup().await;
-    assert_eq!(restored(&stage.store, "3.7.4", &["latest"]).await.len(), 20);
-    let alert = stage.store.run(&["check"]).await.fails(3).stderr;
+    let snapshot = fixture.path("good.db");
+    fixture.store.run(&["fetch", &good, &snapshot]).await.ok();
+    restore_from_snapshot(&mut fixture.cluster, Path::new(&snapshot)).await;
+    fixture.backup().await;
+    assert_eq!(restored(&fixture.store, "3.7.4", &["latest"]).await.len(), 20);
+    let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
     assert!(alert.contains(&format!("name backup {good}")), "{alert}");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_wiped_cluster_is_noticed_even_if_it_has_filled_up_again() {
-    let mut stage = Stage::start(QUORATE, 1).await;
-    put_many(&client(&stage.cluster.endpoints()).await, "old", 5, 1).await;
-    stage.backup().await;
-    stage.cluster.kill(0);
-    std::fs::remove_dir_all(&stage.cluster.members[0].data_dir).expect("wiped");
-    stage.cluster.restart(0).await;
-    put_many(&client(&stage.cluster.endpoints()).await, "new", 8, 1).await;
-    stage.backup().await;
-    stage.store.run(&["fetch", "latest", &stage.path("s.db")]).await.fails(7);
+    let mut fixture = Fixture::start(QUORATE, 1).await;
+    put_many(&client(&fixture.cluster.endpoints()).await, "old", 5, 1).await;
+    fixture.backup().await;
+    fixture.cluster.kill(0);
+    std::fs::remove_dir_all(&fixture.cluster.members[0].data_dir).expect("wiped");
+    fixture.cluster.restart(0).await;
+    put_many(&client(&fixture.cluster.endpoints()).await, "new", 8, 1).await;
+    fixture.backup().await;
+    fixture.store.run(&["fetch", "latest", &fixture.path("s.db")]).await.fails(7);
 
-    let missing = stage.store.run(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
+    let missing =
+        fixture.store.run(&["verify", "20000101T000000Z-1-00000000"]).await.fails(4).stderr;
     let list = missing.split('`').find(|part| part.starts_with("quorate-backup-agent list"));
     assert!(run_as_printed(list.expect("a command")).contains("no common history found"));
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_damaged_delta_is_reported_and_recorded_again() {
-    let stage = Stage::start(QUORATE, 1).await;
-    let member = client(&stage.cluster.endpoints()).await;
-    let _recorder = stage.recorder("100ms");
-    stage.status(|status| status["recorded_at"].is_string()).await;
+    let fixture = Fixture::start(QUORATE, 1).await;
+    let member = client(&fixture.cluster.endpoints()).await;
+    let _recorder = fixture.recorder("100ms");
+    fixture.status(|status| status["recorded_at"].is_string()).await;
     let first = put(&member, "a", "1").await;
-    stage.store.wait_recorded(first).await;
-    let timeline = std::fs::read_dir(stage.path("the store")).expect("a store").flatten();
+    fixture.store.wait_recorded(first).await;
+    let timeline = std::fs::read_dir(fixture.path("the store")).expect("a store").flatten();
     let deltas = timeline.filter_map(|it| std::fs::read_dir(it.path().join("deltas")).ok());
     let delta = deltas.flatten().flatten().next().expect("a delta").path();
     for value in ["2", "3"] {
-        stage.store.wait_recorded(put(&member, "a", value).await).await;
+        fixture.store.wait_recorded(put(&member, "a", value).await).await;
     }
     std::fs::write(delta, "damaged").expect("written");
 
     let last = (first + 2).to_string();
-    stage.store.run(&["fetch", "--revision", &last, &stage.path("s.db")]).await.fails(3);
-    let alert = stage.store.run(&["check"]).await.fails(3).stderr;
+    fixture.store.run(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.fails(3);
+    let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
     assert!(alert.contains("can restore only revision 1"), "{alert}");
-    let deadline = Instant::now() + 2 * PATIENCE;
-    while stage.store.run(&["check"]).await.code != 0 {
+    let deadline = Instant::now() + 2 * WAIT_TIMEOUT;
+    while fixture.store.run(&["check"]).await.code != 0 {
         assert!(Instant::now() < deadline, "the gap was not filled");
         tokio::time::sleep(Duration::from_secs(2)).await;
     }
-    stage.store.run(&["fetch", "--revision", &last, &stage.path("s.db")]).await.ok();
+    fixture.store.run(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.ok();
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_time_at_which_the_agent_was_frozen_gives_a_warning() {
-    let stage = Stage::start(QUORATE, 1).await;
-    let recorder = stage.recorder("100ms");
-    stage.status(|status| status["recorded_at"].is_string()).await;
+    let fixture = Fixture::start(QUORATE, 1).await;
+    let recorder = fixture.recorder("100ms");
+    fixture.status(|status| status["recorded_at"].is_string()).await;
     recorder.signal(rustix::process::Signal::STOP);
-    let revision = put(&client(&stage.cluster.endpoints()).await, "a", "1").await;
+    let revision = put(&client(&fixture.cluster.endpoints()).await, "a", "1").await;
     tokio::time::sleep(Duration::from_secs(16)).await;
     let frozen_at = Timestamp::now().to_string();
     recorder.signal(rustix::process::Signal::CONT);
-    stage.store.wait_recorded(revision).await;
-    let fetch = ["fetch", "--time", &frozen_at, &stage.path("s.db"), "--output", "json"];
-    let fetched = stage.store.run(&fetch).await.ok().json();
+    fixture.store.wait_recorded(revision).await;
+    let fetch = ["fetch", "--time", &frozen_at, &fixture.path("s.db"), "--output", "json"];
+    let fetched = fixture.store.run(&fetch).await.ok().json();
     assert!(fetched["revision"] == 1 && fetched["warnings"][0].is_string(), "{fetched}");
 }

@@ -44,7 +44,7 @@ impl ExternalSnapshot {
         Ok(Self { file, content, manifest })
     }
 
-    /// Opens a file that is used without a store, and logs what it may lack.
+    /// Opens a file that is used without a store, and warns about data that it may be missing.
     pub async fn open_and_warn(path: &Path, directory: &Path) -> Result<Self> {
         let snapshot = Box::pin(Self::open(path, directory, None)).await?;
         snapshot.manifest.import_warning().inspect(|warning| tracing::warn!("{warning}"));

@@ -57,7 +57,7 @@ impl Archive {
             return if is_named { Err(io::Error::other("not a regular file")) } else { Ok(()) };
         }
         let mut content = Vec::new();
-        File::open(path)?.take(self.room() as u64 + 1).read_to_end(&mut content)?;
+        File::open(path)?.take(self.remaining_bytes() as u64 + 1).read_to_end(&mut content)?;
         self.append(path, &metadata, &content)?;
         self.n_files += 1;
         Ok(())
@@ -84,12 +84,12 @@ impl Archive {
         Ok(())
     }
 
-    fn room(&self) -> usize {
+    fn remaining_bytes(&self) -> usize {
         ARCHIVE_BYTES_MAX.saturating_sub(self.bytes.len())
     }
 
     fn append(&mut self, path: &Path, metadata: &Metadata, content: &[u8]) -> io::Result<()> {
-        if content.len() >= self.room() {
+        if content.len() >= self.remaining_bytes() {
             let limit = ARCHIVE_BYTES_MAX >> 20;
             return Err(io::Error::other(format!("the included files exceed {limit} MiB")));
         }

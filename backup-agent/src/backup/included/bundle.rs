@@ -11,7 +11,7 @@ use crate::format::manifest::{Manifest, StoredFacts};
 use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing};
 use crate::snapshot::{blocking, check_file};
 use crate::store::{ObjectFacts, SnapshotStore};
-use crate::system::durable::write_whole;
+use crate::system::durable::write_atomic;
 
 /// The encrypted archive in a spool directory.
 const PACKED: &str = "included.packed";
@@ -42,7 +42,7 @@ pub async fn pack(options: &TakeOptions, spool: &Path) -> Result<Option<Included
         (options.include.clone(), spool.join("included.tar"), spool.join(PACKED));
     blocking(move || {
         let archive = Archive::of(&paths);
-        write_whole(&plain, &archive.bytes)?;
+        write_atomic(&plain, &archive.bytes)?;
         let stored = packing::pack(&plain, &packed, &packing)?;
         std::fs::remove_file(&plain).map_err(AgentError::io("remove", &plain))?;
         Ok(Some(IncludedFacts { n_files: archive.n_files, missing: archive.problems, stored }))
@@ -100,9 +100,9 @@ pub async fn fetch<'a>(
     };
     let packed = target.with_file_name(PACKED);
     let mut outcome = download(store, backup, &included.stored, &packed).await;
-    for place in store.healthy_first() {
+    for replica in store.healthy_first() {
         if outcome.is_err() {
-            outcome = download(place.store.as_ref(), backup, &included.stored, &packed).await;
+            outcome = download(replica.store.as_ref(), backup, &included.stored, &packed).await;
         }
     }
     outcome?;

@@ -7,12 +7,12 @@ use quorate_etcd_files::datadir::TailPolicy;
 use quorate_storage::StoppedMember;
 
 use super::command::RecoverCommand;
-use super::predecessor::refuse_replaced;
-use crate::catalogue::{Catalogue, Wanted};
+use super::predecessor::reject_replaced;
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::cli::timelines;
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::{cluster_of, selector};
-use crate::recover::{Origin, STOP_PATIENCE, Source, in_store, survivor_error};
+use crate::recover::{Origin, STOP_TIMEOUT, Source, in_store, survivor_error};
 use crate::resolve::find_backup;
 use crate::snapshot::{SnapshotHistory, inspect};
 use crate::store::SnapshotStore;
@@ -34,7 +34,7 @@ impl RecoverCommand {
             let Some(timeline) = common_timeline(&catalogue, survivors).await? else {
                 return Ok(Vec::new());
             };
-            refuse_replaced(&catalogue, timeline, survivors)?;
+            reject_replaced(&catalogue, timeline, survivors)?;
             if all.len() > 1 {
                 eprintln!(
                     "The survivor belongs to timeline {}. What was written in the others is not recovered, and stays in the store.",
@@ -43,8 +43,8 @@ impl RecoverCommand {
             }
             return Ok(in_store(&catalogue, timeline));
         }
-        let wanted = self.from_backup.as_ref().unwrap_or(&Wanted::Latest);
-        let backup = find_backup(&catalogue, self.cluster_id.as_deref(), wanted)?;
+        let requested = self.from_backup.as_ref().unwrap_or(&BackupSelector::Latest);
+        let backup = find_backup(&catalogue, self.cluster_id.as_deref(), requested)?;
         let cluster_id = cluster_of(&backup.cluster_id);
         let all = timelines::summaries(&catalogue, |it| cluster_of(it) == cluster_id);
         if all.len() > 1 {
@@ -95,7 +95,7 @@ async fn timeline_by_content<'a>(
     let spool = Spool::open(&std::env::temp_dir())?;
     let file = spool.path().join("survivor.db");
     let (member, target) =
-        (StoppedMember::new(path, wal_dir.as_deref(), Some(STOP_PATIENCE)), file.clone());
+        (StoppedMember::new(path, wal_dir.as_deref(), Some(STOP_TIMEOUT)), file.clone());
     let export =
         tokio::task::spawn_blocking(move || member.export(TailPolicy::CommittedOnly, &target));
     export

@@ -4,10 +4,10 @@ use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
 
-use super::command::{RecoverCommand, step_out};
+use super::command::{RecoverCommand, strip_member_suffix};
 use super::request::absolute;
 use crate::backup::import::ExternalSnapshot;
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::cli::flags::Output;
 use crate::cli::print;
 use crate::cli::prompt::{ask, is_interactive};
@@ -26,7 +26,7 @@ const SHOWN_MAX: usize = 12;
 /// The default answer, which ends the list.
 const NONE: &str = "none";
 
-pub struct Chosen {
+pub struct ChosenSource {
     pub origin: Origin,
     /// The highest revision that another source may have beyond it; 0 for none.
     pub known_revision: i64,
@@ -37,13 +37,13 @@ impl RecoverCommand {
     pub(super) async fn choose(
         &mut self,
         store: Option<&dyn SnapshotStore>,
-        begun: Option<&RecoverRequest>,
+        resumed: Option<&RecoverRequest>,
         output: Output,
-    ) -> Result<(Chosen, Option<Comparison>)> {
-        if let Some(begun) = begun {
-            let aim = if self.undo { "rolling it back" } else { "resuming it" };
-            eprintln!("Found a recovery in {}: {aim}.", self.work_dir.display());
-            return Ok((self.begun_with(begun)?, None));
+    ) -> Result<(ChosenSource, Option<Comparison>)> {
+        if let Some(resumed) = resumed {
+            let purpose = if self.undo { "rolling it back" } else { "resuming it" };
+            eprintln!("Found a recovery in {}: {purpose}.", self.work_dir.display());
+            return Ok((self.resumed_source(resumed)?, None));
         }
         if let Some(path) = &self.from_file {
             return Ok((file_source(path).await?, None));
@@ -87,15 +87,15 @@ impl RecoverCommand {
             None => &compared.sources[0],
         };
         let (origin, known_revision) = (source.origin.clone(), compared.beyond(source));
-        Ok((Chosen { origin, known_revision }, Some(compared)))
+        Ok((ChosenSource { origin, known_revision }, Some(compared)))
     }
 
     /// The source of an earlier run. Flags may repeat it, and the journal rejects a different one.
-    fn begun_with(&mut self, begun: &RecoverRequest) -> Result<Chosen> {
+    fn resumed_source(&mut self, resumed: &RecoverRequest) -> Result<ChosenSource> {
         let given =
             self.from_data_dir.iter().map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
         let file = self.from_file.as_deref().map(absolute).transpose()?;
-        let origin = match (&begun.source, &self.from_backup) {
+        let origin = match (&resumed.source, &self.from_backup) {
             (SourceRequest::File { path, manifest }, None)
                 if given.is_empty() && file.as_ref().is_none_or(|file| file == path) =>
             {
@@ -110,7 +110,7 @@ impl RecoverCommand {
                 let path = if is_same { path.clone() } else { given[0].clone() };
                 Origin::DataDir { path, wal_dir: wal_dir.clone() }
             }
-            (_, Some(Wanted::Id(id))) if !is_begun_with(begun, id) => {
+            (_, Some(BackupSelector::Id(id))) if !is_resumed_backup(resumed, id) => {
                 Origin::Backup { id: id.to_string() }
             }
             (SourceRequest::Backup { id, until_revision, .. }, _) if given.is_empty() => {
@@ -121,7 +121,7 @@ impl RecoverCommand {
             }
             _ => return Err(self.another_source()),
         };
-        Ok(Chosen { origin, known_revision: begun.known_revision })
+        Ok(ChosenSource { origin, known_revision: resumed.known_revision })
     }
 
     fn another_source(&self) -> AgentError {
@@ -145,7 +145,7 @@ impl RecoverCommand {
             match Path::new(&answer).is_dir() {
                 true => {
                     let mut path = answer.into();
-                    step_out(&mut path);
+                    strip_member_suffix(&mut path);
                     self.from_data_dir.push(path);
                 }
                 false => eprintln!("{answer:?} is not a directory."),
@@ -207,11 +207,11 @@ impl RecoverCommand {
                 }
             }
         }
-        let judged = sources.into_iter().map(|(source, id)| match corrupt.contains(&id) {
+        let rated = sources.into_iter().map(|(source, id)| match corrupt.contains(&id) {
             true => Source { trust: Trust::Contradicted, ..source },
             false => source,
         });
-        Ok((judged.collect(), unreadable))
+        Ok((rated.collect(), unreadable))
     }
 
     /// The source that the flags name, if they name one.
@@ -219,8 +219,8 @@ impl RecoverCommand {
         let is_stored = |source: &&Source| source.log_end.is_none();
         match &self.from_backup {
             // The sources are already ranked, so `latest` is the first one that is not a survivor.
-            Some(Wanted::Latest) => Ok(compared.sources.iter().find(is_stored)),
-            Some(Wanted::Id(id)) => {
+            Some(BackupSelector::Latest) => Ok(compared.sources.iter().find(is_stored)),
+            Some(BackupSelector::Id(id)) => {
                 let origin = Origin::Backup { id: id.to_string() };
                 let found = compared.sources.iter().find(|source| source.origin == origin);
                 found
@@ -235,7 +235,7 @@ impl RecoverCommand {
     pub(super) async fn take_inventory(
         &self,
         store: Option<&dyn SnapshotStore>,
-        chosen: &Chosen,
+        chosen: &ChosenSource,
     ) -> Result<Inventory> {
         let (id, until_revision) = match &chosen.origin {
             Origin::DataDir { path, wal_dir } => {
@@ -256,7 +256,7 @@ impl RecoverCommand {
             return Err(AgentError::configuration("no store was specified", "Pass --store."));
         };
         let catalogue = Catalogue::read(store).await?;
-        let manifest = find_backup(&catalogue, None, &Wanted::Id(id.parse()?))?;
+        let manifest = find_backup(&catalogue, None, &BackupSelector::Id(id.parse()?))?;
         let recorded = until_revision.map(|revision| {
             let until = recorded_at(&catalogue, &manifest.cluster_id, revision);
             RecordedFacts { revision, until: until.unwrap_or(manifest.started_at) }
@@ -268,15 +268,15 @@ impl RecoverCommand {
 }
 
 /// A file is not compared with the store's backups, because nothing proves that they belong to the same cluster.
-async fn file_source(path: &Path) -> Result<Chosen> {
+async fn file_source(path: &Path) -> Result<ChosenSource> {
     let spool = Spool::open(&std::env::temp_dir())?;
     let snapshot = Box::pin(ExternalSnapshot::open(path, spool.path(), None)).await?;
     let origin = Origin::File { path: absolute(path)?, manifest: Box::new(snapshot.manifest) };
-    Ok(Chosen { origin, known_revision: 0 })
+    Ok(ChosenSource { origin, known_revision: 0 })
 }
 
-fn is_begun_with(begun: &RecoverRequest, wanted: &BackupId) -> bool {
-    matches!(&begun.source, SourceRequest::Backup { id, .. } if id == wanted.as_str())
+fn is_resumed_backup(resumed: &RecoverRequest, requested: &BackupId) -> bool {
+    matches!(&resumed.source, SourceRequest::Backup { id, .. } if id == requested.as_str())
 }
 
 fn ask_which(compared: &Comparison) -> Result<&Source> {

@@ -7,18 +7,18 @@ use clap::Args;
 use serde::Serialize;
 
 use super::request::absolute;
-use crate::catalogue::Wanted;
+use crate::catalogue::BackupSelector;
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags, Output};
 use crate::cli::print;
 use crate::cli::prompt::{confirm, is_interactive};
 use crate::error::{AgentError, Result};
 use crate::recover::{
-    Access, Comparison, Inventory, Journal, Plan, RecoverRequest, RecoveryReport, Seen, Tail,
+    Access, Comparison, Inventory, Journal, Plan, RecoverRequest, RecoveryReport, StepCache, Tail,
     Workspace, check_dropped, execute, make_plan, undo,
 };
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
-use crate::system::progress::say;
+use crate::system::progress::print_line;
 
 #[derive(Args, Debug)]
 pub struct RecoverCommand {
@@ -33,7 +33,7 @@ pub struct RecoverCommand {
     pub(super) tail: Tail,
     /// Recover from a backup in --store: an ID, or `latest` for the newest state including deltas
     #[arg(long, help_heading = "Source")]
-    pub(super) from_backup: Option<Wanted>,
+    pub(super) from_backup: Option<BackupSelector>,
     /// Recover from a snapshot file (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd). No store is needed
     #[arg(long, conflicts_with_all = ["from_data_dir", "from_backup"], value_name = "FILE", help_heading = "Source")]
     pub(super) from_file: Option<PathBuf>,
@@ -113,21 +113,21 @@ struct Printed<'a> {
 
 impl RecoverCommand {
     pub async fn run(mut self, output: Output) -> Result<()> {
-        self.from_data_dir.iter_mut().for_each(step_out);
+        self.from_data_dir.iter_mut().for_each(strip_member_suffix);
         let store = self.store.open().await?;
-        let begun = self.begun(store.is_some()).await?;
-        if self.undo && begun.is_none() {
+        let resumed = self.resumed(store.is_some()).await?;
+        if self.undo && resumed.is_none() {
             return Err(AgentError::refused(
                 format!("there is no recovery in {}", self.work_dir.display()),
                 "Set --work-dir to the directory that holds its journal.",
             ));
         }
-        let (chosen, sources) = self.choose(store.as_deref(), begun.as_ref(), output).await?;
+        let (chosen, sources) = self.choose(store.as_deref(), resumed.as_ref(), output).await?;
         let inventory = self.take_inventory(store.as_deref(), &chosen).await?;
-        let request = match begun {
+        let request = match resumed {
             // Undo uses the request in the journal, whatever the current flags are.
-            Some(begun) if self.undo => begun,
-            begun => self.request(&chosen, &inventory, begun.as_ref())?,
+            Some(resumed) if self.undo => resumed,
+            resumed => self.request(&chosen, &inventory, resumed.as_ref())?,
         };
         let plan = make_plan(&request, &inventory, store.is_some());
         if output == Output::Table && !self.undo {
@@ -200,16 +200,16 @@ impl RecoverCommand {
             directory,
             store,
             access: Access { tls: self.access.tls(), credentials },
-            say,
+            print_line,
             left_running: Mutex::default(),
-            seen: Seen::default(),
+            cache: StepCache::default(),
             keys: self.store.keys()?,
         })
     }
 }
 
 /// Accepts `…/member` in place of the data directory, which is its parent.
-pub(super) fn step_out(path: &mut PathBuf) {
+pub(super) fn strip_member_suffix(path: &mut PathBuf) {
     let is_inner = path.ends_with("member") && path.join("snap").is_dir();
     if is_inner && path.pop() && path.as_os_str().is_empty() {
         path.push(".");

@@ -13,9 +13,9 @@ impl RecoverCommand {
     pub(super) fn members(
         &self,
         inventory: &Inventory,
-        begun: Option<&RecoverRequest>,
+        resumed: Option<&RecoverRequest>,
     ) -> Result<Vec<MemberTarget>> {
-        let earlier = begun.map_or(&[][..], |begun| &begun.members);
+        let earlier = resumed.map_or(&[][..], |resumed| &resumed.members);
         let peer_urls = match (&self.initial_cluster, earlier) {
             (Some(text), _) => parse_initial_cluster(text)?,
             (None, []) => voters(inventory),
@@ -34,7 +34,9 @@ impl RecoverCommand {
             let mut member = MemberTarget { name, peer_urls, client_url: None };
             member.client_url = match given.as_ref().and_then(|urls| urls.get(&member.name)) {
                 Some(urls) => urls.first().cloned(),
-                None => client_url(&member, &known, begun.is_some_and(RecoverRequest::is_online))?,
+                None => {
+                    client_url(&member, &known, resumed.is_some_and(RecoverRequest::is_online))?
+                }
             };
             members.push(member);
         }
@@ -74,11 +76,11 @@ impl RecoverCommand {
 /// A surviving learner becomes a voter, because its host is the one that is available.
 fn voters(inventory: &Inventory) -> InitialUrls {
     let source_id = inventory.source_member().map(|member| member.id.as_str());
-    let is_wanted = |member: &&MemberFacts| {
+    let is_selected = |member: &&MemberFacts| {
         !member.name.is_empty() && (!member.is_learner || source_id == Some(&*member.id))
     };
-    let wanted = inventory.members().iter().filter(is_wanted);
-    wanted.map(|member| (member.name.clone(), member.peer_urls.clone())).collect()
+    let requested = inventory.members().iter().filter(is_selected);
+    requested.map(|member| (member.name.clone(), member.peer_urls.clone())).collect()
 }
 
 /// The position of the member at the same address, else of the one with the same name.
@@ -87,7 +89,7 @@ fn counterpart(member: &MemberTarget, known: &[MemberTarget]) -> Option<usize> {
     by_address.or_else(|| known.iter().position(|it| it.name == member.name))
 }
 
-/// Without a client URL, a recovery ends after it has written the first data directory. One that has gone further needs it.
+/// Without a client URL, a recovery ends after it has written the first data directory. A recovery past that step needs the URL.
 fn client_url(
     member: &MemberTarget,
     known: &[MemberTarget],

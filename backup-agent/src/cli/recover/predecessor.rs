@@ -11,7 +11,7 @@ use crate::error::{AgentError, Result};
 use crate::recover::{RecoverRequest, Source, SourceRequest};
 
 /// Rejects the directory that the finished recovery in this work directory used as its source.
-pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Result<()> {
+pub(super) fn reject_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Result<()> {
     let SourceRequest::DataDir { path, .. } = &earlier.source else { return Ok(()) };
     for one in named {
         if absolute(one)? == *path {
@@ -34,24 +34,26 @@ pub(super) fn refuse_known(earlier: &RecoverRequest, named: &[PathBuf]) -> Resul
 
 /// Rejects survivors of a cluster that has been replaced, if the store has backups of its successor. A cluster whose WAL is newer than the
 /// successor's first backup was copied, not replaced.
-pub(super) fn refuse_replaced(
+pub(super) fn reject_replaced(
     catalogue: &Catalogue,
     timeline: &str,
     survivors: &[Source],
 ) -> Result<()> {
     let Some(newest) = survivors.iter().max_by_key(|source| source.as_of) else { return Ok(()) };
-    for heir in &catalogue.notes(timeline).successors {
-        let first = catalogue.of_timeline(Some(heir)).map(|backup| backup.started_at).min();
-        let (Some(first), Some(last)) = (first, catalogue.newest_of(heir)) else { continue };
+    for successor_id in &catalogue.notes(timeline).successors {
+        let first = catalogue.of_timeline(Some(successor_id)).map(|backup| backup.started_at).min();
+        let (Some(first), Some(last)) = (first, catalogue.newest_of(successor_id)) else {
+            continue;
+        };
         if newest.as_of.is_none_or(|ended: Timestamp| ended < first) {
             let at = last.started_at.strftime("%F %H:%M:%SZ");
             return Err(AgentError::refused(
                 format!(
-                    "cluster {heir} has replaced the cluster of {newest}, which lacks all writes since then"
+                    "cluster {successor_id} has replaced the cluster of {newest}, which lacks all writes since then"
                 ),
                 format!(
                     "Use the data directory of a member of the new cluster, or its newest backup, from {at}: --from-backup latest \
-                     --cluster-id {heir}. To return to the old state anyway, omit --store."
+                     --cluster-id {successor_id}. To return to the old state anyway, omit --store."
                 ),
             ));
         }

@@ -3,44 +3,44 @@
 use std::path::{Path, PathBuf};
 
 use super::command::RecoverCommand;
-use super::predecessor::refuse_known;
+use super::predecessor::reject_known;
 use super::request::absolute;
-use crate::catalogue::Wanted;
+use crate::catalogue::BackupSelector;
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::is_of;
 use crate::recover::{JOURNAL, Journal, RecoverRequest, SourceRequest};
 
 impl RecoverCommand {
     /// The recovery to resume, if any.
-    pub(super) async fn begun(&self, has_store: bool) -> Result<Option<RecoverRequest>> {
+    pub(super) async fn resumed(&self, has_store: bool) -> Result<Option<RecoverRequest>> {
         let Ok(journal) = Journal::load(&self.work_dir.join(JOURNAL)) else { return Ok(None) };
         let request = journal.request().clone();
         let how = if self.undo {
             return Ok(Some(request));
         } else if journal.is_undone() {
             "was rolled back"
-        } else if journal.has_changed_nothing() && self.chooses_again(&journal)? {
+        } else if journal.has_changed_nothing() && self.changes_source(&journal)? {
             journal.lock()?;
             "has not changed anything"
         } else if journal.is_finished(has_store) && !self.serves(&request).await? {
-            refuse_known(&request, &self.from_data_dir)?;
+            reject_known(&request, &self.from_data_dir)?;
             "is finished, and its cluster no longer responds"
         } else {
             return Ok(Some(request));
         };
-        let (name, began) = (self.work_dir.display(), journal.begun_at());
+        let (name, began) = (self.work_dir.display(), journal.started_at());
         eprintln!("The recovery of {began:.0} in {name} {how}: starting a new one.");
         if !self.dry_run {
-            let aside = self.aside(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
-            std::fs::rename(&self.work_dir, &aside)
+            let archive_path = self.archive_path(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
+            std::fs::rename(&self.work_dir, &archive_path)
                 .map_err(AgentError::io("rename", &self.work_dir))?;
-            eprintln!("Its files were moved to {}.", aside.display());
+            eprintln!("Its files were moved to {}.", archive_path.display());
         }
         Ok(None)
     }
 
     /// Whether the flags name another source, or name any while the earlier one has not been read successfully.
-    fn chooses_again(&self, journal: &Journal) -> Result<bool> {
+    fn changes_source(&self, journal: &Journal) -> Result<bool> {
         if self.from_data_dir.is_empty() && self.from_backup.is_none() && self.from_file.is_none() {
             return Ok(false);
         }
@@ -51,8 +51,10 @@ impl RecoverCommand {
                 paths.contains(path) && *tail == self.tail
             }
             (SourceRequest::File { path, .. }, _) => paths.contains(path),
-            (SourceRequest::Backup { id, .. }, Some(Wanted::Id(named))) => id == named.as_str(),
-            (SourceRequest::Backup { cluster_id, .. }, Some(Wanted::Latest)) => {
+            (SourceRequest::Backup { id, .. }, Some(BackupSelector::Id(named))) => {
+                id == named.as_str()
+            }
+            (SourceRequest::Backup { cluster_id, .. }, Some(BackupSelector::Latest)) => {
                 self.cluster_id.as_deref().is_none_or(|scope| is_of(cluster_id, scope))
             }
             (SourceRequest::Backup { .. }, None) => false,
@@ -62,7 +64,7 @@ impl RecoverCommand {
         Ok(!is_same || may_differ)
     }
 
-    fn aside(&self, began: &str) -> PathBuf {
+    fn archive_path(&self, began: &str) -> PathBuf {
         // Collecting the components drops a trailing slash.
         let mut name = self.work_dir.components().collect::<PathBuf>().into_os_string();
         name.push(format!(".{began}"));

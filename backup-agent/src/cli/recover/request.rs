@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::has_only_unfinished;
 
-use super::choose::Chosen;
+use super::choose::ChosenSource;
 use super::command::RecoverCommand;
 use crate::cli::prompt::{ask, is_interactive};
 use crate::error::{AgentError, Result};
@@ -20,52 +20,52 @@ impl RecoverCommand {
     /// Builds the request. A resumed run defaults to the earlier run's values.
     pub(super) fn request(
         &self,
-        chosen: &Chosen,
+        chosen: &ChosenSource,
         inventory: &Inventory,
-        begun: Option<&RecoverRequest>,
+        resumed: Option<&RecoverRequest>,
     ) -> Result<RecoverRequest> {
         let source = self.source(chosen, inventory)?;
-        let members = self.members(inventory, begun)?;
+        let members = self.members(inventory, resumed)?;
         let usual = || match source {
             // A sole member has every acknowledged write. A learner may not.
             SourceRequest::DataDir { .. } if inventory.members().len() == 1 => 0,
             _ => BUMP,
         };
-        let earlier = begun.map(|begun| begun.bump_revision.unwrap_or(0));
+        let earlier = resumed.map(|resumed| resumed.bump_revision.unwrap_or(0));
         let bump = self.bump_revision.or(earlier).unwrap_or_else(usual);
-        let data_dir = self.new_data_dir(&members[0].name, begun)?;
+        let data_dir = self.new_data_dir(&members[0].name, resumed)?;
         Ok(RecoverRequest {
             source,
-            dropped: begun.map(|begun| dropped(begun, &members)).unwrap_or_default(),
+            dropped: resumed.map(|resumed| dropped(resumed, &members)).unwrap_or_default(),
             members,
             data_dir,
             // A resumed run must reuse the token, or its cluster ID would change.
-            token: self.initial_cluster_token.clone().unwrap_or_else(|| match begun {
-                Some(begun) => begun.token.clone(),
+            token: self.initial_cluster_token.clone().unwrap_or_else(|| match resumed {
+                Some(resumed) => resumed.token.clone(),
                 None => token_for(&format!("{:016x}", rand::random::<u64>())),
             }),
             bump_revision: (bump > 0).then_some(bump),
-            quota_bytes: self.quota_bytes(inventory, begun),
-            known_revision: begun.map_or(chosen.known_revision, |begun| begun.known_revision),
-            server_binary: self.server_binary(inventory, begun),
+            quota_bytes: self.quota_bytes(inventory, resumed),
+            known_revision: resumed.map_or(chosen.known_revision, |resumed| resumed.known_revision),
+            server_binary: self.server_binary(inventory, resumed),
             start_hook: self.start_hook.clone(),
             wait_seconds: self.wait,
             is_fenced: self.others_are_off,
-            log_end: begun.map_or_else(|| inventory.log_end(), |begun| begun.log_end),
+            log_end: resumed.map_or_else(|| inventory.log_end(), |resumed| resumed.log_end),
             is_later_lost: self.without_later_writes,
         })
     }
 
-    fn server_binary(&self, inventory: &Inventory, begun: Option<&RecoverRequest>) -> PathBuf {
+    fn server_binary(&self, inventory: &Inventory, resumed: Option<&RecoverRequest>) -> PathBuf {
         let usual = || match inventory {
             Inventory::Survivor(survivor) if survivor.server == ServerKind::Etcd => "etcd".into(),
             _ => "quorate-server".into(),
         };
-        let earlier = || begun.map_or_else(usual, |begun| begun.server_binary.clone());
+        let earlier = || resumed.map_or_else(usual, |resumed| resumed.server_binary.clone());
         self.server_binary.clone().unwrap_or_else(earlier)
     }
 
-    fn source(&self, chosen: &Chosen, inventory: &Inventory) -> Result<SourceRequest> {
+    fn source(&self, chosen: &ChosenSource, inventory: &Inventory) -> Result<SourceRequest> {
         Ok(match (&chosen.origin, inventory) {
             (Origin::DataDir { path, wal_dir }, Inventory::Survivor(survivor)) => {
                 SourceRequest::DataDir {
@@ -90,10 +90,10 @@ impl RecoverCommand {
     }
 
     /// The first member's data directory. It must be absent or empty, unless an earlier run created it.
-    fn new_data_dir(&self, first: &str, begun: Option<&RecoverRequest>) -> Result<PathBuf> {
-        let data_dir = match (&self.data_dir, begun) {
+    fn new_data_dir(&self, first: &str, resumed: Option<&RecoverRequest>) -> Result<PathBuf> {
+        let data_dir = match (&self.data_dir, resumed) {
             (Some(path), _) => absolute(path)?,
-            (None, Some(begun)) => begun.data_dir.clone(),
+            (None, Some(resumed)) => resumed.data_dir.clone(),
             (None, None) if is_interactive() && !self.yes => {
                 let question =
                     format!("New data directory for {first} (must be empty or not exist)");
@@ -106,7 +106,7 @@ impl RecoverCommand {
                 ));
             }
         };
-        if begun.is_none_or(|begun| begun.data_dir != data_dir) && is_occupied(&data_dir) {
+        if resumed.is_none_or(|resumed| resumed.data_dir != data_dir) && is_occupied(&data_dir) {
             return Err(AgentError::refused(
                 format!("{} is not empty, or is not a directory", data_dir.display()),
                 "Use a new path for --data-dir, and keep the old data directories until the cluster is healthy. To resume the recovery that created this directory, use its --work-dir.",
@@ -128,16 +128,16 @@ impl RecoverCommand {
     }
 
     /// A resumed run keeps its original quota, even if the survivor has grown.
-    fn quota_bytes(&self, inventory: &Inventory, begun: Option<&RecoverRequest>) -> Option<u64> {
-        let needed =
-            begun.map_or_else(|| quota_for(inventory.size_bytes()), |begun| begun.quota_bytes);
+    fn quota_bytes(&self, inventory: &Inventory, resumed: Option<&RecoverRequest>) -> Option<u64> {
+        let needed = resumed
+            .map_or_else(|| quota_for(inventory.size_bytes()), |resumed| resumed.quota_bytes);
         self.quota_backend_bytes.or(needed)
     }
 }
 
 /// The members that any earlier run planned and this one does not.
-fn dropped(begun: &RecoverRequest, members: &[MemberTarget]) -> Vec<MemberTarget> {
-    let earlier = begun.dropped.iter().chain(begun.others());
+fn dropped(resumed: &RecoverRequest, members: &[MemberTarget]) -> Vec<MemberTarget> {
+    let earlier = resumed.dropped.iter().chain(resumed.others());
     earlier.filter(|old| !members.iter().any(|new| new.is_same_member(old))).cloned().collect()
 }
 

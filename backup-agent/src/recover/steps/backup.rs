@@ -8,7 +8,7 @@ use quorate_etcd_files::snapfile::SnapshotFile;
 
 use super::Step;
 use crate::backup::{Provenance, ReadBack, TakeOptions, disputed, store_snapshot, take};
-use crate::catalogue::{Catalogue, Wanted};
+use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::{Manifest, Source};
 use crate::format::packing::Packing;
@@ -36,16 +36,16 @@ impl Step for KeepRescued {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         keep(workspace).await.map_err(not_needed)
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
         let Some(store) = &workspace.store else { return Ok(String::new()) };
-        let Some(kept) = workspace.seen.kept.get() else { return Ok(String::new()) };
+        let Some(kept) = workspace.cache.kept.get() else { return Ok(String::new()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
         // It must be this backup: another one at the same revision may hold different data.
-        let backup = find_backup(&catalogue, None, &Wanted::Id(kept.clone()))?;
+        let backup = find_backup(&catalogue, None, &BackupSelector::Id(kept.clone()))?;
         Ok(format!("backup {}", backup.id))
     }
 
@@ -66,12 +66,12 @@ impl Step for FreshBackup {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         let Some(store) = &workspace.store else { return Ok(()) };
         let client = workspace.client(workspace.request.first()).await?;
         let options = options(workspace, ReadBack::Head);
         let manifest = take(&client, store.as_ref(), &options).await?;
-        if manifest.is_counted() {
+        if manifest.is_valid_backup() {
             return Ok(());
         }
         Err(disputed(&manifest))
@@ -85,7 +85,7 @@ impl Step for FreshBackup {
         let Some(store) = &workspace.store else { return Ok(String::new()) };
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let timeline = selector(select_timeline(&catalogue, Some(&cluster_id))?);
-        let backup = find_backup(&catalogue, Some(&timeline), &Wanted::Latest)?;
+        let backup = find_backup(&catalogue, Some(&timeline), &BackupSelector::Latest)?;
         Ok(format!("backup {}", backup.id))
     }
 }
@@ -119,9 +119,9 @@ async fn keep(workspace: &Workspace) -> Result<()> {
     let file = workspace.snapshot();
     let stored =
         store_snapshot(store.as_ref(), &catalogue, (&file, content), provenance, &options).await?;
-    (workspace.say)(&format!("      stored as backup {}", stored.id));
+    (workspace.print_line)(&format!("      stored as backup {}", stored.id));
     // Set once, because a step runs once per process.
-    let _ = workspace.seen.kept.set(stored.id);
+    let _ = workspace.cache.kept.set(stored.id);
     Ok(())
 }
 
@@ -129,8 +129,8 @@ async fn keep(workspace: &Workspace) -> Result<()> {
 fn not_needed(error: AgentError) -> AgentError {
     match error {
         AgentError::Store { store, what, retryable } => {
-            let way = "the store is optional: omit --store and QUORATE_BACKUP_STORE to continue without it";
-            AgentError::Store { store, what: format!("{what} ({way})"), retryable }
+            let remedy = "the store is optional: omit --store and QUORATE_BACKUP_STORE to continue without it";
+            AgentError::Store { store, what: format!("{what} ({remedy})"), retryable }
         }
         other => other,
     }

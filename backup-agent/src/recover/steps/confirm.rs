@@ -30,7 +30,7 @@ impl Step for Confirm {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         remove_dropped(workspace).await
     }
 
@@ -50,7 +50,7 @@ impl Step for Confirm {
         let first =
             wait_for(workspace, request.first(), "serve", |status| status.leader != 0).await?;
         let revision = first.header.unwrap_or_default().revision;
-        let (mut hashes, mut deaf) = (Vec::new(), Vec::new());
+        let (mut hashes, mut unresponsive) = (Vec::new(), Vec::new());
         for member in &request.members {
             let reached = |status: &quorate_client::proto::etcdserverpb::StatusResponse| {
                 status.header.is_some_and(|header| header.revision >= revision)
@@ -66,7 +66,7 @@ impl Step for Confirm {
                     ));
                 }
                 Err(error) if error.etcd() == Some(EtcdError::InvalidAuthToken) => {
-                    deaf.push(member.name.as_str());
+                    unresponsive.push(member.name.as_str());
                 }
                 Err(error) if is_auth_error(&error) => {
                     return Ok(format!("{n_voters} members serve; pass --user to compare HashKV"));
@@ -85,12 +85,12 @@ impl Step for Confirm {
                 request.first().name
             )));
         }
-        if !deaf.is_empty() {
+        if !unresponsive.is_empty() {
             return Ok(format!(
                 "{n_voters} members, HashKV {hash} at revision {revision}. Restart {} now, one after the other: until 3.4.18 \
                  and 3.5.4, an etcd that joins a cluster with auth enabled accepts no passwords until it is restarted, and as \
                  leader it expires no leases",
-                deaf.join(", ")
+                unresponsive.join(", ")
             ));
         }
         Ok(format!("{n_voters} members, HashKV {hash} at revision {revision} on all"))

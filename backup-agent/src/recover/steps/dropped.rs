@@ -24,7 +24,9 @@ pub async fn remove_dropped(workspace: &Workspace) -> Result<()> {
         client.cluster().member_remove(learner.id).await.map_err(|error| AgentError::Cluster {
             what: format!("cannot remove the learner at {urls}: {error}"),
         })?;
-        (workspace.say)(&format!("      removed the learner at {urls}: it is no longer planned"));
+        (workspace.print_line)(&format!(
+            "      removed the learner at {urls}: it is no longer planned"
+        ));
     }
     Ok(())
 }

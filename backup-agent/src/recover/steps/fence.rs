@@ -34,7 +34,7 @@ impl Step for Fence {
         }
     }
 
-    async fn act(&self, _workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, _workspace: &Workspace) -> Result<()> {
         Ok(())
     }
 

@@ -36,7 +36,7 @@ impl Step for FetchBackup {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         let (Some(store), Inventory::Backup(backup)) = (&workspace.store, &workspace.inventory)
         else {
             return Err(AgentError::refused("no store was specified", "Pass --store."));
@@ -55,8 +55,8 @@ impl Step for FetchBackup {
         };
         let state = materialize(&request, &catalogue).await.map_err(suggest_another)?;
         seal_file(&state.file, &workspace.snapshot())?;
-        // Saves the check a second pass over the file.
-        let _ = workspace.seen.snapshot.set(state.content);
+        // Cache the content so that the check does not read the file again.
+        let _ = workspace.cache.snapshot.set(state.content);
         Ok(())
     }
 

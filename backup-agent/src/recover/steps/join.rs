@@ -12,7 +12,7 @@ use quorate_client::{Client, ClientError, EtcdError};
 
 use super::Step;
 use super::dropped::remove_dropped;
-use super::start::{refuse_old_data, start, start_command, wait_for};
+use super::start::{reject_old_data, start, start_command, wait_for};
 use crate::error::{AgentError, Result};
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{MemberTarget, RecoverRequest};
@@ -45,7 +45,7 @@ impl Step for Join {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         let member = &workspace.request.members[self.index];
         let client = workspace.client(workspace.request.first()).await?;
         remove_dropped(workspace).await?;
@@ -101,7 +101,7 @@ async fn add(workspace: &Workspace, client: &Client, member: &MemberTarget) -> R
         if let Some(there) = find(client, member).await? {
             return Ok(there.id);
         }
-        if !may_pass(&error) {
+        if !is_transient(&error) {
             return Err(cluster_error(member, "not added", &error));
         }
         waiting.pause(&error.to_string()).await?;
@@ -127,24 +127,24 @@ async fn promote(
         if !there.is_learner {
             return Ok(());
         }
-        if !may_pass(&error) {
+        if !is_transient(&error) {
             return Err(cluster_error(member, "not promoted", &error));
         }
         workspace.left_running().check(&member.name)?;
         // A member publishes its name once it runs.
-        let stands = match there.name.as_str() {
+        let condition = match there.name.as_str() {
             "" => {
-                refuse_old_data(workspace, member).await?;
+                reject_old_data(workspace, member).await?;
                 format!("it has not connected yet from {}", member.peer_urls.join(", "))
             }
             _ => format!("it is running; {error}"),
         };
-        waiting.pause(&stands).await?;
+        waiting.pause(&condition).await?;
     }
 }
 
 /// True for transient errors (the learner is catching up, or a member has just started) and for unknown outcomes.
-fn may_pass(error: &ClientError) -> bool {
+fn is_transient(error: &ClientError) -> bool {
     matches!(
         error.etcd(),
         Some(

@@ -12,7 +12,7 @@ use crate::restore::loopback_server::{auth_refused, is_auth_error};
 ///
 /// # Errors
 /// The quota is too small.
-pub async fn ensure_room(workspace: &Workspace, status: &StatusResponse) -> Result<()> {
+pub async fn ensure_quota(workspace: &Workspace, status: &StatusResponse) -> Result<()> {
     let first = workspace.request.first();
     let size = status.db_size.unsigned_abs();
     // etcd reports its quota from 3.6 on.
@@ -51,7 +51,7 @@ pub async fn ensure_room(workspace: &Workspace, status: &StatusResponse) -> Resu
             " (assumed: this server does not report it, and raises the alarm again if it is smaller)"
         }
     };
-    (workspace.say)(&format!(
+    (workspace.print_line)(&format!(
         "      cleared the NOSPACE alarm: the database has {size} bytes, the quota is {quota}{assumed}"
     ));
     Ok(())

@@ -31,12 +31,12 @@ impl Step for ReadFile {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         let spool = Spool::open(&workspace.directory)?;
         let snapshot = ExternalSnapshot::open(&self.path, spool.path(), None).await?;
         seal_file(&snapshot.file, &workspace.snapshot())?;
-        // Saves the check a second pass over the file.
-        let _ = workspace.seen.snapshot.set(snapshot.content);
+        // Cache the content so that the check does not read the file again.
+        let _ = workspace.cache.snapshot.set(snapshot.content);
         Ok(())
     }
 

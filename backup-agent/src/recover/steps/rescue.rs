@@ -7,7 +7,7 @@ use quorate_storage::StoppedMember;
 
 use super::Step;
 use crate::error::{AgentError, Result};
-use crate::recover::inventory::{Inventory, STOP_PATIENCE, survivor_error};
+use crate::recover::inventory::{Inventory, STOP_TIMEOUT, survivor_error};
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{RecoverRequest, SourceRequest, Tail};
 use crate::recover::workspace::Workspace;
@@ -38,7 +38,7 @@ impl Step for Rescue {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         let SourceRequest::DataDir { path, wal_dir, tail, .. } = &workspace.request.source else {
             return Ok(());
         };
@@ -52,9 +52,9 @@ impl Step for Rescue {
             Tail::CommittedOnly => TailPolicy::CommittedOnly,
         };
         let (path, directory) = (path.clone(), workspace.directory.clone());
-        let member = StoppedMember::new(&path, wal_dir.as_deref(), Some(STOP_PATIENCE))
+        let member = StoppedMember::new(&path, wal_dir.as_deref(), Some(STOP_TIMEOUT))
             .with_scratch(&directory);
-        check_room(workspace)?;
+        check_free_space(workspace)?;
         let exported = tokio::task::spawn_blocking(move || {
             let _progress = Progress::work("reading database and log");
             member.export(policy, &target)
@@ -88,7 +88,7 @@ impl Step for Rescue {
             return Ok(());
         }
         if workspace.request.is_later_lost {
-            (workspace.say)("      discarding the survivor's later writes, as requested");
+            (workspace.print_line)("      discarding the survivor's later writes, as requested");
             return Ok(());
         }
         Err(AgentError::refused(
@@ -107,7 +107,7 @@ impl Step for Rescue {
 }
 
 /// Needs space for two copies: the replayed database and the snapshot.
-fn check_room(workspace: &Workspace) -> Result<()> {
+fn check_free_space(workspace: &Workspace) -> Result<()> {
     let needed = 2 * workspace.inventory.size_bytes() + (16 << 20);
     let free = free_bytes(&workspace.directory)?;
     if free >= needed {

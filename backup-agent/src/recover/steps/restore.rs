@@ -52,7 +52,7 @@ impl Step for RestoreFirst {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         let request = &workspace.request;
         // An earlier run may have created it and crashed before journaling that.
         if is_ours(request).await? {
@@ -74,13 +74,13 @@ impl Step for RestoreFirst {
         {
             note_successor(store.as_ref(), workspace, &restored).await;
         }
-        // Set once: a step acts once in a run.
-        let _ = workspace.seen.restored.set(restored);
+        // Set only once, because a step is applied at most once per run.
+        let _ = workspace.cache.restored.set(restored);
         Ok(())
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
-        if let Some(restored) = workspace.seen.restored.get() {
+        if let Some(restored) = workspace.cache.restored.get() {
             return Ok(format!("revision {}, HashKV {}", restored.revision, restored.hash_kv));
         }
         let data_dir = DataDir::new(&workspace.request.data_dir, None);
@@ -109,17 +109,17 @@ impl Step for RestoreFirst {
             ));
         }
         let now = jiff::Timestamp::now().as_second();
-        let (moved, aside): (_, OsString) = if is_volume_root(path) {
+        let (moved, moved_to): (_, OsString) = if is_volume_root(path) {
             (DataDir::new(path, None).member(), path.join(format!("{UNDONE_PREFIX}{now}")).into())
         } else {
-            let mut aside = path.as_os_str().to_owned();
-            aside.push(format!(".undone-{now}"));
-            (path.clone(), aside)
+            let mut moved_to = path.as_os_str().to_owned();
+            moved_to.push(format!(".undone-{now}"));
+            (path.clone(), moved_to)
         };
-        std::fs::rename(&moved, &aside).map_err(AgentError::io("rename", &moved))?;
+        std::fs::rename(&moved, &moved_to).map_err(AgentError::io("rename", &moved))?;
         Ok(format!(
             "renamed to {}; it contains any writes made since the recovery",
-            aside.to_string_lossy()
+            moved_to.to_string_lossy()
         ))
     }
 }

@@ -9,7 +9,7 @@ use quorate_client::{ClientError, EtcdError};
 use tokio::process::Command;
 
 use super::Step;
-use super::quota::ensure_room;
+use super::quota::ensure_quota;
 use super::restore::cluster_id;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::is_imported;
@@ -37,22 +37,22 @@ impl Step for StartFirst {
         }
     }
 
-    async fn act(&self, workspace: &Workspace) -> Result<()> {
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
         start(workspace, 0).await
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
         let first = workspace.request.first();
         let status = wait_for(workspace, first, "serve", |status| status.leader != 0).await?;
-        ensure_room(workspace, &status).await?;
+        ensure_quota(workspace, &status).await?;
         let revision = status.header.unwrap_or_default().revision;
         let content = workspace.content().await?;
-        let wanted = content.revision + bump(&workspace.request);
+        let expected = content.revision + bump(&workspace.request);
         // An empty store starts at revision 1, which a bump does not count.
-        let is_empty = content.total_keys == 0 && revision + 1 == wanted;
-        if revision < wanted && !is_empty {
+        let is_empty = content.total_keys == 0 && revision + 1 == expected;
+        if revision < expected && !is_empty {
             return Err(AgentError::refused(
-                format!("{} is at revision {revision}, but was restored to {wanted}", first.name),
+                format!("{} is at revision {revision}, but was restored to {expected}", first.name),
                 "It was started on another data directory. Stop it, start it on the directory from the previous step, and run this \
                  again.",
             ));
@@ -60,7 +60,7 @@ impl Step for StartFirst {
         if workspace.request.bump_revision.is_some() {
             return Ok(format!("serving, revision {revision}"));
         }
-        let hashed = workspace.client(first).await?.maintenance().hash_kv(wanted).await;
+        let hashed = workspace.client(first).await?.maintenance().hash_kv(expected).await;
         match hashed {
             Ok(answer)
                 if answer.compact_revision == content.compact_revision
@@ -124,25 +124,25 @@ pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
     let request = &workspace.request;
     let member = &request.members[index];
     // Started by an earlier run, or by the operator.
-    match who_runs(workspace, member).await? {
-        Runs::New => return Ok(()),
-        Runs::Old => return Err(old_data(workspace, member)),
-        Runs::Nobody => {}
+    match running_cluster(workspace, member).await? {
+        RunningCluster::New => return Ok(()),
+        RunningCluster::Old => return Err(old_data(workspace, member)),
+        RunningCluster::Nobody => {}
     }
     let Some(hook) = &request.start_hook else {
-        (workspace.say)(&format!("      start {} now:", member.name));
+        (workspace.print_line)(&format!("      start {} now:", member.name));
         if index > 0 {
-            (workspace.say)("      (move its old data directory away first)");
+            (workspace.print_line)("      (move its old data directory away first)");
         }
-        (workspace.say)(&format!("        {}", start_command(request, index)));
-        (workspace.say)("      keep its other flags unchanged, especially those for TLS");
+        (workspace.print_line)(&format!("        {}", start_command(request, index)));
+        (workspace.print_line)("      keep its other flags unchanged, especially those for TLS");
         if start_command(request, index).contains("://0.0.0.0:") {
-            (workspace.say)(
+            (workspace.print_line)(
                 "      0.0.0.0 listens on all interfaces; replace it with the host's IP address to restrict that",
             );
         }
         if index > 0 {
-            (workspace.say)(
+            (workspace.print_line)(
                 "      To change this member or leave it out, stop this command and run it again with another --initial-cluster.",
             );
         }
@@ -151,7 +151,7 @@ pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
     LeftRunning::adopt();
     let ended = tokio::time::timeout(HOOK_TIMEOUT, hook_command(request, index, hook).status());
     let ended = ended.await;
-    workspace.left_running().look(&member.name);
+    workspace.left_running().scan_children(&member.name);
     let failed = |what: String| AgentError::Server {
         what: format!("the start hook of {} {what}", member.name),
     };
@@ -188,30 +188,30 @@ fn hook_command(request: &RecoverRequest, index: usize, hook: &str) -> Command {
 
 /// Which cluster the server at a member's address belongs to.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Runs {
+enum RunningCluster {
     New,
     Old,
     Nobody,
 }
 
 /// A server that requires credentials, or a learner that cannot answer, is assumed to be new.
-async fn who_runs(workspace: &Workspace, member: &MemberTarget) -> Result<Runs> {
+async fn running_cluster(workspace: &Workspace, member: &MemberTarget) -> Result<RunningCluster> {
     let answer = workspace.client(member).await?.maintenance().status().await;
     Ok(match answer {
-        Ok(status) if is_of_old_cluster(workspace, &status) => Runs::Old,
-        Ok(_) => Runs::New,
+        Ok(status) if is_of_old_cluster(workspace, &status) => RunningCluster::Old,
+        Ok(_) => RunningCluster::New,
         Err(error)
             if is_auth_error(&error) || error.etcd() == Some(EtcdError::NotSupportedForLearner) =>
         {
-            Runs::New
+            RunningCluster::New
         }
-        Err(_) => Runs::Nobody,
+        Err(_) => RunningCluster::Nobody,
     })
 }
 
 /// True if a server of the new cluster responds at the member's address.
 pub async fn is_running(workspace: &Workspace, member: &MemberTarget) -> Result<bool> {
-    Ok(who_runs(workspace, member).await? == Runs::New)
+    Ok(running_cluster(workspace, member).await? == RunningCluster::New)
 }
 
 fn is_of_old_cluster(workspace: &Workspace, status: &StatusResponse) -> bool {
@@ -227,23 +227,25 @@ fn is_of_old_cluster(workspace: &Workspace, status: &StatusResponse) -> bool {
 }
 
 /// A rebooted host may start its old member automatically. Old members could then form a quorum and accept writes.
-pub async fn refuse_old_data(workspace: &Workspace, member: &MemberTarget) -> Result<()> {
-    match who_runs(workspace, member).await? {
-        Runs::Old => Err(old_data(workspace, member)),
-        Runs::New | Runs::Nobody => Ok(()),
+pub async fn reject_old_data(workspace: &Workspace, member: &MemberTarget) -> Result<()> {
+    match running_cluster(workspace, member).await? {
+        RunningCluster::Old => Err(old_data(workspace, member)),
+        RunningCluster::New | RunningCluster::Nobody => Ok(()),
     }
 }
 
 fn old_data(workspace: &Workspace, member: &MemberTarget) -> AgentError {
     let request = &workspace.request;
-    let place = match member.name == request.first().name {
+    let location = match member.name == request.first().name {
         true => format!("on {}", request.data_dir.display()),
         false => "on an empty one".to_owned(),
     };
     let name = &member.name;
     AgentError::refused(
         format!("{name} runs on its old data: what clients write to it now will be lost"),
-        format!("Stop it, move its old data directory away, start it {place}, and run this again."),
+        format!(
+            "Stop it, move its old data directory away, start it {location}, and run this again."
+        ),
     )
 }
 
@@ -264,15 +266,15 @@ pub async fn wait_for(
     workspace: &Workspace,
     member: &MemberTarget,
     to: &str,
-    wanted: impl Fn(&StatusResponse) -> bool + Send,
+    expected: impl Fn(&StatusResponse) -> bool + Send,
 ) -> Result<StatusResponse> {
     let mut waiting = workspace.waiting(format!("{} to {to}", member.name));
     loop {
-        let stands = match status(workspace, member).await {
+        let condition = match status(workspace, member).await {
             Ok(status) if is_of_old_cluster(workspace, &status) => {
                 return Err(old_data(workspace, member));
             }
-            Ok(status) if wanted(&status) => return Ok(status),
+            Ok(status) if expected(&status) => return Ok(status),
             Ok(status) => {
                 let header = status.header.unwrap_or_default();
                 format!(
@@ -287,6 +289,6 @@ pub async fn wait_for(
                 error.to_string()
             }
         };
-        waiting.pause(&stands).await?;
+        waiting.pause(&condition).await?;
     }
 }

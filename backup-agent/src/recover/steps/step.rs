@@ -13,7 +13,7 @@ use crate::recover::workspace::Workspace;
 pub trait Step: Send + Sync {
     /// The step's ID and its description in the plan.
     fn describe(&self, request: &RecoverRequest) -> PlannedStep;
-    async fn act(&self, workspace: &Workspace) -> Result<()>;
+    async fn apply(&self, workspace: &Workspace) -> Result<()>;
     /// Verifies the action and returns what it found.
     async fn check(&self, workspace: &Workspace) -> Result<String>;
     /// Checks that the result of an earlier run is still valid.

@@ -14,13 +14,13 @@ use rustix::process::{Pid, Signal, kill_process};
 use tempfile::TempDir;
 
 use super::oracle::{Answer, Goal, Oracle, Question, Verdict};
-use super::script::{Harm, Op, Script, seeds};
+use super::script::{Corruption, Op, Script, seeds};
 use super::server::{Server, state_in};
 use crate::support::{Agent, QUORATE, StrictS3, text};
 
-const PATIENCE: Duration = Duration::from_secs(90);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(90);
 /// After a kill, the next agent may have to wait for the store's lease, so the test does not insist on its recording.
-const PATIENCE_AFTER_KILL: Duration = Duration::from_secs(2);
+const TIMEOUT_AFTER_KILL: Duration = Duration::from_secs(2);
 /// A second of a script takes this long.
 const SCRIPT_SECOND: SignedDuration = SignedDuration::from_millis(50);
 const QUESTIONS_PER_RESTORE: usize = 6;
@@ -113,8 +113,8 @@ impl<'a> Operator<'a> {
             Op::Backup { .. } => {
                 let agent =
                     self.agent.clone().with("--endpoints", &self.server.cluster.endpoints());
-                let ran = agent.run(&["backup", "now"]).await;
-                (ran.code == 0).then_some(()).ok_or(ran.stderr)?;
+                let output = agent.run(&["backup", "now"]).await;
+                (output.code == 0).then_some(()).ok_or(output.stderr)?;
                 self.note_backups().await?;
             }
             Op::Record { .. } => self.record().await?,
@@ -138,7 +138,7 @@ impl<'a> Operator<'a> {
             Op::Outage { .. } => self.freeze_store(true),
             Op::Damage { pick, how } => self.damage(pick, how).await?,
             Op::Prune => self.prune().await?,
-            Op::Restore { seed } => self.ask(seed).await?,
+            Op::Restore { seed } => self.check_restores(seed).await?,
             Op::RaftEntries(_) | Op::Partition | Op::ClockJump { .. } | Op::Heal => {}
         }
         Ok(())
@@ -170,7 +170,7 @@ impl<'a> Operator<'a> {
         Catalogue::read(&DirectoryStore::new(&self.objects)).await.expect("a catalogue")
     }
 
-    /// Tells the oracle of new backups, including those that the running agent took by itself.
+    /// Reports new backups to the oracle, including those that the running agent took automatically.
     async fn note_backups(&mut self) -> Verdict {
         for backup in self.catalogue().await.backups {
             let id = backup.id.to_string();
@@ -204,7 +204,7 @@ impl<'a> Operator<'a> {
         };
         let since = Timestamp::now();
         let deadline =
-            Instant::now() + if self.was_killed { PATIENCE_AFTER_KILL } else { PATIENCE };
+            Instant::now() + if self.was_killed { TIMEOUT_AFTER_KILL } else { WAIT_TIMEOUT };
         while recorded_at() < Some(since) {
             if Instant::now() > deadline {
                 return self.was_killed.then_some(()).ok_or("recording does not resume".to_owned());
@@ -243,7 +243,7 @@ impl<'a> Operator<'a> {
         }
     }
 
-    async fn damage(&mut self, pick: usize, how: Harm) -> Verdict {
+    async fn damage(&mut self, pick: usize, how: Corruption) -> Verdict {
         let catalogue = self.catalogue().await;
         let seen = catalogue.backups.iter().filter(|it| self.seen_backups.contains(it.id.as_str()));
         let backups =
@@ -255,9 +255,9 @@ impl<'a> Operator<'a> {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         let done = match how {
-            Harm::FlipByte => std::fs::write(&file, bytes),
-            Harm::Truncate => std::fs::write(&file, &bytes[..middle]),
-            Harm::Delete => std::fs::remove_file(&file),
+            Corruption::FlipByte => std::fs::write(&file, bytes),
+            Corruption::Truncate => std::fs::write(&file, &bytes[..middle]),
+            Corruption::Delete => std::fs::remove_file(&file),
         };
         self.oracle.damaged(name);
         // A running agent takes a store without any manifest for an unmounted disk, and asks to be restarted.
@@ -272,23 +272,23 @@ impl<'a> Operator<'a> {
         let age = SCRIPT_SECOND * keep_deltas_seconds as i32;
         let agent = self.agent.clone().with("--keep-last", &keep_last.to_string());
         let agent = agent.with("--keep-deltas", &format!("{}ms", age.as_millis()));
-        let ran = agent.run(&["prune", "--yes"]).await;
-        (ran.code == 0).then_some(()).ok_or(ran.stderr)?;
+        let output = agent.run(&["prune", "--yes"]).await;
+        (output.code == 0).then_some(()).ok_or(output.stderr)?;
         self.note_backups().await?;
         let kept: Vec<_> =
             self.catalogue().await.backups.iter().map(|it| it.id.to_string()).collect();
         self.oracle.pruned(&kept, keep_last, Timestamp::now() - age)
     }
 
-    async fn ask(&mut self, seed: u64) -> Verdict {
+    async fn check_restores(&mut self, seed: u64) -> Verdict {
         for mut question in self.oracle.questions(seed, QUESTIONS_PER_RESTORE, Timestamp::now()) {
-            // The command line has no other way to ask for it.
+            // The command line offers no other way to request it.
             if matches!(question.goal, Goal::LatestRecorded) {
                 question.goal = Goal::Time(Timestamp::now());
             }
             let answer = self.fetch(&question).await;
             self.note_backups().await?;
-            self.oracle.judge(&question, &answer)?;
+            self.oracle.evaluate(&question, &answer)?;
         }
         Ok(())
     }
@@ -303,11 +303,11 @@ impl<'a> Operator<'a> {
         };
         let mut arguments = vec!["fetch", &goal, text(&file), "--output=json"];
         arguments.extend(question.scope.iter().flat_map(|scope| ["--cluster-id", scope]));
-        let ran = self.agent.run(&arguments).await;
-        if ran.code != 0 {
-            return Err(ran.stderr + &ran.stdout);
+        let output = self.agent.run(&arguments).await;
+        if output.code != 0 {
+            return Err(output.stderr + &output.stdout);
         }
-        let fetched = ran.json();
+        let fetched = output.json();
         let state = state_in(&file, fetched["revision"].as_i64().expect("a revision"));
         std::fs::remove_file(&file).expect("removed");
         Ok((state, fetched["timeline"].as_str().expect("a timeline").to_owned()))

@@ -14,7 +14,7 @@ pub struct Agent {
 }
 
 /// The exit code and output of a run.
-pub struct Ran {
+pub struct RunOutput {
     pub code: i32,
     pub stdout: String,
     pub stderr: String,
@@ -77,13 +77,13 @@ impl Agent {
     }
 
     /// Runs the program off the test's runtime, which may serve the S3 server.
-    pub async fn run(&self, arguments: &[&str]) -> Ran {
+    pub async fn run(&self, arguments: &[&str]) -> RunOutput {
         let mut command = self.command(arguments);
         let output = tokio::task::spawn_blocking(move || command.output());
         let Output { status, stdout, stderr } =
             output.await.expect("a task").expect("the program starts");
         let text = |bytes: Vec<u8>| String::from_utf8(bytes).expect("text");
-        Ran { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
+        RunOutput { code: status.code().unwrap_or(-1), stdout: text(stdout), stderr: text(stderr) }
     }
 }
 
@@ -92,7 +92,7 @@ const COLUMNS: u32 = 200;
 
 impl Agent {
     /// Runs the binary on a terminal and types these lines. The terminal's output is in `stdout`.
-    pub async fn on_terminal(&self, arguments: &[&str], typed: &[&str]) -> Ran {
+    pub async fn on_terminal(&self, arguments: &[&str], typed: &[&str]) -> RunOutput {
         let command = self.command(arguments);
         let words = std::iter::once(command.get_program()).chain(command.get_args());
         let quoted =
@@ -112,11 +112,11 @@ impl Agent {
         drop(keyboard);
         let text = |bytes: Vec<u8>| String::from_utf8_lossy(&bytes).into_owned();
         let code = output.status.code().unwrap_or(-1);
-        Ran { code, stdout: text(output.stdout), stderr: text(output.stderr) }
+        RunOutput { code, stdout: text(output.stdout), stderr: text(output.stderr) }
     }
 }
 
-impl Ran {
+impl RunOutput {
     /// Asserts success.
     pub fn ok(self) -> Self {
         assert_eq!(self.code, 0, "{}\n{}", self.stdout, self.stderr);

@@ -2,21 +2,21 @@
 
 mod agent;
 mod etcd;
+mod fault_proxy;
 mod hook;
 mod observed;
 mod running;
 mod s3;
 mod strict_s3;
-mod trouble;
 
-pub use agent::{Agent, Ran};
+pub use agent::{Agent, RunOutput};
 pub use etcd::{Cluster, QUORATE, client, free_ports, get_all, put_many, server_binary, tool};
+pub use fault_proxy::{FaultyS3Proxy, ProxyFault};
 pub use hook::Hook;
 pub use observed::{Inbox, Observed, YEARLY};
 pub use running::Running;
 pub use s3::{BUCKET, Fault, S3Server, key_files};
 pub use strict_s3::StrictS3;
-pub use trouble::{Trouble, TroubledS3};
 
 /// A path as a command-line argument.
 pub fn text(path: &std::path::Path) -> &str {

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::{Agent, free_ports, text};
 
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 const POLL: Duration = Duration::from_millis(50);
 /// A schedule that takes only the first backup.
 pub const YEARLY: [&str; 2] = ["--schedule", "0 0 1 1 *"];
@@ -39,7 +39,7 @@ impl Observed {
     }
 
     pub async fn until(&self, is_reached: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let status = self.status();
             if is_reached(&status) {
@@ -121,7 +121,7 @@ impl Inbox {
     }
 
     pub async fn wait_for(&self, event: &str) -> Value {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let posts = self.posts.lock().expect("the lock").clone();
             if let Some(post) = posts.into_iter().find(|post| post["event"] == event) {

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use super::Agent;
 
 /// Generous, because tests share the host.
-const PATIENCE: Duration = Duration::from_secs(60);
+const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Killed on drop.
 pub struct Running(Child);
@@ -44,7 +44,7 @@ impl Drop for Running {
 impl Agent {
     /// Waits until a recorder that was just started has confirmed its position.
     pub async fn wait_recording(&self) {
-        let (since, deadline) = (jiff::Timestamp::now(), Instant::now() + PATIENCE);
+        let (since, deadline) = (jiff::Timestamp::now(), Instant::now() + WAIT_TIMEOUT);
         loop {
             let checked = self.run(&["check", "--output", "json"]).await.json();
             let at =
@@ -64,13 +64,13 @@ impl Agent {
 
     /// The same, for the cluster whose ID ends with `id_end`.
     pub async fn wait_recorded_of(&self, id_end: &str, last: i64) {
-        let deadline = Instant::now() + PATIENCE;
+        let deadline = Instant::now() + WAIT_TIMEOUT;
         loop {
             let listed = self.run(&["list", "--output", "json"]).await.ok().json();
             let recorded = listed["recorded"].as_array().expect("stretches").iter();
             let mut own = recorded
                 .filter(|it| it["cluster_id"].as_str().is_some_and(|id| id.ends_with(id_end)));
-            if own.any(|stretch| stretch["to"].as_i64() >= Some(last)) {
+            if own.any(|window| window["to"].as_i64() >= Some(last)) {
                 return;
             }
             assert!(Instant::now() < deadline, "expected revision {last} of {id_end:?}: {listed}");

@@ -14,7 +14,7 @@ const HEAD_BYTES_MAX: usize = 64 << 10;
 
 /// An injected fault.
 #[derive(Clone, Debug)]
-pub enum Trouble {
+pub enum ProxyFault {
     None,
     /// Accepts connections and never responds.
     Hang,
@@ -34,18 +34,18 @@ pub enum Trouble {
 
 struct Shared {
     upstream: String,
-    trouble: Mutex<Trouble>,
+    fault: Mutex<ProxyFault>,
     n_refused: AtomicU32,
     n_tunnels: AtomicU32,
 }
 
 /// The proxy; ends with the test's runtime.
-pub struct TroubledS3 {
+pub struct FaultyS3Proxy {
     pub url: String,
     shared: Arc<Shared>,
 }
 
-impl TroubledS3 {
+impl FaultyS3Proxy {
     /// Starts in front of the server at `url`, with no fault.
     pub async fn start(url: &str) -> Self {
         let upstream = url.split_once("://").expect("a URL").1.to_owned();
@@ -53,7 +53,7 @@ impl TroubledS3 {
         let url = format!("http://{}", listener.local_addr().expect("an address"));
         let shared = Arc::new(Shared {
             upstream,
-            trouble: Mutex::new(Trouble::None),
+            fault: Mutex::new(ProxyFault::None),
             n_refused: AtomicU32::new(0),
             n_tunnels: AtomicU32::new(0),
         });
@@ -68,8 +68,8 @@ impl TroubledS3 {
     }
 
     /// Injects this fault from now on.
-    pub fn set(&self, trouble: Trouble) {
-        *self.shared.trouble.lock().expect("the lock") = trouble;
+    pub fn set(&self, fault: ProxyFault) {
+        *self.shared.fault.lock().expect("the lock") = fault;
     }
 
     /// Requests refused so far.
@@ -84,8 +84,8 @@ impl TroubledS3 {
 }
 
 async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
-    let trouble = shared.trouble.lock().expect("the lock").clone();
-    if matches!(trouble, Trouble::Hang) {
+    let fault = shared.fault.lock().expect("the lock").clone();
+    if matches!(fault, ProxyFault::Hang) {
         tokio::time::sleep(Duration::from_secs(3600)).await;
     }
     let (mut head, mut body) = read_head(&mut client).await?;
@@ -96,7 +96,7 @@ async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
         tokio::io::copy_bidirectional(&mut client, &mut server).await?;
         return Ok(());
     }
-    if let Some((status, code, message)) = refusal(&trouble, &head) {
+    if let Some((status, code, message)) = refusal(&fault, &head) {
         shared.n_refused.fetch_add(1, Ordering::SeqCst);
         // Responding before the body has arrived would break the connection instead.
         let left = content_length(&head).saturating_sub(body.len() as u64);
@@ -119,8 +119,8 @@ async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
     let (mut from_server, mut to_server) = server.split();
     let up = async { tokio::io::copy(&mut from_client, &mut to_server).await };
     let down = async {
-        let limit = match trouble {
-            Trouble::SilentAfter(limit) | Trouble::CutAfter(limit) => limit,
+        let limit = match fault {
+            ProxyFault::SilentAfter(limit) | ProxyFault::CutAfter(limit) => limit,
             _ => u64::MAX,
         };
         (head, body) = read_head(&mut from_server).await?;
@@ -129,7 +129,7 @@ async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
         to_client.write_all(&body).await?;
         let left = limit.saturating_sub(body.len() as u64);
         let n_copied = tokio::io::copy(&mut from_server.take(left), &mut to_client).await?;
-        if n_copied == left && matches!(trouble, Trouble::SilentAfter(_)) {
+        if n_copied == left && matches!(fault, ProxyFault::SilentAfter(_)) {
             tokio::time::sleep(Duration::from_secs(3600)).await;
         }
         io::Result::Ok(())
@@ -155,20 +155,20 @@ async fn read_head(from: &mut (impl AsyncReadExt + Unpin)) -> io::Result<(String
     }
 }
 
-fn refusal(trouble: &Trouble, head: &str) -> Option<(u16, &'static str, &'static str)> {
-    match trouble {
-        Trouble::Refuse(verb, status, code) if head.starts_with(verb) => {
+fn refusal(fault: &ProxyFault, head: &str) -> Option<(u16, &'static str, &'static str)> {
+    match fault {
+        ProxyFault::Refuse(verb, status, code) if head.starts_with(verb) => {
             Some((*status, code, "refused by the test"))
         }
-        Trouble::RefuseChecksums if head.to_ascii_lowercase().contains("checksum") => {
+        ProxyFault::RefuseChecksums if head.to_ascii_lowercase().contains("checksum") => {
             let message =
                 "Unsupported header 'x-amz-sdk-checksum-algorithm' received for this API call.";
             Some((400, "InvalidArgument", message))
         }
-        Trouble::RefuseConditions if head.to_ascii_lowercase().contains("\r\nif-") => {
+        ProxyFault::RefuseConditions if head.to_ascii_lowercase().contains("\r\nif-") => {
             Some((501, "NotImplemented", "refused by the test"))
         }
-        Trouble::RefuseSnapshotReads
+        ProxyFault::RefuseSnapshotReads
             if head.starts_with("GET") && head.contains(".snapshot.db") =>
         {
             Some((403, "AccessDenied", "refused by the test"))

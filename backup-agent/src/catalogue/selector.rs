@@ -7,12 +7,12 @@ use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Wanted {
+pub enum BackupSelector {
     Latest,
     Id(BackupId),
 }
 
-impl FromStr for Wanted {
+impl FromStr for BackupSelector {
     type Err = AgentError;
 
     fn from_str(text: &str) -> Result<Self> {
@@ -20,7 +20,7 @@ impl FromStr for Wanted {
     }
 }
 
-impl fmt::Display for Wanted {
+impl fmt::Display for BackupSelector {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Latest => f.write_str("latest"),
