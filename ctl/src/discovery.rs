@@ -26,7 +26,7 @@ pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
     Ok(flags
         .endpoints
         .iter()
-        .flat_map(|text| quorate_input::tidy_list(text))
+        .flat_map(|text| quorate_input::split_list(text))
         .map(str::to_owned)
         .collect())
 }

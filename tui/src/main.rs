@@ -106,7 +106,7 @@ impl Start {
             ..Settings::new(Vec::new())
         };
         let zone = settings.zone.clone();
-        let mut world = World::new(settings, look(flags, file), Timestamp::now());
+        let mut world = World::new(settings, appearance(flags, file), Timestamp::now());
         world.keymap = Keymap::with(&file.keys)?;
         let named = || format!("cannot replay {}", record.display());
         let mut player = Player::open(record, &mut world).with_context(named)?;
@@ -148,7 +148,7 @@ impl Start {
         let mut screen = Screen::take()?;
         loop {
             if is_choosing {
-                let look = look(flags, file);
+                let look = appearance(flags, file);
                 name =
                     choose(&mut screen, &file.profiles, &keymap, &look, status_message.as_deref())
                         .await?;
@@ -230,7 +230,7 @@ impl Start {
             zone: TimeZone::system(),
             ..Settings::new(config.endpoints.clone())
         };
-        let mut world = World::new(settings, look(&flags, file), Timestamp::now());
+        let mut world = World::new(settings, appearance(&flags, file), Timestamp::now());
         world.keymap = Keymap::with(&file.keys)?;
         if flags.write && !world.settings.is_protected {
             world.mode = Mode::Write;
@@ -289,7 +289,7 @@ fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
     Ok(code)
 }
 
-fn look(flags: &Flags, file: &FileConfig) -> Appearance {
+fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {
     let of = |name| std::env::var(name).unwrap_or_default();
     // no-color.org: present and not empty.
     let is_plain = flags.no_color || !of("NO_COLOR").is_empty() || of("TERM") == "dumb";

@@ -9,7 +9,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use serde::Serialize;
 
-use crate::app::{App, Message, Place, World, update, verdict, votes};
+use crate::app::{App, Location, Message, World, update, verdict, votes};
 use crate::screens;
 use crate::widgets::Listing;
 
@@ -81,7 +81,7 @@ pub fn json(world: &World) -> serde_json::Result<String> {
 
 /// The member table, as the overview shows it.
 pub fn members(world: &World) -> Listing {
-    screens::create(&Place::Members).listing(world)
+    screens::create(&Location::Members).listing(world)
 }
 
 /// One status line for monitoring, and its exit code: 0 healthy, 1 warning, 2 critical, 3 unknown.

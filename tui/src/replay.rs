@@ -66,7 +66,7 @@ impl Player {
                         world.timeline.note(&snapshot);
                     }
                 }
-                Played::Act(act) => world.timeline.record_action(&act),
+                Played::Operation(act) => world.timeline.record_action(&act),
                 Played::Note { at, name, note } if name == NOTE => {
                     let (Some(question), reply) = (note.get("question"), note.get("reply")) else {
                         continue;

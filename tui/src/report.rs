@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use quorate_cluster::findings::Finding;
 use quorate_cluster::timeline::Weight;
 
-use crate::app::{Place, World, verdict, votes};
+use crate::app::{Location, World, verdict, votes};
 use crate::export;
 use crate::screens;
 
@@ -32,7 +32,7 @@ pub fn text(world: &World) -> String {
         let _ = writeln!(text, "cluster {id}");
     }
     let _ = writeln!(text, "\nMEMBERS");
-    text += &export::table(&screens::create(&Place::Members).listing(world));
+    text += &export::table(&screens::create(&Location::Members).listing(world));
     let _ = writeln!(text, "\nFINDINGS");
     if world.report.findings.is_empty() {
         text += "none\n";

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_cluster::model::{
-    Address, AlarmKind, ClusterSnapshot, Collector, Contact, MemberSnapshot, Role, StrangerState,
+    Address, AlarmKind, ClusterSnapshot, Collector, Contact, MemberSnapshot, Role, UnmatchedState,
 };
 
 use crate::error::{AgentError, Result};
@@ -55,10 +55,10 @@ impl Survey {
     /// # Errors
     /// No endpoint answered, or they belong to different clusters.
     pub async fn make(client: &Client) -> Result<Self> {
-        let cluster = Collector::look(client.config().clone(), STATUS_TIMEOUT).await;
+        let cluster = Collector::poll_once(client.config().clone(), STATUS_TIMEOUT).await;
         let survey = Self::of(&cluster, &client.endpoints());
         if let Some(foreign) = cluster.strangers.iter().find_map(|stranger| match stranger.state {
-            StrangerState::OtherCluster { cluster_id } => Some((&stranger.endpoint, cluster_id)),
+            UnmatchedState::OtherCluster { cluster_id } => Some((&stranger.endpoint, cluster_id)),
             _ => None,
         }) {
             let (endpoint, other) = foreign;
@@ -103,7 +103,7 @@ impl Survey {
             });
         }
         for stranger in &cluster.strangers {
-            if let StrangerState::Silent { reason } | StrangerState::Refused { reason, .. } =
+            if let UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } =
                 &stranger.state
             {
                 survey.silent.push((stranger.endpoint.clone(), reason.clone()));

@@ -64,11 +64,11 @@ impl CopyCommand {
                     for pin in catalogue.pins(&backup.id).filter(is_missing) {
                         pin.set(to.as_ref(), backup).await?;
                     }
-                    let is_there = other.backups.iter().any(|known| known.id == backup.id)
+                    let is_present = other.backups.iter().any(|known| known.id == backup.id)
                         || copied
                             .iter()
                             .any(|it: &CopiedBackup| it.id == backup.id && it.to == to.describe());
-                    if is_there {
+                    if is_present {
                         continue;
                     }
                     copy_backup(backup, from.as_ref(), to.as_ref(), spool.path()).await?;

@@ -99,7 +99,7 @@ impl RunCommand {
         if let Some(address) = address {
             serve(address, status.subscribe()).await?;
         }
-        let manager = ServiceManager::of_the_environment();
+        let manager = ServiceManager::from_env();
         Box::pin(Daemon::run(reloader, options, status, manager, hangups, &stop)).await
     }
 

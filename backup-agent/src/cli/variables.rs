@@ -9,7 +9,7 @@ use std::ffi::OsString;
 use clap::builder::{OsStr, Resettable};
 use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command};
-use quorate_input::{tidy, tidy_list};
+use quorate_input::{split_list, tidy};
 
 use crate::error::{AgentError, Result};
 
@@ -73,7 +73,7 @@ fn clean_flag(arg: &Arg) -> Result<Option<String>> {
         ));
     }
     let value = match arg.get_value_delimiter() {
-        Some(_) => tidy_list(&raw).collect::<Vec<_>>().join(","),
+        Some(_) => split_list(&raw).collect::<Vec<_>>().join(","),
         None => canonical(arg, tidy(&raw).value),
     };
     if let Some(reason) = rejection(arg, &value) {

@@ -58,7 +58,7 @@ pub fn write_atomic(path: &Path, bytes: &[u8]) -> Result<()> {
 /// Makes the name of `path` durable.
 pub fn sync_parent(path: &Path) -> Result<()> {
     let parent = path.parent().unwrap_or(Path::new("."));
-    quorate_files::sync_folder(parent).map_err(AgentError::io("sync the directory of", path))
+    quorate_files::sync_directory(parent).map_err(AgentError::io("sync the directory of", path))
 }
 
 /// Bytes free for this user on the file system that holds `path`.

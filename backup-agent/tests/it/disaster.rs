@@ -64,10 +64,10 @@ struct Access {
 }
 
 impl Access {
-    fn new(disaster: &Disaster, folder: &Path) -> Self {
-        let pki = Pki::new(&folder.join("pki")).expect("an authority");
+    fn new(disaster: &Disaster, dir: &Path) -> Self {
+        let pki = Pki::new(&dir.join("pki")).expect("an authority");
         let pair = pki.client("").expect("a certificate");
-        let password_file = folder.join("password");
+        let password_file = dir.join("password");
         std::fs::write(&password_file, PASSWORD).expect("written");
         let Disaster { has_auth, has_tls, .. } = *disaster;
         Self { pki, pair, has_auth, has_tls, password_file }
@@ -164,8 +164,8 @@ async fn round(version: &str, seed: u64) {
         extra.extend(PURGE.map(str::to_owned));
     }
     let (program, members) = (server_binary(version), disaster.n_members);
-    let plan = Plan { program: &program, members, folder: &work.path().join("old"), extra: &extra };
-    std::fs::create_dir(plan.folder).expect("made");
+    let plan = Plan { program: &program, members, dir: &work.path().join("old"), extra: &extra };
+    std::fs::create_dir(plan.dir).expect("made");
     let mut cluster = match access.has_tls {
         true => testbed::Cluster::start_tls(&plan, &access.pki),
         false => testbed::Cluster::start(&plan),
@@ -208,7 +208,7 @@ async fn round(version: &str, seed: u64) {
         .with("--start-hook", &hook.command())
         .with("--wait", "90");
     for index in &survivors {
-        agent = agent.with("--from-data-dir", text(&plan.folder.join(format!("m{}", *index + 1))));
+        agent = agent.with("--from-data-dir", text(&plan.dir.join(format!("m{}", *index + 1))));
     }
     let agent = access.agent(agent);
     for _ in 0..disaster.n_kills_of_the_agent {

@@ -13,8 +13,8 @@ const N_BACKUPS: u32 = 10_000;
 /// Copies the directory's only backup until there are ten thousand, an hour apart.
 fn multiply(store: &Path) {
     let cluster =
-        std::fs::read_dir(store).expect("a store").next().expect("one").expect("a folder");
-    let files = std::fs::read_dir(cluster.path()).expect("a folder").flatten();
+        std::fs::read_dir(store).expect("a store").next().expect("one").expect("a directory");
+    let files = std::fs::read_dir(cluster.path()).expect("a directory").flatten();
     let manifest =
         files.map(|file| file.path()).find(|path| text(path).ends_with(".manifest.json"));
     let manifest = std::fs::read(manifest.expect("a manifest")).expect("read");

@@ -41,17 +41,17 @@ struct Fixture {
 
 impl Fixture {
     fn start() -> Fixture {
-        let folder = tempfile::tempdir().expect("a temporary directory");
-        let path = folder.path();
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let path = dir.path();
         let pki = Pki::new(&path.join("pki")).expect("an authority");
         let [member, agent, machine, page] = free_ports();
         let extra = [format!("--listen-metrics-urls=http://127.0.0.1:{member}")];
         let (ours, theirs) = (server_binary(QUORATE), server_binary("3.7.4"));
-        let plan = Plan { program: &ours, members: 1, folder: &path.join("ours"), extra: &extra };
-        fs::create_dir(plan.folder).expect("a folder");
+        let plan = Plan { program: &ours, members: 1, dir: &path.join("ours"), extra: &extra };
+        fs::create_dir(plan.dir).expect("a directory");
         let ours = Cluster::start_tls(&plan, &pki).expect("a member of Quorate");
-        let plan = Plan { program: &theirs, members: 1, folder: &path.join("etcd"), extra: &[] };
-        fs::create_dir(plan.folder).expect("a folder");
+        let plan = Plan { program: &theirs, members: 1, dir: &path.join("etcd"), extra: &[] };
+        fs::create_dir(plan.dir).expect("a directory");
         let theirs = Cluster::start(&plan).expect("a member of etcd");
 
         let targets = [
@@ -100,7 +100,7 @@ impl Fixture {
             run("prometheus", &prometheus("prometheus"), &reader),
         ];
         let url = format!("http://127.0.0.1:{page}/api/v1");
-        Fixture { url, _parts: (vec![ours, theirs], parts, folder) }
+        Fixture { url, _parts: (vec![ours, theirs], parts, dir) }
     }
 
     fn query_api(&self, path: &str, query: &str) -> Value {

@@ -28,7 +28,7 @@ async fn backups_are_locked_for_their_days() {
         let now = jiff::Timestamp::now().as_second();
         for backup in [&parts, &whole.json()] {
             let snapshot = backup["snapshot"]["object"].as_str().expect("a name");
-            let dir = snapshot.split('/').next().expect("a folder");
+            let dir = snapshot.split('/').next().expect("a directory");
             let manifest = format!("{dir}/{}.manifest.json", backup["id"].as_str().expect("an id"));
             for name in [snapshot, &manifest] {
                 let head = s3.head_object().bucket(BUCKET).key(format!("b/{name}")).send().await;

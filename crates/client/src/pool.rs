@@ -38,7 +38,7 @@ impl Pool {
     /// Opens no connections yet. Must be called on a tokio runtime.
     pub(crate) fn new(endpoints: &[String], config: &Config) -> Result<Pool> {
         let endpoints: Vec<&str> =
-            endpoints.iter().flat_map(|text| quorate_input::tidy_list(text)).collect();
+            endpoints.iter().flat_map(|text| quorate_input::split_list(text)).collect();
         if endpoints.is_empty() {
             return Err(ClientError::Config("etcdclient: no available endpoints".to_owned()));
         }

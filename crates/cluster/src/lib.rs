@@ -3,7 +3,7 @@
 //! ```text
 //! Collector ──► ClusterSnapshot ──► Timeline ──► Report (findings with remedies and links)
 //!  (network)      (plain data)  │     (pure)     Event (what changed, when), Series (metrics over time)
-//!                               └──► plan(Act) ──► Plan ──confirm──► ConfirmedPlan ──Runner──► the cluster
+//!                               └──► plan(Operation) ──► Plan ──confirm──► ConfirmedPlan ──Runner──► the cluster
 //! ```
 //!
 //! Typical use:
@@ -12,7 +12,7 @@
 //!    start time of each finding, the [resolved](timeline::Timeline::over) findings, the events and the time series.
 //! 3. [`model::MemberState`] is the only source of truth for liveness. Nothing may call a member dead or propose its
 //!    removal on any other basis. The addresses tried and the peers' reports are the supporting evidence.
-//! 4. Every change to a cluster is a [`plan::Act`]. Menus, typed commands and [`findings::Remedy::act`] all go through
+//! 4. Every change to a cluster is a [`plan::Operation`]. Menus, typed commands and [`findings::Remedy::act`] all go through
 //!    [`plan::plan`]. The resulting [`plan::Plan`] lists the checks, steps, impact, rollback and required
 //!    [`confirmation`](plan::Plan::confirmation).
 //! 5. `plan.confirm()?` and [`plan::Runner::run`] execute the plan. The runner reports [`plan::Progress`] and returns a

@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, VecDeque};
 use jiff::{SignedDuration, Timestamp};
 use serde::{Deserialize, Serialize};
 
-use crate::findings::{Finding, Place, Report, Severity, Thresholds, evaluate};
+use crate::findings::{Finding, Location, Report, Severity, Thresholds, evaluate};
 use crate::model::{
     Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
 };
@@ -35,7 +35,7 @@ pub struct Event {
     /// A lower-case description.
     pub text: String,
     /// Related screens.
-    pub places: Vec<Place>,
+    pub places: Vec<Location>,
 }
 
 /// Where an event came from.
@@ -163,7 +163,7 @@ impl Timeline {
         }
     }
 
-    fn see(&mut self, at: Timestamp, weight: Weight, text: String, places: Vec<Place>) {
+    fn see(&mut self, at: Timestamp, weight: Weight, text: String, places: Vec<Location>) {
         self.push(Event { at, source: Source::Seen, weight, text, places });
     }
 
@@ -219,7 +219,7 @@ impl Timeline {
                     source: Source::Metrics,
                     weight: Weight::Info,
                     text: format!("{} started{changes}", member.label()),
-                    places: vec![Place::Member { id: member.id }],
+                    places: vec![Location::Member { id: member.id }],
                 });
             }
         }
@@ -239,7 +239,7 @@ impl Timeline {
         let Some(leader) = leader else {
             if last.leaderless_since.is_none() {
                 last.leaderless_since = Some(cluster.at);
-                let places = vec![Place::Chart { measure: Measure::Puts, member: None }];
+                let places = vec![Location::Chart { measure: Measure::Puts, member: None }];
                 self.see(cluster.at, Weight::Critical, "no leader".into(), places);
             }
             return;
@@ -260,8 +260,8 @@ impl Timeline {
                 ),
             };
             let places = vec![
-                Place::Member { id: leader },
-                Place::Chart { measure: Measure::Puts, member: None },
+                Location::Member { id: leader },
+                Location::Chart { measure: Measure::Puts, member: None },
             ];
             self.see(cluster.at, Weight::Info, text, places);
         } else if !gap.is_empty() {
@@ -278,11 +278,11 @@ impl Timeline {
             format!("alarm {} on {who}", alarm.kind.word())
         };
         for alarm in alarms.iter().filter(|alarm| !last.alarms.contains(alarm)) {
-            self.see(cluster.at, Weight::Critical, text(alarm), vec![Place::Alarms]);
+            self.see(cluster.at, Weight::Critical, text(alarm), vec![Location::Alarms]);
         }
         for alarm in last.alarms.iter().filter(|alarm| !alarms.contains(alarm)) {
             let text = format!("{} cleared", text(alarm));
-            self.see(cluster.at, Weight::Good, text, vec![Place::Alarms]);
+            self.see(cluster.at, Weight::Good, text, vec![Location::Alarms]);
         }
         last.alarms.clone_from(alarms);
     }
@@ -297,7 +297,7 @@ impl Timeline {
             }
         }
         for member in &cluster.members {
-            let places = vec![Place::Member { id: member.id }];
+            let places = vec![Location::Member { id: member.id }];
             let label = member.label();
             let Some(known) = last.members.get_mut(&member.id) else {
                 let kind = if member.is_learner { "learner" } else { "voter" };

@@ -144,7 +144,7 @@ impl Disk for OsDisk {
     }
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        quorate_files::sync_folder(path)
+        quorate_files::sync_directory(path)
     }
 }
 

@@ -72,8 +72,8 @@ pub fn data_ranges(file: &File) -> io::Result<Vec<Range<u64>>> {
 }
 
 /// Makes a directory's entries durable. An empty path, which is the parent of a bare file name, means the current directory.
-pub fn sync_folder(path: &Path) -> io::Result<()> {
-    system::sync_folder(if path.as_os_str().is_empty() { Path::new(".") } else { path })
+pub fn sync_directory(path: &Path) -> io::Result<()> {
+    system::sync_directory(if path.as_os_str().is_empty() { Path::new(".") } else { path })
 }
 
 #[cfg(test)]
@@ -100,7 +100,7 @@ mod tests {
     /// The parent of `f` is the empty path.
     #[test]
     fn the_parent_of_a_bare_name_is_synced() {
-        sync_folder(Path::new("f").parent().unwrap()).unwrap();
+        sync_directory(Path::new("f").parent().unwrap()).unwrap();
     }
 
     #[cfg(unix)]

@@ -54,6 +54,6 @@ pub fn data_ranges(file: &File) -> io::Result<Vec<Range<u64>>> {
 }
 
 /// NTFS journals directory changes, and a directory cannot be opened for flushing.
-pub fn sync_folder(path: &Path) -> io::Result<()> {
+pub fn sync_directory(path: &Path) -> io::Result<()> {
     path.metadata().map(drop)
 }

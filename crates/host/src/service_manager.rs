@@ -14,12 +14,12 @@ pub struct ServiceManager {
 
 impl ServiceManager {
     /// Uses the socket in `NOTIFY_SOCKET`.
-    pub fn of_the_environment() -> ServiceManager {
+    pub fn from_env() -> ServiceManager {
         let socket = std::env::var("NOTIFY_SOCKET").ok().filter(|name| !name.is_empty());
         ServiceManager { socket }
     }
 
-    pub fn is_there(&self) -> bool {
+    pub fn is_present(&self) -> bool {
         self.socket.is_some()
     }
 
@@ -41,18 +41,18 @@ impl ServiceManager {
         self.send_best_effort("STOPPING=1");
     }
 
-    /// Pings the watchdog. See [`ServiceManager::watchdog_time`].
+    /// Pings the watchdog. See [`ServiceManager::watchdog_timeout`].
     pub fn alive(&self) -> io::Result<()> {
         self.send("WATCHDOG=1")
     }
 
     /// The interval within which this process must ping the watchdog, if one is enabled.
-    pub fn watchdog_time(&self) -> Option<Duration> {
+    pub fn watchdog_timeout(&self) -> Option<Duration> {
         let variable = |name: &str| std::env::var(name).ok()?.parse::<u64>().ok();
         let is_ours =
             variable("WATCHDOG_PID").is_none_or(|pid| pid == u64::from(std::process::id()));
         let time = variable("WATCHDOG_USEC").filter(|time| *time > 0 && is_ours);
-        time.filter(|_| self.is_there()).map(Duration::from_micros)
+        time.filter(|_| self.is_present()).map(Duration::from_micros)
     }
 
     /// Sends a message whose loss is harmless.

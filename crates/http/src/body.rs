@@ -45,11 +45,11 @@ impl RequestBody {
     }
 
     pub fn full(bytes: Bytes) -> RequestBody {
-        RequestBody::made(Full::new(bytes))
+        RequestBody::from_body(Full::new(bytes))
     }
 
     /// A body generated in this process.
-    pub fn made<B>(body: B) -> RequestBody
+    pub fn from_body<B>(body: B) -> RequestBody
     where
         B: Body<Data = Bytes> + Send + 'static,
         B::Error: Into<Box<dyn std::error::Error + Send + Sync>>,
@@ -64,7 +64,7 @@ impl RequestBody {
     }
 
     /// Charges the bytes that the reader buffers to the budget. See [`RequestBody::keep`].
-    pub fn kept_in(self, request_budget: Arc<RequestBudget>) -> RequestBody {
+    pub fn with_budget(self, request_budget: Arc<RequestBudget>) -> RequestBody {
         RequestBody { held: Some(Reservation::new(request_budget)), ..self }
     }
 

@@ -35,7 +35,7 @@ pub(super) struct Protocols {
 impl Protocols {
     pub(super) fn new(options: &ServeOptions) -> Protocols {
         let mut http1 = http1::Builder::new();
-        http1.timer(TokioTimer::new()).header_read_timeout(options.head_time);
+        http1.timer(TokioTimer::new()).header_read_timeout(options.header_timeout);
         // As in etcd, both settings must be positive: no client can acknowledge a ping in zero time.
         let interval = options.keepalive_interval.filter(|_| !options.keepalive_timeout.is_zero());
         let keepalive =
@@ -218,7 +218,7 @@ mod tests {
             keepalive_timeout: Duration::from_secs(20),
             reuse_port: false,
             connections_max: 1,
-            head_time: Duration::from_millis(50),
+            header_timeout: Duration::from_millis(50),
         };
         for served in ["", "GET /served HTTP/1.1\r\nHost: a\r\n\r\n"] {
             let (mut client, server) = tokio::io::duplex(4096);

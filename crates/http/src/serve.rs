@@ -36,7 +36,7 @@ pub struct ServeOptions {
     /// The maximum number of concurrent client connections.
     pub connections_max: usize,
     /// The timeout for the headers of an HTTP/1.1 request.
-    pub head_time: Duration,
+    pub header_timeout: Duration,
 }
 
 /// The serving threads. After a drop, they exit once their connections are drained.

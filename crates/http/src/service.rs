@@ -49,7 +49,7 @@ impl Serves {
     }
 
     /// Whether gRPC is served.
-    pub fn takes_calls(self) -> bool {
+    pub fn accepts_rpcs(self) -> bool {
         matches!(self, Serves::All | Serves::Grpc)
     }
 }

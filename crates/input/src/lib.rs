@@ -12,4 +12,4 @@ mod tidy;
 pub use decode::{NotText, decode};
 pub use duration::{NotDuration, parse_duration};
 pub use literal::{NotInteger, parse_bool, parse_int, parse_uint};
-pub use tidy::{Stripped, Trimmed, tidy, tidy_list};
+pub use tidy::{Stripped, Trimmed, split_list, tidy};

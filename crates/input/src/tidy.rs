@@ -54,7 +54,7 @@ pub fn tidy(text: &str) -> Trimmed<'_> {
 }
 
 /// Splits at commas, tidies each item and skips empty ones.
-pub fn tidy_list(text: &str) -> impl Iterator<Item = &str> {
+pub fn split_list(text: &str) -> impl Iterator<Item = &str> {
     tidy(text).value.split(',').map(|part| tidy(part).value).filter(|part| !part.is_empty())
 }
 
@@ -82,7 +82,7 @@ mod tests {
     #[test]
     fn lists_tolerate_spaces_and_quotes() {
         for text in ["a:1,b:2", "a:1, b:2", "'a:1,b:2'", "\"a:1\",\"b:2\"", " a:1 ,, b:2,\r\n"] {
-            assert_eq!(tidy_list(text).collect::<Vec<_>>(), ["a:1", "b:2"], "{text:?}");
+            assert_eq!(split_list(text).collect::<Vec<_>>(), ["a:1", "b:2"], "{text:?}");
         }
     }
 }

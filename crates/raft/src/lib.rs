@@ -35,7 +35,7 @@ pub use peer::transport::{
     Answers, Call, ForwardHandler, Lane, PeerError, PeerHandler, PeerStats, PeerTransport,
     SharedTransport,
 };
-pub use proposal::entry_builder::{Draft, Received};
+pub use proposal::entry_builder::{EntryBuilder, Received};
 pub use start::Environment;
 pub use state_machine::interface::{
     Applied, AppliedState, Command, CommittedEntry, CommittedPayload, Machine, MembershipChange,

@@ -355,7 +355,7 @@ async fn watch_membership<O>(shared: Arc<Shared<O>>, addresses: Arc<Addresses>) 
 
 /// Propagates the transport's notice that this member has been removed.
 async fn watch_removal<O>(shared: Arc<Shared<O>>) {
-    let mut removed_rx = shared.transport.told_removed();
+    let mut removed_rx = shared.transport.watch_removed();
     if removed_rx.wait_for(|removed| *removed).await.is_ok() {
         shared.removed.send_replace(true);
     }

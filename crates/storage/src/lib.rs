@@ -50,5 +50,5 @@ pub use nonblocking::nonblocking;
 pub use options::{BackendOptions, CommitObserver, EngineKind, SyncPolicy};
 pub use rewrite::{DefragmentReport, Replacement};
 pub use stopped_member::{Exported, OpenMember, Owner, StoppedError, StoppedMember};
-pub use synced_log::{LogPlace, SyncedLog};
+pub use synced_log::{SyncedLog, SyncedPosition};
 pub use view::View;

@@ -19,7 +19,7 @@ use super::undo::Undo;
 use super::{EngineError, Keyspace};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use quorate_files::{OwnerOnly, sync_folder};
+use quorate_files::{OwnerOnly, sync_directory};
 use std::collections::BTreeMap;
 use std::fs;
 use std::io;
@@ -178,8 +178,8 @@ fn sync_tree(path: &Path) -> io::Result<()> {
         }
         file.sync_all()?;
     }
-    sync_folder(path)?;
-    path.parent().map_or(Ok(()), sync_folder)
+    sync_directory(path)?;
+    path.parent().map_or(Ok(()), sync_directory)
 }
 
 impl Engine for SledEngine {

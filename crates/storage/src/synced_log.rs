@@ -12,7 +12,7 @@ const KEY_WITHOUT_LEADER: &[u8] = b"quorate_log_synced";
 
 /// A position in the log. One term can have several leaders; the later one has the greater ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct LogPlace {
+pub struct SyncedPosition {
     /// The term of the leader that proposed it.
     pub term: u64,
     /// That leader's ID; 0 if unknown.
@@ -20,11 +20,11 @@ pub struct LogPlace {
     pub index: u64,
 }
 
-impl LogPlace {
+impl SyncedPosition {
     /// Whether `other` was written to the same log no earlier than `self`. That holds if `other` has the same or a
     /// higher index. It also holds if a later leader wrote `other`, because that leader may have truncated the log.
-    pub fn is_reached_by(&self, other: &LogPlace) -> bool {
-        let leader = |place: &LogPlace| match self.leader_member_id {
+    pub fn is_reached_by(&self, other: &SyncedPosition) -> bool {
+        let leader = |place: &SyncedPosition| match self.leader_member_id {
             0 => (place.term, 0),
             _ => (place.term, place.leader_member_id),
         };
@@ -35,8 +35,8 @@ impl LogPlace {
 /// The synced position of the write-ahead log, both current and as found at open.
 #[derive(Debug, Default)]
 pub struct SyncedLog {
-    at_open: Option<LogPlace>,
-    last: Mutex<Option<LogPlace>>,
+    at_open: Option<SyncedPosition>,
+    last: Mutex<Option<SyncedPosition>>,
 }
 
 impl SyncedLog {
@@ -46,11 +46,11 @@ impl SyncedLog {
         let at_open = match (row(KEY)?, row(KEY_WITHOUT_LEADER)?) {
             (Some(row), _) => {
                 let [term, leader_member_id, index] = numbers(KEY, &row)?;
-                Some(LogPlace { term, leader_member_id, index })
+                Some(SyncedPosition { term, leader_member_id, index })
             }
             (None, Some(row)) => {
                 let [term, index] = numbers(KEY_WITHOUT_LEADER, &row)?;
-                Some(LogPlace { term, leader_member_id: 0, index })
+                Some(SyncedPosition { term, leader_member_id: 0, index })
             }
             (None, None) => None,
         };
@@ -58,22 +58,22 @@ impl SyncedLog {
     }
 
     /// Starts from a known synced position.
-    pub fn since(at_open: Option<LogPlace>) -> SyncedLog {
+    pub fn since(at_open: Option<SyncedPosition>) -> SyncedLog {
         SyncedLog { at_open, last: Mutex::new(at_open) }
     }
 
     /// The position up to which the log is currently known to be synced.
-    pub fn last(&self) -> Option<LogPlace> {
+    pub fn last(&self) -> Option<SyncedPosition> {
         *self.last.lock()
     }
 
     /// The position that the log must reach at startup; `None` if unknown.
-    pub fn at_open(&self) -> Option<LogPlace> {
+    pub fn at_open(&self) -> Option<SyncedPosition> {
         self.at_open
     }
 
     /// Records that the log is synced up to `place`, its last entry. Stored with the next flush.
-    pub fn reach(&self, place: LogPlace) {
+    pub fn reach(&self, place: SyncedPosition) {
         *self.last.lock() = Some(place);
     }
 
@@ -109,7 +109,7 @@ mod tests {
     use crate::engine::{Durability, Engine};
     use crate::memory_engine::MemoryEngine;
 
-    fn opened(key: &'static [u8], numbers: &[u64]) -> Option<LogPlace> {
+    fn opened(key: &'static [u8], numbers: &[u64]) -> Option<SyncedPosition> {
         let engine = MemoryEngine::default();
         let value = numbers.iter().flat_map(|number| number.to_be_bytes()).collect();
         let key = Bytes::from_static(key);
@@ -121,7 +121,7 @@ mod tests {
     /// Both the current record and the older one without a leader can be read.
     #[test]
     fn both_rows_are_read() {
-        let place = LogPlace { term: 5, leader_member_id: 2, index: 13 };
+        let place = SyncedPosition { term: 5, leader_member_id: 2, index: 13 };
         let noted = SyncedLog::since(Some(place)).change().unwrap();
         let numbers: Vec<u64> = noted
             .value
@@ -132,7 +132,7 @@ mod tests {
         assert_eq!(opened(KEY, &numbers), Some(place));
         assert_eq!(
             opened(KEY_WITHOUT_LEADER, &[5, 13]),
-            Some(LogPlace { leader_member_id: 0, ..place })
+            Some(SyncedPosition { leader_member_id: 0, ..place })
         );
     }
 }

@@ -102,7 +102,7 @@ impl Drop for Handshake {
 #[derive(Clone, Debug, Default)]
 pub struct Acceptor {
     tls: Option<Arc<TlsReloader>>,
-    takes_plain: bool,
+    accepts_plaintext: bool,
     handshakes: Handshakes,
     address_check: Arc<AddressCheck>,
 }
@@ -116,20 +116,20 @@ pub enum Admitted<S> {
 
 impl Acceptor {
     pub fn plain() -> Acceptor {
-        Acceptor { takes_plain: true, ..Acceptor::default() }
+        Acceptor { accepts_plaintext: true, ..Acceptor::default() }
     }
 
-    /// Requires TLS, unless `takes_plain` also allows plain text on the same port.
-    pub fn with_tls(reloader: Arc<TlsReloader>, takes_plain: bool) -> Acceptor {
-        Acceptor { tls: Some(reloader), takes_plain, ..Acceptor::default() }
+    /// Requires TLS, unless `accepts_plaintext` also allows plain text on the same port.
+    pub fn with_tls(reloader: Arc<TlsReloader>, accepts_plaintext: bool) -> Acceptor {
+        Acceptor { tls: Some(reloader), accepts_plaintext, ..Acceptor::default() }
     }
 
     pub fn is_secure(&self) -> bool {
         self.tls.is_some()
     }
 
-    pub fn takes_plain(&self) -> bool {
-        self.takes_plain
+    pub fn accepts_plaintext(&self) -> bool {
+        self.accepts_plaintext
     }
 
     /// Performs the handshake, if any. Returns `None` if the connection is rejected, which is logged and counted.
@@ -161,7 +161,7 @@ impl Acceptor {
         stream: S,
         remote: Option<SocketAddr>,
     ) -> Result<Option<Admitted<S>>, RejectedConnection> {
-        if self.takes_plain {
+        if self.accepts_plaintext {
             let first = tokio::time::timeout(FIRST_BYTE_TIME, stream.first_byte()).await;
             match first
                 .map_err(|_| RejectedConnection::new("timed out waiting for the first byte"))?

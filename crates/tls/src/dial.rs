@@ -49,7 +49,7 @@ impl TlsDialer {
     }
 
     /// Sets the local address, which peers may check against the certificate.
-    pub fn calling_from(self, source: Option<IpAddr>) -> TlsDialer {
+    pub fn with_source_address(self, source: Option<IpAddr>) -> TlsDialer {
         TlsDialer { source, ..self }
     }
 
@@ -168,12 +168,12 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
         let source: IpAddr = "127.0.0.2".parse().unwrap();
-        let dialer = TlsDialer::default().calling_from(Some(source));
+        let dialer = TlsDialer::default().with_source_address(Some(source));
         let limit = Duration::from_secs(30);
         let (accepted, dialled) = tokio::join!(listener.accept(), dialer.dial(&url, b"h2", limit));
         assert_eq!(accepted.unwrap().1.ip(), source);
         dialled.unwrap();
-        let other = TlsDialer::default().calling_from(Some("::1".parse().unwrap()));
+        let other = TlsDialer::default().with_source_address(Some("::1".parse().unwrap()));
         assert!(other.dial(&url, b"h2", limit).await.is_err(), "no address in that family");
     }
 }

@@ -10,7 +10,7 @@ use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer};
-use quorate_cluster::model::why_refused;
+use quorate_cluster::model::diagnose_rejection;
 use std::ffi::OsString;
 use std::time::Duration;
 
@@ -74,7 +74,7 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
 async fn explain(mut failure: Failure, session: &Session) -> Failure {
     let endpoints = session.endpoints();
     let Some(endpoint) = endpoints.first() else { return failure };
-    if let Some(refusal) = why_refused(session.client.config(), endpoint).await {
+    if let Some(refusal) = diagnose_rejection(session.client.config(), endpoint).await {
         let (word, advice) = (refusal.word(), refusal.advice());
         failure.cause = format!("{}; {endpoint}: {word}. {advice}", failure.cause);
     }

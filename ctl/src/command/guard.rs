@@ -5,7 +5,7 @@
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
-use quorate_cluster::model::{ClusterSnapshot, Collector, StrangerState};
+use quorate_cluster::model::{ClusterSnapshot, Collector, UnmatchedState};
 use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError};
 
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
@@ -29,7 +29,7 @@ impl Guard {
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
         let limit = session.flags.command_timeout();
-        let cluster = Collector::look(session.client.config().clone(), limit).await;
+        let cluster = Collector::poll_once(session.client.config().clone(), limit).await;
         if cluster.members.is_empty() {
             return Err(no_member_list(&cluster));
         }
@@ -53,11 +53,11 @@ impl Guard {
 /// The error for a cluster whose member list could not be fetched from any endpoint.
 fn no_member_list(cluster: &ClusterSnapshot) -> Failure {
     let reasons = cluster.strangers.iter().filter_map(|stranger| match &stranger.state {
-        StrangerState::Silent { reason } | StrangerState::Refused { reason, .. } => {
+        UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } => {
             Some(format!("{}: {reason}", stranger.endpoint))
         }
         // These endpoints respond, so they are not why the member list is missing.
-        StrangerState::OtherCluster { .. } | StrangerState::NotListed { .. } => None,
+        UnmatchedState::OtherCluster { .. } | UnmatchedState::NotListed { .. } => None,
     });
     let reasons: Vec<String> = reasons.collect();
     let text = format!(

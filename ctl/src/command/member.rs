@@ -9,7 +9,7 @@ use crate::print::{Format, Output};
 use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::model::{ClusterSnapshot, MemberId};
-use quorate_cluster::plan::{self, Made, Plan};
+use quorate_cluster::plan::{self, Plan, StepOutput};
 use std::ffi::OsString;
 
 /// Adds, changes, removes and lists the members of the cluster
@@ -123,7 +123,7 @@ fn split_urls(list: &str) -> Outcome<Vec<String>> {
     if list.is_empty() {
         return Err(Failure::bad_args("member peer urls not provided"));
     }
-    quorate_input::tidy_list(list).map(|url| check_url(url).map(|()| url.to_owned())).collect()
+    quorate_input::split_list(list).map(|url| check_url(url).map(|()| url.to_owned())).collect()
 }
 
 fn check_url(url: &str) -> Outcome {
@@ -205,13 +205,13 @@ async fn guarded(
     run.await.map_err(guard::failure)?;
     for step in made {
         match step {
-            (plan::Action::RemoveMember { id }, Made::Removed(response)) => {
+            (plan::Action::RemoveMember { id }, StepOutput::Removed(response)) => {
                 session.printer.print(&Output::MemberRemove { id: id.0, response })?;
             }
-            (plan::Action::PromoteMember { id }, Made::Promoted(response)) => {
+            (plan::Action::PromoteMember { id }, StepOutput::Promoted(response)) => {
                 session.printer.print(&Output::MemberPromote { id: id.0, response })?;
             }
-            (_, Made::Added(response)) => {
+            (_, StepOutput::Added(response)) => {
                 let [name, peer_urls] = added else { continue };
                 print_added(name, peer_urls, response, session)?;
             }

@@ -6,7 +6,7 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
 use quorate_cluster::model::MemberId;
-use quorate_cluster::plan::{self, Made};
+use quorate_cluster::plan::{self, StepOutput};
 use std::ffi::OsString;
 
 /// Transfers leadership to another member. The current leader must be in --endpoints
@@ -54,7 +54,7 @@ async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
     let run = confirmed.run(&session.client, |_, made| reply = Some(made));
     run.await.map_err(guard::failure)?;
     match reply {
-        Some(Made::LeaderMoved(response)) => {
+        Some(StepOutput::LeaderMoved(response)) => {
             session.printer.print(&Output::MoveLeader { from, to, response })
         }
         _ => Ok(()),

@@ -161,7 +161,7 @@ impl Part {
         })?;
         self.is_kept.set(true);
         let dir = target.parent().unwrap_or(Path::new("."));
-        quorate_files::sync_folder(dir).map_err(|error| self.failed("sync directory of", &error))
+        quorate_files::sync_directory(dir).map_err(|error| self.failed("sync directory of", &error))
     }
 }
 

@@ -90,7 +90,7 @@ impl Session {
                 .map_err(|failure| Failure::new(exit::ARGUMENTS, failure.text))?;
         }
         if texts.is_empty() {
-            texts = quorate_input::tidy_list(&self.endpoints()).map(str::to_owned).collect();
+            texts = quorate_input::split_list(&self.endpoints()).map(str::to_owned).collect();
         }
         let endpoints = texts.iter().map(|text| Endpoint::parse(text, tls.is_enabled()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>();

@@ -26,7 +26,7 @@ fn quorate_server() -> PathBuf {
 fn start(dir: &Path, members: usize) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
     let program = quorate_server();
-    Cluster::start(&Plan { program: &program, members, folder: dir, extra: &[] }).unwrap()
+    Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
 }
 
 /// Runs quoratectl under its own name.

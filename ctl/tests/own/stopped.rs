@@ -55,7 +55,7 @@ fn a_killed_quorate_member_is_exported_completely() {
 fn a_killed_etcd_member_is_exported_completely() {
     let directory = tempfile::tempdir().unwrap();
     let program = reference(Version::V3_7_4, "etcd");
-    let plan = Plan { program: &program, members: 1, folder: directory.path(), extra: &[] };
+    let plan = Plan { program: &program, members: 1, dir: directory.path(), extra: &[] };
     hash_survives(Cluster::start(&plan).unwrap(), directory.path());
 }
 

@@ -14,7 +14,7 @@ fn etcd(dir: &Path, extra: &[&str]) -> Cluster {
     let program = reference(Version::V3_4_23, "etcd");
     let extra: Vec<String> =
         [&["--logger=zap"], extra].concat().iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program: &program, members: 1, folder: dir, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program: &program, members: 1, dir, extra: &extra }).unwrap()
 }
 
 const V2: &str = "--enable-v2=true";

@@ -6,7 +6,7 @@ use super::context::Context;
 use super::jwt::Jwt;
 use crate::apply::{Authorizer, Reply};
 use crate::auth::{Caller, token_index};
-use crate::raft::Draft;
+use crate::raft::EntryBuilder;
 use futures::future::Either;
 use quorate_http::CertificateName;
 use quorate_proto::errors::EtcdError;
@@ -185,7 +185,7 @@ impl Context {
     pub fn propose_as<'a>(
         &'a self,
         credentials: &'a Credentials,
-        proposal: Draft,
+        proposal: EntryBuilder,
     ) -> impl Future<Output = Result<Reply, Status>> + Send + use<'a> {
         // Record the certificate's name even if authentication looks disabled, because this member may be lagging.
         let is_named = credentials.certificate.is_some() && self.login.by_certificate;
@@ -200,7 +200,7 @@ impl Context {
     async fn propose_stamped(
         &self,
         credentials: &Credentials,
-        mut proposal: Draft,
+        mut proposal: EntryBuilder,
     ) -> Result<Reply, Status> {
         let caller = match self.state.auth.is_enabled() {
             true => self.caller(credentials).await?,
@@ -221,7 +221,7 @@ impl Context {
     pub async fn propose_done_as(
         &self,
         credentials: &Credentials,
-        proposal: Draft,
+        proposal: EntryBuilder,
     ) -> Result<i64, Status> {
         super::context::done(self.propose_as(credentials, proposal).await?)
     }

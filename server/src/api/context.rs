@@ -7,7 +7,7 @@ use super::status;
 use crate::apply::{Outcome, Reply, State};
 use crate::clock::SharedClock;
 use crate::metrics::{Metrics, RequestKind};
-use crate::raft::{Draft, Raft};
+use crate::raft::{EntryBuilder, Raft};
 use quorate_http::{RequestBudget, ResponseBudget};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
@@ -113,7 +113,7 @@ impl Context {
     ///
     /// # Errors
     /// The request failed when it was applied, or it has no known outcome.
-    pub async fn propose(&self, proposal: Draft) -> Result<Reply, Status> {
+    pub async fn propose(&self, proposal: EntryBuilder) -> Result<Reply, Status> {
         let (kind, started) = (RequestKind::of(proposal.request()), Instant::now());
         let outcome = self.raft.propose(proposal).await;
         // As in etcd, an applied request counts as a success even if it returns an error.
@@ -130,7 +130,7 @@ impl Context {
     ///
     /// # Errors
     /// As [`Context::propose`].
-    pub async fn propose_done(&self, proposal: Draft) -> Result<i64, Status> {
+    pub async fn propose_done(&self, proposal: EntryBuilder) -> Result<i64, Status> {
         done(self.propose(proposal).await?)
     }
 

@@ -124,7 +124,7 @@ impl ClientService for Router {
         if let Some(name) = &self.certificate_name {
             request.extensions_mut().insert(name.clone());
         }
-        let is_call = serves.takes_calls()
+        let is_call = serves.accepts_rpcs()
             && request.version() == Version::HTTP_2
             && is_grpc(request.headers());
         if is_call && let Err((code, status)) = validate_rpc(request.method(), request.headers()) {
@@ -156,7 +156,7 @@ impl ClientService for Router {
 
     fn message_max(&self, head: &RequestHead) -> Option<usize> {
         let headers = head.headers();
-        let is_ours = self.serves.takes_calls() && head.is_valid_rpc();
+        let is_ours = self.serves.accepts_rpcs() && head.is_valid_rpc();
         let entry = self.inner.methods.get(head.path()).filter(|_| is_ours)?;
         let is_plain = headers.get("grpc-encoding").is_none_or(|name| name == "identity");
         let limit = self.inner.context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;

@@ -9,7 +9,7 @@ use super::services::{Encoding, GRPC_OVERHEAD_BYTES};
 use super::status::grpc_text;
 use super::watch_auth::WatchAuth;
 use super::watch_codec::{WatchCodec, WatchFrame};
-use crate::mvcc::watch::{AsyncWatchStream, Delivery, DeliveryBody, WatchCreate, WatchRefusal};
+use crate::mvcc::watch::{AsyncWatchStream, Delivery, DeliveryBody, WatchCreate, WatchCreateError};
 use futures::Stream;
 use http::{Request as HttpRequest, Response as HttpResponse};
 use quorate_http::{RequestBody, Shares};
@@ -155,7 +155,7 @@ impl Session {
                 share.into_iter().for_each(|share| self.shares.push(share));
                 let frame = self.outbox.pop_front();
                 if self.outbox.is_empty() {
-                    self.stream.handed_on();
+                    self.stream.release_in_transit();
                 }
                 return frame.map(Ok);
             }
@@ -226,7 +226,7 @@ impl Session {
 
     /// Creates a watch, or returns the cancel reason.
     async fn create(&mut self, create: &WatchCreateRequest) -> Result<(), String> {
-        let refused = |refusal: WatchRefusal| refusal.to_string();
+        let refused = |refusal: WatchCreateError| refusal.to_string();
         // A negative start revision is rejected before the permission check, and an empty range after it.
         if create.start_revision >= 0 {
             self.auth.authorize(create).await.map_err(grpc_text)?;

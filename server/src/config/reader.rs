@@ -15,7 +15,7 @@ impl Reader<'_> {
 
     /// A comma-separated list without its empty parts.
     pub(super) fn list(&self, flag: &'static str) -> Vec<String> {
-        quorate_input::tidy_list(&self.text(flag)).map(str::to_owned).collect()
+        quorate_input::split_list(&self.text(flag)).map(str::to_owned).collect()
     }
 
     pub(super) fn path(&self, flag: &'static str) -> Option<PathBuf> {

@@ -72,7 +72,7 @@ impl fmt::Display for ListenUrl {
 /// # Errors
 /// The first URL that etcd would reject, or an empty list.
 pub fn parse_url_list(text: &str) -> Result<Vec<ListenUrl>, UrlError> {
-    let urls = quorate_input::tidy_list(text).map(parse_url).collect::<Result<Vec<_>, _>>()?;
+    let urls = quorate_input::split_list(text).map(parse_url).collect::<Result<Vec<_>, _>>()?;
     if urls.is_empty() { Err(UrlError::Empty) } else { Ok(urls) }
 }
 

@@ -59,7 +59,7 @@ impl Tls {
     }
 
     pub(super) fn dialer(&self) -> TlsDialer {
-        TlsDialer::new(self.peer.clone()).calling_from(self.source)
+        TlsDialer::new(self.peer.clone()).with_source_address(self.source)
     }
 }
 
@@ -183,7 +183,7 @@ impl ClientPort {
             tracing::info!(address, "serving metrics");
             return (listener, ListenerConfig { service: router.clone(), acceptor, serves });
         }
-        if acceptor.takes_plain() {
+        if acceptor.accepts_plaintext() {
             tracing::info!(
                 traffic,
                 address,
@@ -336,6 +336,6 @@ pub(super) fn serve_options(config: &Config, connections_max: usize) -> ServeOpt
         keepalive_timeout: timeout,
         reuse_port: config.socket_reuse_port,
         connections_max,
-        head_time: HEADER_TIMEOUT,
+        header_timeout: HEADER_TIMEOUT,
     }
 }

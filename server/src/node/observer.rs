@@ -4,7 +4,7 @@ use crate::api::{SlowApply, Summarize};
 use crate::apply::{ApplyObserver, Outcome, Reply};
 use crate::metrics::{Metrics, RequestKind};
 use crate::raft::Observer;
-use crate::raft::grpc::HearRoundTrip;
+use crate::raft::grpc::RoundTripObserver;
 use crate::types::MemberId;
 use prost::Message;
 use quorate_proto::errors::EtcdError;
@@ -96,7 +96,7 @@ fn hex(id: MemberId) -> String {
 }
 
 /// Records peer round-trip times. Samples are rare, so looking up the label each time is cheap enough.
-pub(super) fn round_trips(metrics: &Metrics) -> HearRoundTrip {
+pub(super) fn round_trips(metrics: &Metrics) -> RoundTripObserver {
     let times = metrics.network.peer_round_trip.clone();
     Box::new(move |peer, took| {
         times.with_label_values(&[hex(peer)]).observe(took.as_secs_f64());

@@ -164,7 +164,7 @@ async fn start(
     let identity = Identity { cluster_id, member_id };
     let dialer = Arc::new(tls.dialer());
     let transport = GrpcTransport::new(identity, dialer, config.heartbeat, config.election);
-    transport.hear_round_trips(round_trips(&metrics));
+    transport.observe_round_trips(round_trips(&metrics));
     let platform = Platform {
         cluster_id,
         member_id,
@@ -218,7 +218,7 @@ impl Server {
             }
             Ended::Fatal(fault) => (Some(fault), None),
         };
-        quorate_host::ServiceManager::of_the_environment().stopping();
+        quorate_host::ServiceManager::from_env().stopping();
         tracing::info!(name = self.member.config.name, "closing etcd server");
         self.closing.send_replace(true);
         if fault.is_none() {

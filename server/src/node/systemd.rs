@@ -3,8 +3,8 @@
 use quorate_host::ServiceManager;
 
 pub(super) fn notify_ready() {
-    let manager = ServiceManager::of_the_environment();
-    if !manager.is_there() {
+    let manager = ServiceManager::from_env();
+    if !manager.is_present() {
         return;
     }
     tracing::info!("notifying init daemon");
@@ -16,8 +16,8 @@ pub(super) fn notify_ready() {
 
 /// Pings the watchdog twice per timeout while `is_alive` returns true. A hung member stops pinging, and systemd restarts it.
 pub(super) async fn ping_watchdog(is_alive: impl AsyncFn() -> bool) {
-    let manager = ServiceManager::of_the_environment();
-    let Some(time) = manager.watchdog_time() else { return };
+    let manager = ServiceManager::from_env();
+    let Some(time) = manager.watchdog_timeout() else { return };
     loop {
         match tokio::time::timeout(time / 2, is_alive()).await {
             Ok(true) => {

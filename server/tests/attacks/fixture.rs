@@ -38,7 +38,7 @@ impl Fixture {
         let dir = tempfile::tempdir().unwrap();
         let mut all = vec!["--bcrypt-cost=4".to_owned()];
         all.extend(extra.iter().map(|flag| (*flag).to_owned()));
-        let plan = Plan { program, members, folder: dir.path(), extra: &all };
+        let plan = Plan { program, members, dir: dir.path(), extra: &all };
         Fixture { cluster: Cluster::start(&plan).unwrap(), _dir: dir }
     }
 

@@ -77,7 +77,7 @@ impl ProgramOutput {
         // `CLIENTS_ONLY` selects a subset of the checks for debugging.
         let is_full_run = std::env::var_os("CLIENTS_ONLY").is_none();
         let name = format!("said-with-etcd-{:?}", client.measure());
-        client.folder().ok().filter(|_| is_full_run).map(|dir| dir.join(name))
+        client.dir().ok().filter(|_| is_full_run).map(|dir| dir.join(name))
     }
 
     fn load_cached(client: Client) -> Option<Self> {

@@ -45,7 +45,7 @@ pub fn run(client: Client, server: &Path) -> ProgramOutput {
     }
     let flags = if client == Client::PythonV2 { &FLAGS_OF_V2[..] } else { &FLAGS };
     let extra: Vec<String> = flags.iter().map(|&flag| flag.to_owned()).collect();
-    let plan = Plan { program: server, members: 3, folder: dir.path(), extra: &extra };
+    let plan = Plan { program: server, members: 3, dir: dir.path(), extra: &extra };
     let mut fixture = Fixture {
         cluster: Cluster::start_tls(&plan, &pki).unwrap(),
         restored: Vec::new(),

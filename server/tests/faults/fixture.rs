@@ -68,7 +68,7 @@ impl Fixture {
         variables: &[(&str, &str)],
     ) -> Fixture {
         let extra: Vec<String> = extra.iter().map(|&flag| flag.to_owned()).collect();
-        let plan = Plan { program: &program(), members, folder: dir.path(), extra: &extra };
+        let plan = Plan { program: &program(), members, dir: dir.path(), extra: &extra };
         let cluster = Cluster::start_with_variables(&plan, variables).unwrap();
         let urls = cluster.client_urls();
         Fixture { cluster, urls, dir }

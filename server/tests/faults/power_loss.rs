@@ -16,7 +16,7 @@ use quorate_server::auth::AuthStore;
 use quorate_server::clock::SystemClock;
 use quorate_server::cluster::ClusterState;
 use quorate_server::raft::grpc::{GrpcTransport, Identity};
-use quorate_server::raft::{Draft, Environment, NoObserver, Raft, RaftConfig};
+use quorate_server::raft::{EntryBuilder, Environment, NoObserver, Raft, RaftConfig};
 use quorate_server::storage::{Backend, BackendOptions, SyncPolicy};
 use quorate_server::tasks::COMPACTION_QUEUE;
 use quorate_server::tls::TlsDialer;
@@ -111,7 +111,7 @@ impl Member {
     }
 }
 
-fn put(key: &str) -> Draft {
+fn put(key: &str) -> EntryBuilder {
     let put = PutRequest {
         key: key.to_owned().into(),
         value: key.to_owned().into(),

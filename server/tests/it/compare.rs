@@ -686,7 +686,7 @@ async fn differences(ours: &Wire, theirs: &Wire, table: Table) -> (usize, Vec<St
 
 fn start(program: &Path, dir: &Path) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
-    let plan = Plan { program, members: 1, folder: dir, extra: &[] };
+    let plan = Plan { program, members: 1, dir, extra: &[] };
     Cluster::start(&plan).unwrap()
 }
 

@@ -19,7 +19,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 fn start(program: &Path, dir: &Path, members: usize) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members, folder: dir, extra: &[] }).unwrap()
+    Cluster::start(&Plan { program, members, dir, extra: &[] }).unwrap()
 }
 
 fn ours(dir: &Path, members: usize) -> Cluster {

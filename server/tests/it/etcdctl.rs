@@ -16,7 +16,7 @@ pub fn line(args: &str) -> Line {
 
 pub fn start(program: &Path, dir: &Path) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members: 3, folder: dir, extra: &[] }).unwrap()
+    Cluster::start(&Plan { program, members: 3, dir, extra: &[] }).unwrap()
 }
 
 /// Runs etcdctl and returns its exit code, standard output and standard error.

@@ -7,7 +7,7 @@ use testbed::{Cluster, Plan, Version, reference};
 
 fn start(program: &Path, dir: &Path) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members: 1, folder: dir, extra: &[] }).unwrap()
+    Cluster::start(&Plan { program, members: 1, dir, extra: &[] }).unwrap()
 }
 
 fn requests() -> Vec<pb::RangeRequest> {

@@ -46,7 +46,7 @@ fn log_of(data_dir: &Path) -> Vec<u8> {
 async fn a_put_is_logged_as_it_was_sent() {
     let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let plan = Plan { program, members: 3, folder: dir.path(), extra: &[] };
+    let plan = Plan { program, members: 3, dir: dir.path(), extra: &[] };
     let mut cluster = Cluster::start(&plan).unwrap();
     let urls = cluster.client_urls();
     let value: Bytes = (0..40_000).map(|n| (n % 251) as u8).collect();

@@ -79,7 +79,7 @@ pub fn flags(endpoints: &[String], pki: &Pki, pair: Option<&Pair>) -> Vec<String
 /// A cluster with client and peer TLS.
 pub fn secure_cluster(program: &Path, members: usize, dir: &Path, pki: &Pki) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
-    Cluster::start_tls(&Plan { program, members, folder: dir, extra: &[] }, pki).unwrap()
+    Cluster::start_tls(&Plan { program, members, dir, extra: &[] }, pki).unwrap()
 }
 
 /// A single member with these flags; `{client}` and `{peer}` in them become free ports.

@@ -70,7 +70,7 @@ fn many_streams(first: u32) -> Vec<u32> {
 #[test]
 fn cancelling_many_reads_keeps_the_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let plan = Plan { program: &ours(), members: 2, folder: dir.path(), extra: &[] };
+    let plan = Plan { program: &ours(), members: 2, dir: dir.path(), extra: &[] };
     let mut cluster = Cluster::start(&plan).unwrap();
     cluster.members[1].process.kill().unwrap();
     let (_, port) = cluster.members[0].client_url.rsplit_once(':').unwrap();

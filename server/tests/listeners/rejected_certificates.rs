@@ -77,7 +77,7 @@ fn peers_with_bad_certificates_stay_outside() {
         vec!["--peer-cert-allowed-cn=member".into(), format!("--peer-crl-file={}", list.display())],
     ]
     .concat();
-    let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
+    let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
     let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     for (pair, reason) in [
@@ -128,7 +128,7 @@ fn clients_reject_a_server_name_mismatch() {
     let elsewhere = pki.issue(&elsewhere).unwrap();
     let program = ours();
     let extra = elsewhere.server_flags(&pki, "");
-    let plan = Plan { program: &program, members: 1, folder: dir.path(), extra: &extra };
+    let plan = Plan { program: &program, members: 1, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let client = pki.client("root").unwrap();
     let mut flags = flags(&cluster.client_urls(), &pki, Some(&client));
@@ -146,7 +146,7 @@ fn one_self_signed_certificate_is_enough() {
     let all = pki.self_signed(&Leaf { file: "ca", ..Leaf::default() }).unwrap();
     let program = ours();
     let extra = [all.server_flags(&pki, ""), all.server_flags(&pki, "peer-")].concat();
-    let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
+    let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
     let cluster = Cluster::start_tls(&plan, &pki).unwrap();
     let flags = flags(&cluster.client_urls(), &pki, Some(&all));
     for version in [Version::V3_7_4, Version::V3_5_1] {

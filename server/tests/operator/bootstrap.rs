@@ -110,7 +110,7 @@ async fn discovery_over_tls() {
     for (kind, program) in [("etcd", etcd.as_path()), ("ours", Path::new(SERVER))] {
         let dir = dir.path().join(kind);
         std::fs::create_dir_all(&dir).unwrap();
-        let plan = testbed::Plan { program, members: 1, folder: &dir, extra: &[] };
+        let plan = testbed::Plan { program, members: 1, dir: &dir, extra: &[] };
         let service = Cluster::start_tls(&plan, &pki).unwrap();
         let endpoints = service.client_urls().join(",");
         let etcdctl = std::process::Command::new(reference(Version::V3_7_4, "etcdctl"))

@@ -18,7 +18,7 @@ pub const TIMEOUT: Duration = Duration::from_secs(90);
 pub fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
 }
 
 pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {

@@ -36,7 +36,7 @@ impl Fixture {
         let extra: Vec<String> =
             ["--logger=zap"].iter().chain(extra).map(|flag| (*flag).to_owned()).collect();
         let program = reference(version, "etcd");
-        let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
+        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
         let cluster = Cluster::start(&plan).unwrap();
         let urls = cluster.client_urls();
         Fixture { version, cluster, urls, dir }

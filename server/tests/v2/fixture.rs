@@ -26,5 +26,5 @@ fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster 
     std::fs::create_dir_all(dir).unwrap();
     let extra: Vec<String> =
         ["--enable-v2=true"].iter().chain(extra).map(|&flag| flag.to_owned()).collect();
-    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
 }

@@ -10,7 +10,7 @@ use testbed::{Cluster, Plan};
 #[test]
 fn the_v2_api_is_disabled_by_default() {
     let dir = tempfile::tempdir().unwrap();
-    let plan = Plan { program: Path::new(SERVER), members: 1, folder: dir.path(), extra: &[] };
+    let plan = Plan { program: Path::new(SERVER), members: 1, dir: dir.path(), extra: &[] };
     let cluster = Cluster::start(&plan).unwrap();
     for line in ["GET /", "PUT /a < value=1", "GET ~/v2/machines", "GET ~/v2/members"] {
         let answer = ask(&cluster.members[0].client_url, line);
@@ -74,7 +74,7 @@ fn with_authentication_only_root_passes() {
 fn the_first_use_needs_all_members() {
     let dir = tempfile::tempdir().unwrap();
     let extra: [String; 0] = [];
-    let plan = Plan { program: Path::new(SERVER), members: 3, folder: dir.path(), extra: &extra };
+    let plan = Plan { program: Path::new(SERVER), members: 3, dir: dir.path(), extra: &extra };
     let mut cluster = Cluster::start(&plan).unwrap();
     cluster.members[2].process.kill().unwrap();
     // Add the flag later, as in an upgraded cluster.

@@ -75,7 +75,7 @@ async fn save(url: &str, path: &Path) {
 fn restored(dir: &Path, file: &Path) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
     let extra = ["--enable-v2=true".to_owned()];
-    let plan = Plan { program: Path::new(SERVER), members: 1, folder: dir, extra: &extra };
+    let plan = Plan { program: Path::new(SERVER), members: 1, dir, extra: &extra };
     // Started once only to get its command line.
     let mut cluster = Cluster::start(&plan).unwrap();
     let process = &mut cluster.members[0].process;

@@ -96,15 +96,15 @@ impl Client {
     }
 
     /// Includes a hash of the sources, so that a stale build is never run.
-    pub fn folder_name(self) -> Result<String> {
+    pub fn dir_name(self) -> Result<String> {
         let mut hash = DefaultHasher::new();
         hash_dir(&self.sources(), &mut hash)?;
         Ok(format!("{}-{:016x}", self.name(), hash.finish()))
     }
 
     /// The directory of the built program.
-    pub fn folder(self) -> Result<PathBuf> {
-        Ok(reference_home().join("clients").join(self.folder_name()?))
+    pub fn dir(self) -> Result<PathBuf> {
+        Ok(reference_home().join("clients").join(self.dir_name()?))
     }
 
     /// A command that starts the program, without arguments.
@@ -112,7 +112,7 @@ impl Client {
     /// # Panics
     /// If the program has not been built, so that the test cannot pass without running it.
     pub fn command(self) -> Command {
-        let dir = self.folder().expect("read the client's sources");
+        let dir = self.dir().expect("read the client's sources");
         let path = dir.join("client");
         assert!(path.exists(), "{} is missing. Run `cargo xtask clients` first.", path.display());
         Command::new(path)
@@ -120,7 +120,7 @@ impl Client {
 }
 
 /// The directory in which `cargo xtask clients` installs the Prometheus binaries.
-pub fn prometheus_folder() -> PathBuf {
+pub fn prometheus_dir() -> PathBuf {
     reference_home().join("clients/prometheus")
 }
 
@@ -129,7 +129,7 @@ pub fn prometheus_folder() -> PathBuf {
 /// # Panics
 /// If the binary is missing, so that the test cannot pass without running it.
 pub fn prometheus(program: &str) -> PathBuf {
-    let path = prometheus_folder().join(program);
+    let path = prometheus_dir().join(program);
     assert!(path.exists(), "{} is missing. Run `cargo xtask clients` first.", path.display());
     path
 }

@@ -18,7 +18,7 @@ pub struct Plan<'a> {
     pub program: &'a Path,
     pub members: usize,
     /// The directory for data and logs.
-    pub folder: &'a Path,
+    pub dir: &'a Path,
     /// Additional flags for every member.
     pub extra: &'a [String],
 }
@@ -78,7 +78,7 @@ impl Cluster {
         let initial = initial.join(",");
         let member = |n: usize| {
             let (name, client, peer) = (name(n), url(&client_ports[n]), url(&peer_ports[n]));
-            let data_dir = plan.folder.join(&name);
+            let data_dir = plan.dir.join(&name);
             let flags = [
                 ("name", name.as_str()),
                 ("data-dir", &data_dir.to_string_lossy()),
@@ -92,7 +92,7 @@ impl Cluster {
             ]
             .map(|(flag, value)| format!("--{flag}={value}"));
             let arguments: Vec<_> = flags.into_iter().chain(plan.extra.iter().cloned()).collect();
-            let process = Process::new(&name, plan.folder, plan.program, &arguments);
+            let process = Process::new(&name, plan.dir, plan.program, &arguments);
             Member { process, client_url: client }
         };
         Ok(Self { members: (0..plan.members).map(member).collect() })

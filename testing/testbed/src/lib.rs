@@ -14,7 +14,7 @@ mod repository;
 mod usage;
 mod versitygw;
 
-pub use clients::{Client, prometheus, prometheus_folder};
+pub use clients::{Client, prometheus, prometheus_dir};
 pub use cluster::{Cluster, Member, Plan};
 pub use dns::{Dns, Service};
 pub use full_tests::{FULL_TESTS, thorough};
@@ -25,4 +25,4 @@ pub use process::Process;
 pub use reference::{Version, reference, reference_home};
 pub use repository::repository;
 pub use usage::Usage;
-pub use versitygw::{VERSITYGW, versitygw, versitygw_folder};
+pub use versitygw::{VERSITYGW, versitygw, versitygw_dir};

@@ -4,9 +4,9 @@
 //! ```no_run
 //! # use testbed::{Cluster, Pki, Plan};
 //! # fn main() -> anyhow::Result<()> {
-//! # let (program, folder) = (std::path::Path::new("quorate-server"), std::path::Path::new("/tmp/x"));
-//! let pki = Pki::new(&folder.join("pki"))?;
-//! let cluster = Cluster::start_tls(&Plan { program, members: 3, folder, extra: &[] }, &pki)?;
+//! # let (program, dir) = (std::path::Path::new("quorate-server"), std::path::Path::new("/tmp/x"));
+//! let pki = Pki::new(&dir.join("pki"))?;
+//! let cluster = Cluster::start_tls(&Plan { program, members: 3, dir, extra: &[] }, &pki)?;
 //! let mut etcdctl = std::process::Command::new("etcdctl");
 //! etcdctl.arg(format!("--endpoints={}", cluster.client_urls().join(",")));
 //! etcdctl.args(pki.client("root")?.client_flags(&pki)); // --cacert --cert --key; "root" is the CommonName

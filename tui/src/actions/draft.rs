@@ -1,6 +1,6 @@
 //! A value being edited in the operator's editor. The draft is kept until it has been stored in the cluster.
 
-use quorate_cluster::plan::Act;
+use quorate_cluster::plan::Operation;
 
 use super::Replaced;
 use crate::app::{Effect, Request, World};
@@ -57,7 +57,7 @@ impl Draft {
             world.drafts.remove(&self.was.key);
             return vec![Request::ShowMessage("no changes".into())];
         }
-        let act = Act::Put {
+        let act = Operation::Put {
             key: self.was.key.clone(),
             value: self.text.clone(),
             read_at: self.was.mod_revision,

@@ -1,7 +1,7 @@
 //! Running and finished actions. They are stored outside the screens, so they survive navigation.
 
 use jiff::Timestamp;
-use quorate_cluster::plan::{self, Act, Plan, Progress};
+use quorate_cluster::plan::{self, Operation, Plan, Progress};
 
 use super::{Replaced, Undo};
 
@@ -82,7 +82,7 @@ impl Job {
     }
 
     /// The action that undoes this one, once it has succeeded.
-    pub fn back(&self) -> Option<(Act, Replaced)> {
+    pub fn back(&self) -> Option<(Operation, Replaced)> {
         let is_done = self.ended.as_ref().is_some_and(|(_, how)| how == "done");
         let undo = self.undo.as_ref().filter(|_| is_done)?;
         Some((undo.act()?, undo.now()))
@@ -109,22 +109,22 @@ impl Job {
 }
 
 /// A short label for an action, matching its palette command.
-pub fn job_word(act: &Act) -> &'static str {
+pub fn job_word(act: &Operation) -> &'static str {
     match act {
-        Act::Defragment { .. } => "defrag",
-        Act::Compact { .. } => "compact",
-        Act::MakeRoom | Act::Disarm { .. } => "disarm",
-        Act::CureCorruption { .. } | Act::Replace { .. } => "replace",
-        Act::MoveLeader { .. } => "move-leader",
-        Act::AddMember { .. } => "add",
-        Act::Promote { .. } => "promote",
-        Act::Remove { .. } => "remove",
-        Act::UpdatePeerUrls { .. } => "update",
-        Act::SaveSnapshot { .. } => "snapshot",
-        Act::Put { .. } => "put",
-        Act::Delete { .. } => "del",
-        Act::RevokeLease { .. } => "revoke",
-        Act::Account { .. } => "auth",
+        Operation::Defragment { .. } => "defrag",
+        Operation::Compact { .. } => "compact",
+        Operation::MakeRoom | Operation::Disarm { .. } => "disarm",
+        Operation::CureCorruption { .. } | Operation::Replace { .. } => "replace",
+        Operation::MoveLeader { .. } => "move-leader",
+        Operation::AddMember { .. } => "add",
+        Operation::Promote { .. } => "promote",
+        Operation::Remove { .. } => "remove",
+        Operation::UpdatePeerUrls { .. } => "update",
+        Operation::SaveSnapshot { .. } => "snapshot",
+        Operation::Put { .. } => "put",
+        Operation::Delete { .. } => "del",
+        Operation::RevokeLease { .. } => "revoke",
+        Operation::Account { .. } => "auth",
     }
 }
 

@@ -137,7 +137,7 @@ impl Interrupted {
             advice: "Check the cluster's current state, then plan the remaining steps again if they are still needed. \
              :act forget dismisses this finding.".into(),
             remedies: left.map(remedy).collect(),
-            places: vec![quorate_cluster::findings::Place::Event { at: self.head.begun }],
+            places: vec![quorate_cluster::findings::Location::Event { at: self.head.begun }],
             since: Some(self.head.begun),
             over_since: None,
         }

@@ -1,6 +1,6 @@
 //! Undo for a put or delete of a single key. The replaced value stays in memory for the rest of the session.
 
-use quorate_cluster::plan::{Act, Reach};
+use quorate_cluster::plan::{Operation, Reach};
 
 use crate::query::KeyValue;
 
@@ -24,10 +24,10 @@ pub struct Undo {
 
 impl Undo {
     /// Returns `None` unless the action changes exactly the key in `replaced`.
-    pub fn of(act: &Act, replaced: Option<Replaced>) -> Option<Self> {
+    pub fn of(act: &Operation, replaced: Option<Replaced>) -> Option<Self> {
         let (changed, written) = match act {
-            Act::Put { key, value, .. } => (key, Some(value.clone())),
-            Act::Delete { key, reach: Reach::One, .. } => (key, None),
+            Operation::Put { key, value, .. } => (key, Some(value.clone())),
+            Operation::Delete { key, reach: Reach::One, .. } => (key, None),
             _ => return None,
         };
         let replaced = replaced.filter(|replaced| replaced.key == *changed)?;
@@ -35,17 +35,17 @@ impl Undo {
     }
 
     /// The action that restores the old state, on condition that the key has not changed again.
-    pub fn act(&self) -> Option<Act> {
+    pub fn act(&self) -> Option<Operation> {
         let (revision, key) = (self.revision?, self.replaced.key.clone());
         match (&self.replaced.was, &self.written) {
-            (Some(was), written) => Some(Act::Put {
+            (Some(was), written) => Some(Operation::Put {
                 key,
                 value: was.value.clone(),
                 read_at: if written.is_some() { revision } else { 0 },
                 lease: was.lease,
             }),
             (None, Some(_)) => {
-                Some(Act::Delete { key, reach: Reach::One, read_at: revision, n_keys: 1 })
+                Some(Operation::Delete { key, reach: Reach::One, read_at: revision, n_keys: 1 })
             }
             (None, None) => None,
         }
@@ -84,32 +84,36 @@ mod tests {
     /// Each undo is conditional on the state that the change left: its revision, or an absent key.
     #[test]
     fn undo_is_conditional() {
-        let put = |value: &str, read_at| Act::Put {
+        let put = |value: &str, read_at| Operation::Put {
             key: b"k".to_vec(),
             value: value.into(),
             read_at,
             lease: 0,
         };
-        let back = |act: &Act, was| {
+        let back = |act: &Operation, was| {
             let mut rollback = Undo::of(act, replaced(was)).unwrap();
             assert_eq!(rollback.act(), None, "it is not done yet");
             rollback.revision = Some(12);
             rollback.act().unwrap()
         };
-        let written = |value: &str, read_at| Act::Put {
+        let written = |value: &str, read_at| Operation::Put {
             key: b"k".to_vec(),
             value: value.into(),
             read_at,
             lease: 7,
         };
-        let delete =
-            |read_at| Act::Delete { key: b"k".to_vec(), reach: Reach::One, read_at, n_keys: 1 };
+        let delete = |read_at| Operation::Delete {
+            key: b"k".to_vec(),
+            reach: Reach::One,
+            read_at,
+            n_keys: 1,
+        };
         assert_eq!(back(&put("new", 5), Some("old")), written("old", 12));
         assert_eq!(back(&put("new", 0), None), delete(12));
         assert_eq!(back(&delete(5), Some("old")), written("old", 0));
         assert!(Undo::of(&put("new", 5), None).is_none());
         let prefix =
-            Act::Delete { key: b"k".to_vec(), reach: Reach::Prefix, read_at: 5, n_keys: 2 };
+            Operation::Delete { key: b"k".to_vec(), reach: Reach::Prefix, read_at: 5, n_keys: 2 };
         assert!(Undo::of(&prefix, replaced(Some("old"))).is_none(), "they are in a file");
     }
 }

@@ -7,9 +7,9 @@ use std::time::Duration;
 use crossterm::event::KeyEvent;
 use jiff::Timestamp;
 use quorate_cluster::model::ClusterSnapshot;
-use quorate_cluster::plan::{Act, AuditRecord, Plan, Progress};
+use quorate_cluster::plan::{AuditRecord, Operation, Plan, Progress};
 
-use super::{Overlay, Place};
+use super::{Location, Overlay};
 use crate::actions::Draft;
 use crate::overlays::Login;
 use crate::query::{Query, Reply};
@@ -34,7 +34,7 @@ pub enum Message {
         reply: Result<Reply, String>,
     },
     /// Progress of a running action.
-    Act {
+    Operation {
         id: u64,
         progress: Progress,
     },
@@ -57,7 +57,7 @@ pub enum Message {
 /// A request from a screen or overlay to the dashboard.
 #[derive(Debug)]
 pub enum Request {
-    Go(Place),
+    Go(Location),
     Leave,
     OpenOverlay(Box<dyn Overlay>),
     Close,
@@ -70,7 +70,7 @@ pub enum Request {
     /// Show a message until the next key press.
     ShowMessage(String),
     /// Start an action with its confirmed plan.
-    Begin(Act, Box<Plan>),
+    Begin(Operation, Box<Plan>),
     Do(Effect),
 }
 

@@ -5,8 +5,8 @@
 //!                └───► World: the state that all screens share
 //! ```
 
+mod location;
 mod message;
-mod place;
 mod screen;
 mod settings;
 mod state;
@@ -14,8 +14,8 @@ mod update;
 mod verdict;
 mod world;
 
+pub use location::Location;
 pub use message::{Effect, Message, Request};
-pub use place::Place;
 pub use screen::{Hint, Overlay, Screen};
 pub use settings::Settings;
 pub use state::App;

@@ -6,7 +6,7 @@ use crossterm::event::KeyEvent;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use super::{Place, Request, World};
+use super::{Location, Request, World};
 use crate::keymap::Action;
 use crate::overlays::Menu;
 use crate::query::Reply;
@@ -17,7 +17,7 @@ pub type Hint = (Action, &'static str);
 
 /// A full-screen view. Drawing may only change the scroll position.
 pub trait Screen: Debug + Send {
-    fn place(&self) -> Place;
+    fn location(&self) -> Location;
 
     /// The screen's segment of the breadcrumb in the header.
     fn breadcrumb(&self, world: &World) -> String;
@@ -25,8 +25,8 @@ pub trait Screen: Debug + Send {
     /// The keys that work here, the most useful first.
     fn hints(&self, world: &World) -> Vec<Hint>;
 
-    /// Called when the screen is shown. `place` says what to select.
-    fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request>;
+    /// Called when the screen is shown. `location` says what to select.
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request>;
 
     /// Handles a bound key.
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request>;

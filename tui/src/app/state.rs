@@ -1,6 +1,6 @@
 //! The dashboard's top-level state: shared data, the screen stack and the overlays.
 
-use super::{Overlay, Place, Screen, World};
+use super::{Location, Overlay, Screen, World};
 use crate::screens;
 
 #[derive(Debug)]
@@ -25,7 +25,7 @@ impl App {
     pub fn new(world: World) -> Self {
         Self {
             world,
-            stack: vec![screens::create(&Place::Members)],
+            stack: vec![screens::create(&Location::Members)],
             parked: Vec::new(),
             overlays: Vec::new(),
             notice: None,

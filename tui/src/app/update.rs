@@ -5,9 +5,9 @@ use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
-use quorate_cluster::plan::{Act, Plan, Progress};
+use quorate_cluster::plan::{Operation, Plan, Progress};
 
-use super::{App, Effect, Message, Mode, Place, Request, Screen};
+use super::{App, Effect, Location, Message, Mode, Request, Screen};
 use crate::actions::{Undo, job_word};
 use crate::keymap::Action;
 use crate::overlays::{FilterField, Help, Leave, Palette, Running};
@@ -76,7 +76,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             requests.extend(overlays.flat_map(|overlay| overlay.on_reply(ticket, &reply, world)));
             requests
         }
-        Message::Act { id, progress } => note_progress(app, id, &progress),
+        Message::Operation { id, progress } => note_progress(app, id, &progress),
         Message::ActEnded(record) => {
             app.world.timeline.record_action(&record);
             Vec::new()
@@ -128,7 +128,7 @@ fn note_progress(app: &mut App, id: u64, progress: &Progress) -> Vec<Request> {
 }
 
 /// Starts an action. The dialog and the runner also check read-only mode, as defence in depth.
-fn begin(app: &mut App, act: &Act, plan: Box<Plan>) -> Vec<Request> {
+fn begin(app: &mut App, act: &Operation, plan: Box<Plan>) -> Vec<Request> {
     let world = &mut app.world;
     let is_allowed = world.mode == Mode::Write || !plan.changes_cluster();
     if !is_allowed || world.jobs.running().is_some() {
@@ -201,7 +201,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Suspend => vec![Request::Do(Effect::Suspend)],
         Action::Help => vec![Request::OpenOverlay(Box::new(Help::new(screen.as_ref(), world)))],
         Action::Palette => vec![Request::OpenOverlay(Box::new(Palette::new("")))],
-        Action::Screen(digit) => Place::of_digit(digit).map(Request::Go).into_iter().collect(),
+        Action::Screen(digit) => Location::of_digit(digit).map(Request::Go).into_iter().collect(),
         Action::Back => back(app),
         Action::Filter => match screen.list() {
             Some(list) => {
@@ -261,7 +261,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
 /// Handles the replay controls. The key screen keeps the stepping keys for its revisions.
 fn replay(app: &mut App, action: Action) -> Option<Vec<Request>> {
     let now = app.world.now;
-    let is_free = !matches!(app.screen().place(), Place::Key(_) | Place::Version { .. });
+    let is_free = !matches!(app.screen().location(), Location::Key(_) | Location::Version { .. });
     let playing = app.world.playing.as_mut()?;
     let second = jiff::SignedDuration::from_secs(playing.speed);
     let to = match action {
@@ -324,7 +324,7 @@ fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
     let mut effects = Vec::new();
     while let Some(request) = waiting.pop_front() {
         let more = match request {
-            Request::Go(place) => go(app, &place),
+            Request::Go(location) => go(app, &location),
             Request::Leave => leave(app),
             Request::OpenOverlay(overlay) => {
                 app.overlays.push(overlay);
@@ -360,9 +360,9 @@ fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
 }
 
 /// Each screen is on the stack at most once, so navigating to it again pops back to it.
-fn go(app: &mut App, place: &Place) -> Vec<Request> {
+fn go(app: &mut App, location: &Location) -> Vec<Request> {
     app.overlays.clear();
-    let is_it = |screen: &dyn Screen| screen.place().is_same_screen(place);
+    let is_it = |screen: &dyn Screen| screen.location().is_same_screen(location);
     let mut requests = Vec::new();
     if let Some(at) = app.stack.iter().position(|screen| is_it(screen.as_ref())) {
         while app.stack.len() > at + 1 {
@@ -371,12 +371,12 @@ fn go(app: &mut App, place: &Place) -> Vec<Request> {
     } else {
         let screen = match app.parked.iter().position(|screen| is_it(screen.as_ref())) {
             Some(at) => app.parked.remove(at),
-            None => screens::create(place),
+            None => screens::create(location),
         };
         app.stack.push(screen);
     }
     if let Some(screen) = app.stack.last_mut() {
-        requests.extend(screen.open(place, &mut app.world));
+        requests.extend(screen.open(location, &mut app.world));
     }
     requests
 }
@@ -387,7 +387,7 @@ fn leave(app: &mut App) -> Vec<Request> {
     }
     let Some(mut screen) = app.stack.pop() else { return Vec::new() };
     let requests = screen.leave();
-    app.parked.retain(|other| !other.place().is_same_screen(&screen.place()));
+    app.parked.retain(|other| !other.location().is_same_screen(&screen.location()));
     app.parked.push(screen);
     requests
 }

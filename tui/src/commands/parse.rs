@@ -4,12 +4,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_cluster::model::{AlarmKind, Measure, MemberId};
-use quorate_cluster::plan::Act;
+use quorate_cluster::plan::Operation;
 
 use super::shell::{quoted, split};
 use super::table::{Argument, WORDS};
 use crate::actions::Interrupted;
-use crate::app::{Effect, Mode, Place, Request, World};
+use crate::app::{Effect, Location, Mode, Request, World};
 use crate::file_config::from_home;
 use crate::keymap::Action;
 use crate::overlays::{
@@ -100,12 +100,12 @@ pub fn run(line: &str, world: &mut World) -> Vec<Request> {
 fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
     let first = arguments.first().map(String::as_str);
     let prefix = || arguments.join(" ").into_bytes();
-    let place = match name {
+    let location = match name {
         "members" => match first {
-            Some(member) => Place::Member(world.find_member(member)?),
-            None => Place::Members,
+            Some(member) => Location::Member(world.find_member(member)?),
+            None => Location::Members,
         },
-        "findings" => Place::Findings(match first {
+        "findings" => Location::Findings(match first {
             Some(number) => {
                 let number =
                     number.parse().map_err(|_| format!("invalid finding number: {number}"))?;
@@ -117,20 +117,20 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             }
             None => None,
         }),
-        "charts" => Place::Charts(match first {
+        "charts" => Location::Charts(match first {
             Some(word) => Some(measure_of(word).ok_or_else(|| {
                 let words: Vec<&str> = Measure::ALL.iter().map(|measure| measure.word()).collect();
                 format!("unknown metric {word}; choose from {}", words.join(", "))
             })?),
             None => None,
         }),
-        "keys" => Place::Keys(prefix()),
-        "key" => Place::Key(prefix()),
-        "watch" => Place::Watch(prefix()),
-        "leases" => Place::Leases,
-        "auth" => Place::Auth,
-        "alarms" => Place::Alarms,
-        "events" => Place::Events,
+        "keys" => Location::Keys(prefix()),
+        "key" => Location::Key(prefix()),
+        "watch" => Location::Watch(prefix()),
+        "leases" => Location::Leases,
+        "auth" => Location::Auth,
+        "alarms" => Location::Alarms,
+        "events" => Location::Events,
         "backup" | "recover" => return run_external(name, arguments, world),
         "revoke" => {
             let id = first.and_then(|id| i64::from_str_radix(id, 16).ok());
@@ -164,7 +164,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
         _ => return Err(unknown(name)),
     };
-    Ok(vec![Request::Go(place)])
+    Ok(vec![Request::Go(location)])
 }
 
 fn last_action(world: &World) -> Result<Vec<Request>, String> {
@@ -201,7 +201,7 @@ fn version_back(arguments: &[String], world: &mut World) -> Result<Vec<Request>,
     ))
 }
 
-fn open_plan(act: Act, world: &World) -> Request {
+fn open_plan(act: Operation, world: &World) -> Request {
     Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))
 }
 
@@ -214,33 +214,35 @@ fn only(name: &str, arguments: &[String], world: &World) -> Result<MemberId, Str
     }
 }
 
-fn act(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
+fn act(name: &str, arguments: &[String], world: &World) -> Result<Operation, String> {
     let members =
         || arguments.iter().map(|member| world.find_member(member)).collect::<Result<_, _>>();
     Ok(match name {
-        "defrag" => Act::Defragment { members: members()? },
+        "defrag" => Operation::Defragment { members: members()? },
         "compact" => {
             let revision = |text: &String| text.replace([',', '_'], "").parse::<i64>();
             let revision = arguments.first().map(revision).transpose();
-            Act::Compact { revision: revision.map_err(|_| "compact needs a revision number")? }
+            Operation::Compact {
+                revision: revision.map_err(|_| "compact needs a revision number")?,
+            }
         }
         "disarm" => {
             let member = arguments.first().map(|member| world.find_member(member)).transpose()?;
             let mut alarms = world.cluster.alarms.last().into_iter().flatten();
             // A NOSPACE alarm returns immediately unless space is reclaimed first.
             match alarms.any(|alarm| alarm.kind == AlarmKind::Nospace) {
-                true if member.is_none() => Act::MakeRoom,
-                _ => Act::Disarm { member },
+                true if member.is_none() => Operation::MakeRoom,
+                _ => Operation::Disarm { member },
             }
         }
-        "move-leader" => Act::MoveLeader { to: only(name, arguments, world)? },
+        "move-leader" => Operation::MoveLeader { to: only(name, arguments, world)? },
         _ => {
             let (file, member) = match arguments {
                 [file] => (file, None),
                 [file, member] => (file, Some(world.find_member(member)?)),
                 _ => return Err("snapshot needs a file name, for example: snapshot etcd.db".into()),
             };
-            Act::SaveSnapshot { file: self::file(file), member }
+            Operation::SaveSnapshot { file: self::file(file), member }
         }
     })
 }
@@ -249,16 +251,16 @@ fn file(name: &str) -> PathBuf {
     from_home(Path::new(name))
 }
 
-fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Act, String> {
+fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Operation, String> {
     let urls = |urls: &[String]| -> Vec<String> {
         let all = urls.iter().flat_map(|url| url.split(','));
         all.map(|url| url.trim().trim_start_matches("--peer-urls=").to_owned()).collect()
     };
     Ok(match (name, arguments) {
-        ("member-promote", _) => Act::Promote { member: only(name, arguments, world)? },
-        ("member-remove", _) => Act::Remove { member: only(name, arguments, world)? },
+        ("member-promote", _) => Operation::Promote { member: only(name, arguments, world)? },
+        ("member-remove", _) => Operation::Remove { member: only(name, arguments, world)? },
         ("member-add", [name, peer_urls @ ..]) if !peer_urls.is_empty() => {
-            Act::AddMember { name: name.clone(), peer_urls: urls(peer_urls) }
+            Operation::AddMember { name: name.clone(), peer_urls: urls(peer_urls) }
         }
         ("member-add", _) => {
             return Err(
@@ -267,9 +269,12 @@ fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Act,
             );
         }
         ("member-update", [member, peer_urls @ ..]) if !peer_urls.is_empty() => {
-            Act::UpdatePeerUrls { member: world.find_member(member)?, peer_urls: urls(peer_urls) }
+            Operation::UpdatePeerUrls {
+                member: world.find_member(member)?,
+                peer_urls: urls(peer_urls),
+            }
         }
-        ("member-replace", [member, rest @ ..]) => Act::Replace {
+        ("member-replace", [member, rest @ ..]) => Operation::Replace {
             member: world.find_member(member)?,
             name: rest.first().cloned(),
             peer_urls: urls(rest.get(1..).unwrap_or_default()),

@@ -4,7 +4,7 @@ use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
 use ratatui::text::Line;
 
-use quorate_cluster::plan::{Act, Reach};
+use quorate_cluster::plan::{Operation, Reach};
 
 use super::frame::Dialog;
 use super::{Palette, PlanDialog};
@@ -142,14 +142,14 @@ impl KeyChangeDialog {
         }))
     }
 
-    fn act(&self, reply: &Reply) -> Result<Act, String> {
+    fn act(&self, reply: &Reply) -> Result<Operation, String> {
         Ok(match (&self.change, reply) {
             (KeyChange::Put { key, value }, Reply::Value(found)) => {
                 let read_at = match found {
                     Found::Value(value) => value.mod_revision,
                     Found::Nothing | Found::Compacted => 0,
                 };
-                Act::Put { key: key.clone(), value: value.clone(), read_at, lease: 0 }
+                Operation::Put { key: key.clone(), value: value.clone(), read_at, lease: 0 }
             }
             (KeyChange::PutBack { was: Some(was), .. }, Reply::Value(Found::Value(now)))
                 if now.value == was.value =>
@@ -165,22 +165,26 @@ impl KeyChangeDialog {
                     Found::Nothing | Found::Compacted => 0,
                 };
                 let lease = if self.is_lease_alive == Some(true) { was.lease } else { 0 };
-                Act::Put { key: key.clone(), value: was.value.clone(), read_at, lease }
+                Operation::Put { key: key.clone(), value: was.value.clone(), read_at, lease }
             }
-            (KeyChange::Delete { key, .. }, Reply::Value(Found::Value(value))) => Act::Delete {
-                key: key.clone(),
-                reach: Reach::One,
-                read_at: value.mod_revision,
-                n_keys: 1,
-            },
-            (KeyChange::Delete { key, .. }, Reply::Count { n_keys, revision }) => Act::Delete {
-                key: key.clone(),
-                reach: Reach::Prefix,
-                read_at: *revision,
-                n_keys: *n_keys,
-            },
+            (KeyChange::Delete { key, .. }, Reply::Value(Found::Value(value))) => {
+                Operation::Delete {
+                    key: key.clone(),
+                    reach: Reach::One,
+                    read_at: value.mod_revision,
+                    n_keys: 1,
+                }
+            }
+            (KeyChange::Delete { key, .. }, Reply::Count { n_keys, revision }) => {
+                Operation::Delete {
+                    key: key.clone(),
+                    reach: Reach::Prefix,
+                    read_at: *revision,
+                    n_keys: *n_keys,
+                }
+            }
             (KeyChange::Revoke { lease }, Reply::Lease { n_keys }) => {
-                Act::RevokeLease { lease: *lease, n_keys: *n_keys }
+                Operation::RevokeLease { lease: *lease, n_keys: *n_keys }
             }
             _ => return Err("key not found".into()),
         })

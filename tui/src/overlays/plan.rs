@@ -11,7 +11,7 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use quorate_cluster::plan::{Act, Action as Step, Confirmation, Plan, Verdict, plan, script};
+use quorate_cluster::plan::{Action as Step, Confirmation, Operation, Plan, Verdict, plan, script};
 
 use super::Palette;
 use super::frame::{Dialog, text_width};
@@ -28,7 +28,7 @@ const CHANGE_PAUSE: Duration = Duration::from_secs(1);
 
 #[derive(Debug)]
 pub struct PlanDialog {
-    act: Act,
+    act: Operation,
     plan: Plan,
     changed: Option<Timestamp>,
     input: Input,
@@ -39,7 +39,7 @@ pub struct PlanDialog {
 
 impl PlanDialog {
     /// Plans the action against the latest snapshot.
-    pub fn new(act: Act, world: &World) -> Self {
+    pub fn new(act: Operation, world: &World) -> Self {
         let plan = plan(world.newest(), &act);
         Self {
             act,

@@ -1,7 +1,7 @@
 //! The progress dialog of a running action, and the confirmation for quitting while it runs. Esc leaves it running.
 
 use crossterm::event::{KeyCode, KeyEvent};
-use quorate_cluster::plan::Act;
+use quorate_cluster::plan::Operation;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
@@ -68,7 +68,7 @@ impl Running {
 /// Opens the plan that undoes an action, conditional on the state that the action left.
 pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
     let (act, replaced) = world.jobs.get(id)?.back()?;
-    if let Act::Put { key, read_at: 0, lease: 1.., .. } = &act
+    if let Operation::Put { key, read_at: 0, lease: 1.., .. } = &act
         && let Some(revision) = world.jobs.get(id)?.replaced_revision()
     {
         // The key's lease may have expired since.

@@ -7,7 +7,7 @@ use ratatui::text::Line;
 use quorate_cluster::findings::Finding;
 use quorate_cluster::model::{Alarm, AlarmKind, Value};
 
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
@@ -49,8 +49,8 @@ fn rows(world: &World) -> Vec<Row> {
 }
 
 impl Screen for Alarms {
-    fn place(&self) -> Place {
-        Place::Alarms
+    fn location(&self) -> Location {
+        Location::Alarms
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -66,7 +66,7 @@ impl Screen for Alarms {
         hints
     }
 
-    fn open(&mut self, _place: &Place, _world: &mut World) -> Vec<Request> {
+    fn open(&mut self, _location: &Location, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
@@ -79,12 +79,12 @@ impl Screen for Alarms {
             let findings = &world.report.findings;
             let is_about = |f: &Finding| f.rule == "alarm" && f.members.contains(&member);
             let Some(at) = findings.iter().position(is_about) else {
-                return vec![Request::Go(Place::Member(member))];
+                return vec![Request::Go(Location::Member(member))];
             };
             // If the first remedy is manual, show the finding so that the operator can choose.
             return match findings[at].remedies.first().and_then(|remedy| remedy.act.clone()) {
                 Some(act) => vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))],
-                None => vec![Request::Go(Place::Findings(Some(at + 1)))],
+                None => vec![Request::Go(Location::Findings(Some(at + 1)))],
             };
         }
         self.list.handle_action(action, &rows);

@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::query::{Auth, Grant, Query, Reply};
 use crate::style::{Align, Area, printable};
@@ -152,8 +152,8 @@ fn roles(auth: &Auth) -> Vec<Vec<String>> {
 }
 
 impl Screen for Access {
-    fn place(&self) -> Place {
-        Place::Auth
+    fn location(&self) -> Location {
+        Location::Auth
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -179,7 +179,7 @@ impl Screen for Access {
         hints
     }
 
-    fn open(&mut self, _place: &Place, world: &mut World) -> Vec<Request> {
+    fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
         self.read(world)
     }
 

@@ -11,7 +11,7 @@ use unicode_width::UnicodeWidthStr;
 use quorate_cluster::model::{Measure, MemberSnapshot};
 use quorate_cluster::timeline::Weight;
 
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::style::{
     Align, Appearance, Area, ago, bytes, distinct, heading, measure_text, measure_title,
@@ -323,8 +323,8 @@ fn block(
 }
 
 impl Screen for Charts {
-    fn place(&self) -> Place {
-        Place::Charts(None)
+    fn location(&self) -> Location {
+        Location::Charts(None)
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -349,8 +349,8 @@ impl Screen for Charts {
         ]
     }
 
-    fn open(&mut self, place: &Place, _world: &mut World) -> Vec<Request> {
-        if let Place::Charts(Some(measure)) = place {
+    fn open(&mut self, location: &Location, _world: &mut World) -> Vec<Request> {
+        if let Location::Charts(Some(measure)) = location {
             self.measure.at = CHARTS.iter().position(|other| other == measure).unwrap_or(0);
             self.is_full = true;
         }

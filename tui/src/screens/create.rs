@@ -1,4 +1,4 @@
-//! Creates the screen for a place. Screens that were open before are reused instead, with their filter and sort order.
+//! Creates the screen for a location. Screens that were open before are reused instead, with their filter and sort order.
 
 use super::alarms::Alarms;
 use super::auth::Access;
@@ -11,20 +11,20 @@ use super::leases::LeaseScreen;
 use super::member::MemberScreen;
 use super::members::Members;
 use super::watch::Watch;
-use crate::app::{Place, Screen};
+use crate::app::{Location, Screen};
 
-pub fn create(place: &Place) -> Box<dyn Screen> {
-    match place {
-        Place::Members => Box::new(Members::default()),
-        Place::Member(id) => Box::new(MemberScreen::new(*id)),
-        Place::Findings(_) => Box::new(Findings::default()),
-        Place::Charts(_) => Box::new(Charts::default()),
-        Place::Keys(_) => Box::new(Keys::default()),
-        Place::Key(_) | Place::Version { .. } => Box::new(KeyScreen::default()),
-        Place::Watch(_) => Box::new(Watch::default()),
-        Place::Leases => Box::new(LeaseScreen::default()),
-        Place::Auth => Box::new(Access::default()),
-        Place::Alarms => Box::new(Alarms::default()),
-        Place::Events => Box::new(Events::default()),
+pub fn create(location: &Location) -> Box<dyn Screen> {
+    match location {
+        Location::Members => Box::new(Members::default()),
+        Location::Member(id) => Box::new(MemberScreen::new(*id)),
+        Location::Findings(_) => Box::new(Findings::default()),
+        Location::Charts(_) => Box::new(Charts::default()),
+        Location::Keys(_) => Box::new(Keys::default()),
+        Location::Key(_) | Location::Version { .. } => Box::new(KeyScreen::default()),
+        Location::Watch(_) => Box::new(Watch::default()),
+        Location::Leases => Box::new(LeaseScreen::default()),
+        Location::Auth => Box::new(Access::default()),
+        Location::Alarms => Box::new(Alarms::default()),
+        Location::Events => Box::new(Events::default()),
     }
 }

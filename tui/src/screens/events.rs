@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 
 use quorate_cluster::timeline::{Event, Source, Weight};
 
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::style::{Align, Area, ago};
 use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
@@ -59,8 +59,8 @@ fn rows(world: &World) -> Vec<Row> {
 }
 
 impl Screen for Events {
-    fn place(&self) -> Place {
-        Place::Events
+    fn location(&self) -> Location {
+        Location::Events
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -78,7 +78,7 @@ impl Screen for Events {
         hints
     }
 
-    fn open(&mut self, _place: &Place, _world: &mut World) -> Vec<Request> {
+    fn open(&mut self, _location: &Location, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
@@ -88,8 +88,8 @@ impl Screen for Events {
             let row = self.list.row(&rows);
             let mut events = world.timeline.events();
             let event = row.and_then(|row| events.find(|event| id(event) == row.id));
-            let place = event.and_then(|event| event.places.first());
-            return place.map(|place| Request::Go(place.into())).into_iter().collect();
+            let location = event.and_then(|event| event.places.first());
+            return location.map(|location| Request::Go(location.into())).into_iter().collect();
         }
         // At the top of the list, follow new events.
         if self.list.handle_action(action, &rows) && self.list.scroll.at == 0 {

@@ -9,7 +9,7 @@ use quorate_cluster::findings::{Finding, Remedy};
 use quorate_cluster::plan::script;
 
 use super::members::{severity_style, severity_symbol};
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
 use crate::style::{Align, Area, ago, heading, measure_title, printable, wrap};
@@ -39,7 +39,7 @@ fn identity(finding: &Finding) -> String {
 /// A selectable row in the details pane.
 enum Item<'a> {
     Remedy(&'a Remedy),
-    Place(Place),
+    Location(Location),
 }
 
 impl Findings {
@@ -97,7 +97,9 @@ impl Findings {
     fn items(&self) -> Vec<Item<'_>> {
         let Some(finding) = &self.open else { return Vec::new() };
         let remedies = finding.remedies.iter().map(Item::Remedy);
-        remedies.chain(finding.places.iter().map(|place| Item::Place(place.into()))).collect()
+        remedies
+            .chain(finding.places.iter().map(|location| Item::Location(location.into())))
+            .collect()
     }
 
     /// The lines of the details pane, and the index at which each item starts.
@@ -112,7 +114,7 @@ impl Findings {
         for (at, item) in self.items().iter().enumerate() {
             let word = match item {
                 Item::Remedy(_) => "REMEDIES",
-                Item::Place(_) => "RELATED",
+                Item::Location(_) => "RELATED",
             };
             if heading != word {
                 lines.extend([Line::default(), Line::styled(word, theme.quiet)]);
@@ -154,7 +156,7 @@ impl Findings {
                 }
                 None => crate::export::copy_text(script(&remedy.commands)),
             },
-            Some(Item::Place(place)) => vec![Request::Go(place.clone())],
+            Some(Item::Location(location)) => vec![Request::Go(location.clone())],
             None => Vec::new(),
         }
     }
@@ -168,7 +170,7 @@ impl Item<'_> {
         let (text, how) = match self {
             Item::Remedy(remedy) if remedy.act.is_some() => (remedy.title.clone(), "plan"),
             Item::Remedy(remedy) => (remedy.title.clone(), "manual"),
-            Item::Place(place) => (name(place, world), ""),
+            Item::Location(location) => (name(location, world), ""),
         };
         let room = width.saturating_sub(how.len() + 4);
         let mut lines = Vec::new();
@@ -220,26 +222,26 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
     lines
 }
 
-fn name(place: &Place, world: &World) -> String {
-    match place {
-        Place::Member(id) => {
+fn name(location: &Location, world: &World) -> String {
+    match location {
+        Location::Member(id) => {
             let member = world.cluster.member(*id);
             member.map_or_else(|| id.to_string(), |member| member.label())
         }
-        Place::Charts(Some(measure)) => {
+        Location::Charts(Some(measure)) => {
             format!("chart: {}", heading(measure_title(*measure)).to_lowercase())
         }
-        Place::Keys(prefix) if prefix.is_empty() => "space usage by prefix".into(),
-        Place::Keys(prefix) => format!("keys {}", printable(prefix)),
-        Place::Alarms => "alarms".into(),
-        Place::Auth => "users and roles".into(),
+        Location::Keys(prefix) if prefix.is_empty() => "space usage by prefix".into(),
+        Location::Keys(prefix) => format!("keys {}", printable(prefix)),
+        Location::Alarms => "alarms".into(),
+        Location::Auth => "users and roles".into(),
         _ => "events".into(),
     }
 }
 
 impl Screen for Findings {
-    fn place(&self) -> Place {
-        Place::Findings(None)
+    fn location(&self) -> Location {
+        Location::Findings(None)
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -260,8 +262,8 @@ impl Screen for Findings {
         hints
     }
 
-    fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request> {
-        if let Place::Findings(Some(number)) = place
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
+        if let Location::Findings(Some(number)) = location
             && let Some(finding) = world.report.findings.get(number.saturating_sub(1))
         {
             self.list.select(identity(finding));

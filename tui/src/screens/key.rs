@@ -8,7 +8,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Effect, Hint, Place, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -202,8 +202,8 @@ impl KeyScreen {
 }
 
 impl Screen for KeyScreen {
-    fn place(&self) -> Place {
-        Place::Key(self.key.clone())
+    fn location(&self) -> Location {
+        Location::Key(self.key.clone())
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -228,11 +228,11 @@ impl Screen for KeyScreen {
         ]
     }
 
-    fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request> {
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
         let mut requests = self.stop();
-        let (key, revision) = match place {
-            Place::Key(key) => (key, 0),
-            Place::Version { key, revision } => (key, *revision),
+        let (key, revision) = match location {
+            Location::Key(key) => (key, 0),
+            Location::Version { key, revision } => (key, *revision),
             _ => return requests,
         };
         *self = Self { key: key.clone(), began_at: revision, ..Self::default() };
@@ -359,15 +359,15 @@ impl Screen for KeyScreen {
     fn menu(&self, _world: &World) -> Option<Menu> {
         let word = quoted(std::str::from_utf8(&self.key).ok()?);
         let asks = if self.key.starts_with(b"/registry/") { "typed" } else { "y" };
-        let is_there = !self.is_gone && self.deleted.is_none();
-        let gone = || (!is_there).then(|| "key not found".to_owned());
+        let is_present = !self.is_gone && self.deleted.is_none();
+        let gone = || (!is_present).then(|| "key not found".to_owned());
         let mut entries = vec![
             MenuEntry::new("edit the current value", "y", format!("edit {word}")).unless(gone()),
             MenuEntry::new("watch for changes", "", format!("watch {word}")),
             MenuEntry::new("delete the key", asks, format!("del {word}")).unless(gone()),
         ];
         // The current version has nothing to restore.
-        let is_past = self.at > 0 || self.began_at != 0 || !is_there;
+        let is_past = self.at > 0 || self.began_at != 0 || !is_present;
         if let Some(shown) = self.versions.get(self.at).filter(|_| is_past) {
             let text = format!(
                 "restore this value (revision {})",

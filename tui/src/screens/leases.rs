@@ -4,7 +4,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Lease, Leases, Query, Reply};
@@ -101,8 +101,8 @@ impl LeaseScreen {
 }
 
 impl Screen for LeaseScreen {
-    fn place(&self) -> Place {
-        Place::Leases
+    fn location(&self) -> Location {
+        Location::Leases
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -134,7 +134,7 @@ impl Screen for LeaseScreen {
         hints
     }
 
-    fn open(&mut self, _place: &Place, world: &mut World) -> Vec<Request> {
+    fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
         self.read(world)
     }
 
@@ -148,7 +148,7 @@ impl Screen for LeaseScreen {
             }
             (Action::Open, Some(_)) => {
                 let key = self.selected_key(world);
-                return key.map(|key| Request::Go(Place::Key(key))).into_iter().collect();
+                return key.map(|key| Request::Go(Location::Key(key))).into_iter().collect();
             }
             (action, None) => {
                 let rows = self.rows(world);

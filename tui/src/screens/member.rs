@@ -13,7 +13,7 @@ use quorate_cluster::model::{
 };
 
 use super::members::{member_menu, severity_style, severity_symbol};
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, field, paragraph};
 use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap};
@@ -223,8 +223,8 @@ fn exact(took: Duration) -> String {
 }
 
 impl Screen for MemberScreen {
-    fn place(&self) -> Place {
-        Place::Member(self.id)
+    fn location(&self) -> Location {
+        Location::Member(self.id)
     }
 
     fn breadcrumb(&self, world: &World) -> String {
@@ -244,8 +244,8 @@ impl Screen for MemberScreen {
         hints
     }
 
-    fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request> {
-        if let Place::Member(id) = place {
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
+        if let Location::Member(id) = location {
             self.id = *id;
         }
         world.member = Some(self.id);

@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Effect, Hint, Place, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -125,8 +125,8 @@ impl Watch {
 }
 
 impl Screen for Watch {
-    fn place(&self) -> Place {
-        Place::Watch(self.prefix.clone())
+    fn location(&self) -> Location {
+        Location::Watch(self.prefix.clone())
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -151,8 +151,8 @@ impl Screen for Watch {
         hints
     }
 
-    fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request> {
-        let Place::Watch(prefix) = place else { return Vec::new() };
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
+        let Location::Watch(prefix) = location else { return Vec::new() };
         if *prefix != self.prefix {
             let requests = self.leave();
             *self = Self { prefix: prefix.clone(), ..Self::default() };
@@ -165,12 +165,12 @@ impl Screen for Watch {
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::Open => {
-                let place = self.selected(world).map(|change| Place::Version {
+                let location = self.selected(world).map(|change| Location::Version {
                     key: change.key.clone(),
                     // For a deletion, show the value that was deleted.
                     revision: change.revision - i64::from(change.is_delete),
                 });
-                return place.map(Request::Go).into_iter().collect();
+                return location.map(Request::Go).into_iter().collect();
             }
             Action::Copy => {
                 if let Some(change) = self.selected(world) {

@@ -90,7 +90,7 @@ impl Runner {
         tokio::spawn(async move {
             while let Some(progress) = progress_rx.recv().await {
                 audit_writer.note(&progress);
-                let _ = telling.send(Message::Act { id, progress }).await;
+                let _ = telling.send(Message::Operation { id, progress }).await;
             }
         });
         tokio::spawn(async move {

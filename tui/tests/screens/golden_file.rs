@@ -182,10 +182,10 @@ pub fn check_other_appearances(
     let mut faults = Vec::new();
     let look = |theme, is_utf8| Appearance::new(theme, Colours::Many, is_utf8);
     let (dark_appearance, ascii_appearance) =
-        (look(ThemeName::Dark, true), look(ThemeName::Dark, false));
+        (appearance(ThemeName::Dark, true), appearance(ThemeName::Dark, false));
     let dark = draw(&dark_appearance);
     for theme in [ThemeName::Light, ThemeName::Plain] {
-        let look = look(theme, true);
+        let look = appearance(theme, true);
         let other = draw(&look);
         let pairs: Vec<(Drawn, Drawn)> = renderings(&dark_appearance.theme)
             .into_iter()

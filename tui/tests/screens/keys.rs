@@ -11,7 +11,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use testbed::thorough;
 
-use quorate_tui::app::{App, Effect, Message, Mode, Place, Settings, World, update};
+use quorate_tui::app::{App, Effect, Location, Message, Mode, Settings, World, update};
 use quorate_tui::keymap::Action;
 use quorate_tui::query::{Found, KeyValue, Reply};
 use quorate_tui::screens;
@@ -76,11 +76,11 @@ fn every_screen_is_reached() {
         for to in 1..=9_u8 {
             letter(&mut app, char::from(b'0' + from));
             letter(&mut app, char::from(b'0' + to));
-            let place = Place::of_digit(to).unwrap();
-            assert!(app.screen().place().is_same_screen(&place), "{from} to {to}");
+            let location = Location::of_digit(to).unwrap();
+            assert!(app.screen().location().is_same_screen(&location), "{from} to {to}");
             run(&mut app, WORDS[usize::from(from) - 1]);
             run(&mut app, WORDS[usize::from(to) - 1]);
-            assert!(app.screen().place().is_same_screen(&place), "{from} to {to} by word");
+            assert!(app.screen().location().is_same_screen(&location), "{from} to {to} by word");
         }
     }
 }
@@ -90,9 +90,9 @@ fn every_screen_is_reached() {
 fn items_are_opened_at_once() {
     let mut app = app();
     run(&mut app, "members n2");
-    assert_eq!(app.screen().place(), Place::Member(samples::IDS[1]));
+    assert_eq!(app.screen().location(), Location::Member(samples::IDS[1]));
     run(&mut app, "members fd42");
-    assert_eq!(app.screen().place(), Place::Member(samples::IDS[2]));
+    assert_eq!(app.screen().location(), Location::Member(samples::IDS[2]));
     run(&mut app, "charts fsync");
     assert!(draw(&app).contains("charts fsync"));
     let effects = run(&mut app, "keys /registry/");
@@ -108,7 +108,7 @@ fn escape_and_a_key_in_one() {
     letter(&mut app, '?');
     update(&mut app, Message::Key(KeyEvent::new(KeyCode::Char('3'), KeyModifiers::ALT)));
     assert!(app.overlays.is_empty());
-    assert_eq!(app.screen().place(), Place::of_digit(3).unwrap());
+    assert_eq!(app.screen().location(), Location::of_digit(3).unwrap());
 }
 
 /// After any random key sequence, repeated Esc returns to the overview without starting a request.
@@ -128,7 +128,7 @@ fn escape_always_returns_to_the_overview() {
             }
         }
         assert!(app.overlays.is_empty() && app.stack.len() == 1, "{app:?}");
-        assert_eq!(app.screen().place(), Place::Members);
+        assert_eq!(app.screen().location(), Location::Members);
     }
 }
 
@@ -174,7 +174,7 @@ fn selection_follows_the_member() {
     letter(&mut app, 'G');
     assert_eq!(app.world.selected().unwrap().name, "n3");
     press(&mut app, KeyCode::Enter);
-    assert_eq!(app.screen().place(), Place::Member(samples::IDS[2]));
+    assert_eq!(app.screen().location(), Location::Member(samples::IDS[2]));
 }
 
 /// A paused display keeps its snapshot while polling continues, and resuming shows the latest.
@@ -215,9 +215,9 @@ fn typed_text_is_text() {
     assert_eq!(app.stack[0].list().unwrap().filter.text(), "");
     letter(&mut app, ':');
     update(&mut app, Message::Paste("events\n".into()));
-    assert_eq!(app.screen().place(), Place::Members, "a paste does not press Enter");
+    assert_eq!(app.screen().location(), Location::Members, "a paste does not press Enter");
     press(&mut app, KeyCode::Enter);
-    assert_eq!(app.screen().place(), Place::Events);
+    assert_eq!(app.screen().location(), Location::Events);
 }
 
 /// Enter in the palette runs exactly what was typed.
@@ -233,7 +233,7 @@ fn the_palette_does_not_guess() {
     }
     press(&mut app, KeyCode::Tab);
     press(&mut app, KeyCode::Enter);
-    assert_eq!(app.screen().place(), Place::Events);
+    assert_eq!(app.screen().location(), Location::Events);
     letter(&mut app, ':');
     press(&mut app, KeyCode::Up);
     assert!(draw(&app).contains(":events"), "the history begins with the newest line");

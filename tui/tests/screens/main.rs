@@ -25,7 +25,7 @@ use session::Session;
 /// The usual sizes of terminals.
 const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
 
-fn look(name: ThemeName, is_utf8: bool) -> Appearance {
+fn appearance(name: ThemeName, is_utf8: bool) -> Appearance {
     Appearance::new(name, Colours::Many, is_utf8)
 }
 
@@ -72,7 +72,7 @@ fn the_list_of_profiles() {
                 profile_picker::draw(&profiles, &List::default(), look, Some(notice_text), buffer);
             })
         };
-        let dark = look(ThemeName::Dark, true);
+        let dark = appearance(ThemeName::Dark, true);
         golden.add_drawn(&draw(&dark), &dark.theme);
         assert_eq!(check_other_appearances("profiles", &mut { draw }), Vec::<String>::new());
     }
@@ -177,7 +177,7 @@ fn all_sessions(theme: ThemeName) -> impl Iterator<Item = Session> {
     clusters.into_iter().flat_map(move |cluster| {
         BY_KEYS.map(|(_, keys)| {
             let mut session = Session::new(cluster.clone(), 120, 40);
-            session.app.world.look = look(theme, true);
+            session.app.world.look = appearance(theme, true);
             session.press(keys)
         })
     })

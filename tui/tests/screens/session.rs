@@ -89,7 +89,7 @@ impl Session {
     pub fn act(mut self, progress: &[Progress]) -> Self {
         let id = self.app.world.jobs.last().expect("an action was started").id;
         for progress in progress {
-            self.send(Message::Act { id, progress: progress.clone() });
+            self.send(Message::Operation { id, progress: progress.clone() });
         }
         // Clear the message, as the next key press would.
         self.app.notice = None;

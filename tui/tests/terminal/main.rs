@@ -303,11 +303,11 @@ fn panics_leave_a_clean_terminal() {
     let cluster = Cluster::start(1);
     let terminal = Terminal::open(100, 30);
     let settings = terminal.line_settings();
-    for place in ["loop", "worker"] {
-        start(&terminal, &format!("QUORATE_TUI_TEST_PANIC={place}"), &cluster);
+    for location in ["loop", "worker"] {
+        start(&terminal, &format!("QUORATE_TUI_TEST_PANIC={location}"), &cluster);
         let screen = terminal.wait_for("ended-with=101");
         terminal.assert_clean(&settings);
-        assert!(screen.contains("planted in ") && screen.contains(place), "{screen}");
+        assert!(screen.contains("planted in ") && screen.contains(location), "{screen}");
     }
 }
 

@@ -56,8 +56,7 @@ async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()>
     let dir = dir.path();
     // Both servers need headroom beyond the data.
     let extra = [format!("--quota-backend-bytes={}", (options.gib + 4) * GIB)];
-    let mut cluster =
-        Cluster::start(&Plan { program: server, members: 1, folder: dir, extra: &extra })?;
+    let mut cluster = Cluster::start(&Plan { program: server, members: 1, dir, extra: &extra })?;
     let urls = cluster.client_urls();
     fill(&urls, options.gib * GIB).await?;
 

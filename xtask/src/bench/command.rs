@@ -148,7 +148,7 @@ impl Bench<'_> {
             extra.extend(self.options.server_flags.iter().cloned());
         }
         let (members, dir) = (self.members, dir.path());
-        let plan = Plan { program, members, folder: dir, extra: &extra };
+        let plan = Plan { program, members, dir, extra: &extra };
         let mut cluster = Cluster::start(&plan)?;
         let urls = leader_first(cluster.client_urls()).await?;
         preload(&urls).await.context("cannot preload the keys")?;

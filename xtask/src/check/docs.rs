@@ -82,8 +82,9 @@ pub fn invariants(plan: &str, sources: &[Source]) -> Vec<Violation> {
             found.push(Violation::new(path, n + 1, "this invariant cites no test. Add one."));
         }
         for name in names {
-            let is_there = |source: &Source| source::has_word(&source.code, &format!("fn {name}"));
-            if !sources.iter().any(is_there) {
+            let is_present =
+                |source: &Source| source::has_word(&source.code, &format!("fn {name}"));
+            if !sources.iter().any(is_present) {
                 let message = format!(
                     "there is no test `{name}`. Cite the test that now covers this invariant."
                 );

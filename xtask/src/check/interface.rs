@@ -115,8 +115,7 @@ fn flags(script: &str) -> Vec<String> {
 fn runtime_interface(programs: &Path, dir: &Path) -> Result<Vec<String>> {
     let server = programs.join("quorate-server");
     let extra = ["--metrics=extensive".to_owned()];
-    let cluster =
-        Cluster::start(&Plan { program: &server, members: 1, folder: dir, extra: &extra })?;
+    let cluster = Cluster::start(&Plan { program: &server, members: 1, dir, extra: &extra })?;
     let url = cluster.members[0].client_url.as_str();
     let ctl = |words: &[&str]| {
         let mut command = Command::new(programs.join("quoratectl"));

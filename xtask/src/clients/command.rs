@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use testbed::{Client, prometheus_folder};
+use testbed::{Client, prometheus_dir};
 
 use super::make;
 use crate::{reference, repo};
@@ -23,7 +23,7 @@ pub fn run(options: &Options) -> Result<()> {
         let start = Instant::now();
         ensure(client, options.force)?;
         let seconds = start.elapsed().as_secs_f64();
-        println!("client {}: {} ({seconds:.1} s)", client.name(), client.folder()?.display());
+        println!("client {}: {} ({seconds:.1} s)", client.name(), client.dir()?.display());
     }
     ensure_prometheus(options.force)
 }
@@ -35,12 +35,12 @@ fn ensure_prometheus(force: bool) -> Result<()> {
         println!("client prometheus: unpacking two Debian packages");
         reference::replace(&cached, make::prometheus)?;
     }
-    link(&cached, &prometheus_folder())
+    link(&cached, &prometheus_dir())
 }
 
 fn ensure(client: Client, force: bool) -> Result<()> {
-    let name = client.folder_name()?;
-    let (cached, target) = (repo::cache_dir().join("clients").join(&name), client.folder()?);
+    let name = client.dir_name()?;
+    let (cached, target) = (repo::cache_dir().join("clients").join(&name), client.dir()?);
     if force || !cached.join("client").exists() {
         println!("client {}: building ({})", client.name(), make::recipe(client));
         reference::replace(&cached, |fresh| make::into(client, fresh))?;

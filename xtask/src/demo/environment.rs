@@ -53,7 +53,7 @@ impl Environment {
         let dir = tempfile::Builder::new().prefix("quorate-demo-").tempdir()?;
         let extra = [format!("--quota-backend-bytes={QUOTA_BYTES}")];
         let plan =
-            Plan { program: &programs.server, members: MEMBERS, folder: dir.path(), extra: &extra };
+            Plan { program: &programs.server, members: MEMBERS, dir: dir.path(), extra: &extra };
         println!("demo: starting {MEMBERS} members under {}", dir.path().display());
         let cluster = Cluster::start(&plan)?;
         let urls = cluster.client_urls();

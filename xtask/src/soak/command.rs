@@ -58,7 +58,7 @@ pub fn run(options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let dir = tempfile::Builder::new().prefix("quorate-soak-").tempdir()?;
     let members = options.members;
-    let plan = Plan { program: &server, members, folder: dir.path(), extra: &options.server_flags };
+    let plan = Plan { program: &server, members, dir: dir.path(), extra: &options.server_flags };
     let soak = Soak { options, seed, cluster: Cluster::start(&plan)?, ledger: Arc::default() };
     let outcome = runtime.block_on(soak.run());
     if outcome.is_err() {

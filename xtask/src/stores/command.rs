@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Instant;
 
 use anyhow::{Context, Result};
-use testbed::{VERSITYGW, versitygw_folder};
+use testbed::{VERSITYGW, versitygw_dir};
 
 use crate::{reference, repo};
 
@@ -24,7 +24,7 @@ pub fn run(options: &Options) -> Result<()> {
         println!("versitygw {VERSITYGW}: building (takes a few minutes)");
         reference::replace(&cached, install)?;
     }
-    let target = versitygw_folder();
+    let target = versitygw_dir();
     link(&cached, &target)?;
     let seconds = start.elapsed().as_secs_f64();
     println!("versitygw {VERSITYGW}: {} ({seconds:.1} s)", target.display());

@@ -86,8 +86,8 @@ fn missing(
     has: impl Fn(&str) -> bool,
 ) -> Vec<&'static Prerequisite> {
     // /usr/sbin is not always on a regular user's PATH.
-    let is_there = |name: &str| has(name) || Path::new("/usr/sbin").join(name).is_file();
-    prerequisites.iter().filter(|prerequisite| !is_there(prerequisite.program)).collect()
+    let is_present = |name: &str| has(name) || Path::new("/usr/sbin").join(name).is_file();
+    prerequisites.iter().filter(|prerequisite| !is_present(prerequisite.program)).collect()
 }
 
 fn apt(args: &[&str]) -> Result<()> {

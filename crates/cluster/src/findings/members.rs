@@ -4,7 +4,7 @@ use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
 };
-use crate::plan::Act;
+use crate::plan::Operation;
 
 const NO_LIST: &str = "member list unknown";
 
@@ -67,7 +67,7 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if is_quorum_lost {
             return Some(finding.remedy(restart));
         }
-        let act = Act::Replace { member: member.id, name: None, peer_urls: Vec::new() };
+        let act = Operation::Replace { member: member.id, name: None, peer_urls: Vec::new() };
         let replace = Remedy::by_plan(snapshot, "replace the member (if its disk is lost)", act);
         Some(finding.remedy(restart).remedy(replace))
     })
@@ -121,7 +121,7 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             " A voter counts toward the quorum size as soon as it is added."
         };
         let remove =
-            Remedy::by_plan(snapshot, "remove the member", Act::Remove { member: member.id });
+            Remedy::by_plan(snapshot, "remove the member", Operation::Remove { member: member.id });
         let finding = Finding::new("member-started", Severity::Warning, title)
             .about([member.id])
             .evidence(format!(
@@ -200,8 +200,13 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let progress = applied.zip(leader_index).map(|(own, leader)| own * 100 / leader.max(1));
         let title = format!("{} is a learner (non-voting member)", member.label());
         let finding = Finding::new("learner", Severity::Info, title).about([member.id]);
-        let promote =
-            || Remedy::by_plan(snapshot, "promote the learner", Act::Promote { member: member.id });
+        let promote = || {
+            Remedy::by_plan(
+                snapshot,
+                "promote the learner",
+                Operation::Promote { member: member.id },
+            )
+        };
         Some(match progress {
             Some(share) if share >= 90 => finding
                 .evidence(format!("it has {share} % of the leader's log"))

@@ -13,7 +13,7 @@ mod space;
 mod thresholds;
 mod versions;
 
-pub use remedy::{Place, Remedy};
+pub use remedy::{Location, Remedy};
 pub use report::{ClusterState, Finding, NotChecked, Report, Severity, evaluate};
 pub use thresholds::Thresholds;
 

@@ -1,7 +1,7 @@
 //! Rules about cluster reachability and fault tolerance.
 
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, Quorum, Refusal, StrangerState};
+use crate::model::{ClusterSnapshot, Quorum, Refusal, UnmatchedState};
 
 /// At least one endpoint responds and grants access.
 pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -10,17 +10,17 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let mut refusing: Vec<(Refusal, Vec<String>)> = Vec::new();
     for stranger in &snapshot.strangers {
         match &stranger.state {
-            StrangerState::Silent { reason } => {
+            UnmatchedState::Silent { reason } => {
                 silent.push(format!("{}: {reason}", stranger.endpoint));
             }
-            StrangerState::Refused { reason, refusal } => {
+            UnmatchedState::Refused { reason, refusal } => {
                 let line = format!("{}: {reason}", stranger.endpoint);
                 match refusing.iter_mut().find(|(known, _)| known == refusal) {
                     Some((_, lines)) => lines.push(line),
                     None => refusing.push((*refusal, vec![line])),
                 }
             }
-            StrangerState::OtherCluster { .. } | StrangerState::NotListed { .. } => {}
+            UnmatchedState::OtherCluster { .. } | UnmatchedState::NotListed { .. } => {}
         }
     }
     let mut findings = Vec::new();
@@ -124,15 +124,15 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
     };
     let findings = snapshot.strangers.iter().filter_map(|stranger| {
         let (severity, title, evidence, advice) = match &stranger.state {
-            StrangerState::Silent { .. } | StrangerState::Refused { .. } => return None,
-            StrangerState::OtherCluster { cluster_id: other } => (
+            UnmatchedState::Silent { .. } | UnmatchedState::Refused { .. } => return None,
+            UnmatchedState::OtherCluster { cluster_id: other } => (
                 Severity::Critical,
                 format!("{} belongs to another cluster", stranger.endpoint),
                 format!("its cluster ID is {other}; the other endpoints report {cluster_id}"),
                 "If this should be one cluster, it has split: stop the stray member before clients write to it. \
                  Otherwise fix --endpoints.",
             ),
-            StrangerState::NotListed { member_id } => (
+            UnmatchedState::NotListed { member_id } => (
                 Severity::Warning,
                 format!("{} is not in the member list", stranger.endpoint),
                 format!("it identifies as member {member_id}"),

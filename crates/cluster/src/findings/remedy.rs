@@ -4,21 +4,21 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{ClusterSnapshot, Measure, MemberId};
-use crate::plan::{Act, plan};
+use crate::plan::{Operation, plan};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Remedy {
     /// A lower-case description.
     pub title: String,
     /// The action to plan, or `None` for a manual remedy.
-    pub act: Option<Act>,
+    pub act: Option<Operation>,
     /// Equivalent shell commands, with IDs, revisions and endpoints filled in.
     pub commands: Vec<String>,
 }
 
 impl Remedy {
     /// A remedy carried out by a plan. Its commands are those of the plan's steps.
-    pub(super) fn by_plan(cluster: &ClusterSnapshot, title: &str, act: Act) -> Self {
+    pub(super) fn by_plan(cluster: &ClusterSnapshot, title: &str, act: Operation) -> Self {
         let commands = plan(cluster, &act).steps.into_iter().map(|step| step.command).collect();
         Self { title: title.to_owned(), act: Some(act), commands }
     }
@@ -33,7 +33,7 @@ impl Remedy {
 /// A link from a finding or event to something that the dashboard can show.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "place", rename_all = "snake_case")]
-pub enum Place {
+pub enum Location {
     Member {
         id: MemberId,
     },

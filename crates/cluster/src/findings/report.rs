@@ -3,7 +3,9 @@
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{Place, Remedy, Thresholds, host, latency, leader, members, quorum, space, versions};
+use super::{
+    Location, Remedy, Thresholds, host, latency, leader, members, quorum, space, versions,
+};
 use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -43,7 +45,7 @@ pub struct Finding {
     /// Possible fixes, best first.
     pub remedies: Vec<Remedy>,
     /// Related screens.
-    pub places: Vec<Place>,
+    pub places: Vec<Location>,
     /// When this session first saw the finding. Set by [`crate::timeline::Timeline`].
     pub since: Option<Timestamp>,
     /// When the finding was resolved. Resolved findings are kept for a while so that a reader sees that they ended.
@@ -70,7 +72,7 @@ impl Finding {
     /// Sets the affected members and links to them.
     pub(super) fn about(mut self, members: impl IntoIterator<Item = MemberId>) -> Self {
         self.members = members.into_iter().collect();
-        self.places.extend(self.members.iter().map(|id| Place::Member { id: *id }));
+        self.places.extend(self.members.iter().map(|id| Location::Member { id: *id }));
         if let [only] = self.members[..] {
             self.subject = only.to_string();
         }
@@ -97,15 +99,15 @@ impl Finding {
         self
     }
 
-    pub(super) fn place(mut self, place: Place) -> Self {
-        self.places.push(place);
+    pub(super) fn location(mut self, location: Location) -> Self {
+        self.places.push(location);
         self
     }
 
     /// Links to a chart: of the affected member if there is exactly one, otherwise of all members.
     pub(super) fn chart(self, measure: Measure) -> Self {
         let member = if let [only] = self.members[..] { Some(only) } else { None };
-        self.place(Place::Chart { measure, member })
+        self.location(Location::Chart { measure, member })
     }
 
     /// Whether both describe the same problem, possibly with different measurements.

@@ -1,8 +1,8 @@
 //! Rules about space: alarms, the quota, fragmentation.
 
-use super::{Finding, Place, Remedy, Severity, Thresholds, Verdict, all_unknown};
+use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
-use crate::plan::{Act, QUOTA_HEADROOM_LIMIT, reclaimable_space};
+use crate::plan::{Operation, QUOTA_HEADROOM_LIMIT, reclaimable_space};
 
 pub(super) fn alarm(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
@@ -18,7 +18,7 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
     let finding = Finding::new("alarm", Severity::Critical, title)
         .about(member.map(|m| m.id))
         .subject(format!("{} {}", alarm.kind.word(), alarm.member))
-        .place(Place::Alarms);
+        .location(Location::Alarms);
     match &alarm.kind {
         AlarmKind::Nospace => {
             let finding = finding
@@ -27,12 +27,15 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
                     member.map_or_else(String::new, sizes)
                 ))
                 .chart(Measure::DbSize)
-                .place(Place::Keys { prefix: String::new() });
+                .location(Location::Keys { prefix: String::new() });
             no_space(snapshot, finding)
         }
         AlarmKind::Corrupt => {
-            let cure =
-                Act::CureCorruption { member: alarm.member, name: None, peer_urls: Vec::new() };
+            let cure = Operation::CureCorruption {
+                member: alarm.member,
+                name: None,
+                peer_urls: Vec::new(),
+            };
             let cure = Remedy::by_plan(
                 snapshot,
                 "confirm the corruption, replace the member, disarm the alarm",
@@ -72,7 +75,7 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
         None => finding
             .advice("Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the \
              quota alone does not clear the alarm.")
-            .remedy(Remedy::by_plan(snapshot, title, Act::MakeRoom))
+            .remedy(Remedy::by_plan(snapshot, title, Operation::MakeRoom))
             .remedy(raise_the_quota(", then disarm the alarm")),
     }
 }
@@ -119,7 +122,7 @@ impl LiveData {
                     "Live data fills the quota: the last defragmentation left {what}, and repeating it will not \
                      help. Delete keys and then reclaim the space, or raise the quota{then}."
                 ))
-                .remedy(Remedy::by_plan(snapshot, "reclaim space (after deleting keys)", Act::MakeRoom)),
+                .remedy(Remedy::by_plan(snapshot, "reclaim space (after deleting keys)", Operation::MakeRoom)),
         }
     }
 }
@@ -173,12 +176,12 @@ fn nearly_full(
         .subject(severity.word())
         .evidence(format!("{}; at 100 % all writes are rejected", sizes.join(", ")))
         .chart(Measure::DbSize)
-        .place(Place::Keys { prefix: String::new() });
+        .location(Location::Keys { prefix: String::new() });
     match live_data(snapshot) {
         Some(live) => live.with_advice(snapshot, finding, ""),
         None => finding
             .advice("Compact old revisions and defragment, or raise --quota-backend-bytes on every member.")
-            .remedy(Remedy::by_plan(snapshot, "reclaim space", Act::MakeRoom)),
+            .remedy(Remedy::by_plan(snapshot, "reclaim space", Operation::MakeRoom)),
     }
 }
 
@@ -198,7 +201,7 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
             (1.0 - share) * 100.0,
             member.label()
         );
-        let act = Act::Defragment { members: vec![member.id] };
+        let act = Operation::Defragment { members: vec![member.id] };
         let finding = Finding::new("fragmentation", Severity::Info, title)
             .about([member.id])
             .evidence(format!("{} of {} MiB in use", mib(in_use), mib(size)))

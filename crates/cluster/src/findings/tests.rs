@@ -5,10 +5,10 @@ use std::time::Duration;
 use super::report::RULES;
 use super::*;
 use crate::model::{
-    Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberState, Quorum, Refusal, StrangerState,
-    UnmatchedEndpoint, Value, samples,
+    Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberState, Quorum, Refusal, UnmatchedEndpoint,
+    UnmatchedState, Value, samples,
 };
-use crate::plan::Act;
+use crate::plan::Operation;
 
 fn report(change: impl FnOnce(&mut ClusterSnapshot)) -> Report {
     let mut snapshot = samples::healthy();
@@ -83,7 +83,7 @@ fn all_endpoints_deny_access() {
     let report = report(|s| {
         *s = samples::nobody();
         for stranger in &mut s.strangers {
-            stranger.state = StrangerState::Refused {
+            stranger.state = UnmatchedState::Refused {
                 reason: "user name is empty".into(),
                 refusal: Refusal::LoginNeeded,
             };
@@ -103,7 +103,7 @@ fn all_endpoints_deny_access() {
 fn split_cluster() {
     let stranger = UnmatchedEndpoint {
         endpoint: "http://127.0.0.1:9".into(),
-        state: StrangerState::OtherCluster { cluster_id: ClusterId(7) },
+        state: UnmatchedState::OtherCluster { cluster_id: ClusterId(7) },
     };
     assert_eq!(found(|s| s.strangers = vec![stranger]), ["critical one-cluster"]);
 }
@@ -172,15 +172,15 @@ fn failed_defragmentation_is_not_advised_again() {
             report.findings[0].clone()
         };
         let first = advice(Value::unknown("no defragmentation observed"));
-        assert_eq!(first.remedies[0].act, Some(Act::MakeRoom), "{first:#?}");
+        assert_eq!(first.remedies[0].act, Some(Operation::MakeRoom), "{first:#?}");
         let second = advice(Value::Known(2039 << 20));
         assert!(second.advice.contains("Live data fills the quota"), "{second:#?}");
         assert!(second.advice.contains("Delete keys") && second.advice.contains("raise the quota"));
         let acts: Vec<_> = second.remedies.iter().map(|remedy| remedy.act.clone()).collect();
-        assert_eq!(acts, [None, None, Some(Act::MakeRoom)], "{second:#?}");
+        assert_eq!(acts, [None, None, Some(Operation::MakeRoom)], "{second:#?}");
         // The usual advice returns after the quota is raised or keys are deleted.
         let third = advice(Value::Known(900 << 20));
-        assert_eq!(third.remedies[0].act, Some(Act::MakeRoom), "{third:#?}");
+        assert_eq!(third.remedies[0].act, Some(Operation::MakeRoom), "{third:#?}");
     }
 }
 
@@ -317,8 +317,8 @@ fn unconfirmed_failure_never_allows_removal() {
             assert!(finding.remedies.iter().all(|remedy| remedy.act.is_none()), "{finding:?}");
         }
         for act in [
-            Act::Remove { member: samples::IDS[2] },
-            Act::Replace { member: samples::IDS[2], name: None, peer_urls: Vec::new() },
+            Operation::Remove { member: samples::IDS[2] },
+            Operation::Replace { member: samples::IDS[2], name: None, peer_urls: Vec::new() },
         ] {
             assert!(crate::plan::plan(&cluster, &act).is_blocked(), "{state:?} {act:?}");
         }
@@ -347,7 +347,7 @@ fn live_data_only() {
     let mut cluster = samples::nospace();
     let full = evaluate(&cluster, &Thresholds::default());
     let alarm = |report: &Report| report.findings.iter().find(|f| f.rule == "alarm").cloned();
-    assert_eq!(alarm(&full).unwrap().remedies[0].act, Some(Act::MakeRoom));
+    assert_eq!(alarm(&full).unwrap().remedies[0].act, Some(Operation::MakeRoom));
     cluster.members[1].db_in_use = Value::Known(2_000 << 20);
     for member in &mut cluster.members {
         member.compact_revision = cluster.revision.clone();

@@ -12,7 +12,7 @@ use super::observation::{ListedMember, MemberListReply, StatusReply};
 use super::value::NO_RESPONSE_YET;
 use super::{
     Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, Quorum,
-    StrangerState, UnmatchedEndpoint, Value,
+    UnmatchedEndpoint, UnmatchedState, Value,
 };
 
 /// Cluster-wide context for building each member's row.
@@ -294,14 +294,14 @@ fn strangers(
             None => silent(endpoint, moment),
             Some(status) if status.cluster_id != cluster_id => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
-                state: StrangerState::OtherCluster { cluster_id: status.cluster_id },
+                state: UnmatchedState::OtherCluster { cluster_id: status.cluster_id },
             }),
             // A second URL of a member that already has a row.
             Some(status) if listed.iter().any(|member| member.id == status.member_id) => None,
             Some(_) if listed.is_empty() => None,
             Some(status) => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
-                state: StrangerState::NotListed { member_id: status.member_id },
+                state: UnmatchedState::NotListed { member_id: status.member_id },
             }),
         })
         .collect()
@@ -311,9 +311,9 @@ fn silent(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoin
     let (error, _) = endpoint.status.failure(moment.now)?;
     let reason = error.reason.clone();
     let state = match error.failure {
-        Failure::Refused(refusal) => StrangerState::Refused { reason, refusal },
+        Failure::Refused(refusal) => UnmatchedState::Refused { reason, refusal },
         Failure::ConnectionRefused | Failure::NoAnswer | Failure::NoConnection => {
-            StrangerState::Silent { reason }
+            UnmatchedState::Silent { reason }
         }
     };
     Some(UnmatchedEndpoint { endpoint: endpoint.endpoint.clone(), state })

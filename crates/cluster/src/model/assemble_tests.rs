@@ -9,7 +9,7 @@ use super::observation::{
 };
 use super::{
     Access, ClusterId, ClusterSnapshot, Failure, Health, LeaderChanges, MemberId, Origin, Quorum,
-    Refusal, Scrape, StrangerState, Value, samples,
+    Refusal, Scrape, UnmatchedState, Value, samples,
 };
 
 const DENIED: Failure = Failure::Refused(Refusal::LoginNeeded);
@@ -181,8 +181,11 @@ fn foreign_endpoints_and_differing_member_lists() {
     assert_eq!(snapshot.dissenting_member_lists, ["127.0.0.1:2"]);
     let states: Vec<_> = snapshot.strangers.iter().map(|s| &s.state).collect();
     let reason = "connection refused".to_owned();
-    let other = StrangerState::OtherCluster { cluster_id: ClusterId(8) };
-    assert_eq!(states, [&other, &StrangerState::Refused { reason, refusal: Refusal::LoginNeeded }]);
+    let other = UnmatchedState::OtherCluster { cluster_id: ClusterId(8) };
+    assert_eq!(
+        states,
+        [&other, &UnmatchedState::Refused { reason, refusal: Refusal::LoginNeeded }]
+    );
 }
 
 /// When a different member takes over a URL, it does not inherit its predecessor's counters.

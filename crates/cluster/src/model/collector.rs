@@ -34,7 +34,7 @@ const DISCOVERED_MAX: usize = 32;
 /// A partial snapshot is published after this long. A healthy round completes earlier.
 const ROUND_GRACE: Duration = Duration::from_millis(150);
 
-/// Polling interval of [`Collector::look`].
+/// Polling interval of [`Collector::poll_once`].
 const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 /// While all members are healthy, the non-urgent probes run at most this often.
@@ -80,7 +80,7 @@ impl Collector {
     }
 
     /// Polls until the snapshot is complete or `limit` has passed, and returns the latest snapshot.
-    pub async fn look(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
+    pub async fn poll_once(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
         // It takes several rounds to learn whether the peers can reach an unresponsive member.
         let interval = SNAPSHOT_POLL_INTERVAL;
         let collector = Self::start(CollectorOptions { config, interval, timeout: limit });

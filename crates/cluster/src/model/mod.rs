@@ -37,13 +37,13 @@ pub use crate::findings::{self, Finding, Report, Severity, Thresholds};
 pub use collector::{Collector, CollectorOptions};
 pub use history::LEADER_CHANGE_WINDOW;
 pub use id::{ClusterId, MemberId};
-pub use probe::why_refused;
+pub use probe::diagnose_rejection;
 pub use recording::{RECORD_VERSION, RecordHeader, Recorder};
 pub use replay::{Played, Replay, ReplayError};
 pub use series::{Measure, Point, Series};
 pub use snapshot::{
     Access, Alarm, AlarmKind, ClusterSnapshot, Health, LeaderChanges, MemberSnapshot, Quorum, Role,
-    StrangerState, UnmatchedEndpoint,
+    UnmatchedEndpoint, UnmatchedState,
 };
 pub use state::{
     Address, Contact, Failure, Fault, MemberState, Origin, PeerContact, PeerReport, Refusal,

@@ -139,7 +139,7 @@ impl Probe {
 
 /// Diagnoses why a server rejects requests, using a few extra connections. Returns `None` if the cause has no known
 /// fix.
-pub async fn why_refused(config: &Config, endpoint: &str) -> Option<Refusal> {
+pub async fn diagnose_rejection(config: &Config, endpoint: &str) -> Option<Refusal> {
     match failure(diagnose(config, endpoint, DIAGNOSIS_TIMEOUT).await?) {
         Failure::Refused(refusal) => Some(refusal),
         _ => None,

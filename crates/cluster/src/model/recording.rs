@@ -65,7 +65,7 @@ pub(super) enum Line {
     /// A snapshot was published from the responses so far.
     Picture { round: u64, now: Duration, fresh_for: Duration, at: Timestamp },
     /// An action that this session ran on the cluster.
-    Act { act: Box<AuditRecord> },
+    Operation { act: Box<AuditRecord> },
     /// Data that a screen read, such as keys, leases or users. The screen defines the format.
     Note { at: Timestamp, name: String, note: Json },
 }
@@ -169,7 +169,7 @@ impl Recorder {
     }
 
     pub fn act(&self, act: &AuditRecord) {
-        self.lock_state().line(&Line::Act { act: Box::new(act.clone()) });
+        self.lock_state().line(&Line::Operation { act: Box::new(act.clone()) });
     }
 
     /// Records data that a screen has read. `name` identifies the kind of data.

@@ -35,7 +35,7 @@ pub enum ReplayError {
 #[derive(Debug, Clone)]
 pub enum Played {
     Snapshot(Arc<ClusterSnapshot>),
-    Act(Box<AuditRecord>),
+    Operation(Box<AuditRecord>),
     /// Data that a screen read.
     Note {
         at: Timestamp,
@@ -187,7 +187,7 @@ impl Replay {
                 });
                 return Some(Played::Snapshot(Arc::new(snapshot)));
             }
-            Line::Act { act } => return Some(Played::Act(act)),
+            Line::Operation { act } => return Some(Played::Operation(act)),
             Line::Note { at, name, note } => return Some(Played::Note { at, name, note }),
         }
         None

@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use super::{
     Access, Address, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Contact, Failure, Fault, Health,
     LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, PeerReport, Quorum,
-    Role, StrangerState, UnmatchedEndpoint, Value,
+    Role, UnmatchedEndpoint, UnmatchedState, Value,
 };
 
 const MIB: u64 = 1 << 20;
@@ -261,7 +261,7 @@ pub fn nobody() -> ClusterSnapshot {
     snapshot.strangers = ["127.0.0.1:2379", "127.0.0.1:22379"]
         .map(|endpoint| UnmatchedEndpoint {
             endpoint: endpoint.into(),
-            state: StrangerState::Silent { reason: "connection refused".into() },
+            state: UnmatchedState::Silent { reason: "connection refused".into() },
         })
         .into();
     snapshot

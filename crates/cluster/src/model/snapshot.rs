@@ -229,7 +229,7 @@ impl ClusterSnapshot {
         let refuses =
             |member: &MemberSnapshot| matches!(member.state, MemberState::RefusesUs { .. });
         let is_rejected =
-            |it: &UnmatchedEndpoint| matches!(it.state, StrangerState::Refused { .. });
+            |it: &UnmatchedEndpoint| matches!(it.state, UnmatchedState::Refused { .. });
         let mut reached = self.members.iter().filter(|member| member.state.is_reached()).peekable();
         match reached.peek() {
             Some(_) => reached.all(refuses),
@@ -338,13 +338,13 @@ impl AlarmKind {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UnmatchedEndpoint {
     pub endpoint: String,
-    pub state: StrangerState,
+    pub state: UnmatchedState,
 }
 
 /// Why an endpoint matches no member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "state", rename_all = "snake_case")]
-pub enum StrangerState {
+pub enum UnmatchedState {
     /// It does not respond, so its member is unknown.
     Silent {
         /// A lower-case description of the problem.

@@ -1,9 +1,9 @@
 //! Plans that change users and roles, or enable and disable authentication.
 
-use super::act::{AccountChange, Permission, Reach};
 use super::checks::serving;
 use super::command::Etcdctl;
 use super::members::single_step_plan;
+use super::operation::{AccountChange, Permission, Reach};
 use super::{Action, Confirmation, Plan, Step};
 use crate::model::ClusterSnapshot;
 

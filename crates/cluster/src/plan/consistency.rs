@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use futures::future::join_all;
 
-use super::execute::{Made, StepError};
+use super::execute::{StepError, StepOutput};
 use super::run::Runner;
 use super::wait::State;
 use crate::model::{MemberId, MemberSnapshot};
@@ -14,7 +14,7 @@ type Hash = (u32, i64);
 
 /// Compares all members' hashes. If `except` is set, that member must differ and all others must agree.
 pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result<State, StepError> {
-    let cluster = runner.look().await;
+    let cluster = runner.poll().await;
     // A revision that every member has applied.
     let revision = cluster.members.iter().filter_map(|m| m.revision.known().copied()).min();
     let Some(revision) = revision else {
@@ -39,7 +39,7 @@ pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result
     match (except, &groups[..]) {
         (None, [_]) => {
             let text = format!("all {} members agree at revision {revision}", answers.len());
-            Ok(State::Done(Made::Other(text)))
+            Ok(State::Done(StepOutput::Other(text)))
         }
         (Some(odd), [alone, others])
             if alone.len() == 1 && alone[0].1 == odd && others.len() > 1 =>
@@ -49,7 +49,7 @@ pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result
                 alone[0].0,
                 others.len()
             );
-            Ok(State::Done(Made::Other(text)))
+            Ok(State::Done(StepOutput::Other(text)))
         }
         (Some(_), [_]) => Err(StepError::Refused(
             "all members have the same data, so none needs replacing. Disarm the alarm".into(),

@@ -5,13 +5,13 @@ use std::time::Duration;
 use quorate_client::{Client, ClientError, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
-use super::act::{AccountChange, Permission, Reach};
+use super::operation::{AccountChange, Permission, Reach};
 use super::{Action, files};
 use crate::model::AlarmKind;
 
 /// The result of a successful step.
 #[derive(Debug)]
-pub enum Made {
+pub enum StepOutput {
     /// The file size in bytes before and after, if the member reported it.
     Defragmented(Option<i64>, Option<i64>),
     LeaderMoved(pb::MoveLeaderResponse),
@@ -28,7 +28,7 @@ pub enum Made {
     Other(String),
 }
 
-impl Made {
+impl StepOutput {
     /// The revision created by a key change.
     pub fn revision(&self) -> Option<i64> {
         match self {
@@ -38,7 +38,7 @@ impl Made {
     }
 }
 
-impl std::fmt::Display for Made {
+impl std::fmt::Display for StepOutput {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
             Self::Defragmented(Some(before), Some(after)) if before > after => {
@@ -85,32 +85,32 @@ pub(super) async fn make(
     action: &Action,
     client: &Client,
     report_progress: &mut (dyn FnMut(String) + Send),
-) -> Result<Made, StepError> {
+) -> Result<StepOutput, StepError> {
     let cluster = client.cluster();
-    let other = |text: &str| Ok(Made::Other(text.to_owned()));
+    let other = |text: &str| Ok(StepOutput::Other(text.to_owned()));
     match action {
         Action::Defragment { endpoint } => {
             // No timeout: the member responds when it has finished.
             let member = client.at(endpoint)?.with_timeout(None);
             let before = size(client, endpoint).await;
             member.maintenance().defragment().await?;
-            Ok(Made::Defragmented(before, size(client, endpoint).await))
+            Ok(StepOutput::Defragmented(before, size(client, endpoint).await))
         }
         Action::MoveLeader { endpoint, to } => {
             let leader = client.at(endpoint)?;
-            Ok(Made::LeaderMoved(leader.maintenance().move_leader(to.0).await?))
+            Ok(StepOutput::LeaderMoved(leader.maintenance().move_leader(to.0).await?))
         }
         Action::AddMember { peer_urls, is_learner: false } => {
-            Ok(Made::Added(cluster.member_add(peer_urls.clone()).await?))
+            Ok(StepOutput::Added(cluster.member_add(peer_urls.clone()).await?))
         }
         Action::AddMember { peer_urls, is_learner: true } => {
-            Ok(Made::Added(cluster.member_add_learner(peer_urls.clone()).await?))
+            Ok(StepOutput::Added(cluster.member_add_learner(peer_urls.clone()).await?))
         }
         Action::RemoveMember { id } => {
             let others = away_from(client, id.0).await;
-            Ok(Made::Removed(others.cluster().member_remove(id.0).await?))
+            Ok(StepOutput::Removed(others.cluster().member_remove(id.0).await?))
         }
-        Action::PromoteMember { id } => Ok(Made::Promoted(promote(client, id.0).await?)),
+        Action::PromoteMember { id } => Ok(StepOutput::Promoted(promote(client, id.0).await?)),
         Action::UpdatePeerUrls { id, peer_urls } => {
             cluster.member_update(id.0, peer_urls.clone()).await?;
             other("peer URLs updated")
@@ -127,10 +127,12 @@ pub(super) async fn make(
             other("writes succeed")
         }
         Action::SaveSnapshot { endpoint, file } => {
-            files::save_snapshot(client, endpoint, file, report_progress).await.map(Made::Other)
+            files::save_snapshot(client, endpoint, file, report_progress)
+                .await
+                .map(StepOutput::Other)
         }
         Action::SaveKeys { key, file } => {
-            files::save_keys(client, key, file).await.map(Made::Other)
+            files::save_keys(client, key, file).await.map(StepOutput::Other)
         }
         Action::Put { key, value, read_at, lease } => {
             put(client, key, value, *read_at, *lease).await
@@ -149,14 +151,14 @@ pub(super) async fn make(
 }
 
 /// Revokes a lease unless it now has more keys than the plan counted.
-async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<Made, StepError> {
+async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<StepOutput, StepError> {
     let there = client.lease().time_to_live(lease, true).await?.keys.len();
     if there as u64 > n_keys {
         let why = format!("more keys are attached to the lease now ({there}, was {n_keys})");
         return Err(StepError::Refused(format!("{why}. Nothing was deleted")));
     }
     client.lease().revoke(lease).await?;
-    Ok(Made::Other("lease revoked".to_owned()))
+    Ok(StepOutput::Other("lease revoked".to_owned()))
 }
 
 /// A member's database size, if it responds quickly.
@@ -165,7 +167,11 @@ async fn size(client: &Client, endpoint: &str) -> Option<i64> {
     Some(member.maintenance().status().await.ok()?.db_size)
 }
 
-async fn disarm(client: &Client, member_id: u64, alarm: &AlarmKind) -> Result<Made, StepError> {
+async fn disarm(
+    client: &Client,
+    member_id: u64,
+    alarm: &AlarmKind,
+) -> Result<StepOutput, StepError> {
     let alarm = match alarm {
         AlarmKind::Nospace => pb::AlarmType::Nospace,
         AlarmKind::Corrupt => pb::AlarmType::Corrupt,
@@ -174,7 +180,7 @@ async fn disarm(client: &Client, member_id: u64, alarm: &AlarmKind) -> Result<Ma
         }
     };
     client.maintenance().alarm_disarm(pb::AlarmMember { member_id, alarm: alarm as i32 }).await?;
-    Ok(Made::Other("alarm disarmed".into()))
+    Ok(StepOutput::Other("alarm disarmed".into()))
 }
 
 /// TTL of the test lease: long enough to revoke it, short enough to expire soon if that fails.
@@ -227,7 +233,7 @@ async fn put(
     value: &[u8],
     read_at: i64,
     lease: i64,
-) -> Result<Made, StepError> {
+) -> Result<StepOutput, StepError> {
     let put = pb::PutRequest {
         key: key.to_vec().into(),
         value: value.to_vec().into(),
@@ -238,7 +244,7 @@ async fn put(
     let is_as_read = compare(key, Reach::One, pb::compare::CompareResult::Equal, read_at);
     let answer = transact(client, is_as_read, pb::request_op::Request::RequestPut(put)).await?;
     let revision = answer.header.unwrap_or_default().revision;
-    Ok(Made::Written { text: format!("written at revision {revision}"), revision })
+    Ok(StepOutput::Written { text: format!("written at revision {revision}"), revision })
 }
 
 async fn delete(
@@ -246,7 +252,7 @@ async fn delete(
     key: &[u8],
     reach: Reach,
     read_at: i64,
-) -> Result<Made, StepError> {
+) -> Result<StepOutput, StepError> {
     use pb::compare::CompareResult::{Equal, Less};
     let delete = pb::DeleteRangeRequest {
         key: first(key),
@@ -267,7 +273,7 @@ async fn delete(
         1 => "1 key deleted".to_owned(),
         n_keys => format!("{n_keys} keys deleted"),
     };
-    Ok(Made::Written { text, revision: answer.header.unwrap_or_default().revision })
+    Ok(StepOutput::Written { text, revision: answer.header.unwrap_or_default().revision })
 }
 
 /// An empty prefix means all keys, which etcd encodes as a zero byte.
@@ -316,7 +322,7 @@ async fn transact(
     ))
 }
 
-async fn account(client: &Client, change: &AccountChange) -> Result<Made, StepError> {
+async fn account(client: &Client, change: &AccountChange) -> Result<StepOutput, StepError> {
     use AccountChange as C;
     let auth = client.auth();
     let done = match change {
@@ -344,7 +350,7 @@ async fn account(client: &Client, change: &AccountChange) -> Result<Made, StepEr
         C::DisableLogin => auth.disable().await.map(|_| ()),
     };
     done?;
-    Ok(Made::Other("done".into()))
+    Ok(StepOutput::Other("done".into()))
 }
 
 fn wire(permission: &Permission) -> quorate_proto::authpb::Permission {

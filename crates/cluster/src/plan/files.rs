@@ -129,7 +129,7 @@ impl Part {
                 linked => linked?,
             }
             let dir = self.path.parent().unwrap_or(Path::new(".")).to_owned();
-            tokio::task::spawn_blocking(move || quorate_files::sync_folder(&dir)).await?
+            tokio::task::spawn_blocking(move || quorate_files::sync_directory(&dir)).await?
         };
         let done = whole.await;
         self.is_done = done.is_ok();

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use super::act::Reach;
 use super::checks::serving;
 use super::command::{Etcdctl, go_quote};
 use super::members::single_step_plan;
+use super::operation::Reach;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{AlarmKind, ClusterSnapshot};
 use crate::text::printable;

@@ -20,7 +20,7 @@ pub(super) async fn effect(runner: &Runner, action: &Action) -> Option<bool> {
             Some(answer.ttl < 0)
         }
         _ => {
-            let cluster = runner.look().await;
+            let cluster = runner.poll().await;
             if cluster.members.is_empty() { None } else { in_snapshot(&cluster, action) }
         }
     }

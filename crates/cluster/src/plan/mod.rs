@@ -1,14 +1,13 @@
 //! Guarded plans: the checks, steps and impact of a change, as data that can be reviewed before anything runs.
 //!
 //! ```text
-//! ClusterSnapshot + Act ──plan──► Plan ──(confirm: no check blocks)──► ConfirmedPlan ──Runner──► cluster
+//! ClusterSnapshot + Operation ──plan──► Plan ──(confirm: no check blocks)──► ConfirmedPlan ──Runner──► cluster
 //!                                                                                      └► Progress, ActRecord
 //! ```
 //! The tools display a [`Plan`]. Only a [`ConfirmedPlan`] can change a cluster, and confirming is the only way to get
 //! one. The runner repeats the checks on a fresh snapshot before each step, and rejects all changes when it is
 //! read-only. This module has no terminal code and leaves every decision to the operator.
 
-mod act;
 mod alarm_recovery;
 mod auth;
 mod checks;
@@ -20,6 +19,7 @@ mod files;
 mod keys;
 mod lost_response;
 mod members;
+mod operation;
 mod preconditions;
 mod progress;
 mod replace;
@@ -29,15 +29,15 @@ mod space;
 mod step;
 mod wait;
 
-pub use act::{AccountChange, Act, Permission, Reach, plan};
 pub(crate) use alarm_recovery::reclaimable_space;
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
 pub use command::{script, shell_word};
 pub use defragment::defragment;
-pub use execute::{Made, StepError};
+pub use execute::{StepError, StepOutput};
 pub use members::{
     add as member_add, move_leader, promote as member_promote, remove as member_remove,
 };
+pub use operation::{AccountChange, Operation, Permission, Reach, plan};
 pub use progress::{AuditRecord, Outcome, Progress, StepRecord};
 pub use run::{ConfirmedPlan, PlanError, Runner};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};

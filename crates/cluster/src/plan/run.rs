@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use quorate_client::{Client, ClientError, Config};
 use tokio::sync::{mpsc, watch};
 
-use super::execute::{Made, StepError, make};
+use super::execute::{StepError, StepOutput, make};
 use super::preconditions::{conditions, retry_timeout};
 use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
 use super::{Action, Plan, Step, Verdict, lost_response, wait};
@@ -115,7 +115,7 @@ impl ConfirmedPlan {
     pub async fn run(
         self,
         client: &Client,
-        done: impl FnMut(&Step, Made),
+        done: impl FnMut(&Step, StepOutput),
     ) -> Result<(), PlanError> {
         let runner = Runner::new(client);
         runner.go(&self.plan, &mut Listener { progress_tx: None, done }, None).await.1
@@ -154,11 +154,12 @@ impl Runner {
         progress: mpsc::Sender<Progress>,
         stop: watch::Receiver<bool>,
     ) -> (AuditRecord, Result<(), PlanError>) {
-        let mut listener = Listener { progress_tx: Some(progress), done: |_: &Step, _: Made| {} };
+        let mut listener =
+            Listener { progress_tx: Some(progress), done: |_: &Step, _: StepOutput| {} };
         self.go(&plan.plan, &mut listener, Some(stop)).await
     }
 
-    async fn go<F: FnMut(&Step, Made)>(
+    async fn go<F: FnMut(&Step, StepOutput)>(
         &self,
         plan: &Plan,
         listener: &mut Listener<F>,
@@ -197,8 +198,8 @@ impl Runner {
     }
 
     /// Takes a fresh cluster snapshot.
-    pub(super) async fn look(&self) -> std::sync::Arc<ClusterSnapshot> {
-        Collector::look(self.poll_config.clone(), SNAPSHOT_TIMEOUT).await
+    pub(super) async fn poll(&self) -> std::sync::Arc<ClusterSnapshot> {
+        Collector::poll_once(self.poll_config.clone(), SNAPSHOT_TIMEOUT).await
     }
 
     pub(super) fn client(&self) -> &Client {
@@ -231,7 +232,7 @@ struct StepRun<'a, F> {
     listener: &'a mut Listener<F>,
 }
 
-impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
+impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
     async fn execute_and_record(&mut self, record: &mut AuditRecord) -> Result<(), PlanError> {
         let (began, start) = (Timestamp::now(), Instant::now());
         let (outcome, text, result) = match self.wait_for_preconditions().await {
@@ -279,7 +280,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         let is_fresh = self.at == 0 && age.unsigned_abs() <= FRESH;
         let needs_snapshot = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
         if needs_snapshot && !is_fresh {
-            let cluster = self.runner.look().await;
+            let cluster = self.runner.poll().await;
             let found = conditions(&self.step.action, &cluster);
             let blocking = found.into_iter().find(|check| check.verdict == Verdict::Blocks);
             return Ok(blocking.map(|check| check.found));
@@ -297,7 +298,7 @@ impl<F: FnMut(&Step, Made)> StepRun<'_, F> {
         }
     }
 
-    async fn make(&mut self) -> Result<Made, StepError> {
+    async fn make(&mut self) -> Result<StepOutput, StepError> {
         let (at, progress_tx) = (self.at, self.listener.progress_tx.clone());
         let mut report_progress = move |progress: Progress| {
             // Intermediate progress may be dropped, since the next report supersedes it.

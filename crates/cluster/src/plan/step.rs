@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::act::{AccountChange, Reach};
+use super::operation::{AccountChange, Reach};
 use super::{ConfirmedPlan, PlanError};
 use crate::model::{AlarmKind, ClusterId, MemberId};
 
@@ -179,13 +179,13 @@ pub enum Action {
     /// KV.Range into a local, owner-only file.
     SaveKeys {
         /// The prefix to save.
-        #[serde(serialize_with = "super::act::text")]
+        #[serde(serialize_with = "super::operation::text")]
         key: Vec<u8>,
         file: PathBuf,
     },
     /// KV.Txn: a conditional put.
     Put {
-        #[serde(serialize_with = "super::act::text")]
+        #[serde(serialize_with = "super::operation::text")]
         key: Vec<u8>,
         #[serde(skip)]
         value: Vec<u8>,
@@ -197,7 +197,7 @@ pub enum Action {
     /// KV.Txn: a conditional delete.
     Delete {
         /// The key or prefix.
-        #[serde(serialize_with = "super::act::text")]
+        #[serde(serialize_with = "super::operation::text")]
         key: Vec<u8>,
         reach: Reach,
         /// No key may be newer than this revision.

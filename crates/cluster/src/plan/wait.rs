@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::checks::below_quota;
-use super::execute::{Made, StepError, promote as promote_learner};
+use super::execute::{StepError, StepOutput, promote as promote_learner};
 use super::members::{READY_SHARE, ready_share};
 use super::preconditions::{added, has_started};
 use super::progress::Progress;
@@ -39,7 +39,7 @@ pub(super) async fn run(
     step: usize,
     stop: Option<watch::Receiver<bool>>,
     report_progress: &mut (dyn FnMut(Progress) + Send),
-) -> Result<Made, StepError> {
+) -> Result<StepOutput, StepError> {
     let start = Instant::now();
     loop {
         if stop.as_ref().is_some_and(|stop| *stop.borrow()) {
@@ -48,7 +48,7 @@ pub(super) async fn run(
         let state = match action {
             Action::CompareContents { except } => consistency::compare(runner, *except).await?,
             Action::PromoteAdded { peer_urls } => promote(runner, peer_urls, start).await?,
-            _ => check_state(&*runner.look().await, action, start.elapsed())?,
+            _ => check_state(&*runner.poll().await, action, start.elapsed())?,
         };
         match state {
             State::Done(made) => return Ok(made),
@@ -61,7 +61,7 @@ pub(super) async fn run(
 
 /// The progress of a wait.
 pub(super) enum State {
-    Done(Made),
+    Done(StepOutput),
     Doing(String),
     ForPerson(String),
 }
@@ -71,7 +71,7 @@ fn check_state(
     action: &Action,
     waited: Duration,
 ) -> Result<State, StepError> {
-    let done = |text: &str| Ok(State::Done(Made::Other(text.to_owned())));
+    let done = |text: &str| Ok(State::Done(StepOutput::Other(text.to_owned())));
     match action {
         Action::WaitForStart { peer_urls } => match added(cluster, peer_urls) {
             Some(member) if has_started(member) => done("started"),
@@ -101,9 +101,9 @@ fn check_state(
             // failed.
             let tells = |member: &MemberSnapshot| member.db_size.known().is_some();
             match verdict {
-                Verdict::Holds => Ok(State::Done(Made::Other(found))),
+                Verdict::Holds => Ok(State::Done(StepOutput::Other(found))),
                 Verdict::Warns if cluster.members.iter().all(tells) => {
-                    Ok(State::Done(Made::Other(found)))
+                    Ok(State::Done(StepOutput::Other(found)))
                 }
                 _ if waited < SIZE_SETTLE_TIMEOUT => Ok(State::Doing(found)),
                 _ => Err(StepError::Refused(found)),
@@ -126,10 +126,10 @@ async fn promote(
         return Err(StepError::Refused("the new member was removed by another client".into()));
     };
     if !member.is_learner {
-        return Ok(State::Done(Made::Other("promoted".into())));
+        return Ok(State::Done(StepOutput::Other("promoted".into())));
     }
     match promote_learner(client, member.id).await {
-        Ok(answer) => Ok(State::Done(Made::Promoted(answer))),
+        Ok(answer) => Ok(State::Done(StepOutput::Promoted(answer))),
         Err(error)
             if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster))
                 && start.elapsed() < PROMOTION_TIMEOUT =>

@@ -3,7 +3,7 @@
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, Config, WatchOptions};
 use quorate_cluster::model::Collector;
-use quorate_cluster::plan::{Act, plan};
+use quorate_cluster::plan::{Operation, plan};
 use std::time::Duration;
 use testbed::thorough;
 
@@ -68,8 +68,8 @@ async fn any_endpoint_subset_works() {
         everyday_requests(&cluster.endpoints(), rounds).await.expect("beside a learner");
         let config = Config::new(cluster.endpoints());
         for _ in 0..4 {
-            let snapshot = Collector::look(config.clone(), Duration::from_secs(10)).await;
-            let plan = plan(&snapshot, &Act::Compact { revision: None });
+            let snapshot = Collector::poll_once(config.clone(), Duration::from_secs(10)).await;
+            let plan = plan(&snapshot, &Operation::Compact { revision: None });
             let client = Client::connect(config.clone()).await.expect("endpoints");
             plan.confirm()
                 .expect("the plan is not blocked")
@@ -91,8 +91,8 @@ async fn any_endpoint_subset_works() {
         wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
         let name = format!("n{}", follower + 1);
         let gone = snapshot.members.iter().find(|member| member.name == name).expect("it").id;
-        let act = Act::Remove { member: gone };
-        let snapshot = Collector::look(config.clone(), Duration::from_secs(10)).await;
+        let act = Operation::Remove { member: gone };
+        let snapshot = Collector::poll_once(config.clone(), Duration::from_secs(10)).await;
         let removal = plan(&snapshot, &act).confirm().expect("two are left");
         removal.run(&first, |_, _| {}).await.expect("removed");
         // Wait for it to exit. Writes that it accepts while shutting down have an unknown outcome.

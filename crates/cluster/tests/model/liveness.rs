@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_client::{Client, Config, Credentials, Tls};
 use quorate_cluster::findings::{ClusterState, Report, evaluate};
 use quorate_cluster::model::{
-    ClusterSnapshot, MemberState, PeerContact, Refusal, StrangerState, Thresholds, Value,
+    ClusterSnapshot, MemberState, PeerContact, Refusal, Thresholds, UnmatchedState, Value,
 };
 use testbed::{Leaf, Pki, Plan, Version, reference};
 
@@ -203,7 +203,7 @@ async fn connection_mistakes_are_diagnosed() {
     for server in servers() {
         let dir = tempfile::tempdir().expect("a directory");
         let pki = Pki::new(&dir.path().join("pki")).expect("a CA");
-        let plan = Plan { program: &server, members: 1, folder: dir.path(), extra: &[] };
+        let plan = Plan { program: &server, members: 1, dir: dir.path(), extra: &[] };
         let secure = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
         let plain = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
         let url = secure.client_urls()[0].clone();
@@ -233,7 +233,7 @@ async fn connection_mistakes_are_diagnosed() {
             let collector = watch_with(config);
             let snapshot = wait_for(&collector, expected.word(), |snapshot| {
                 snapshot.strangers.iter().any(|stranger| {
-                    matches!(&stranger.state, StrangerState::Refused { refusal, .. } if *refusal == expected)
+                    matches!(&stranger.state, UnmatchedState::Refused { refusal, .. } if *refusal == expected)
                 })
             })
             .await;
@@ -273,7 +273,7 @@ async fn renewed_certificates() {
     let dir = tempfile::tempdir().expect("a directory");
     let server = reference(Version::V3_7_4, "etcd");
     let pki = Pki::new(&dir.path().join("pki")).expect("a CA");
-    let plan = Plan { program: &server, members: 1, folder: dir.path(), extra: &[] };
+    let plan = Plan { program: &server, members: 1, dir: dir.path(), extra: &[] };
     let mut cluster = testbed::Cluster::start_tls(&plan, &pki).expect("a cluster with TLS");
     let good = pki.client("root").expect("a certificate");
     let (ca, cert, key) = (Some(pki.ca()), Some(good.cert.clone()), Some(good.key.clone()));

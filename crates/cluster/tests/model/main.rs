@@ -15,7 +15,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials};
 use quorate_cluster::model::{
     AlarmKind, ClusterSnapshot, Collector, CollectorOptions, Health, MemberSnapshot, Quorum, Role,
-    StrangerState, Thresholds, Value, findings,
+    Thresholds, UnmatchedState, Value, findings,
 };
 
 use cluster::{Cluster, Setup};
@@ -290,7 +290,7 @@ async fn two_clusters_are_not_mixed() {
     })
     .await;
     assert_eq!(snapshot.members.len(), 1);
-    assert!(matches!(snapshot.strangers[0].state, StrangerState::OtherCluster { .. }));
+    assert!(matches!(snapshot.strangers[0].state, UnmatchedState::OtherCluster { .. }));
     assert_eq!(snapshot.strangers[0].endpoint, other.endpoint(0));
     assert!(rules(&snapshot).starts_with(&["one-cluster"]), "{:?}", rules(&snapshot));
 }

@@ -13,7 +13,7 @@ fn snapshots(record: Vec<u8>) -> Vec<Arc<ClusterSnapshot>> {
     let replay = Replay::new(record).expect("a recording");
     let snapshots = replay.filter_map(|played| match played {
         Played::Snapshot(snapshot) => Some(snapshot),
-        Played::Act(_) | Played::Note { .. } => None,
+        Played::Operation(_) | Played::Note { .. } => None,
     });
     snapshots.collect()
 }

@@ -29,7 +29,7 @@ async fn users_and_roles() {
             C::EnableLogin,
         ];
         for change in changes {
-            let act = Act::Account { change };
+            let act = Operation::Account { change };
             let record = done(&client, &act).await;
             let logged =
                 format!("{record:?} {act:?} {}", serde_json::to_string(&act).expect("JSON"));
@@ -47,9 +47,9 @@ async fn users_and_roles() {
         assert_eq!(denied.etcd(), Some(EtcdError::PermissionDenied));
         let root = as_user("root", "first-secret").await;
         let change = C::Revoke { role: name("reader"), permission };
-        done(&root, &Act::Account { change }).await;
+        done(&root, &Operation::Account { change }).await;
         assert!(mara.kv().get("app/x").await.is_err());
-        done(&root, &Act::Account { change: C::DisableLogin }).await;
+        done(&root, &Operation::Account { change: C::DisableLogin }).await;
         client.kv().get("app/x").await.expect("no auth is needed");
     }
 }

@@ -65,19 +65,19 @@ async fn corrupt_member_is_replaced() {
         cluster.stop(2);
         damage(&cluster.dir().join("n3"));
         cluster.restart(2);
-        let mut snapshot = look(&client).await;
+        let mut snapshot = poll(&client).await;
         for _ in 0..100 {
             if snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty()) {
                 break;
             }
             tokio::time::sleep(Duration::from_millis(300)).await;
-            snapshot = look(&client).await;
+            snapshot = poll(&client).await;
         }
         let alarms = snapshot.alarms.known().expect("alarms are known");
         assert!(alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt), "{snapshot:#?}");
         let innocent = snapshot.members.iter().find(|member| member.id != odd).expect("another").id;
         let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
-        let cure = |member| Act::CureCorruption {
+        let cure = |member| Operation::CureCorruption {
             member,
             name: Some("n4".into()),
             peer_urls: vec![peer.clone()],
@@ -85,7 +85,7 @@ async fn corrupt_member_is_replaced() {
         let (record, refused) = run(&client, &cure(innocent)).await;
         assert!(refused.is_err() && record.steps.len() == 1, "{record:#?}");
         run_with_start(&mut cluster, &client, server, &cure(odd)).await;
-        let snapshot = look(&client).await;
+        let snapshot = poll(&client).await;
         assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
         assert!(snapshot.member(odd).is_none());
         put(&client, "after", vec![1]).await.expect("writes succeed again");

@@ -12,7 +12,7 @@ async fn concurrent_writes_are_not_lost() {
         let client = client(&cluster).await;
         let key = b"it's \"odd\"\n$(x)\xff".to_vec();
         let value = |text: &str| text.as_bytes().to_vec();
-        let put = |value, read_at| Act::Put { key: key.clone(), value, read_at, lease: 0 };
+        let put = |value, read_at| Operation::Put { key: key.clone(), value, read_at, lease: 0 };
         done(&client, &put(value("one"), 0)).await;
         let read = async || client.kv().get(key.clone()).await.expect("a read").kvs;
         let first = read().await[0].clone();
@@ -25,14 +25,14 @@ async fn concurrent_writes_are_not_lost() {
         let second = read().await[0].clone();
         // The printed command is conditional too.
         let manual =
-            plan(&*look(&client).await, &put(value("--by 'hand'\t\u{1b}"), second.mod_revision));
+            plan(&*poll(&client).await, &put(value("--by 'hand'\t\u{1b}"), second.mod_revision));
         shell(&manual.steps[0].command);
         assert_eq!(read().await[0].value[..], *"--by 'hand'\t\u{1b}".as_bytes());
         shell(&manual.steps[0].command);
         let third = read().await[0].clone();
         assert_eq!(third.version, 3, "the second time the line changes nothing");
         let delete =
-            |read_at| Act::Delete { key: key.clone(), reach: Reach::One, read_at, n_keys: 1 };
+            |read_at| Operation::Delete { key: key.clone(), reach: Reach::One, read_at, n_keys: 1 };
         let (_, refused) = run(&client, &delete(second.mod_revision)).await;
         assert!(refused.is_err() && !read().await.is_empty());
         done(&client, &delete(third.mod_revision)).await;
@@ -51,13 +51,13 @@ async fn a_prefix_is_deleted() {
         for n in 0..700 {
             revision = put(&client, &format!("app/{n:03}"), vec![n as u8]).await.expect("a write");
         }
-        let act = |read_at| Act::Delete {
+        let act = |read_at| Operation::Delete {
             key: b"app/".to_vec(),
             reach: Reach::Prefix,
             read_at,
             n_keys: 700,
         };
-        let mut recipe = plan(&*look(&client).await, &act(revision));
+        let mut recipe = plan(&*poll(&client).await, &act(revision));
         let file = dir.path().join("deleted.json");
         if let quorate_cluster::plan::Action::SaveKeys { file: place, .. } =
             &mut recipe.steps[0].action
@@ -79,7 +79,7 @@ async fn a_prefix_is_deleted() {
         let mode = std::fs::metadata(&file).expect("the file").permissions().mode();
         assert_eq!(mode & 0o777, 0o600);
         std::fs::remove_file(&file).expect("the file can be removed");
-        let now = look(&client).await;
+        let now = poll(&client).await;
         let revision = *now.revision.known().expect("a revision");
         let mut recipe = plan(&now, &act(revision));
         if let quorate_cluster::plan::Action::SaveKeys { file: place, .. } =
@@ -107,7 +107,7 @@ async fn a_lease_is_revoked() {
         let request = pb::PutRequest { key: "k".into(), lease, ..Default::default() };
         client.kv().put(request).await.expect("a write");
         // A key was attached after the keys were counted.
-        let (_, refused) = run(&client, &Act::RevokeLease { lease, n_keys: 0 }).await;
+        let (_, refused) = run(&client, &Operation::RevokeLease { lease, n_keys: 0 }).await;
         assert!(
             refused
                 .expect_err("one more")
@@ -115,7 +115,7 @@ async fn a_lease_is_revoked() {
                 .contains("more keys are attached to the lease"),
             ""
         );
-        done(&client, &Act::RevokeLease { lease, n_keys: 1 }).await;
+        done(&client, &Operation::RevokeLease { lease, n_keys: 1 }).await;
         assert!(client.kv().get("k").await.expect("a read").kvs.is_empty());
     }
 }
@@ -129,10 +129,10 @@ async fn a_snapshot_is_saved() {
         let client = client(&cluster).await;
         put(&client, "k", vec![7; 5000]).await.expect("a write");
         let file = dir.path().join(format!("{n} it's.db"));
-        let act = Act::SaveSnapshot { file: file.clone(), member: None };
+        let act = Operation::SaveSnapshot { file: file.clone(), member: None };
         // Saving a snapshot only reads, so it also runs in read-only mode.
         let confirmed =
-            plan(&*look(&client).await, &act).confirm().expect("the plan is not blocked");
+            plan(&*poll(&client).await, &act).confirm().expect("the plan is not blocked");
         let (progress, _progress_rx) = mpsc::channel(100);
         let (_keep, stop) = watch::channel(false);
         let runner = Runner::new(&client).read_only();
@@ -141,9 +141,9 @@ async fn a_snapshot_is_saved() {
         let status = Command::new(etcdutl).args(["snapshot", "status"]).arg(&file).output();
         assert!(status.expect("etcdutl runs").status.success());
         assert!(!file.with_extension("db.part").exists());
-        assert!(plan(&*look(&client).await, &act).is_blocked(), "the file exists");
+        assert!(plan(&*poll(&client).await, &act).is_blocked(), "the file exists");
         std::fs::remove_file(&file).expect("the file can be removed");
-        shell(&plan(&*look(&client).await, &act).steps[0].command);
+        shell(&plan(&*poll(&client).await, &act).steps[0].command);
         assert!(file.exists());
     }
 }

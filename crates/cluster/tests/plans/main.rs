@@ -17,7 +17,7 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
-use quorate_cluster::plan::{Act, AuditRecord, PlanError, Progress, Runner, plan};
+use quorate_cluster::plan::{AuditRecord, Operation, PlanError, Progress, Runner, plan};
 use testbed::{Version, reference};
 use tokio::sync::{mpsc, watch};
 
@@ -58,7 +58,7 @@ async fn client(cluster: &Cluster) -> Client {
 /// Waits until every member is healthy, and returns that snapshot.
 async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
     for _ in 0..60 {
-        let snapshot = Collector::look(client.config().clone(), SNAPSHOT_TIMEOUT).await;
+        let snapshot = Collector::poll_once(client.config().clone(), SNAPSHOT_TIMEOUT).await;
         let is_up = |member: &quorate_cluster::model::MemberSnapshot| {
             matches!(member.state, MemberState::Well)
         };
@@ -67,22 +67,22 @@ async fn settled(client: &Client) -> Arc<ClusterSnapshot> {
         }
         tokio::time::sleep(Duration::from_millis(200)).await;
     }
-    panic!("the cluster does not settle: {:#?}", look(client).await);
+    panic!("the cluster does not settle: {:#?}", poll(client).await);
 }
 
-async fn look(client: &Client) -> Arc<ClusterSnapshot> {
-    Collector::look(client.config().clone(), SNAPSHOT_TIMEOUT).await
+async fn poll(client: &Client) -> Arc<ClusterSnapshot> {
+    Collector::poll_once(client.config().clone(), SNAPSHOT_TIMEOUT).await
 }
 
 /// Plans the action on a fresh snapshot and runs it.
-async fn run(client: &Client, act: &Act) -> (AuditRecord, Result<(), PlanError>) {
-    run_on(client, &*look(client).await, act).await
+async fn run(client: &Client, act: &Operation) -> (AuditRecord, Result<(), PlanError>) {
+    run_on(client, &*poll(client).await, act).await
 }
 
 async fn run_on(
     client: &Client,
     cluster: &ClusterSnapshot,
-    act: &Act,
+    act: &Operation,
 ) -> (AuditRecord, Result<(), PlanError>) {
     let plan = plan(cluster, act);
     let confirmed = plan.clone().confirm().unwrap_or_else(|error| panic!("{error}: {plan:#?}"));
@@ -100,7 +100,7 @@ async fn run_on(
     result
 }
 
-async fn done(client: &Client, act: &Act) -> AuditRecord {
+async fn done(client: &Client, act: &Operation) -> AuditRecord {
     let (record, result) = run(client, act).await;
     if let Err(error) = result {
         panic!("{error}\n{record:#?}");

@@ -9,9 +9,9 @@ pub async fn run_with_start(
     cluster: &mut Cluster,
     client: &Client,
     server: &Path,
-    act: &Act,
+    act: &Operation,
 ) -> AuditRecord {
-    let recipe = plan(&*look(client).await, act);
+    let recipe = plan(&*poll(client).await, act);
     let waits = recipe.steps.iter().find(|step| matches!(step.action, Action::WaitForStart { .. }));
     let line = waits.expect("a manual step").command.clone();
     let word = |flag: &str| {
@@ -48,13 +48,13 @@ async fn member_is_added_and_removed() {
         let client = client(&cluster).await;
         settled(&client).await;
         let peer_urls = vec![format!("http://127.0.0.1:{}", free_port())];
-        let act = Act::AddMember { name: "n4".into(), peer_urls };
+        let act = Operation::AddMember { name: "n4".into(), peer_urls };
         run_with_start(&mut cluster, &client, &server, &act).await;
         let snapshot = settled(&client).await;
         let new = snapshot.members.iter().find(|member| member.name == "n4").expect("must exist");
         assert!(!new.is_learner);
-        done(&client, &Act::Remove { member: new.id }).await;
-        assert_eq!(look(&client).await.members.len(), 3);
+        done(&client, &Operation::Remove { member: new.id }).await;
+        assert_eq!(poll(&client).await.members.len(), 3);
     }
 }
 
@@ -67,16 +67,16 @@ async fn a_dead_member_is_replaced() {
         put(&client, "kept", b"value".to_vec()).await.expect("a write");
         let snapshot = settled(&client).await;
         let gone = snapshot.members[2].id;
-        let lives = Act::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
+        let lives = Operation::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
         assert_eq!(
             plan(&snapshot, &lives).confirmation,
             quorate_cluster::plan::Confirmation::Typed
         );
         cluster.kill(2);
-        let act = Act::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
+        let act = Operation::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
         let record = run_with_start(&mut cluster, &client, &server, &act).await;
         assert_eq!(record.steps.len(), 5);
-        let snapshot = look(&client).await;
+        let snapshot = poll(&client).await;
         assert!(snapshot.member(gone).is_none(), "{snapshot:#?}");
         let new = snapshot.members.iter().find(|member| member.name == "n4").expect("must exist");
         assert!(!new.is_learner);
@@ -93,11 +93,13 @@ async fn peer_urls() {
         let client = client(&cluster).await;
         let member = settled(&client).await.members[0].clone();
         let [one, two] = [free_port(), free_port()].map(|port| format!("http://127.0.0.1:{port}"));
-        let act =
-            |url: &str| Act::UpdatePeerUrls { member: member.id, peer_urls: vec![url.into()] };
+        let act = |url: &str| Operation::UpdatePeerUrls {
+            member: member.id,
+            peer_urls: vec![url.into()],
+        };
         done(&client, &act(&one)).await;
-        assert_eq!(look(&client).await.members[0].peer_urls, [one]);
-        shell(&plan(&*look(&client).await, &act(&two)).steps[0].command);
-        assert_eq!(look(&client).await.members[0].peer_urls, [two]);
+        assert_eq!(poll(&client).await.members[0].peer_urls, [one]);
+        shell(&plan(&*poll(&client).await, &act(&two)).steps[0].command);
+        assert_eq!(poll(&client).await.members[0].peer_urls, [two]);
     }
 }

@@ -32,7 +32,7 @@ async fn rolling_defragmentation_under_load() {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         let n_before = n_written.load(Ordering::Relaxed);
-        let record = done(&client, &Act::Defragment { members: vec![] }).await;
+        let record = done(&client, &Operation::Defragment { members: vec![] }).await;
         let n_meanwhile = n_written.load(Ordering::Relaxed) - n_before;
         is_over.store(true, Ordering::Relaxed);
         writing.await.expect("no write has failed");
@@ -50,7 +50,7 @@ async fn refused_and_stopped() {
     let mut cluster = start(&server, 3, &[]);
     let client = client(&cluster).await;
     let snapshot = settled(&client).await;
-    let act = Act::Defragment { members: vec![] };
+    let act = Operation::Defragment { members: vec![] };
     let confirmed = plan(&snapshot, &act).confirm().expect("the plan is not blocked");
     let (progress, _progress_rx) = mpsc::channel(100);
     let (_keep, stop) = watch::channel(true);
@@ -63,7 +63,7 @@ async fn refused_and_stopped() {
     let (record, result) = read_only.run(confirmed, progress, stop).await;
     assert!(matches!(result, Err(PlanError::Blocked { .. })) && record.steps.is_empty());
     cluster.kill(2);
-    assert!(plan(&*look(&client).await, &act).is_blocked());
+    assert!(plan(&*poll(&client).await, &act).is_blocked());
 }
 
 /// Compaction discards the history and keeps the current values.
@@ -75,12 +75,12 @@ async fn compaction() {
         for n in 0..5 {
             put(&client, "k", vec![n]).await.expect("a write");
         }
-        done(&client, &Act::Compact { revision: None }).await;
+        done(&client, &Operation::Compact { revision: None }).await;
         let old = pb::RangeRequest { key: "k".into(), revision: 2, ..Default::default() };
         let error = client.kv().range(old).await.expect_err("it is gone");
         assert_eq!(error.etcd(), Some(quorate_client::EtcdError::Compacted));
         assert_eq!(client.kv().get("k").await.expect("a read").kvs[0].value[..], [4]);
-        let again = plan(&*look(&client).await, &Act::Compact { revision: None });
+        let again = plan(&*poll(&client).await, &Operation::Compact { revision: None });
         assert!(again.is_blocked(), "there is nothing left to drop");
     }
 }
@@ -100,17 +100,17 @@ async fn nospace_alarm_is_recovered() {
         }
         let refused = refused.unwrap_or_else(|| panic!("{} has no quota", server.display()));
         assert!(refused.message().contains("space"), "{refused}");
-        let mut snapshot = look(&client).await;
+        let mut snapshot = poll(&client).await;
         while snapshot.alarms.known().is_none_or(Vec::is_empty) {
-            snapshot = look(&client).await;
+            snapshot = poll(&client).await;
         }
         let report = evaluate(&snapshot, &Thresholds::default());
         let alarm = report.findings.iter().find(|finding| finding.rule == "alarm").expect("it");
         let act = alarm.remedies[0].act.clone().expect("a plan");
-        assert_eq!(act, Act::MakeRoom, "{}: {report:#?}", server.display());
+        assert_eq!(act, Operation::MakeRoom, "{}: {report:#?}", server.display());
         done(&client, &act).await;
         put(&client, "after", vec![7; 1000]).await.expect("writes succeed again");
-        assert_eq!(look(&client).await.alarms.known(), Some(&Vec::new()));
+        assert_eq!(poll(&client).await.alarms.known(), Some(&Vec::new()));
     }
 }
 
@@ -121,7 +121,7 @@ async fn nospace_recovery_from_printed_commands() {
         let cluster = start(&server, 1, &["--quota-backend-bytes=16777216"]);
         let client = client(&cluster).await;
         while put(&client, "same", vec![7; 100_000]).await.is_ok() {}
-        let recipe = plan(&*look(&client).await, &Act::MakeRoom);
+        let recipe = plan(&*poll(&client).await, &Operation::MakeRoom);
         for step in &recipe.steps {
             shell(&step.command);
         }
@@ -152,28 +152,29 @@ async fn no_space_to_reclaim() {
             while client.kv().txn(many(n)).await.is_ok() {
                 n += 1;
             }
-            let snapshot = look(&client).await;
+            let snapshot = poll(&client).await;
             let report = evaluate(&snapshot, &Thresholds::default());
             let alarm = report.findings.into_iter().find(|finding| finding.rule == "alarm");
             let Some(alarm) = alarm else { continue };
             if alarm.remedies.iter().all(|remedy| remedy.act.is_none()) {
-                let refused =
-                    plan(&snapshot, &Act::MakeRoom).confirm().expect_err("no space to reclaim");
+                let refused = plan(&snapshot, &Operation::MakeRoom)
+                    .confirm()
+                    .expect_err("no space to reclaim");
                 assert!(refused.to_string().contains("no space to reclaim"), "{refused}");
                 break alarm;
             }
-            if let (_, Err(error)) = run_on(&client, &snapshot, &Act::MakeRoom).await {
+            if let (_, Err(error)) = run_on(&client, &snapshot, &Operation::MakeRoom).await {
                 assert!(error.to_string().contains("delete keys or raise the quota"), "{error}");
             }
         };
         assert!(alarm.advice.contains("Delete keys or raise the quota"), "{alarm:#?}");
-        let half = Act::Delete {
+        let half = Operation::Delete {
             key: b"live-1".to_vec(),
             reach: quorate_cluster::plan::Reach::One,
             read_at: 0,
             n_keys: 1,
         };
-        assert!(!plan(&*look(&client).await, &half).is_blocked(), "deletes are still allowed");
+        assert!(!plan(&*poll(&client).await, &half).is_blocked(), "deletes are still allowed");
         for first in 0..=9 {
             let key = format!("live-{first}");
             let range_end = quorate_client::prefix_end(key.as_bytes());
@@ -181,7 +182,7 @@ async fn no_space_to_reclaim() {
                 pb::DeleteRangeRequest { key: key.into(), range_end, ..Default::default() };
             client.kv().delete(request).await.expect("deleting is allowed");
         }
-        done(&client, &Act::MakeRoom).await;
+        done(&client, &Operation::MakeRoom).await;
         client.kv().txn(many(0)).await.expect("writes succeed again");
     }
 }
@@ -196,10 +197,12 @@ async fn leadership() {
         let is_follower =
             |m: &&quorate_cluster::model::MemberSnapshot| m.role.known() == Some(&Role::Follower);
         let to = snapshot.members.iter().find(is_follower).expect("a follower").id;
-        done(&client, &Act::MoveLeader { to }).await;
-        assert_eq!(look(&client).await.leader.known(), Some(&Some(to)));
+        done(&client, &Operation::MoveLeader { to }).await;
+        assert_eq!(poll(&client).await.leader.known(), Some(&Some(to)));
         let back = snapshot.leader.known().copied().flatten().expect("a leader");
-        shell(&plan(&*settled(&client).await, &Act::MoveLeader { to: back }).steps[0].command);
+        shell(
+            &plan(&*settled(&client).await, &Operation::MoveLeader { to: back }).steps[0].command,
+        );
         assert_eq!(settled(&client).await.leader.known(), Some(&Some(back)));
     }
 }

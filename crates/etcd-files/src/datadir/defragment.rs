@@ -47,6 +47,6 @@ pub(super) fn replace(path: &Path, plan: RewritePlan) -> Result<Defragmented> {
         let _ = fs::remove_file(&building);
     })?;
     let dir = path.parent().unwrap_or(Path::new("."));
-    quorate_files::sync_folder(dir).map_err(Error::io("sync", dir))?;
+    quorate_files::sync_directory(dir).map_err(Error::io("sync", dir))?;
     Ok(Defragmented { before, after })
 }

@@ -65,7 +65,7 @@ impl InitialCluster {
     /// Parses `name=url,name=url,…`. Repeat a name to give it several URLs.
     pub fn parse(text: &str) -> Result<InitialUrls> {
         let mut by_name = InitialUrls::new();
-        for part in quorate_input::tidy_list(text) {
+        for part in quorate_input::split_list(text) {
             let (name, url) = part.split_once('=').unwrap_or((part, ""));
             let (name, url) = (name.trim(), url.trim());
             if url.is_empty() {

@@ -252,7 +252,7 @@ fn create(path: &Path) -> Result<File> {
 }
 
 fn sync_dir(path: &Path) -> Result<()> {
-    quorate_files::sync_folder(path).map_err(Error::io("sync", path))
+    quorate_files::sync_directory(path).map_err(Error::io("sync", path))
 }
 
 /// The newest revision in bucket `key`; zero for an empty one.

@@ -79,7 +79,7 @@ fn write(survivor: &Survivor, plan: RewritePlan, target: &Path) -> Result<u64> {
     file.sync_all().map_err(Error::io("sync", &building))?;
     fs::rename(&building, target).map_err(Error::io("rename", &building))?;
     let parent = target.parent().unwrap_or(Path::new("."));
-    quorate_files::sync_folder(parent).map_err(Error::io("sync", parent))?;
+    quorate_files::sync_directory(parent).map_err(Error::io("sync", parent))?;
     Ok(layout.size() + digest.len() as u64)
 }
 

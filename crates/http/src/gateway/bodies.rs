@@ -69,7 +69,7 @@ impl Requests {
     /// Converts the requests into a streaming gRPC body. As in grpc-gateway, an invalid request ends the client's side of the
     /// stream, and earlier requests are still served.
     pub fn into_call_body(self) -> RequestBody {
-        RequestBody::made(StreamBody::new(self.into_frames()))
+        RequestBody::from_body(StreamBody::new(self.into_frames()))
     }
 
     fn into_frames(self) -> impl Stream<Item = Result<Frame<Bytes>, Status>> + Send {

@@ -119,7 +119,7 @@ impl Gateway {
             return call::error_response(&quorate_proto::errors::EtcdError::Stopped.into());
         };
         let (parts, body) = request.into_parts();
-        let (schema, body) = (self.schema.clone(), body.kept_in(self.request_budget.clone()));
+        let (schema, body) = (self.schema.clone(), body.with_budget(self.request_budget.clone()));
         let mut requests = Requests::new(schema, &route.shape, body, self.json_bytes_max);
         let body = if route.shape.is_client_stream {
             requests.into_call_body()

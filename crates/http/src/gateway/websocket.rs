@@ -158,7 +158,7 @@ async fn serve(
         let (line, _) = receiver.recv().await?;
         Some((Ok::<_, Status>(Frame::data(line)), receiver))
     });
-    let request = request.map(|()| RequestBody::made(StreamBody::new(frames)));
+    let request = request.map(|()| RequestBody::from_body(StreamBody::new(frames)));
     let reads = async {
         while let Some(Ok(message)) = source.next().await {
             let payload = match message {

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::watch::{
-    Delivery, DeliveryBody, WatchCreate, WatchLimits, WatchRefusal, WatchStream, WatchThreads,
+    Delivery, DeliveryBody, WatchCreate, WatchCreateError, WatchLimits, WatchStream, WatchThreads,
 };
 use quorate_proto::etcdserverpb::WatchCreateRequest;
 use quorate_proto::etcdserverpb::watch_create_request::FilterType;
@@ -18,7 +18,7 @@ fn watch(key: &str, range_end: &str, start_revision: i64) -> WatchCreateRequest 
     }
 }
 
-fn create(stream: &WatchStream, request: &WatchCreateRequest) -> Result<i64, WatchRefusal> {
+fn create(stream: &WatchStream, request: &WatchCreateRequest) -> Result<i64, WatchCreateError> {
     stream.create(WatchCreate::from_request(request)?)
 }
 
@@ -245,11 +245,11 @@ fn watch_ids_and_errors_match_etcd() {
     assert_eq!(create(&stream, &with_id(0)), Ok(0));
     assert_eq!(create(&stream, &with_id(1)), Ok(1));
     assert_eq!(create(&stream, &with_id(0)), Ok(2));
-    assert_eq!(create(&stream, &with_id(1)), Err(WatchRefusal::DuplicateId));
+    assert_eq!(create(&stream, &with_id(1)), Err(WatchCreateError::DuplicateId));
     assert!(stream.cancel(1) && !stream.cancel(1));
-    assert_eq!(create(&stream, &watch("b", "b", 0)), Err(WatchRefusal::EmptyRange));
-    assert_eq!(create(&stream, &watch("b", "", -1)), Err(WatchRefusal::NegativeRevision));
-    let reason = WatchRefusal::NegativeRevision.to_string();
+    assert_eq!(create(&stream, &watch("b", "b", 0)), Err(WatchCreateError::EmptyRange));
+    assert_eq!(create(&stream, &watch("b", "", -1)), Err(WatchCreateError::NegativeRevision));
+    let reason = WatchCreateError::NegativeRevision.to_string();
     assert_eq!(reason, "etcdserver: mvcc: required revision has been compacted");
 }
 

@@ -3,7 +3,7 @@
 //! The holder of the hub's lock may be fanning out to every watcher, or reading previous values from a slow disk. Every
 //! operation that takes the lock therefore runs on the blocking pool. Receiving does not take it.
 
-use super::{Delivery, WatchCreate, WatchRefusal, WatchStream};
+use super::{Delivery, WatchCreate, WatchCreateError, WatchStream};
 use crate::{KeyRange, Store};
 use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::sync::Arc;
@@ -24,7 +24,7 @@ impl AsyncWatchStream {
     ///
     /// # Errors
     /// The id is in use.
-    pub async fn create(&self, request: WatchCreate) -> Result<i64, WatchRefusal> {
+    pub async fn create(&self, request: WatchCreate) -> Result<i64, WatchCreateError> {
         run(self.stream().clone(), move |stream| stream.create(request)).await
     }
 
@@ -58,9 +58,9 @@ impl AsyncWatchStream {
         self.stream().try_recv()
     }
 
-    /// See [`WatchStream::handed_on`].
-    pub fn handed_on(&self) {
-        self.stream().handed_on();
+    /// See [`WatchStream::release_in_transit`].
+    pub fn release_in_transit(&self) {
+        self.stream().release_in_transit();
     }
 
     /// See [`WatchStream::n_waiting`].

@@ -8,7 +8,7 @@ use super::fan_out::Hit;
 use super::queue::{Queue, SharedBudgets};
 use super::recent::Recent;
 use super::registry::Registry;
-use super::stream::{WatchCreate, WatchRefusal};
+use super::stream::{WatchCreate, WatchCreateError};
 use super::watcher::{StreamIds, StreamKey, Watcher, WatcherKey};
 use crate::{Changes, Counters, KeyRange, Store};
 use parking_lot::Mutex;
@@ -182,7 +182,7 @@ impl Hub {
         queue: &Arc<Queue>,
         request: WatchCreate,
         store: &Store,
-    ) -> Result<i64, WatchRefusal> {
+    ) -> Result<i64, WatchCreateError> {
         let mut state = self.state.lock();
         let state = &mut *state;
         // Count the watcher first, so that every publish from here on wakes the fan-out thread.
@@ -190,7 +190,7 @@ impl Hub {
         self.serve_all(state, store);
         let Some(id) = state.streams.entry(stream).or_default().allocate(request.watch_id) else {
             self.n_watchers.fetch_sub(1, Ordering::SeqCst);
-            return Err(WatchRefusal::DuplicateId);
+            return Err(WatchCreateError::DuplicateId);
         };
         state.last_key += 1;
         let key = WatcherKey::new(state.last_key);

@@ -32,5 +32,5 @@ pub use async_stream::AsyncWatchStream;
 pub use delivery::{Delivery, DeliveryBody};
 pub use events::EncodedEvents;
 pub use limits::WatchLimits;
-pub use stream::{WatchCreate, WatchRefusal, WatchStream};
+pub use stream::{WatchCreate, WatchCreateError, WatchStream};
 pub use threads::WatchThreads;

@@ -168,7 +168,7 @@ impl Queue {
     }
 
     /// Releases the last received message, which the sender now accounts for.
-    pub(super) fn handed_on(&self) {
+    pub(super) fn release_in_transit(&self) {
         self.release(&mut self.state.lock());
     }
 
@@ -244,7 +244,7 @@ mod tests {
         // There is one overflow slot, and it is held until its message has been passed on.
         assert!(third.pop().0.is_none() && !third.push_events(watcher, delivery(60)));
         assert!(other.pop().0.is_some() && !third.push_events(watcher, delivery(60)));
-        other.handed_on();
+        other.release_in_transit();
         assert!(third.push_events(watcher, delivery(60)));
         third.clear();
         slow.clear();

@@ -26,9 +26,9 @@ impl WatchCreate {
     ///
     /// # Errors
     /// The range is empty or the start revision is negative.
-    pub fn from_request(request: &WatchCreateRequest) -> Result<WatchCreate, WatchRefusal> {
+    pub fn from_request(request: &WatchCreateRequest) -> Result<WatchCreate, WatchCreateError> {
         if request.start_revision < 0 {
-            return Err(WatchRefusal::NegativeRevision);
+            return Err(WatchCreateError::NegativeRevision);
         }
         // Copy, so that the watcher does not retain the request buffer.
         let key = match request.key.as_ref() {
@@ -37,7 +37,7 @@ impl WatchCreate {
         };
         let range = KeyRange::new(key, Bytes::copy_from_slice(&request.range_end));
         if range.is_empty() {
-            return Err(WatchRefusal::EmptyRange);
+            return Err(WatchCreateError::EmptyRange);
         }
         let filters = |filter| request.filters.contains(&i32::from(filter));
         Ok(WatchCreate {
@@ -57,7 +57,7 @@ impl WatchCreate {
 
 /// Why a watcher was not created. The client gets a response with `created`, `canceled` and ID -1.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum WatchRefusal {
+pub enum WatchCreateError {
     /// The id is in use on the stream.
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
@@ -94,7 +94,7 @@ impl WatchStream {
     ///
     /// # Errors
     /// The id is in use.
-    pub fn create(&self, request: WatchCreate) -> Result<i64, WatchRefusal> {
+    pub fn create(&self, request: WatchCreate) -> Result<i64, WatchCreateError> {
         self.store.hub.create(self.key, &self.queue, request, &self.store)
     }
 
@@ -143,8 +143,8 @@ impl WatchStream {
 
     /// Reports that the last received message has been passed to the sender, which now accounts for its memory. It
     /// counts against this queue until this call or the next receive.
-    pub fn handed_on(&self) {
-        self.queue.handed_on();
+    pub fn release_in_transit(&self) {
+        self.queue.release_in_transit();
     }
 
     /// Number of queued messages. A connection should stop accepting requests while this is large, to bound the memory

@@ -50,15 +50,15 @@ struct Inner {
     runtime: Handle,
     peers: RwLock<HashMap<MemberId, Arc<PeerLink>>>,
     removed: watch::Sender<bool>,
-    round_trips: OnceLock<HearRoundTrip>,
+    round_trips: OnceLock<RoundTripObserver>,
 }
 
 /// Callback for a peer's round-trip time. Must not block.
-pub type HearRoundTrip = Box<dyn Fn(MemberId, Duration) + Send + Sync>;
+pub type RoundTripObserver = Box<dyn Fn(MemberId, Duration) + Send + Sync>;
 
 impl GrpcTransport {
     /// Registers the round-trip callback. Only the first call has an effect.
-    pub fn hear_round_trips(&self, observer: HearRoundTrip) {
+    pub fn observe_round_trips(&self, observer: RoundTripObserver) {
         let _ = self.inner.round_trips.set(observer);
     }
 
@@ -387,7 +387,7 @@ impl PeerTransport for GrpcTransport {
         self.inner.peers.read().get(&peer).map(|peer| peer.stats()).unwrap_or_default()
     }
 
-    fn told_removed(&self) -> watch::Receiver<bool> {
+    fn watch_removed(&self) -> watch::Receiver<bool> {
         self.inner.removed.subscribe()
     }
 }

@@ -11,7 +11,7 @@ mod prober;
 mod server;
 mod wire;
 
-pub use client::{GrpcTransport, HearRoundTrip};
+pub use client::{GrpcTransport, RoundTripObserver};
 pub use dialer::{ChannelSettings, Dialer};
 pub use server::{PeerService, peer_service};
 pub use wire::Identity;

@@ -10,7 +10,7 @@ use quorate_proto::raftpb::{self, ConfChange, ConfChangeType, EntryType};
 use crate::membership::{Membership, StoredMembership};
 use crate::state_machine::interface::Command;
 use crate::type_config::{Change, Entry, EntryData, LeaderId, LogId};
-use quorate_storage::LogPlace;
+use quorate_storage::SyncedPosition;
 
 /// The log ID of an entry. Entries written by etcd have no leader ID, so it is 0 on every member.
 pub(crate) fn entry_log_id(entry: &raftpb::Entry) -> LogId {
@@ -19,9 +19,9 @@ pub(crate) fn entry_log_id(entry: &raftpb::Entry) -> LogId {
 }
 
 /// The entry's position among all entries that this member's log has ever held.
-pub(super) fn log_position(log_id: &LogId) -> LogPlace {
+pub(super) fn log_position(log_id: &LogId) -> SyncedPosition {
     let LogId { leader_id, index } = *log_id;
-    LogPlace { term: leader_id.term, leader_member_id: leader_id.node_id, index }
+    SyncedPosition { term: leader_id.term, leader_member_id: leader_id.node_id, index }
 }
 
 /// Converts an entry for openraft. For a configuration entry that does not carry its resulting membership, `known`

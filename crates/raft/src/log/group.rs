@@ -18,7 +18,7 @@ use super::writer::Op;
 use crate::config::Observer;
 use crate::error::Fatal;
 use crate::type_config::TypeConfig;
-use quorate_storage::{LogPlace, SyncedLog};
+use quorate_storage::{SyncedLog, SyncedPosition};
 
 /// Once this many bytes are buffered, they are written to the operating system without waiting for the end of the
 /// group.
@@ -59,7 +59,7 @@ struct Run {
 struct Group {
     runs: Vec<Run>,
     /// The last entry written.
-    last: Option<LogPlace>,
+    last: Option<SyncedPosition>,
     appended: Vec<IOFlushed<TypeConfig>>,
     voted: Vec<oneshot::Sender<Result<(), Fatal>>>,
     purge_below: u64,

@@ -10,7 +10,7 @@ use quorate_proto::walpb;
 use super::codec::entry_log_id;
 use crate::error::Fatal;
 use crate::type_config::{LogId, log_id, mark};
-use quorate_storage::{AppliedMark, LogPlace};
+use quorate_storage::{AppliedMark, SyncedPosition};
 
 /// The remedy for a WAL and a state that do not belong together.
 const MISMATCH_HINT: &str = "Use the WAL and data directories of the same member from the same time, or restore a \
@@ -31,7 +31,7 @@ pub struct StateSide<'a> {
     /// The last applied entry.
     pub applied: &'a AppliedMark,
     /// How far the WAL was synced when the state was last flushed.
-    pub synced: Option<LogPlace>,
+    pub synced: Option<SyncedPosition>,
     /// The cluster's member IDs; empty if the state has none.
     pub members: BTreeSet<u64>,
 }
@@ -73,12 +73,14 @@ pub fn join_log_and_state(
 /// Synced entries must still be in the file. Otherwise the log has lost entries that other members rely on, and this
 /// member would vote and respond as if it had never seen them. Entries that raft has since truncated satisfy the check,
 /// because they remain in the file.
-fn reject_lost_tail(dir: &Path, replay: &Replay, synced: Option<LogPlace>) -> Result<(), Fatal> {
+fn reject_lost_tail(
+    dir: &Path,
+    replay: &Replay,
+    synced: Option<SyncedPosition>,
+) -> Result<(), Fatal> {
     let Some(synced) = synced else { return Ok(()) };
-    let mut written = replay.written.iter().map(|(&(term, leader_member_id), &index)| LogPlace {
-        term,
-        leader_member_id,
-        index,
+    let mut written = replay.written.iter().map(|(&(term, leader_member_id), &index)| {
+        SyncedPosition { term, leader_member_id, index }
     });
     if written.any(|position| synced.is_reached_by(&position)) {
         return Ok(());

@@ -118,7 +118,7 @@ pub trait PeerTransport: Send + Sync + 'static {
     fn stats(&self, peer: MemberId) -> PeerStats;
     /// Becomes true when a peer reports, outside raft's own RPCs, that this member has been removed. A removed learner
     /// needs this: it never initiates a raft RPC, and no longer receives any.
-    fn told_removed(&self) -> watch::Receiver<bool>;
+    fn watch_removed(&self) -> watch::Receiver<bool>;
 }
 
 /// The receiving side, implemented by raft. A transport passes incoming messages to it.

@@ -61,33 +61,33 @@ impl<T: Message + Default> Received<T> {
 }
 
 /// A request to be proposed.
-pub struct Draft {
+pub struct EntryBuilder {
     request: Box<InternalRaftRequest>,
     origin: Option<Origin>,
 }
 
-impl From<InternalRaftRequest> for Draft {
-    fn from(request: InternalRaftRequest) -> Draft {
-        Draft { request: Box::new(request), origin: None }
+impl From<InternalRaftRequest> for EntryBuilder {
+    fn from(request: InternalRaftRequest) -> EntryBuilder {
+        EntryBuilder { request: Box::new(request), origin: None }
     }
 }
 
-impl From<Received<PutRequest>> for Draft {
-    fn from(Received { message, origin }: Received<PutRequest>) -> Draft {
+impl From<Received<PutRequest>> for EntryBuilder {
+    fn from(Received { message, origin }: Received<PutRequest>) -> EntryBuilder {
         let request = Box::new(InternalRaftRequest { put: Some(message), ..Default::default() });
-        Draft { request, origin }
+        EntryBuilder { request, origin }
     }
 }
 
-impl From<Received<TxnRequest>> for Draft {
-    fn from(Received { message, origin }: Received<TxnRequest>) -> Draft {
+impl From<Received<TxnRequest>> for EntryBuilder {
+    fn from(Received { message, origin }: Received<TxnRequest>) -> EntryBuilder {
         let origin = origin.filter(|_| !has_negative_enum(&message));
         let request = Box::new(InternalRaftRequest { txn: Some(message), ..Default::default() });
-        Draft { request, origin }
+        EntryBuilder { request, origin }
     }
 }
 
-impl Draft {
+impl EntryBuilder {
     pub fn request(&self) -> &InternalRaftRequest {
         &self.request
     }
@@ -98,7 +98,7 @@ impl Draft {
     }
 
     pub(crate) fn into_command(self) -> Command {
-        let Draft { mut request, origin } = self;
+        let EntryBuilder { mut request, origin } = self;
         let bytes = origin.and_then(|origin| origin.into_entry(&mut request));
         Command::new(bytes.unwrap_or_else(|| request.encode_to_vec().into()), request)
     }
@@ -194,12 +194,12 @@ mod tests {
     /// Returns the entry for a message sent by `user`, and whether it was built in the receive buffer.
     fn entry_of<T: Message + Default>(message: &[u8], user: &str) -> (Bytes, bool)
     where
-        Draft: From<Received<T>>,
+        EntryBuilder: From<Received<T>>,
     {
         let mut buffer = Vec::with_capacity(5 + message.len() + 64);
         buffer.extend([0; 5].iter().chain(message));
         let byte_range = buffer.as_ptr_range();
-        let mut draft = Draft::from(Received::<T>::decode(buffer.into(), 5).unwrap());
+        let mut draft = EntryBuilder::from(Received::<T>::decode(buffer.into(), 5).unwrap());
         *draft.header() = header(user);
         let expected_bytes = draft.request().encode_to_vec();
         let command = draft.into_command();

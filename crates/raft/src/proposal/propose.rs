@@ -13,7 +13,7 @@ use crate::handle::{Raft, Shared};
 use crate::leadership::leader_ops::LeaderOpError;
 use crate::peer::relay::RelayItem;
 use crate::proposal::dispatch::{Origin, Submission};
-use crate::proposal::entry_builder::Draft;
+use crate::proposal::entry_builder::EntryBuilder;
 use crate::proposal::waiters::{Notice, Waiters};
 use crate::state_machine::interface::Command;
 use crate::type_config::SubmitFailure;
@@ -54,7 +54,7 @@ impl<O: Send + 'static> Raft<O> {
     /// See [`ProposeError`].
     pub fn propose(
         &self,
-        draft: Draft,
+        draft: EntryBuilder,
     ) -> impl Future<Output = Result<O, ProposeError>> + Send + use<'_, O> {
         self.propose_in(None, draft)
     }
@@ -64,14 +64,18 @@ impl<O: Send + 'static> Raft<O> {
     ///
     /// # Errors
     /// As [`Raft::propose`]; [`ProposeError::Rejected`] if it was not appended.
-    pub async fn propose_as_leader(&self, term: u64, draft: Draft) -> Result<O, ProposeError> {
+    pub async fn propose_as_leader(
+        &self,
+        term: u64,
+        draft: EntryBuilder,
+    ) -> Result<O, ProposeError> {
         self.propose_in(Some(term), draft).await
     }
 
     fn propose_in(
         &self,
         term: Option<u64>,
-        mut draft: Draft,
+        mut draft: EntryBuilder,
     ) -> impl Future<Output = Result<O, ProposeError>> + Send + use<'_, O> {
         // Encode before creating the future, so that the future does not have to hold the draft.
         let request_id = self.shared.ids.next();

@@ -12,7 +12,7 @@ use quorate_proto::etcdserverpb::{InternalRaftRequest, PutRequest};
 use tokio::sync::watch;
 
 use crate::state_machine::interface::*;
-use crate::{Draft, Fatal, StoredMembership};
+use crate::{EntryBuilder, Fatal, StoredMembership};
 use quorate_storage::AppliedMark;
 
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -53,7 +53,7 @@ impl TestMachine {
 }
 
 /// The request that puts a key.
-pub fn put(key: &str, value: &str) -> Draft {
+pub fn put(key: &str, value: &str) -> EntryBuilder {
     let put = PutRequest {
         key: Bytes::from(key.to_owned()),
         value: Bytes::from(value.to_owned()),

@@ -276,7 +276,7 @@ impl PeerTransport for MemoryTransport {
         PeerStats { active_since, ..PeerStats::default() }
     }
 
-    fn told_removed(&self) -> watch::Receiver<bool> {
+    fn watch_removed(&self) -> watch::Receiver<bool> {
         watch::Sender::new(false).subscribe()
     }
 }

@@ -268,7 +268,8 @@ async fn peer_that_closes_a_stream_is_pinged() {
     let long_timeout_transport =
         GrpcTransport::new(identity, Arc::new(TlsDialer::default()), hour, hour);
     let (count, pings) = tokio::sync::watch::channel(0);
-    long_timeout_transport.hear_round_trips(Box::new(move |_, _| count.send_modify(|n| *n += 1)));
+    long_timeout_transport
+        .observe_round_trips(Box::new(move |_, _| count.send_modify(|n| *n += 1)));
     long_timeout_transport.update_peers(&only(1, nodes[0].address));
     eventually("the first ping", || (*pings.borrow() == 1).then_some(())).await;
 

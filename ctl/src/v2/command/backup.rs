@@ -130,7 +130,7 @@ fn copy(
 }
 
 fn sync(path: &Path) -> Result<(), Error> {
-    quorate_files::sync_folder(path).map_err(Error::io("sync", path))
+    quorate_files::sync_directory(path).map_err(Error::io("sync", path))
 }
 
 /// Locks the database, printing a notice if it has to wait for a server.

@@ -79,7 +79,7 @@ pub async fn remove(session: &Session) -> Outcome {
 pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
     // etcdctl treats `a,b` as one role name, which breaks `user get` for that user.
     let roles = session.given.texts("roles");
-    let roles: Vec<&str> = roles.iter().flat_map(|text| quorate_input::tidy_list(text)).collect();
+    let roles: Vec<&str> = roles.iter().flat_map(|text| quorate_input::split_list(text)).collect();
     if roles.is_empty() {
         let text = "No roles specified; please use `--roles`";
         return Err(Failure::new(exit::ARGUMENTS, text));

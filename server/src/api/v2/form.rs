@@ -93,7 +93,7 @@ pub async fn read_body(
     bytes_max: usize,
 ) -> Result<Vec<u8>, Refusal> {
     use http_body_util::BodyExt as _;
-    let mut body = body.kept_in(budget.clone());
+    let mut body = body.with_budget(budget.clone());
     let mut bytes = Vec::new();
     loop {
         body.keep(REQUEST_BYTES + bytes.len());

@@ -140,7 +140,7 @@ struct Fixture {
 fn fixture(program: &Path, dir: &Path, pki: &Pki) -> Fixture {
     std::fs::create_dir_all(dir).unwrap();
     let extra = ["--bcrypt-cost=4".to_owned()];
-    let plan = Plan { program, members: 3, folder: dir, extra: &extra };
+    let plan = Plan { program, members: 3, dir, extra: &extra };
     let cluster = Cluster::start_tls(&plan, pki).unwrap();
     let endpoints = cluster.client_urls().join(",");
     Fixture { _cluster: cluster, endpoints }

@@ -146,7 +146,7 @@ async fn a_certificate_at_a_member_that_is_behind() {
         let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let (root, user) = (pki.client("root").unwrap(), pki.client("u").unwrap());
         let extra = ["--bcrypt-cost=4".to_owned()];
-        let plan = Plan { program: &program, members: 3, folder: dir.path(), extra: &extra };
+        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
         let cluster = Cluster::start_tls(&plan, &pki).unwrap();
         let urls = cluster.client_urls();
         let mut roots = Vec::new();

@@ -33,7 +33,7 @@ pub struct Pair {
 pub fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
 }
 
 impl Pair {

@@ -80,7 +80,7 @@ fn metrics_for_etcds_dashboard_and_alerts_exist() {
         let dir = dir.path().join(kind);
         std::fs::create_dir_all(&dir).unwrap();
         let extra = ["--metrics=extensive".to_owned()];
-        let plan = Plan { program: &program, members: 3, folder: &dir, extra: &extra };
+        let plan = Plan { program: &program, members: 3, dir: &dir, extra: &extra };
         let mut cluster = Cluster::start(&plan).unwrap();
         let url = cluster.members[0].client_url.clone();
         for (path, body) in [

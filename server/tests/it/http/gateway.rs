@@ -15,7 +15,7 @@ pub fn both(dir: &Path, extra: &[&str]) -> (Cluster, Cluster) {
     let start = |program: &Path, name: &str| {
         let dir = dir.join(name);
         std::fs::create_dir_all(&dir).unwrap();
-        Cluster::start(&Plan { program, members: 1, folder: &dir, extra: &extra }).unwrap()
+        Cluster::start(&Plan { program, members: 1, dir: &dir, extra: &extra }).unwrap()
     };
     let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours");
     (ours, start(&reference(Version::V3_7_4, "etcd"), "etcd"))

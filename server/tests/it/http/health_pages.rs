@@ -78,7 +78,7 @@ fn health_pages_equal_etcds_in_every_state() {
     let start = |program: &Path, name: &str, extra: &[String]| {
         let dir = dir.path().join(name);
         std::fs::create_dir_all(&dir).unwrap();
-        Cluster::start(&Plan { program, members: 3, folder: &dir, extra }).unwrap()
+        Cluster::start(&Plan { program, members: 3, dir: &dir, extra }).unwrap()
     };
     // Otherwise Quorate would disarm the alarm, because the quota is not really exceeded.
     let stays = ["--nospace-disarm-after=0s".to_owned()];

@@ -26,7 +26,7 @@ fn is_absent(absent: &[String], name: &str) -> bool {
 
 fn start(program: &Path, dir: &Path, members: usize, extra: &[String]) -> Cluster {
     std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members, folder: dir, extra }).unwrap()
+    Cluster::start(&Plan { program, members, dir, extra }).unwrap()
 }
 
 /// Sends a few requests of every kind, so that each labelled metric gets a value.

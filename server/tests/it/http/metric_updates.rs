@@ -15,7 +15,7 @@ type MetricIncrease = (&'static str, &'static [(&'static str, &'static str)], f6
 fn start(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
     let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    Cluster::start(&Plan { program, members, folder: dir, extra: &extra }).unwrap()
+    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
 }
 
 fn ok(url: &str, path: &str, body: &str) {

@@ -50,7 +50,7 @@ pub async fn record_revisions(machine: usize, state: Arc<State>) {
                     HISTORY.lock().record_applied(machine, events);
                 }
             }
-            stream.handed_on();
+            stream.release_in_transit();
         }
     }
 }

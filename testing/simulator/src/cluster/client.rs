@@ -56,7 +56,8 @@ impl tower::Service<http::Request<Body>> for Channel {
             // The empty first message stands for the headers.
             data.next().await.unwrap_or(Err(Reset)).map_err(reset)?;
             let router = server.router.ok_or_else(|| Status::unavailable("connection refused"))?;
-            let body = RequestBody::made(StreamBody::new(data.map_ok(Frame::data).map_err(reset)));
+            let body =
+                RequestBody::from_body(StreamBody::new(data.map_ok(Frame::data).map_err(reset)));
             let request = http::Request::from_parts(headers, body);
             let (headers, body) = router.call_in_process(request).await.into_parts();
             let frames = BodyStream::new(body).map_ok(Message::Frame);

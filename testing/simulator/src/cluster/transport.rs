@@ -27,7 +27,7 @@ pub(super) struct Transport {
     own: &'static Machine,
     /// What the gRPC transport learns from probing, for each member whose address is known.
     peers: Mutex<BTreeMap<u64, PeerStats>>,
-    told_removed: watch::Sender<bool>,
+    watch_removed: watch::Sender<bool>,
 }
 
 fn unreachable(reason: &str) -> PeerError {
@@ -87,7 +87,7 @@ fn maybe_duplicate<T: Send + 'static>(send: impl FnOnce() -> Call<T> + Send + 's
 
 impl Transport {
     pub(super) fn new(own: &'static Machine) -> Transport {
-        Transport { own, peers: Mutex::default(), told_removed: watch::Sender::new(false) }
+        Transport { own, peers: Mutex::default(), watch_removed: watch::Sender::new(false) }
     }
 
     fn resolve(&self, member: u64) -> Option<&'static Machine> {
@@ -212,7 +212,7 @@ impl PeerTransport for Transport {
         stats.clone()
     }
 
-    fn told_removed(&self) -> watch::Receiver<bool> {
-        self.told_removed.subscribe()
+    fn watch_removed(&self) -> watch::Receiver<bool> {
+        self.watch_removed.subscribe()
     }
 }

@@ -9,7 +9,7 @@ use ratatui::text::{Line, Span};
 
 use super::space::{self, Space};
 use super::tree::{self, Folder, Node};
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -107,7 +107,7 @@ impl Keys {
             }
             (Action::Open, None) => {
                 if let Some(Node::Key(row)) = selected.map(|line| line.node) {
-                    return vec![Request::Go(Place::Key(row.key.clone()))];
+                    return vec![Request::Go(Location::Key(row.key.clone()))];
                 }
             }
             (action, _) => self.go(action, world),
@@ -217,8 +217,8 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
 }
 
 impl Screen for Keys {
-    fn place(&self) -> Place {
-        Place::Keys(self.root.prefix.clone())
+    fn location(&self) -> Location {
+        Location::Keys(self.root.prefix.clone())
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -246,8 +246,8 @@ impl Screen for Keys {
         hints
     }
 
-    fn open(&mut self, place: &Place, world: &mut World) -> Vec<Request> {
-        if let Place::Keys(prefix) = place
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
+        if let Location::Keys(prefix) = location
             && *prefix != self.root.prefix
         {
             *self = Self { root: Folder::new(prefix.clone(), None), ..Self::default() };

@@ -165,7 +165,7 @@ fn index(member: &MemberSnapshot) -> String {
 }
 
 /// Lays out the columns that fit in `width`.
-pub fn place(members: &[MemberSnapshot], width: usize) -> Vec<Placed> {
+pub fn location(members: &[MemberSnapshot], width: usize) -> Vec<Placed> {
     let room = width.saturating_sub(LEFT + 1);
     let mut used = 0;
     let mut chosen: Vec<Column> = Vec::new();
@@ -203,11 +203,11 @@ mod tests {
     fn columns_fit() {
         let members = samples::healthy().members;
         for width in 60..=220 {
-            let placed = place(&members, width);
+            let placed = location(&members, width);
             let last = placed.last().unwrap();
             assert!(last.x + last.width < width, "{width}: {placed:?}");
         }
-        let at = |width| place(&members, width).iter().map(|p| p.column).collect::<Vec<_>>();
+        let at = |width| location(&members, width).iter().map(|p| p.column).collect::<Vec<_>>();
         for column in [Column::Database, Column::Lag, Column::Fsync, Column::RoundTrip] {
             assert!(at(80).contains(&column), "{column:?} is missing at 80 columns");
         }

@@ -8,7 +8,7 @@ use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 use super::cells::{self, state_word};
 use super::columns::Column;
 use super::page;
-use crate::app::{Hint, Place, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -51,8 +51,8 @@ impl Members {
 }
 
 impl Screen for Members {
-    fn place(&self) -> Place {
-        Place::Members
+    fn location(&self) -> Location {
+        Location::Members
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
@@ -87,7 +87,7 @@ impl Screen for Members {
         hints
     }
 
-    fn open(&mut self, _place: &Place, world: &mut World) -> Vec<Request> {
+    fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
         self.follow(world);
         Vec::new()
     }
@@ -99,11 +99,11 @@ impl Screen for Members {
                 self.is_in_findings = !self.is_in_findings && n_findings > 0;
             }
             Action::Open if self.is_in_findings => {
-                return vec![Request::Go(Place::Findings(Some(self.finding.at + 1)))];
+                return vec![Request::Go(Location::Findings(Some(self.finding.at + 1)))];
             }
             Action::Open => {
                 let row = self.list.row(&rows(world)).and_then(id_of);
-                return row.map(|id| Request::Go(Place::Member(id))).into_iter().collect();
+                return row.map(|id| Request::Go(Location::Member(id))).into_iter().collect();
             }
             action if self.is_in_findings => {
                 self.finding.handle_action(action, n_findings);

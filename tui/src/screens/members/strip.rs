@@ -8,7 +8,7 @@ use quorate_cluster::model::{Contact, MemberSnapshot, MemberState};
 use unicode_width::UnicodeWidthStr;
 
 use super::cells::figure;
-use super::columns::{Column, place};
+use super::columns::{Column, location};
 use crate::app::World;
 use crate::style::{Appearance, Area, bytes, milliseconds};
 
@@ -16,7 +16,7 @@ use crate::style::{Appearance, Area, bytes, milliseconds};
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
     let look = &world.look;
     let Some(member) = world.selected() else { return rect };
-    let columns = place(&world.cluster.members, usize::from(rect.width));
+    let columns = location(&world.cluster.members, usize::from(rect.width));
     let is_complete = columns.iter().any(|placed| placed.column == Column::Read);
     if is_complete || rect.height < 8 {
         return rect;

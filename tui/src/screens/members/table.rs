@@ -3,10 +3,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
-use quorate_cluster::model::{MemberSnapshot, StrangerState, UnmatchedEndpoint};
+use quorate_cluster::model::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
 
 use super::cells::{mark, state_word, text};
-use super::columns::{Column, LEFT, Placed, place};
+use super::columns::{Column, LEFT, Placed, location};
 use super::screen::{Members, rows};
 use crate::app::World;
 use crate::style::{Align, Appearance, Area, bytes, distinct, percent};
@@ -26,7 +26,7 @@ pub fn draw(
     let look = &world.look;
     let mut area = Area::new(buffer, rect, &look.symbols);
     let members = &world.cluster.members;
-    let columns = place(members, area.width());
+    let columns = location(members, area.width());
     let mut drawn = places(&columns, rect.width, area.position());
     if !members.is_empty() {
         for placed in &columns {
@@ -97,12 +97,12 @@ fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
 /// Draws an endpoint that matches no member.
 fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'_>) {
     let state = match &unmatched.state {
-        StrangerState::Silent { reason } => reason.clone(),
-        StrangerState::Refused { reason, refusal } => {
+        UnmatchedState::Silent { reason } => reason.clone(),
+        UnmatchedState::Refused { reason, refusal } => {
             format!("no access: {}: {reason}", refusal.word())
         }
-        StrangerState::OtherCluster { cluster_id } => format!("belongs to cluster {cluster_id}"),
-        StrangerState::NotListed { member_id } => {
+        UnmatchedState::OtherCluster { cluster_id } => format!("belongs to cluster {cluster_id}"),
+        UnmatchedState::NotListed { member_id } => {
             format!("member {member_id} is not in the member list")
         }
     };

@@ -25,7 +25,7 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     let first_peer = first.peer_ur_ls.first().context("the existing member has no peer URL")?;
     let flags = [
         ("name", "joining".to_owned()),
-        ("data-dir", plan.folder.join("joining").to_string_lossy().into_owned()),
+        ("data-dir", plan.dir.join("joining").to_string_lossy().into_owned()),
         ("listen-client-urls", client.clone()),
         ("advertise-client-urls", client.clone()),
         ("listen-peer-urls", peer.clone()),
@@ -35,7 +35,7 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     ];
     let flags = flags.map(|(flag, value)| format!("--{flag}={value}"));
     let arguments: Vec<_> = flags.into_iter().chain(plan.extra.iter().cloned()).collect();
-    let mut process = Process::new("joining", plan.folder, plan.program, &arguments);
+    let mut process = Process::new("joining", plan.dir, plan.program, &arguments);
     let mut maintenance = MaintenanceClient::new(channel);
     let target = maintenance.status(StatusRequest::default()).await?.into_inner().raft_index;
     let start = Instant::now();

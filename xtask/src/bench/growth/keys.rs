@@ -27,7 +27,7 @@ const START_MAX: Duration = Duration::from_secs(600);
 pub async fn measure(program: &Path, n: u64) -> Result<Measurements> {
     let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
     let extra = [QUOTA_FLAG.to_owned()];
-    let plan = Plan { program, members: 1, folder: dir.path(), extra: &extra };
+    let plan = Plan { program, members: 1, dir: dir.path(), extra: &extra };
     let mut cluster = Cluster::start(&plan)?;
     let urls = cluster.client_urls();
     let mut measurements = Measurements::default();

@@ -43,7 +43,7 @@ impl Resource {
 
 pub async fn measure(program: &Path, resource: Resource, size: u64) -> Result<Measurements> {
     let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
-    let plan = Plan { program, members: 1, folder: dir.path(), extra: &[] };
+    let plan = Plan { program, members: 1, dir: dir.path(), extra: &[] };
     let mut cluster = Cluster::start(&plan)?;
     let urls = cluster.client_urls();
     load(&urls, KEYS).await?;

@@ -11,7 +11,7 @@ use crate::model::{ClusterSnapshot, MemberId};
 /// An action that an operator can request, with its arguments.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 #[serde(tag = "act", rename_all = "snake_case")]
-pub enum Act {
+pub enum Operation {
     /// Reclaims free file space, one member at a time.
     Defragment {
         /// Empty means all members.
@@ -178,31 +178,35 @@ pub(super) fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
 }
 
 /// Plans an action against a snapshot. Sends no requests and changes nothing.
-pub fn plan(cluster: &ClusterSnapshot, act: &Act) -> Plan {
+pub fn plan(cluster: &ClusterSnapshot, act: &Operation) -> Plan {
     match act {
-        Act::Defragment { members } => defragment::of_members(cluster, members),
-        Act::Compact { revision } => space::compact(cluster, *revision),
-        Act::MakeRoom => alarm_recovery::recover_from_nospace(cluster),
-        Act::Disarm { member } => space::disarm(cluster, *member),
-        Act::CureCorruption { member, name, peer_urls } => {
+        Operation::Defragment { members } => defragment::of_members(cluster, members),
+        Operation::Compact { revision } => space::compact(cluster, *revision),
+        Operation::MakeRoom => alarm_recovery::recover_from_nospace(cluster),
+        Operation::Disarm { member } => space::disarm(cluster, *member),
+        Operation::CureCorruption { member, name, peer_urls } => {
             alarm_recovery::recover_from_corruption(cluster, *member, name.as_deref(), peer_urls)
         }
-        Act::MoveLeader { to } => members::move_leader(cluster, *to),
-        Act::AddMember { name, peer_urls } => replace::join(cluster, name, peer_urls),
-        Act::Promote { member } => members::promote(cluster, *member),
-        Act::Remove { member } => members::remove(cluster, *member),
-        Act::Replace { member, name, peer_urls } => {
+        Operation::MoveLeader { to } => members::move_leader(cluster, *to),
+        Operation::AddMember { name, peer_urls } => replace::join(cluster, name, peer_urls),
+        Operation::Promote { member } => members::promote(cluster, *member),
+        Operation::Remove { member } => members::remove(cluster, *member),
+        Operation::Replace { member, name, peer_urls } => {
             replace::replace(cluster, *member, name.as_deref(), peer_urls)
         }
-        Act::UpdatePeerUrls { member, peer_urls } => {
+        Operation::UpdatePeerUrls { member, peer_urls } => {
             members::update_peer_urls(cluster, *member, peer_urls)
         }
-        Act::SaveSnapshot { file, member } => snapshot_file::save_snapshot(cluster, file, *member),
-        Act::Put { key, value, read_at, lease } => keys::put(cluster, key, value, *read_at, *lease),
-        Act::Delete { key, reach, read_at, n_keys } => {
+        Operation::SaveSnapshot { file, member } => {
+            snapshot_file::save_snapshot(cluster, file, *member)
+        }
+        Operation::Put { key, value, read_at, lease } => {
+            keys::put(cluster, key, value, *read_at, *lease)
+        }
+        Operation::Delete { key, reach, read_at, n_keys } => {
             keys::delete(cluster, key, *reach, *read_at, *n_keys)
         }
-        Act::RevokeLease { lease, n_keys } => keys::revoke_lease(cluster, *lease, *n_keys),
-        Act::Account { change } => auth::change(cluster, change),
+        Operation::RevokeLease { lease, n_keys } => keys::revoke_lease(cluster, *lease, *n_keys),
+        Operation::Account { change } => auth::change(cluster, change),
     }
 }

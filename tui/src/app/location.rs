@@ -5,7 +5,7 @@ use quorate_cluster::model::{Measure, MemberId};
 
 /// A screen, and what to select on it.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum Place {
+pub enum Location {
     /// The overview: members and the top findings.
     Members,
     /// The details of one member.
@@ -31,21 +31,21 @@ pub enum Place {
     Events,
 }
 
-impl From<&findings::Place> for Place {
+impl From<&findings::Location> for Location {
     /// The screen that a finding or event links to.
-    fn from(place: &findings::Place) -> Self {
-        match place {
-            findings::Place::Member { id } => Self::Member(*id),
-            findings::Place::Chart { measure, .. } => Self::Charts(Some(*measure)),
-            findings::Place::Keys { prefix } => Self::Keys(prefix.clone().into_bytes()),
-            findings::Place::Alarms => Self::Alarms,
-            findings::Place::Accounts => Self::Auth,
-            findings::Place::Event { .. } => Self::Events,
+    fn from(location: &findings::Location) -> Self {
+        match location {
+            findings::Location::Member { id } => Self::Member(*id),
+            findings::Location::Chart { measure, .. } => Self::Charts(Some(*measure)),
+            findings::Location::Keys { prefix } => Self::Keys(prefix.clone().into_bytes()),
+            findings::Location::Alarms => Self::Alarms,
+            findings::Location::Accounts => Self::Auth,
+            findings::Location::Event { .. } => Self::Events,
         }
     }
 }
 
-impl Place {
+impl Location {
     /// The screen for each of the keys 1 to 9.
     pub fn of_digit(digit: u8) -> Option<Self> {
         Some(match digit {
@@ -64,7 +64,7 @@ impl Place {
 
     /// Whether both are the same screen, whatever is selected on it.
     pub fn is_same_screen(&self, other: &Self) -> bool {
-        let is_key = |place: &Self| matches!(place, Self::Key(_) | Self::Version { .. });
+        let is_key = |location: &Self| matches!(location, Self::Key(_) | Self::Version { .. });
         std::mem::discriminant(self) == std::mem::discriminant(other)
             || (is_key(self) && is_key(other))
     }
