@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use super::source::Violation;
 
 /// Each crate's directory, with the workspace crates that it may list in `[dependencies]`. Dev-dependencies are not restricted.
-const ALLOWED: [(&str, &[&str]); 29] = [
+const ALLOWED: &[(&str, &[&str])] = &[
     ("proto", &[]),
     ("crates/input", &[]),
     ("crates/files", &[]),
     ("crates/host", &[]),
+    ("crates/installation", &["quorate-input"]),
     ("crates/threads", &[]),
     ("crates/openraft-histogram", &[]),
     ("crates/sled-sync", &[]),
@@ -79,6 +80,7 @@ const ALLOWED: [(&str, &[&str]); 29] = [
             "quorate-etcd-files",
             "quorate-storage",
             "quorate-client",
+            "quorate-installation",
             "quorate-cluster",
         ],
     ),
@@ -90,6 +92,7 @@ const ALLOWED: [(&str, &[&str]); 29] = [
             "quorate-files",
             "quorate-etcd-files",
             "quorate-client",
+            "quorate-installation",
             "quorate-cluster",
         ],
     ),
@@ -103,6 +106,7 @@ const ALLOWED: [(&str, &[&str]); 29] = [
             "quorate-etcd-files",
             "quorate-storage",
             "quorate-client",
+            "quorate-installation",
             "quorate-cluster",
         ],
     ),

@@ -1,0 +1,122 @@
+//! The result of detection. `quoratectl detect -w json` prints these types, so their field names are a public interface.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use serde::{Deserialize, Serialize};
+
+/// One member on this host. Paths are host paths, except in `settings`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Installation {
+    pub kind: Kind,
+    pub server: Server,
+    /// The files and processes that were read.
+    pub evidence: Vec<String>,
+    pub name: String,
+    /// Client URLs that work from this host, best first.
+    pub endpoints: Vec<String>,
+    pub advertised_client_urls: Vec<String>,
+    pub peer_urls: Vec<String>,
+    /// Base URLs that serve `/metrics`, if the client port does not.
+    pub metrics_urls: Vec<String>,
+    pub tls: Option<ClientTls>,
+    pub data_dir: PathBuf,
+    pub wal_dir: Option<PathBuf>,
+    /// The account that the server runs as.
+    pub owner: Option<Owner>,
+    /// `None` if the default applies.
+    pub quota_bytes: Option<i64>,
+    pub control: Control,
+    /// The server process, if it is running.
+    pub pid: Option<u32>,
+    /// The effective settings by flag name, without dashes. Values are as the server sees them, inside its container.
+    pub settings: BTreeMap<String, Setting>,
+    /// Empty unless the server runs in a container.
+    pub mounts: Vec<Mount>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Kind {
+    Kubeadm,
+    K3s,
+    Rke2,
+    Kubespray,
+    Debian,
+    Rhel,
+    QuoratePackage,
+    /// Any other systemd unit.
+    Systemd,
+    Container,
+    Process,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Server {
+    Etcd,
+    Quorate,
+    /// The program or image name does not say, and the data directory is empty.
+    Unknown,
+}
+
+/// The files that a client needs.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClientTls {
+    pub ca: Option<PathBuf>,
+    pub cert: Option<PathBuf>,
+    pub key: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Owner {
+    pub uid: u32,
+    pub gid: u32,
+}
+
+/// How the member is stopped and started.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum Control {
+    /// The kubelet runs the member while this manifest is in its directory.
+    StaticPod { manifest: PathBuf },
+    Systemd { unit: String },
+    /// `runtime` is the program that manages the container: `docker` or `podman`.
+    Container { runtime: String, name: String },
+    /// The product manages etcd, and has its own reset procedure.
+    Embedded { product: Product, unit: String, data_dir: PathBuf },
+    /// Started by hand, or by an unknown supervisor.
+    Unmanaged,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Product {
+    K3s,
+    Rke2,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Setting {
+    pub value: String,
+    pub source: SettingSource,
+}
+
+/// Where a setting is written, and therefore where it has to be changed. `file` is `None` for a process or a container.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "type", rename_all = "snake_case")]
+pub enum SettingSource {
+    /// A command-line flag in a manifest or a unit's `ExecStart=`.
+    Flag { file: Option<PathBuf> },
+    /// A variable in a manifest's `env` or a unit's `Environment=`.
+    Variable { file: Option<PathBuf> },
+    EnvironmentFile { file: PathBuf },
+    /// The YAML file of `--config-file`.
+    ConfigFile { file: PathBuf },
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Mount {
+    pub host: PathBuf,
+    pub container: PathBuf,
+}
