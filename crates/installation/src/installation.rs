@@ -79,12 +79,23 @@ pub struct Owner {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum Control {
     /// The kubelet runs the member while this manifest is in its directory.
-    StaticPod { manifest: PathBuf },
-    Systemd { unit: String },
+    StaticPod {
+        manifest: PathBuf,
+    },
+    Systemd {
+        unit: String,
+    },
     /// `runtime` is the program that manages the container: `docker` or `podman`.
-    Container { runtime: String, name: String },
+    Container {
+        runtime: String,
+        name: String,
+    },
     /// The product manages etcd, and has its own reset procedure.
-    Embedded { product: Product, unit: String, data_dir: PathBuf },
+    Embedded {
+        product: Product,
+        unit: String,
+        data_dir: PathBuf,
+    },
     /// Started by hand, or by an unknown supervisor.
     Unmanaged,
 }
@@ -107,12 +118,20 @@ pub struct Setting {
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum SettingSource {
     /// A command-line flag in a manifest or a unit's `ExecStart=`.
-    Flag { file: Option<PathBuf> },
+    Flag {
+        file: Option<PathBuf>,
+    },
     /// A variable in a manifest's `env` or a unit's `Environment=`.
-    Variable { file: Option<PathBuf> },
-    EnvironmentFile { file: PathBuf },
+    Variable {
+        file: Option<PathBuf>,
+    },
+    EnvironmentFile {
+        file: PathBuf,
+    },
     /// The YAML file of `--config-file`.
-    ConfigFile { file: PathBuf },
+    ConfigFile {
+        file: PathBuf,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

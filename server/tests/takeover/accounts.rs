@@ -25,7 +25,7 @@ async fn connect(urls: &[String], who: Option<(&str, &str)>, limit: Duration) ->
     config.request_timeout = Some(limit);
     // On a loaded host a connection may drop, but a writer must notice a dead member immediately.
     if limit >= READY_MAX {
-        config.timeout = Patience::UntilTimeout;
+        config.patience = Patience::UntilTimeout;
     }
     config.credentials = who.map(|(user, password)| Credentials::Password {
         user: user.to_owned(),

@@ -27,13 +27,13 @@ fn time(event: &Event, world: &World) -> String {
     let age = world.now.duration_since(event.at).unsigned_abs();
     match event.source {
         Source::Metrics => format!("{} ago", ago(age)),
-        Source::KeyState | Source::Here => world.clock(event.at),
+        Source::Seen | Source::Here => world.clock(event.at),
     }
 }
 
 fn from(source: Source) -> &'static str {
     match source {
-        Source::KeyState => "seen",
+        Source::Seen => "seen",
         Source::Metrics => "metrics",
         Source::Here => "here",
     }
