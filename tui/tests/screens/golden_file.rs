@@ -180,7 +180,7 @@ pub fn check_other_appearances(
     draw: &mut dyn FnMut(&Appearance) -> Buffer,
 ) -> Vec<String> {
     let mut faults = Vec::new();
-    let look = |theme, is_utf8| Appearance::new(theme, Colours::Many, is_utf8);
+    let appearance = |theme, is_utf8| Appearance::new(theme, Colours::Many, is_utf8);
     let (dark_appearance, ascii_appearance) =
         (appearance(ThemeName::Dark, true), appearance(ThemeName::Dark, false));
     let dark = draw(&dark_appearance);
