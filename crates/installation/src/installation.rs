@@ -1,6 +1,7 @@
 //! The result of detection. `quoratectl detect -w json` prints these types, so their field names are a public interface.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::path::PathBuf;
 
 use serde::{Deserialize, Serialize};
@@ -27,12 +28,25 @@ pub struct Installation {
     /// `None` if the default applies.
     pub quota_bytes: Option<i64>,
     pub control: Control,
+    /// Where a static pod's manifest is now, if it was moved out of the kubelet's directory to stop the member.
+    #[serde(default)]
+    pub parked_manifest: Option<PathBuf>,
     /// The server process, if it is running.
     pub pid: Option<u32>,
     /// The effective settings by flag name, without dashes. Values are as the server sees them, inside its container.
     pub settings: BTreeMap<String, Setting>,
     /// Empty unless the server runs in a container.
     pub mounts: Vec<Mount>,
+}
+
+/// For example: `cp1 (kubeadm, running, data in /var/lib/etcd)`.
+impl fmt::Display for Installation {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let state = if self.pid.is_some() { "running" } else { "stopped" };
+        let (name, data_dir) = (&self.name, self.data_dir.display());
+        let text = format!("{name} ({}, {state}, data in {data_dir})", self.kind);
+        formatter.write_str(&text.replace(char::is_control, "\u{fffd}"))
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,12 +65,29 @@ pub enum Kind {
     Process,
 }
 
+impl fmt::Display for Kind {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            Kind::Kubeadm => "kubeadm",
+            Kind::K3s => "k3s",
+            Kind::Rke2 => "RKE2",
+            Kind::Kubespray => "kubespray",
+            Kind::Debian => "Debian package",
+            Kind::Rhel => "RHEL package",
+            Kind::QuoratePackage => "Quorate package",
+            Kind::Systemd => "systemd unit",
+            Kind::Container => "container",
+            Kind::Process => "process",
+        })
+    }
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Server {
     Etcd,
     Quorate,
-    /// The program or image name does not say, and the data directory is empty.
+    /// The program or image name does not say.
     Unknown,
 }
 
@@ -72,6 +103,10 @@ pub struct ClientTls {
 pub struct Owner {
     pub uid: u32,
     pub gid: u32,
+}
+
+impl Owner {
+    pub const ROOT: Owner = Owner { uid: 0, gid: 0 };
 }
 
 /// How the member is stopped and started.
@@ -98,6 +133,16 @@ pub enum Control {
     },
     /// Started by hand, or by an unknown supervisor.
     Unmanaged,
+}
+
+impl Control {
+    /// The systemd unit that runs the member, if there is one.
+    pub fn unit(&self) -> Option<&str> {
+        match self {
+            Control::Systemd { unit } | Control::Embedded { unit, .. } => Some(unit),
+            _ => None,
+        }
+    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -1,9 +1,26 @@
 //! Detects how etcd or Quorate is installed on a host: where it listens, where its data is, and what starts it.
 //!
 //! Detection only reads. It works while the member is stopped, unless a running process is the only evidence.
+//!
+//! Each module in `sources` finds *candidates*: a command line, an environment and mounts, plus the way to start them. `merge`
+//! pairs them with the running processes and drops leftovers. `describe` turns each remaining one into an [`Installation`].
+//! Every file is read through `host`, which applies the trust rule.
 
+mod candidate;
+mod credentials;
+mod describe;
+mod detection;
+mod endpoints;
+mod host;
 mod installation;
+mod launch;
+mod merge;
+mod service_settings;
+mod sources;
+pub mod syntax;
 
+pub use detection::{DetectError, Detection, Problem, ProblemKind, detect, detect_in, host_root};
 pub use installation::{
     ClientTls, Control, Installation, Kind, Mount, Owner, Product, Server, Setting, SettingSource,
 };
+pub use service_settings::{ServiceSettings, read_service, read_trusted};

@@ -10,7 +10,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("crates/input", &[]),
     ("crates/files", &[]),
     ("crates/host", &[]),
-    ("crates/installation", &["quorate-input"]),
+    ("crates/installation", &["quorate-input", "quorate-host"]),
     ("crates/threads", &[]),
     ("crates/openraft-histogram", &[]),
     ("crates/sled-sync", &[]),

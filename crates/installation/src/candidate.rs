@@ -1,0 +1,104 @@
+//! A possible member: what one manifest, unit, container or process says.
+
+use std::path::{Path, PathBuf};
+
+use crate::endpoints::Network;
+use crate::host::Host;
+use crate::installation::{Control, Kind, Server};
+use crate::launch::{Launch, Settings, value};
+
+#[derive(Clone, Debug)]
+pub(crate) struct Candidate {
+    pub kind: Kind,
+    pub server: Server,
+    pub control: Control,
+    /// The first entry names the candidate in messages.
+    pub evidence: Vec<String>,
+    pub launch: Launch,
+    pub settings: Settings,
+    pub network: Network,
+    /// Whether it starts at boot.
+    pub is_enabled: bool,
+    /// The server process. For a container, its first process until `merge` finds the server.
+    pub pid: Option<u32>,
+    pub parked_manifest: Option<PathBuf>,
+}
+
+impl Candidate {
+    /// Returns `None`, and reports why, if the settings cannot be read.
+    pub fn new(
+        host: &Host,
+        kind: Kind,
+        control: Control,
+        origin: String,
+        launch: Launch,
+    ) -> Option<Candidate> {
+        Some(Candidate {
+            kind,
+            server: Server::Unknown,
+            control,
+            evidence: vec![origin],
+            settings: launch.settings(host)?,
+            launch,
+            network: Network::Host,
+            is_enabled: false,
+            pid: None,
+            parked_manifest: None,
+        })
+    }
+
+    pub fn origin(&self) -> &str {
+        self.evidence.first().map_or("", String::as_str)
+    }
+
+    pub fn value(&self, name: &str) -> Option<&str> {
+        value(&self.settings, name)
+    }
+
+    pub fn name(&self) -> &str {
+        self.value("name").unwrap_or("default")
+    }
+
+    /// The host path of a setting that names a file.
+    pub fn file(&self, host: &Host, name: &str) -> Option<PathBuf> {
+        self.value(name).map(|path| self.launch.host_path(host, path))
+    }
+
+    /// The data directory as the server sees it.
+    pub fn data_dir_setting(&self) -> String {
+        self.value("data-dir").map_or_else(|| format!("{}.etcd", self.name()), str::to_owned)
+    }
+
+    pub fn data_dir(&self, host: &Host) -> PathBuf {
+        self.launch.host_path(host, &self.data_dir_setting())
+    }
+
+    pub fn shares_data_with(&self, other: &Candidate, host: &Host) -> bool {
+        host.resolve(&self.data_dir(host)) == host.resolve(&other.data_dir(host))
+    }
+
+    /// A directory that cannot be listed may contain data.
+    pub fn may_have_data(&self, host: &Host) -> bool {
+        let is_data = |entry: &PathBuf| !entry.ends_with("lost+found");
+        host.list(&self.data_dir(host)).map_or(true, |entries| entries.iter().any(is_data))
+    }
+}
+
+/// The server that a program's file name stands for. Quorate's image links `etcd` to `quorate-server`.
+pub(crate) fn server_named(program: impl AsRef<Path>) -> Option<Server> {
+    match crate::host::file_name(&program) {
+        "etcd" => Some(Server::Etcd),
+        "quorate-server" => Some(Server::Quorate),
+        _ => None,
+    }
+}
+
+/// The server that an image reference such as `registry.k8s.io/etcd:3.6.4-0` stands for.
+pub(crate) fn server_in_image(image: &str) -> Option<Server> {
+    let repository = image.split('@').next()?.rsplit('/').next()?.split(':').next()?;
+    match repository {
+        _ if image.contains("quorate") && !repository.contains("tools") => Some(Server::Quorate),
+        "etcd" | "hardened-etcd" | "mirrored-coreos-etcd" => Some(Server::Etcd),
+        _ => None,
+    }
+}

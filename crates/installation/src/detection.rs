@@ -1,0 +1,159 @@
+//! The entry points, and the choice of a single installation.
+
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use serde::{Deserialize, Serialize};
+
+use crate::host::Host;
+use crate::installation::Installation;
+use crate::{describe, merge, sources};
+
+/// Names the directory where the host's file system is mounted, for a tool that runs in a container.
+const ROOT_VARIABLE: &str = "QUORATE_HOST_ROOT";
+
+/// Finds the members on this host, or under `$QUORATE_HOST_ROOT`. Only Linux hosts are examined.
+pub fn detect() -> Detection {
+    if !cfg!(target_os = "linux") {
+        return Detection::default();
+    }
+    detect_in(&host_root())
+}
+
+/// `$QUORATE_HOST_ROOT`, or `/`.
+pub fn host_root() -> PathBuf {
+    let root = std::env::var_os(ROOT_VARIABLE).and_then(|root| std::path::absolute(root).ok());
+    root.unwrap_or_else(|| PathBuf::from("/"))
+}
+
+/// Finds the members of the host whose `etc`, `var` and `proc` are in `root`.
+///
+/// Host paths in the result start with `root`, so the caller can open them.
+pub fn detect_in(root: &Path) -> Detection {
+    let host = Host::new(root);
+    let mut candidates = sources::static_pods(&host);
+    candidates.extend(sources::embedded(&host));
+    candidates.extend(sources::units(&host));
+    candidates.extend(sources::containers(&host));
+    let members = merge::merge(&host, candidates, sources::processes(&host));
+    let installations = members.into_iter().map(|member| describe::describe(&host, member));
+    Detection { installations: installations.collect(), problems: host.into_problems() }
+}
+
+/// Everything that was found on a host.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Detection {
+    pub installations: Vec<Installation>,
+    pub problems: Vec<Problem>,
+}
+
+/// Something that detection could not read, or chose not to use.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Problem {
+    pub kind: ProblemKind,
+    /// A path, a process, a unit or a container.
+    pub subject: String,
+    pub reason: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ProblemKind {
+    PermissionDenied,
+    /// A file that describes a member is damaged or cannot be read, or a container runtime failed.
+    Unreadable,
+    /// Another user could have written a file that describes a member.
+    Untrusted,
+    /// It is not this host's member: another user's process, or an unused package, for example.
+    Ignored,
+    /// The member was detected, but something about it needs attention.
+    Warning,
+}
+
+impl Problem {
+    /// Whether an undetected member could be behind this problem.
+    fn may_hide_a_member(&self) -> bool {
+        !matches!(self.kind, ProblemKind::Ignored | ProblemKind::Warning)
+    }
+}
+
+impl fmt::Display for Problem {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Problem { kind, subject, reason } = self;
+        let text = match kind {
+            ProblemKind::PermissionDenied | ProblemKind::Unreadable => {
+                format!("cannot read {subject}: {reason}")
+            }
+            ProblemKind::Untrusted | ProblemKind::Ignored => format!("ignored {subject}: {reason}"),
+            ProblemKind::Warning => format!("{subject}: {reason}"),
+        };
+        // Any user can choose the name of a file in /tmp, and this text goes to root's terminal.
+        formatter.write_str(&text.replace(char::is_control, "\u{fffd}"))
+    }
+}
+
+/// Why there is no single installation to use.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum DetectError {
+    #[error(
+        "no etcd or Quorate member was found on this host{}\n\
+         hint: run this on a host that has a member, or name the cluster with --endpoints",
+        bullets(.0)
+    )]
+    NotFound(Vec<Problem>),
+    #[error(
+        "this host has {} members:{}\n\
+         hint: choose one with --endpoints. `quoratectl detect` prints the flags for each",
+        .0.len(),
+        bullets(.0)
+    )]
+    Several(Vec<Installation>),
+    #[error(
+        "missing permission to use the member on this host:{}\n\
+         hint: run the command with sudo, or pass --endpoints, --cacert, --cert and --key",
+        bullets(.0)
+    )]
+    PermissionDenied(Vec<Problem>),
+    #[error(
+        "cannot tell which member this host has:{}\n\
+         hint: fix these problems, or name the cluster with --endpoints",
+        bullets(.0)
+    )]
+    Uncertain(Vec<Problem>),
+}
+
+fn bullets(items: &[impl fmt::Display]) -> String {
+    items.iter().map(|item| format!("\n  - {item}")).collect()
+}
+
+impl Detection {
+    /// Returns the host's only member.
+    ///
+    /// # Errors
+    /// There is none, there are several, or its client certificate is unreadable. A stopped member is also rejected if some
+    /// file was unusable, because that file may describe the real member.
+    pub fn single(self) -> Result<Installation, DetectError> {
+        let Detection { mut installations, mut problems } = self;
+        if installations.len() > 1 {
+            return Err(DetectError::Several(installations));
+        }
+        let found = installations.pop();
+        let is_denied = |problem: &Problem| problem.kind == ProblemKind::PermissionDenied;
+        if let Some(running) = found.as_ref().filter(|found| found.pid.is_some()) {
+            let files = running.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]);
+            let files: Vec<_> = files.flatten().collect();
+            problems.retain(|problem| {
+                is_denied(problem) && files.iter().any(|file| **file == Path::new(&problem.subject))
+            });
+        }
+        if !problems.iter().any(Problem::may_hide_a_member) {
+            return found.ok_or(DetectError::NotFound(problems));
+        }
+        problems.retain(Problem::may_hide_a_member);
+        Err(if problems.iter().any(is_denied) {
+            DetectError::PermissionDenied(problems)
+        } else {
+            DetectError::Uncertain(problems)
+        })
+    }
+}

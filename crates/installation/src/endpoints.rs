@@ -1,0 +1,126 @@
+//! Turns the URLs that a server listens on into URLs that a client on this host can dial.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
+
+use quorate_host::CertificateInfo;
+use url::Url;
+
+use crate::candidate::Candidate;
+use crate::host::Host;
+
+/// The network that the server's addresses belong to.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Network {
+    Host,
+    /// A container's network, where loopback is not this host's.
+    Separate {
+        /// Container ports, with the host address that forwards to each.
+        published: Vec<(u16, SocketAddr)>,
+        address: Option<IpAddr>,
+    },
+}
+
+pub(crate) fn is_tls(url: &str) -> bool {
+    url.starts_with("https://") || url.starts_with("unixs://")
+}
+
+/// One URL per listener, best first.
+pub(crate) fn reachable(
+    host: &Host,
+    member: &Candidate,
+    listening: &[String],
+    advertised: &[String],
+    certificate: Option<&CertificateInfo>,
+) -> Vec<String> {
+    let advertised: Vec<_> = advertised.iter().filter_map(|url| Address::parse(url)).collect();
+    let verifies = |address: &Address| {
+        !address.is_tls || certificate.is_none_or(|it| it.is_valid_for(&address.host))
+    };
+    let mut found = Vec::new();
+    for listener in listening.iter().filter_map(|url| Address::parse(url)) {
+        let routes = routes(&listener, &advertised, &member.network);
+        found.extend(routes.iter().find(|route| verifies(route)).or(routes.first()).cloned());
+    }
+    // TLS comes first because the tools reuse the credentials for the other members.
+    found.sort_by_key(|address| (!verifies(address), !address.is_tls, !address.is_loopback()));
+    let sockets = listening.iter().filter_map(|url| {
+        let (scheme, path) = url.split_once("://").filter(|_| url.starts_with("unix"))?;
+        Some(format!("{scheme}://{}", member.launch.host_path(host, path).display()))
+    });
+    let mut urls = Vec::new();
+    for url in found.iter().map(Address::url).chain(sockets) {
+        if !urls.contains(&url) {
+            urls.push(url);
+        }
+    }
+    urls
+}
+
+/// The addresses that lead to a listener, most direct first. The later ones matter if the certificate names only them.
+fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<Address> {
+    let at = |host: &str, port| Address { is_tls: listener.is_tls, host: host.to_owned(), port };
+    let dial = |ip: IpAddr, port| match ip {
+        // Go listens on both address families, whichever wildcard is given.
+        _ if ip.is_unspecified() => vec![at("127.0.0.1", port), at("localhost", port)],
+        _ if ip == Ipv4Addr::LOCALHOST => vec![at("127.0.0.1", port), at("localhost", port)],
+        _ if ip == Ipv6Addr::LOCALHOST => vec![at("[::1]", port), at("localhost", port)],
+        IpAddr::V4(ip) => vec![at(&ip.to_string(), port)],
+        IpAddr::V6(ip) => vec![at(&format!("[{ip}]"), port)],
+    };
+    let mut routes = match (network, listener.ip()) {
+        (Network::Host, Some(ip)) => dial(ip, listener.port),
+        (Network::Host, None) if listener.is_loopback() => {
+            dial(Ipv4Addr::LOCALHOST.into(), listener.port)
+        }
+        (Network::Host, None) => vec![listener.clone()],
+        (Network::Separate { .. }, _) if listener.is_loopback() => return Vec::new(),
+        (Network::Separate { published, address }, ip) => {
+            let forwarded = published.iter().filter(|(port, _)| *port == listener.port);
+            let own = ip.filter(|ip| !ip.is_unspecified()).or(*address);
+            let direct = own.into_iter().flat_map(|ip| dial(ip, listener.port));
+            forwarded.flat_map(|(_, to)| dial(to.ip(), to.port())).chain(direct).collect()
+        }
+    };
+    if !listener.is_loopback() {
+        let is_this_listener = |other: &&Address| {
+            (other.is_tls, other.port) == (listener.is_tls, listener.port)
+                && !other.is_loopback()
+                && other.ip().is_none_or(|ip| !ip.is_unspecified())
+        };
+        routes.extend(advertised.iter().filter(is_this_listener).cloned());
+    }
+    routes
+}
+
+#[derive(Clone)]
+struct Address {
+    is_tls: bool,
+    /// An IPv6 address has brackets.
+    host: String,
+    port: u16,
+}
+
+impl Address {
+    fn parse(text: &str) -> Option<Address> {
+        // An empty host means every address.
+        let url = Url::parse(&text.replace("://:", "://0.0.0.0:")).ok()?;
+        matches!(url.scheme(), "http" | "https").then_some(())?;
+        Some(Address {
+            is_tls: url.scheme() == "https",
+            host: url.host_str()?.to_owned(),
+            port: url.port_or_known_default()?,
+        })
+    }
+
+    fn ip(&self) -> Option<IpAddr> {
+        self.host.trim_matches(['[', ']']).parse().ok()
+    }
+
+    fn is_loopback(&self) -> bool {
+        self.ip().map_or(self.host == "localhost", |ip| ip.is_loopback())
+    }
+
+    fn url(&self) -> String {
+        format!("{}://{}:{}", if self.is_tls { "https" } else { "http" }, self.host, self.port)
+    }
+}

@@ -1,0 +1,276 @@
+//! Reads the host's files, applies the trust rule, and collects problems.
+//!
+//! Root acts on what detection finds: it sends credentials to the endpoint and replaces the data directory. So a file counts
+//! only if no ordinary user could have written it, or replaced any directory or symbolic link on the way to it.
+
+use std::cell::RefCell;
+use std::ffi::OsString;
+use std::fs::{self, Metadata};
+use std::io::{self, Read};
+use std::path::{Component, Path, PathBuf};
+
+use crate::detection::{Problem, ProblemKind};
+use crate::installation::Owner;
+
+const MAX_FILE_BYTES: u64 = 4 << 20;
+/// Linux's limit.
+const MAX_LINKS: usize = 40;
+/// Accounts that exist only to run the server. kubespray gives its files to a system account named `kube`.
+const SERVICE_ACCOUNTS: [&str; 2] = ["etcd", "quorate"];
+const FIRST_LOGIN_UID: u32 = 1000;
+
+pub(crate) struct Host {
+    root: PathBuf,
+    caller: Owner,
+    accounts: Vec<(String, Owner)>,
+    problems: RefCell<Vec<Problem>>,
+}
+
+/// Why a file was not read.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReadError {
+    #[error("no such file")]
+    Missing,
+    #[error("permission denied")]
+    Denied,
+    #[error("{0}")]
+    Untrusted(String),
+    #[error("{0}")]
+    Invalid(String),
+}
+
+impl From<io::Error> for ReadError {
+    fn from(error: io::Error) -> Self {
+        match error.kind() {
+            io::ErrorKind::NotFound | io::ErrorKind::NotADirectory => ReadError::Missing,
+            io::ErrorKind::PermissionDenied => ReadError::Denied,
+            _ => ReadError::Invalid(error.to_string()),
+        }
+    }
+}
+
+impl Host {
+    pub fn new(root: &Path) -> Host {
+        let root = std::path::absolute(root).unwrap_or_else(|_| root.to_owned());
+        let passwd = fs::read_to_string(root.join("etc/passwd")).unwrap_or_default();
+        let accounts = passwd.lines().filter_map(|line| {
+            let fields: Vec<_> = line.split(':').collect();
+            let (uid, gid) = (fields.get(2)?.parse().ok()?, fields.get(3)?.parse().ok()?);
+            Some((fields[0].to_owned(), Owner { uid, gid }))
+        });
+        Host { root, caller: caller(), accounts: accounts.collect(), problems: RefCell::default() }
+    }
+
+    /// Converts a path as the host writes it to one that this process can open. `..` cannot leave the root.
+    pub fn path(&self, path: impl AsRef<Path>) -> PathBuf {
+        self.root.join(normalize(path.as_ref()).components().skip(1).collect::<PathBuf>())
+    }
+
+    pub fn is_own_root(&self) -> bool {
+        self.root == Path::new("/")
+    }
+
+    pub fn name(&self) -> String {
+        let read = |file| fs::read_to_string(self.path(file)).ok();
+        // The kernel reports the reader's host name, which in a container is not the host's.
+        let kernel = read("/proc/sys/kernel/hostname").filter(|_| self.is_own_root());
+        kernel.or_else(|| read("/etc/hostname")).unwrap_or_default().trim().to_owned()
+    }
+
+    /// Looks up a user by name or number.
+    pub fn account(&self, user: &str) -> Option<Owner> {
+        let number = user.parse().ok();
+        let mut accounts = self.accounts.iter();
+        let known = accounts.find(|(name, owner)| name == user || number == Some(owner.uid));
+        known.map(|(_, owner)| *owner).or(number.map(|uid| Owner { uid, gid: uid }))
+    }
+
+    /// Looks up a group by name or number.
+    pub fn group(&self, group: &str) -> Option<u32> {
+        group.parse().ok().or_else(|| {
+            let groups = fs::read_to_string(self.path("/etc/group")).ok()?;
+            let line = groups.lines().find(|line| line.split(':').next() == Some(group))?;
+            line.split(':').nth(2)?.parse().ok()
+        })
+    }
+
+    /// `service` is the account that a trusted unit, manifest or container runs the server as.
+    pub fn trusts(&self, uid: u32, service: Option<Owner>) -> bool {
+        let is_service_account = |(name, owner): &(String, Owner)| {
+            let is_kubespray = name == "kube" && uid < FIRST_LOGIN_UID;
+            owner.uid == uid && (is_kubespray || SERVICE_ACCOUNTS.contains(&name.as_str()))
+        };
+        uid == 0
+            || uid == self.caller.uid
+            || service.is_some_and(|service| service.uid == uid)
+            || self.accounts.iter().any(is_service_account)
+    }
+
+    /// Resolves the symbolic links in `path`, and checks that the file and everything on the way to it is trusted.
+    pub fn trusted(&self, path: &Path, service: Option<Owner>) -> Result<PathBuf, ReadError> {
+        // Report distrust only if the file exists.
+        let mut objection = None;
+        let resolved = self.walk(path, |step, metadata| {
+            objection = objection.take().or_else(|| self.objection(step, metadata, service));
+        })?;
+        objection.map_or(Ok(resolved), |reason| Err(ReadError::Untrusted(reason)))
+    }
+
+    /// Resolves symbolic links as far as the path exists, so that two spellings of a directory compare equal.
+    pub fn resolve(&self, path: &Path) -> PathBuf {
+        self.walk(path, |_, _| {}).unwrap_or_else(|_| match (path.parent(), path.file_name()) {
+            (Some(parent), Some(name)) if path != self.root => self.resolve(parent).join(name),
+            _ => path.to_owned(),
+        })
+    }
+
+    /// Follows a path as the kernel would inside the root, and visits every directory, link and file on the way.
+    fn walk(&self, path: &Path, mut visit: impl FnMut(&Path, &Metadata)) -> io::Result<PathBuf> {
+        let steps = |path: &Path| path.iter().rev().map(OsString::from).collect::<Vec<_>>();
+        let mut pending = steps(path.strip_prefix(&self.root).unwrap_or(path));
+        let (mut current, mut links) = (self.root.clone(), 0);
+        while let Some(step) = pending.pop() {
+            match step.to_str() {
+                Some("/") => current.clone_from(&self.root),
+                Some("..") if current != self.root => _ = current.pop(),
+                Some("." | "..") => {}
+                _ => {
+                    let next = current.join(step);
+                    let metadata = fs::symlink_metadata(&next)?;
+                    visit(&next, &metadata);
+                    // `/proc/PID/root` reads as a link to `/`, but leads into the process's container.
+                    let is_process_root = next.ends_with("root")
+                        && current.parent() == Some(self.root.join("proc").as_path());
+                    if !metadata.is_symlink() || is_process_root {
+                        current = next;
+                    } else if links < MAX_LINKS {
+                        links += 1;
+                        pending.extend(steps(&fs::read_link(&next)?));
+                    } else {
+                        return Err(io::Error::other("too many levels of symbolic links"));
+                    }
+                }
+            }
+        }
+        Ok(current)
+    }
+
+    fn objection(
+        &self,
+        path: &Path,
+        metadata: &Metadata,
+        service: Option<Owner>,
+    ) -> Option<String> {
+        let (Owner { uid, gid }, mode) = ownership(metadata);
+        let path = path.display();
+        if !self.trusts(uid, service) {
+            return Some(format!("{path} belongs to user {uid}, not to root or the service"));
+        }
+        // In a sticky directory such as /tmp, only an entry's owner can replace it.
+        let is_sticky = metadata.is_dir() && mode & 0o1000 != 0;
+        // Ordinary users often have a private group and a umask of 002.
+        let is_own_group = self.caller.uid != 0 && gid == self.caller.gid;
+        let writers = if is_own_group { 0o002 } else { 0o022 };
+        (mode & writers != 0 && !is_sticky && !metadata.is_symlink())
+            .then(|| format!("other users can write to {path} (mode {:o})", mode & 0o777))
+    }
+
+    /// Reads a trusted text file.
+    pub fn read(&self, path: &Path, service: Option<Owner>) -> Result<String, ReadError> {
+        read_text(&self.trusted(path, service)?)
+    }
+
+    /// Reads a file that anyone may have written, only to decide whether it is worth a problem report.
+    pub fn peek(&self, path: &Path) -> String {
+        read_text(&self.resolve(path)).unwrap_or_default()
+    }
+
+    /// The entries of a directory, sorted by name. A missing directory is empty.
+    pub fn list(&self, dir: &Path) -> Result<Vec<PathBuf>, ReadError> {
+        let entries = match fs::read_dir(self.resolve(dir)).map_err(ReadError::from) {
+            Err(ReadError::Missing) => return Ok(Vec::new()),
+            entries => entries?,
+        };
+        let mut paths: Vec<_> =
+            entries.flatten().map(|entry| dir.join(entry.file_name())).collect();
+        paths.sort();
+        Ok(paths)
+    }
+
+    pub fn exists(&self, path: &Path) -> bool {
+        self.walk(path, |_, _| {}).is_ok()
+    }
+
+    pub fn report(&self, kind: ProblemKind, subject: impl ToString, reason: impl ToString) {
+        let problem = Problem { kind, subject: subject.to_string(), reason: reason.to_string() };
+        let mut problems = self.problems.borrow_mut();
+        if !problems.contains(&problem) {
+            problems.push(problem);
+        }
+    }
+
+    pub fn report_file(&self, path: &Path, error: &ReadError) {
+        let kind = match error {
+            ReadError::Denied => ProblemKind::PermissionDenied,
+            ReadError::Untrusted(_) => ProblemKind::Untrusted,
+            ReadError::Missing | ReadError::Invalid(_) => ProblemKind::Unreadable,
+        };
+        self.report(kind, path.display(), error);
+    }
+
+    pub fn into_problems(self) -> Vec<Problem> {
+        self.problems.into_inner()
+    }
+}
+
+fn read_text(path: &Path) -> Result<String, ReadError> {
+    // Opening a named pipe would block.
+    let metadata = fs::metadata(path)?;
+    if !metadata.is_file() || metadata.len() > MAX_FILE_BYTES {
+        return Err(ReadError::Invalid("not a regular file of at most 4 MiB".to_owned()));
+    }
+    let mut bytes = Vec::new();
+    fs::File::open(path)?.take(MAX_FILE_BYTES).read_to_end(&mut bytes)?;
+    quorate_input::decode(&bytes).map_err(|error| ReadError::Invalid(error.to_string()))
+}
+
+/// Makes a path absolute, and removes `.` and `..` without consulting the file system.
+pub(crate) fn normalize(path: &Path) -> PathBuf {
+    let mut clean = PathBuf::from("/");
+    for component in path.components() {
+        match component {
+            Component::Normal(name) => clean.push(name),
+            Component::ParentDir => _ = clean.pop(),
+            _ => {}
+        }
+    }
+    clean
+}
+
+/// The last component of a path, or an empty string.
+pub(crate) fn file_name(path: &(impl AsRef<Path> + ?Sized)) -> &str {
+    path.as_ref().file_name().and_then(|name| name.to_str()).unwrap_or_default()
+}
+
+/// A file's owner and mode.
+#[cfg(unix)]
+pub(crate) fn ownership(metadata: &Metadata) -> (Owner, u32) {
+    use std::os::unix::fs::MetadataExt;
+    (Owner { uid: metadata.uid(), gid: metadata.gid() }, metadata.mode())
+}
+
+/// Without Unix permissions, no file is trusted.
+#[cfg(not(unix))]
+pub(crate) fn ownership(_: &Metadata) -> (Owner, u32) {
+    (Owner::ROOT, 0o777)
+}
+
+#[cfg(unix)]
+fn caller() -> Owner {
+    Owner { uid: rustix::process::geteuid().as_raw(), gid: rustix::process::getegid().as_raw() }
+}
+
+#[cfg(not(unix))]
+fn caller() -> Owner {
+    Owner::ROOT
+}

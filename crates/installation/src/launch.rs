@@ -1,0 +1,135 @@
+//! Computes the effective settings from a command line and an environment, with etcd's precedence.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use serde_yaml_ng::Value;
+
+use crate::host::{Host, ReadError, normalize};
+use crate::installation::{Mount, Owner, Setting, SettingSource};
+use crate::syntax::{flag_name, parse_flags};
+
+pub(crate) type Settings = BTreeMap<String, Setting>;
+
+/// How a server is, or would be, started.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Launch {
+    /// Without the program.
+    pub args: Vec<String>,
+    /// The file that contains `args`.
+    pub file: Option<PathBuf>,
+    /// By variable name.
+    pub environment: BTreeMap<String, Setting>,
+    pub working_dir: PathBuf,
+    pub mounts: Vec<Mount>,
+    pub owner: Option<Owner>,
+}
+
+impl Launch {
+    /// Makes a path from the settings absolute, as the server sees it.
+    pub fn absolute(&self, path: &str) -> PathBuf {
+        normalize(&self.working_dir.join(path))
+    }
+
+    /// The innermost mount that contains a path from the settings.
+    pub fn mount_of(&self, path: &str) -> Option<&Mount> {
+        let path = self.absolute(path);
+        let containing = self.mounts.iter().filter(|mount| path.starts_with(&mount.container));
+        containing.max_by_key(|mount| mount.container.components().count())
+    }
+
+    /// Translates a path from the settings to a host path.
+    pub fn host_path(&self, host: &Host, path: &str) -> PathBuf {
+        let absolute = self.absolute(path);
+        let Some(mount) = self.mount_of(path) else { return host.path(absolute) };
+        let rest = absolute.strip_prefix(&mount.container).unwrap_or(&absolute);
+        mount.host.components().chain(rest.components()).collect()
+    }
+
+    /// A config file replaces all flags and variables. Otherwise a flag wins over its variable.
+    ///
+    /// Returns `None`, and reports why, if the config file is unusable.
+    pub fn settings(&self, host: &Host) -> Option<Settings> {
+        let mut settings = self.variables();
+        for flag in parse_flags(&self.args) {
+            let source = SettingSource::Flag { file: self.file.clone() };
+            settings.insert(flag.name, Setting { value: flag.value, source });
+        }
+        if let Some(named) = settings.remove("config-file").filter(|file| !file.value.is_empty()) {
+            let file = self.host_path(host, &named.value);
+            let read = host.read(&file, self.owner).and_then(|text| config_file(&text, &file));
+            settings = read.inspect_err(|error| host.report_file(&file, error)).ok()?;
+            settings.insert("config-file".to_owned(), named);
+        }
+        settings.retain(|name, _| !is_secret(name));
+        Some(settings)
+    }
+
+    /// The settings that have both a flag and a variable. etcd 3.4 and later refuse to start with these.
+    pub fn conflicts(&self) -> Vec<String> {
+        let variables = self.variables();
+        let flags = parse_flags(&self.args).into_iter().map(|flag| flag.name);
+        flags.filter(|name| variables.contains_key(name)).collect()
+    }
+
+    /// etcd treats an empty variable as unset.
+    fn variables(&self) -> Settings {
+        let set = self.environment.iter().filter(|(_, setting)| !setting.value.is_empty());
+        set.filter_map(|(name, setting)| Some((flag_name(name)?, setting.clone()))).collect()
+    }
+}
+
+/// Settings are printed, so secrets are left out.
+fn is_secret(name: &str) -> bool {
+    name.contains("password") || name.contains("secret") || name.starts_with("discovery-")
+}
+
+/// A setting's value without stray whitespace, or `None` if it is unset or empty.
+pub(crate) fn value<'a>(settings: &'a Settings, name: &str) -> Option<&'a str> {
+    let value = quorate_input::tidy(&settings.get(name)?.value).value;
+    (!value.is_empty()).then_some(value)
+}
+
+/// Flattens etcd's YAML file to flag names. Keys are case-insensitive, and the last duplicate wins.
+fn config_file(text: &str, file: &Path) -> Result<Settings, ReadError> {
+    let Some(document) = serde_yaml_ng::Deserializer::from_str(text).next() else {
+        return Ok(Settings::new());
+    };
+    let top: Option<BTreeMap<String, Value>> = serde::Deserialize::deserialize(document)
+        .map_err(|error| ReadError::Invalid(format!("invalid YAML: {error}")))?;
+    let mut settings = Settings::new();
+    let mut set = |name: String, value: &Value| {
+        if let Some(value) = scalar(value) {
+            let source = SettingSource::ConfigFile { file: file.to_owned() };
+            settings.insert(name, Setting { value, source });
+        }
+    };
+    for (key, value) in top.unwrap_or_default() {
+        let key = key.to_lowercase();
+        let prefix = match key.as_str() {
+            "client-transport-security" => "",
+            "peer-transport-security" => "peer-",
+            _ => {
+                set(key, &value);
+                continue;
+            }
+        };
+        for (key, value) in value.as_mapping().into_iter().flatten() {
+            set(format!("{prefix}{}", key.as_str().unwrap_or_default().to_lowercase()), value);
+        }
+    }
+    Ok(settings)
+}
+
+/// Formats a scalar or a list as a flag value.
+pub(crate) fn scalar(value: &Value) -> Option<String> {
+    match value {
+        Value::Bool(value) => Some(value.to_string()),
+        // Helm writes large integers with an exponent.
+        Value::Number(number) if number.is_f64() => number.as_f64().map(|float| float.to_string()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::String(text) => Some(text.clone()),
+        Value::Sequence(items) => Some(Vec::from_iter(items.iter().filter_map(scalar)).join(",")),
+        Value::Null | Value::Mapping(_) | Value::Tagged(_) => None,
+    }
+}

@@ -1,0 +1,196 @@
+//! Reduces the candidates to one per member: pairs them with running processes, and drops duplicates and leftovers.
+
+use crate::candidate::Candidate;
+use crate::detection::ProblemKind;
+use crate::host::Host;
+use crate::installation::{Control, Kind, Server};
+use crate::sources::Process;
+
+/// The settings that decide where a tool connects and which data it touches.
+const IDENTITY: [&str; 5] = ["name", "data-dir", "wal-dir", "listen-client-urls", "cert-file"];
+
+pub(crate) fn merge(
+    host: &Host,
+    mut candidates: Vec<Candidate>,
+    processes: Vec<Process>,
+) -> Vec<Candidate> {
+    let mut isolated = Vec::new();
+    for process in processes {
+        let Some(process) = attach(host, &mut candidates, process) else { continue };
+        match unmanaged(host, &process) {
+            Some(found) if process.is_isolated => isolated.push(found),
+            found => candidates.extend(found),
+        }
+    }
+    let members = without_leftovers(host, without_duplicates(host, candidates));
+    if members.is_empty() {
+        return isolated;
+    }
+    for other in isolated {
+        host.report(ProblemKind::Ignored, other.origin(), "it runs in another network namespace");
+    }
+    members
+}
+
+/// Records the process in the candidate that started it. Returns the process if there is none.
+fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option<Process> {
+    let in_container = |candidate: &Candidate| {
+        let is_its_process = |pid| pid == process.pid || pid == process.parent;
+        candidate.kind == Kind::Container && candidate.pid.is_some_and(is_its_process)
+    };
+    let is_local = |candidate: &Candidate| {
+        !process.is_isolated && process.is_trusted(host, candidate.launch.owner)
+    };
+    let in_unit = |candidate: &Candidate| {
+        let is_k3s = candidate.kind == Kind::K3s && process.server.is_none();
+        is_local(candidate)
+            && (is_k3s || candidate.control.unit().is_some_and(|it| process.is_in(it)))
+    };
+    let in_pod = |candidate: &Candidate| {
+        matches!(candidate.control, Control::StaticPod { .. })
+            && is_local(candidate)
+            && !process.launch.args.is_empty()
+            && candidate.launch.args == process.launch.args
+    };
+    let known = [&in_container as &dyn Fn(&Candidate) -> bool, &in_unit, &in_pod];
+    let started_by = known.into_iter().find_map(|test| candidates.iter().position(test));
+    let may_be_ours = started_by.is_some() || candidates.iter().any(is_local);
+    let running = may_be_ours.then(|| process.candidate(host)).flatten();
+    let same_data = || {
+        let running = running.as_ref()?;
+        let sharing = candidates.iter().enumerate().rev().filter(|(_, candidate)| {
+            candidate.kind != Kind::Container
+                && is_local(candidate)
+                && candidate.shares_data_with(running, host)
+        });
+        let best = sharing.max_by_key(|(_, it)| (it.server == running.server, it.is_enabled));
+        best.map(|(index, _)| index)
+    };
+    let Some(index) = started_by.or_else(same_data) else { return Some(process) };
+    let candidate = &mut candidates[index];
+    candidate.pid = Some(process.pid);
+    candidate.evidence.push(process.to_string());
+    if started_by.is_none() && was_started_by_hand(host, candidate, &process) {
+        let reason = format!("it uses the data of {}, which did not start it", candidate.origin());
+        host.report(ProblemKind::Warning, &process, reason);
+        candidate.control = Control::Unmanaged;
+    }
+    if let Some(running) = running {
+        adopt(host, candidate, running);
+    }
+    None
+}
+
+/// Whether stopping the candidate's unit would leave the process running. kubespray's unit may run it through Docker.
+fn was_started_by_hand(host: &Host, candidate: &Candidate, process: &Process) -> bool {
+    matches!(candidate.control, Control::Systemd { .. })
+        && !process.is_contained
+        && host.exists(&host.path("/run/systemd/system"))
+}
+
+/// Takes the values from the running process, because the files may have been edited since it started.
+fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
+    let changed = IDENTITY.into_iter().filter(|name| candidate.value(name) != running.value(name));
+    let changed = Vec::from_iter(changed).join(", ");
+    if !changed.is_empty() && candidate.kind != Kind::Container {
+        let reason = format!("the running member has different values for: {changed}");
+        host.report(ProblemKind::Warning, candidate.origin(), reason);
+    }
+    for (name, setting) in &mut running.settings {
+        if let Some(written) = candidate.settings.remove(name) {
+            setting.source = written.source;
+        }
+    }
+    candidate.settings = running.settings;
+    candidate.launch.owner = running.launch.owner;
+    candidate.launch.working_dir = running.launch.working_dir;
+    // RKE2 mounts single files at their host paths, and its client certificate not at all.
+    let is_embedded = matches!(candidate.control, Control::Embedded { .. });
+    for mount in running.launch.mounts.into_iter().filter(|_| !is_embedded) {
+        if candidate.launch.mounts.iter().all(|known| known.container != mount.container) {
+            candidate.launch.mounts.push(mount);
+        }
+    }
+    // An image can install Quorate under the name `etcd`.
+    if candidate.server != Server::Quorate {
+        candidate.server = running.server;
+    }
+}
+
+/// A process that nothing else describes is a member of its own, if it is trusted.
+fn unmanaged(host: &Host, process: &Process) -> Option<Candidate> {
+    let (kind, reason) = match () {
+        () if process.server.is_none() => return None,
+        () if !process.is_trusted(host, None) => {
+            (ProblemKind::Ignored, "it belongs neither to root nor to the service's account")
+        }
+        () if process.is_in_pod() => (
+            ProblemKind::Ignored,
+            "it runs in a Kubernetes pod, and no static pod manifest matches",
+        ),
+        () if !process.is_readable => (ProblemKind::PermissionDenied, "permission denied"),
+        () => return process.candidate(host),
+    };
+    host.report(kind, process, reason);
+    None
+}
+
+/// Several definitions can share a data directory, such as etcd's unit and Quorate's after a migration. The active one counts.
+fn without_duplicates(host: &Host, mut candidates: Vec<Candidate>) -> Vec<Candidate> {
+    // kubespray's unit restarts its container, so the unit is the way to stop the member.
+    if let Some(unit) = candidates.iter().position(|it| it.kind == Kind::Kubespray)
+        && let Some(container) = candidates.iter().position(|it| {
+            it.kind == Kind::Container && it.shares_data_with(&candidates[unit], host)
+        })
+    {
+        candidates[unit].pid = candidates[unit].pid.or(candidates[container].pid);
+        let evidence = candidates[container].evidence.clone();
+        candidates[unit].evidence.extend(evidence);
+        candidates.remove(container);
+    }
+    let activity = |candidate: &Candidate| (candidate.pid.is_some(), candidate.is_enabled);
+    drop_where(host, candidates, |candidate, other| {
+        (activity(other) > activity(candidate) && candidate.shares_data_with(other, host))
+            .then(|| format!("its data directory is used by {}", other.origin()))
+    })
+}
+
+/// Drops definitions that have never held data. A stopped member with data always stays: it may be the one to recover.
+fn without_leftovers(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
+    let is_empty =
+        |candidate: &Candidate| candidate.pid.is_none() && !candidate.may_have_data(host);
+    let is_unused_package = |candidate: &Candidate| {
+        matches!(candidate.kind, Kind::Debian | Kind::Rhel | Kind::QuoratePackage)
+            && is_empty(candidate)
+            && candidate.value("initial-advertise-peer-urls").is_none()
+            && candidate.value("cert-file").is_none()
+    };
+    drop_where(host, candidates, |candidate, other| {
+        let is_superseded = if is_unused_package(candidate) {
+            !is_unused_package(other)
+        } else if candidate.is_enabled || !is_empty(candidate) {
+            false
+        } else {
+            // A recovery parks the manifest and moves the data away.
+            other.pid.is_some() || (candidate.parked_manifest.is_none() && !is_empty(other))
+        };
+        is_superseded.then(|| "it is not running and has no data".to_owned())
+    })
+}
+
+/// Drops, and reports, each candidate for which some other candidate gives a reason.
+fn drop_where(
+    host: &Host,
+    candidates: Vec<Candidate>,
+    reason: impl Fn(&Candidate, &Candidate) -> Option<String>,
+) -> Vec<Candidate> {
+    let is_kept = |candidate: &&Candidate| {
+        let mut others = candidates.iter().filter(|other| !std::ptr::eq(*other, *candidate));
+        let Some(reason) = others.find_map(|other| reason(candidate, other)) else {
+            return true;
+        };
+        host.report(ProblemKind::Ignored, candidate.origin(), reason);
+        false
+    };
+    candidates.iter().filter(is_kept).cloned().collect()
+}

@@ -1,0 +1,204 @@
+//! Docker and Podman containers, running or stopped, from `inspect`.
+
+use std::io::Read;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+use std::sync::mpsc;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use super::command::server_command;
+use super::process::environment;
+use crate::candidate::{Candidate, server_in_image, server_named};
+use crate::detection::ProblemKind;
+use crate::endpoints::Network;
+use crate::host::{Host, ReadError};
+use crate::installation::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
+use crate::launch::Launch;
+
+/// `PATH` is not searched, because root runs the program.
+const PROGRAM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/snap/bin"];
+const TIMEOUT: Duration = Duration::from_secs(5);
+const MAX_OUTPUT_BYTES: u64 = 64 << 20;
+/// What the start script of Bitnami's image sets, unless the container does.
+const BITNAMI_DEFAULTS: [(&str, &str); 2] =
+    [("ETCD_DATA_DIR", "/bitnami/etcd/data"), ("ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379")];
+
+pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
+    let mut found = Vec::new();
+    for runtime in Runtime::installed(host) {
+        match runtime.inspect_all() {
+            Ok(all) => found.extend(all.iter().filter_map(|it| candidate(host, runtime.name, it))),
+            Err(reason) => {
+                // A failing runtime must not stop the recovery of a member that has nothing to do with it.
+                let subject = format!("the containers of {}", runtime.name);
+                host.report(ProblemKind::Ignored, subject, reason);
+            }
+        }
+    }
+    found
+}
+
+struct Runtime {
+    name: &'static str,
+    program: PathBuf,
+    /// Pins the client to this host, whatever `DOCKER_HOST` or a context says.
+    flags: Vec<String>,
+}
+
+impl Runtime {
+    fn installed(host: &Host) -> Vec<Runtime> {
+        let socket = host.path("/run/docker.sock");
+        let docker = ("docker", vec![format!("--host=unix://{}", socket.display())], socket);
+        let podman = ("podman", Vec::new(), host.path("/var/lib/containers/storage"));
+        let find = |(name, flags, state): (&'static str, Vec<String>, PathBuf)| {
+            let paths = PROGRAM_DIRS.map(|dir| host.path(dir).join(name));
+            let program = paths.into_iter().find(|it| host.exists(&state) && host.exists(it))?;
+            let ignore = |error: &ReadError| {
+                host.report(ProblemKind::Ignored, program.display(), error);
+            };
+            host.trusted(&program, None).inspect_err(ignore).ok()?;
+            Some(Runtime { name, program, flags })
+        };
+        [docker, podman].into_iter().filter_map(find).collect()
+    }
+
+    fn inspect_all(&self) -> Result<Vec<Value>, String> {
+        let ids = self.run(&["ps", "--all", "--quiet"])?;
+        if ids.trim().is_empty() {
+            return Ok(Vec::new());
+        }
+        let args = ["container", "inspect"].into_iter().chain(ids.split_whitespace());
+        serde_json::from_str(&self.run(&Vec::from_iter(args))?)
+            .map_err(|error| format!("`{} inspect` printed invalid JSON: {error}", self.name))
+    }
+
+    /// Returns the output. `inspect` fails if a container has just been removed, but still prints the others.
+    fn run(&self, args: &[&str]) -> Result<String, String> {
+        let mut command = Command::new(&self.program);
+        command.args(&self.flags).args(args).env_remove("CONTAINER_HOST");
+        command.env_remove("CONTAINER_CONNECTION").env_remove("DOCKER_TLS_VERIFY");
+        command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::null());
+        let failed = |reason: &str| format!("`{} {}` {reason}", self.name, args[0]);
+        let mut child = command.spawn().map_err(|error| failed(&format!("failed: {error}")))?;
+        let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::sync_channel(1));
+        std::thread::spawn(move || {
+            let mut text = String::new();
+            let read = stdout.map(|it| it.take(MAX_OUTPUT_BYTES).read_to_string(&mut text));
+            sender.send(read.and_then(Result::ok).map(|_| text))
+        });
+        let output = receiver.recv_timeout(TIMEOUT).ok().flatten();
+        if output.is_none() {
+            _ = child.kill();
+        }
+        let succeeded = child.wait().is_ok_and(|status| status.success());
+        match output {
+            Some(text) if succeeded || !text.is_empty() => Ok(text),
+            Some(_) => Err(failed("failed; it may need sudo, or its daemon may be down")),
+            None => Err(failed(&format!("did not respond within {} s", TIMEOUT.as_secs()))),
+        }
+    }
+}
+
+fn strings(list: &Value) -> Vec<String> {
+    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
+fn text(value: &Value) -> Option<&str> {
+    value.as_str().filter(|text| !text.is_empty())
+}
+
+fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate> {
+    let config = &container["Config"];
+    // The kubelet manages these, and would restart them.
+    if !config["Labels"]["io.kubernetes.pod.name"].is_null() {
+        return None;
+    }
+    let name = text(&container["Name"])?.trim_start_matches('/');
+    let origin = format!("{runtime} container {name}");
+    let (program, launch) = launch(host, container)?;
+    let control = match text(&config["Labels"]["PODMAN_SYSTEMD_UNIT"]) {
+        Some(unit) => Control::Systemd { unit: unit.to_owned() },
+        None => Control::Container { runtime: runtime.to_owned(), name: name.to_owned() },
+    };
+    let named = server_named(program).filter(|server| *server == Server::Quorate);
+    let image = text(&config["Image"]).and_then(server_in_image);
+    let pid = container["State"]["Pid"].as_u64().and_then(|pid| u32::try_from(pid).ok());
+    let restart = text(&container["HostConfig"]["RestartPolicy"]["Name"]);
+    let found = Candidate {
+        server: named.or(image).unwrap_or(Server::Unknown),
+        network: network(container),
+        is_enabled: restart.is_some_and(|policy| policy != "no"),
+        pid: pid.filter(|pid| *pid != 0),
+        ..Candidate::new(host, Kind::Container, control, origin, launch)?
+    };
+    if found.pid.is_none() && found.launch.mount_of(&found.data_dir_setting()).is_none() {
+        let reason = "it is stopped, and its data directory is not on a volume";
+        host.report(ProblemKind::Ignored, found.origin(), reason);
+        return None;
+    }
+    Some(found)
+}
+
+/// The server program and how it is started, or `None` if the container runs something else.
+fn launch(host: &Host, container: &Value) -> Option<(String, Launch)> {
+    let config = &container["Config"];
+    let mut environment = environment(&strings(&config["Env"]));
+    let mut words = vec![text(&container["Path"])?.to_owned()];
+    words.extend(strings(&container["Args"]));
+    if words.last().is_some_and(|script| script == "/opt/bitnami/scripts/etcd/run.sh") {
+        words = vec!["etcd".to_owned()];
+        for (name, value) in BITNAMI_DEFAULTS {
+            let source = SettingSource::Variable { file: None };
+            environment.entry(name.to_owned()).or_insert(Setting { value: value.into(), source });
+        }
+    }
+    // Podman repeats the program as the first argument if the image has no entry point.
+    if words.get(1) == words.first() {
+        words.remove(0);
+    }
+    let (program, args) = server_command(&words, &environment)?;
+    let mounts = container["Mounts"].as_array().into_iter().flatten().filter_map(|mount| {
+        let (source, target) = (text(&mount["Source"])?, text(&mount["Destination"])?);
+        Some(Mount { host: host.path(source), container: target.into() })
+    });
+    let launch = Launch {
+        args,
+        file: None,
+        environment,
+        working_dir: text(&config["WorkingDir"]).unwrap_or("/").into(),
+        mounts: mounts.collect(),
+        owner: owner(text(&config["User"]).unwrap_or("root")),
+    };
+    Some((program, launch))
+}
+
+/// `None` for a name that only the image can resolve.
+fn owner(user: &str) -> Option<Owner> {
+    let (user, group) = user.split_once(':').unwrap_or((user, "root"));
+    let id = |name: &str| if name == "root" { Some(0) } else { name.parse().ok() };
+    Some(Owner { uid: id(user)?, gid: id(group)? })
+}
+
+fn network(container: &Value) -> Network {
+    if container["HostConfig"]["NetworkMode"] == "host" {
+        return Network::Host;
+    }
+    let settings = &container["NetworkSettings"];
+    // A running container reports the ports that were chosen for it. A stopped one has only the requested ones.
+    let tables = [&settings["Ports"], &container["HostConfig"]["PortBindings"]];
+    let mut published = Vec::new();
+    for (port, bindings) in tables.into_iter().filter_map(Value::as_object).flatten() {
+        published.extend(bindings.as_array().into_iter().flatten().filter_map(|binding| {
+            let ip = text(&binding["HostIp"]).and_then(|ip| ip.parse().ok());
+            let ip: IpAddr = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
+            let to = SocketAddr::new(ip, text(&binding["HostPort"])?.parse().ok()?);
+            Some((port.strip_suffix("/tcp")?.parse().ok()?, to))
+        }));
+    }
+    let mut networks = settings["Networks"].as_object().into_iter().flatten();
+    let address = networks.find_map(|(_, network)| text(&network["IPAddress"])?.parse().ok());
+    Network::Separate { published, address }
+}

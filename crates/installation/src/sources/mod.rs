@@ -1,0 +1,17 @@
+//! The places that describe a member, one module each.
+
+mod command;
+mod container;
+mod embedded;
+mod mount_table;
+mod process;
+mod service;
+mod static_pod;
+mod systemd;
+
+pub(crate) use container::containers;
+pub(crate) use embedded::embedded;
+pub(crate) use process::{Process, processes};
+pub(crate) use service::Service;
+pub(crate) use static_pod::static_pods;
+pub(crate) use systemd::units;

@@ -1,0 +1,63 @@
+//! Translates a process's mounts to host paths, by comparing its `mountinfo` with the host's (proc_pid_mountinfo(5)).
+
+use std::path::{Path, PathBuf};
+
+use crate::host::Host;
+use crate::installation::Mount;
+
+pub(super) struct MountTable(Vec<Entry>);
+
+struct Entry {
+    device: String,
+    /// The directory of the device that is mounted.
+    root: PathBuf,
+    mount_point: PathBuf,
+}
+
+impl MountTable {
+    pub fn read(process_dir: &Path) -> MountTable {
+        let bytes = std::fs::read(process_dir.join("mountinfo")).unwrap_or_default();
+        let path = |field: &str| {
+            let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
+            PathBuf::from(
+                escapes.iter().fold(field.to_owned(), |it, (from, to)| it.replace(from, to)),
+            )
+        };
+        let entry = |line: &str| {
+            let mut fields = line.split(' ').skip(2);
+            let device = fields.next()?.to_owned();
+            Some(Entry { device, root: path(fields.next()?), mount_point: path(fields.next()?) })
+        };
+        MountTable(String::from_utf8_lossy(&bytes).lines().filter_map(entry).collect())
+    }
+
+    /// The device and the directory on it that a path leads to. A later mount hides an earlier one.
+    fn locate(&self, path: &Path) -> Option<(&str, PathBuf)> {
+        let containing = self.0.iter().filter(|entry| path.starts_with(&entry.mount_point));
+        let entry = containing.max_by_key(|entry| entry.mount_point.components().count())?;
+        Some((&entry.device, entry.root.join(path.strip_prefix(&entry.mount_point).ok()?)))
+    }
+
+    /// Whether this process has a different root file system than the host.
+    pub fn is_container(&self, of_host: &MountTable) -> bool {
+        let root = Path::new("/");
+        self.locate(root).zip(of_host.locate(root)).is_some_and(|(ours, theirs)| ours != theirs)
+    }
+
+    /// The mounts that the host can reach. Outside a container, those that change no path are left out.
+    pub fn translate(&self, of_host: &MountTable, host: &Host) -> Vec<Mount> {
+        let is_container = self.is_container(of_host);
+        let mount = |entry: &Entry| {
+            let target = self.locate(&entry.mount_point)?;
+            let leads_there = |path: &PathBuf| of_host.locate(path).as_ref() == Some(&target);
+            let routes =
+                of_host.0.iter().filter(|it| it.device == target.0).filter_map(|it| {
+                    Some(it.mount_point.join(target.1.strip_prefix(&it.root).ok()?))
+                });
+            let path = [entry.mount_point.clone()].into_iter().chain(routes).find(leads_there)?;
+            (is_container || path != entry.mount_point)
+                .then(|| Mount { host: host.path(path), container: entry.mount_point.clone() })
+        };
+        self.0.iter().filter_map(mount).collect()
+    }
+}

@@ -1,0 +1,209 @@
+//! Loads a systemd service from its unit file and drop-ins. systemd itself is not asked, because it may not be running.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use crate::host::{Host, ReadError, file_name};
+use crate::installation::{Owner, Setting, SettingSource};
+use crate::launch::Launch;
+use crate::syntax::{expand_command, parse_environment_file, parse_unit, split_words};
+
+/// systemd's search path, highest priority first.
+const UNIT_DIRS: [&str; 8] = [
+    "/etc/systemd/system.control",
+    "/run/systemd/transient",
+    "/etc/systemd/system",
+    "/run/systemd/system",
+    "/run/systemd/generator",
+    "/usr/local/lib/systemd/system",
+    "/usr/lib/systemd/system",
+    "/lib/systemd/system",
+];
+
+/// The entries of all unit directories, highest priority first.
+pub(super) fn unit_dir_entries(host: &Host) -> Vec<PathBuf> {
+    UNIT_DIRS.iter().flat_map(|dir| host.list(&host.path(dir)).unwrap_or_default()).collect()
+}
+
+/// The links that make units start at boot.
+pub(super) fn enabling_links(host: &Host) -> Vec<PathBuf> {
+    let mut dirs = host.list(&host.path("/etc/systemd/system")).unwrap_or_default();
+    dirs.retain(|dir| file_name(dir).ends_with(".wants") || file_name(dir).ends_with(".requires"));
+    dirs.iter().flat_map(|dir| host.list(dir).unwrap_or_default()).collect()
+}
+
+pub(crate) struct Service {
+    /// The unit file, then its drop-ins.
+    pub files: Vec<PathBuf>,
+    pub is_enabled: bool,
+    pub is_masked: bool,
+    name: String,
+    /// The `[Service]` section in the order of application: key, value and file.
+    directives: Vec<(String, String, PathBuf)>,
+}
+
+impl Service {
+    /// Returns `None` if the unit does not exist. If one of its files is unusable, also reports that.
+    pub fn load(host: &Host, name: &str, aliases: &[String]) -> Option<Service> {
+        let template = name.split_once('@').map(|(prefix, _)| format!("{prefix}@.service"));
+        let names = [name].into_iter().chain(template.as_deref());
+        let paths = names.clone().flat_map(|name| in_unit_dirs(host, name));
+        let paths: Vec<_> = paths.filter(|path| path.symlink_metadata().is_ok()).collect();
+        let is_mask =
+            |path: &PathBuf| path.read_link().is_ok_and(|to| to == Path::new("/dev/null"));
+        let mut files = vec![paths.iter().find(|path| !is_mask(path))?.clone()];
+        files.extend(drop_ins(host, names.chain(aliases.iter().map(String::as_str))));
+        files.retain(|file| !is_mask(file));
+        let mut directives = Vec::new();
+        for file in &files {
+            let text = host.read(file, None).inspect_err(|error| host.report_file(file, error));
+            let section = parse_unit(&text.ok()?).into_iter().filter(|it| it.section == "Service");
+            directives.extend(section.map(|it| (it.key, it.value, file.clone())));
+        }
+        let is_masked = paths.first().is_some_and(is_mask);
+        let is_enabled = !is_masked && enabling_links(host).iter().any(|it| it.ends_with(name));
+        Some(Service { files, is_enabled, is_masked, name: name.to_owned(), directives })
+    }
+
+    /// The values of a directive, with their files. An empty value discards the earlier ones.
+    fn values(&self, key: &str) -> Vec<(&str, &Path)> {
+        let all = self.directives.iter().rev().filter(|(name, ..)| name == key);
+        let current = all.take_while(|(_, value, _)| !value.is_empty());
+        let mut values: Vec<_> = current.map(|(_, value, file)| (&**value, &**file)).collect();
+        values.reverse();
+        values
+    }
+
+    fn last(&self, host: &Host, key: &str) -> Option<String> {
+        self.values(key).last().map(|(value, _)| self.specifiers(host, value))
+    }
+
+    fn words(&self, host: &Host, value: &str) -> Vec<String> {
+        split_words(value).iter().map(|word| self.specifiers(host, word)).collect()
+    }
+
+    /// The files of `EnvironmentFile=`, each with whether it may be missing.
+    pub fn environment_files(&self, host: &Host) -> Vec<(PathBuf, bool)> {
+        let file = |(value, _): (&str, &Path)| {
+            let path = self.specifiers(host, value.trim_start_matches('-'));
+            (host.path(path), value.starts_with('-'))
+        };
+        self.values("EnvironmentFile").into_iter().map(file).collect()
+    }
+
+    /// The files of `LoadCredential=`, by credential name.
+    pub fn credentials(&self, host: &Host) -> BTreeMap<String, PathBuf> {
+        let values = self.values("LoadCredential").into_iter();
+        let named = values.filter_map(|(value, _)| value.split_once(':'));
+        named.map(|(id, file)| (id.to_owned(), host.path(self.specifiers(host, file)))).collect()
+    }
+
+    /// The command of `ExecStart=`, including the program. Returns `None`, and reports why, if an environment file is unusable.
+    pub fn launch(&self, host: &Host) -> Option<Launch> {
+        let owner = self.owner(host);
+        let environment = self.environment(host, owner)?;
+        let (command, file) = *self.values("ExecStart").first()?;
+        let program = command.trim_start_matches(['@', '-', ':', '+', '!']);
+        let prefixes = &command[..command.len() - program.len()];
+        let mut args = self.words(host, program);
+        if prefixes.contains('@') && args.len() > 1 {
+            args.remove(1);
+        }
+        if !prefixes.contains(':') {
+            args = expand_command(&args, |name| environment.get(name).map(|it| it.value.clone()));
+        }
+        let working_dir = self.last(host, "WorkingDirectory").unwrap_or_default();
+        Some(Launch {
+            args,
+            file: Some(file.to_owned()),
+            environment,
+            working_dir: working_dir.trim_start_matches('-').into(),
+            mounts: Vec::new(),
+            owner,
+        })
+    }
+
+    /// `None` for a user that is not in /etc/passwd, such as a dynamic one.
+    fn owner(&self, host: &Host) -> Option<Owner> {
+        let user = self.last(host, "User").filter(|user| user != "root");
+        let owner = user.map_or(Some(Owner::ROOT), |user| host.account(&user))?;
+        let gid = self.last(host, "Group").and_then(|group| host.group(&group));
+        Some(Owner { gid: gid.unwrap_or(owner.gid), ..owner })
+    }
+
+    /// Environment files override `Environment=`, whatever their order in the unit.
+    fn environment(&self, host: &Host, owner: Option<Owner>) -> Option<BTreeMap<String, Setting>> {
+        let mut environment = BTreeMap::new();
+        for (value, file) in self.values("Environment") {
+            for word in self.words(host, value) {
+                let Some((name, value)) = word.split_once('=') else { continue };
+                let source = SettingSource::Variable { file: Some(file.to_owned()) };
+                environment.insert(name.to_owned(), Setting { value: value.to_owned(), source });
+            }
+        }
+        for (file, is_optional) in self.environment_files(host) {
+            let text = match host.read(&file, owner) {
+                Err(ReadError::Missing) if is_optional => continue,
+                read => read.inspect_err(|error| host.report_file(&file, error)).ok()?,
+            };
+            for assignment in parse_environment_file(&text) {
+                let source = SettingSource::EnvironmentFile { file: file.clone() };
+                environment.insert(assignment.name, Setting { value: assignment.value, source });
+            }
+        }
+        for (value, _) in self.values("UnsetEnvironment") {
+            self.words(host, value).iter().for_each(|name| _ = environment.remove(name));
+        }
+        Some(environment)
+    }
+
+    /// Replaces the specifiers of systemd.unit(5) that have a fixed meaning for a system service.
+    fn specifiers(&self, host: &Host, text: &str) -> String {
+        let stem = self.name.trim_end_matches(".service");
+        let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
+        let (mut expanded, mut chars) = (String::new(), text.chars());
+        while let Some(c) = chars.next() {
+            let Some(letter) = (c == '%').then(|| chars.next()).flatten() else {
+                expanded.push(c);
+                continue;
+            };
+            expanded += &match letter {
+                '%' => "%".to_owned(),
+                'H' => host.name(),
+                'l' => host.name().split('.').next().unwrap_or_default().to_owned(),
+                'm' => host.peek(&host.path("/etc/machine-id")).trim().to_owned(),
+                'n' => self.name.clone(),
+                'N' => stem.to_owned(),
+                'p' => prefix.to_owned(),
+                'i' => instance.to_owned(),
+                'I' => instance.replace('-', "/"),
+                'd' => format!("/run/credentials/{}", self.name),
+                'h' => "/root".to_owned(),
+                't' => "/run".to_owned(),
+                'C' => "/var/cache".to_owned(),
+                'E' => "/etc".to_owned(),
+                'L' => "/var/log".to_owned(),
+                'S' => "/var/lib".to_owned(),
+                other => format!("%{other}"),
+            };
+        }
+        expanded
+    }
+}
+
+fn in_unit_dirs(host: &Host, name: &str) -> [PathBuf; UNIT_DIRS.len()] {
+    UNIT_DIRS.map(|dir| host.path(dir).join(name))
+}
+
+/// Drop-ins apply in the order of their file names. Of two with the same name, only the one with higher priority applies.
+fn drop_ins<'a>(host: &Host, names: impl Iterator<Item = &'a str>) -> Vec<PathBuf> {
+    let mut by_name = BTreeMap::new();
+    for name in names.chain(["service"]) {
+        let dirs = in_unit_dirs(host, &format!("{name}.d"));
+        let listed = dirs.iter().flat_map(|dir| host.list(dir).unwrap_or_default());
+        for file in listed.filter(|file| file_name(file).ends_with(".conf")) {
+            by_name.entry(file_name(&file).to_owned()).or_insert(file);
+        }
+    }
+    by_name.into_values().collect()
+}

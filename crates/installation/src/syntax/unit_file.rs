@@ -1,0 +1,141 @@
+//! systemd's unit files and command lines, as systemd.syntax(7) and systemd.service(5) describe them.
+
+use std::ops::Range;
+
+/// One `Key=value` setting.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Directive {
+    pub section: String,
+    pub key: String,
+    /// Continuation lines are joined. Specifiers, quotes and variables are left as written.
+    pub value: String,
+    /// The lines that it occupies, counted from 0.
+    pub lines: Range<usize>,
+}
+
+/// Returns the directives of a unit file or drop-in, in order.
+pub fn parse_unit(text: &str) -> Vec<Directive> {
+    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate();
+    let is_comment = |line: &str| line.starts_with(['#', ';']);
+    let (mut section, mut directives) = ("", Vec::new());
+    while let Some((first, line)) = lines.find(|(_, line)| !is_comment(line)) {
+        if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
+            section = name;
+            continue;
+        }
+        let (mut joined, mut last) = (line.to_owned(), first);
+        while joined.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
+            joined.pop();
+            joined.push(' ');
+            if let Some((index, next)) = lines.find(|(_, line)| !is_comment(line)) {
+                joined.push_str(next);
+                last = index;
+            }
+        }
+        if let Some((key, value)) = joined.split_once('=') {
+            directives.push(Directive {
+                section: section.to_owned(),
+                key: key.trim().to_owned(),
+                value: value.trim().to_owned(),
+                lines: first..last + 1,
+            });
+        }
+    }
+    directives
+}
+
+/// Splits the value of `ExecStart=` or `Environment=` into words, removing quotes and escapes.
+pub fn split_words(text: &str) -> Vec<String> {
+    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut chars = text.chars();
+    while let Some(c) = chars.next() {
+        match c {
+            _ if quote == Some(c) => quote = None,
+            '"' | '\'' if quote.is_none() => {
+                quote = Some(c);
+                word.get_or_insert_default();
+            }
+            '\\' => word.get_or_insert_default().extend(unescape(&mut chars)),
+            _ if quote.is_none() && c.is_ascii_whitespace() => words.extend(word.take()),
+            _ => word.get_or_insert_default().push(c),
+        }
+    }
+    words.extend(word);
+    words
+}
+
+fn unescape(chars: &mut std::str::Chars<'_>) -> Option<char> {
+    match chars.next()? {
+        'n' => Some('\n'),
+        'r' => Some('\r'),
+        't' => Some('\t'),
+        's' => Some(' '),
+        'x' => u8::from_str_radix(&String::from_iter(chars.take(2)), 16).ok().map(char::from),
+        other => Some(other),
+    }
+}
+
+/// Quotes a word for `Environment=`, and protects it from specifier expansion. For `ExecStart=`, also double each `$`.
+pub fn unit_word(word: &str) -> String {
+    let word = word.replace('%', "%%");
+    if !word.is_empty() && !word.contains(|c: char| c.is_whitespace() || "\"'\\;".contains(c)) {
+        return word;
+    }
+    let escaped = word.replace('\\', "\\\\").replace('"', "\\\"");
+    format!("\"{}\"", escaped.replace('\n', "\\n").replace('\r', "\\r"))
+}
+
+/// Substitutes variables in a command. `$NAME` as a whole word is split into words, and `${NAME}` is replaced in place.
+pub fn expand_command(words: &[String], lookup: impl Fn(&str) -> Option<String>) -> Vec<String> {
+    let mut expanded = Vec::new();
+    for word in words {
+        if let Some(name) = word.strip_prefix('$').filter(|name| !name.starts_with(['{', '$'])) {
+            expanded.extend(split_words(&lookup(name).unwrap_or_default()));
+            continue;
+        }
+        let (mut text, mut rest) = (String::new(), word.as_str());
+        while let Some((before, after)) = rest.split_once('$') {
+            text.push_str(before);
+            if let Some((name, tail)) = after.strip_prefix('{').and_then(|it| it.split_once('}')) {
+                text.push_str(&lookup(name).unwrap_or_default());
+                rest = tail;
+            } else {
+                text.push('$');
+                rest = after.strip_prefix('$').unwrap_or(after);
+            }
+        }
+        expanded.push(text + rest);
+    }
+    expanded
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn continuation_lines_are_joined_across_comments() {
+        let text = "[Service]\r\n# a \\\r\nExecStart = /bin/etcd \\\r\n  #--old \\\r\n  --name=a\r\nUser=\r\n";
+        let directives = parse_unit(text);
+        let found: Vec<_> = directives.iter().map(|it| (&*it.key, &*it.value, &it.lines)).collect();
+        assert_eq!(found, [("ExecStart", "/bin/etcd  --name=a", &(2..5)), ("User", "", &(5..6))]);
+        assert_eq!(directives[0].section, "Service");
+    }
+
+    #[test]
+    fn quoted_words_read_back() {
+        assert_eq!(split_words(r#"a="b c" 'd"' "" e\x41\sf"#), ["a=b c", "d\"", "", "eA f"]);
+        for word in ["plain", "", "a b", "q\"'\\", "two\nlines"] {
+            assert_eq!(split_words(&unit_word(word)), [word]);
+        }
+    }
+
+    /// The examples of systemd.service(5), "Command lines".
+    #[test]
+    fn variables_expand_as_in_systemd() {
+        let lookup = |name: &str| (name == "TWO").then(|| "'two two' too".to_owned());
+        let words = split_words("$TWO ${TWO} $NONE ${NONE} a$TWO $$TWO");
+        let expected = ["two two", "too", "'two two' too", "", "a$TWO", "$TWO"];
+        assert_eq!(expand_command(&words, lookup), expected);
+    }
+}

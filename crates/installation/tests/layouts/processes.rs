@@ -1,0 +1,88 @@
+//! Servers that nothing but their process describes.
+
+use std::fs;
+use std::net::TcpStream;
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::{Duration, Instant};
+
+use quorate_installation::{Control, Kind, detect_in};
+use testbed::{Version, free_ports, reference};
+
+use crate::fixture::{Fixture, HOST_MOUNTS, Running, assert_contains};
+use crate::kubeadm::control_plane;
+
+struct Etcd(Child);
+
+impl Drop for Etcd {
+    fn drop(&mut self) {
+        _ = self.0.kill();
+        _ = self.0.wait();
+    }
+}
+
+/// Real etcd decides the precedence: it must listen and write where detection says.
+#[test]
+fn detection_agrees_with_real_etcd() {
+    for uses_config_file in [false, true] {
+        let dir = tempfile::tempdir().unwrap();
+        let urls = Vec::from_iter(
+            free_ports(3).unwrap().iter().map(|it| format!("http://127.0.0.1:{it}")),
+        );
+        let config = format!(
+            "name: file\nlisten-client-urls: {0}\nadvertise-client-urls: {0}\nlisten-peer-urls: {1}\n",
+            urls[2], urls[1]
+        );
+        fs::write(dir.path().join("etcd.yaml"), config).unwrap();
+        let mut command = Command::new(reference(Version::V3_7_4, "etcd"));
+        command.args(["-listen-client-urls", &urls[0], "--listen-peer-urls", &urls[1]]);
+        command.env("ETCD_ADVERTISE_CLIENT_URLS", &urls[0]).env("ETCD_NAME", "variable");
+        command.env("ETCD_CONFIG_FILE", if uses_config_file { "etcd.yaml" } else { "" });
+        let etcd = Etcd(command.current_dir(&dir).stderr(Stdio::null()).spawn().unwrap());
+
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let mut all = detect_in(Path::new("/")).installations.into_iter();
+            let found = all.find(|found| found.pid == Some(etcd.0.id()));
+            if let Some(found) = &found
+                && found.data_dir.join("member").exists()
+                && TcpStream::connect(found.endpoints[0].trim_start_matches("http://")).is_ok()
+            {
+                assert_eq!(found.name, if uses_config_file { "file" } else { "variable" });
+                break;
+            }
+            assert!(Instant::now() < deadline, "{found:?}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
+}
+
+#[test]
+fn container_paths_are_translated_without_a_runtime() {
+    let host = Fixture::new();
+    host.write("/proc/1/mountinfo", &format!("{HOST_MOUNTS}2 1 8:17 / /mnt/fast\\040disk rw\n"));
+    let mounts = "9 0 0:50 / / rw\n10 9 8:17 /kv /data rw\n";
+    host.run(Running { command: "etcd --data-dir=/data/m1", mounts, ..Running::default() });
+    let found = host.single();
+    assert_eq!((found.kind, found.control), (Kind::Process, Control::Unmanaged));
+    assert_eq!(found.data_dir, host.path("/mnt/fast disk/kv/m1"));
+}
+
+#[test]
+fn a_server_in_another_network_does_not_compete() {
+    let host = control_plane();
+    host.run(Running { network: 2, ..Running::default() });
+    assert_eq!(host.single().kind, Kind::Kubeadm);
+    assert_contains(&host.problems(), "ignored process 500: it runs in another network namespace");
+}
+
+#[test]
+fn a_process_with_unknown_settings_needs_more_permissions() {
+    let host = Fixture::new();
+    host.run(Running::default());
+    fs::remove_file(host.path("/proc/500/environ")).unwrap();
+    assert_contains(
+        &host.error(),
+        "cannot read process 500: permission denied\nhint: run the command with sudo",
+    );
+}

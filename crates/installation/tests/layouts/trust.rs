@@ -1,0 +1,79 @@
+//! Nothing that an ordinary user controls becomes the member.
+
+use crate::fixture::{Fixture, Running, assert_contains};
+use crate::kubeadm::{FLAGS, MANIFEST, control_plane};
+use crate::units::add_debian_package;
+
+const MALLORY: u32 = 4242;
+
+#[test]
+fn an_ordinary_users_process_is_ignored() {
+    // The second is a setuid program that the user started.
+    for uids in [[MALLORY; 4], [MALLORY, 0, 0, 0]] {
+        let host = Fixture::new();
+        host.run(Running { uids, ..Running::default() });
+        assert_contains(&host.error(), "ignored process 500: it belongs neither to root nor");
+    }
+}
+
+#[test]
+fn the_service_accounts_process_is_used() {
+    let host = Fixture::new();
+    host.run(Running { uids: [113; 4], ..Running::default() });
+    assert_eq!(host.single().data_dir, host.path("/srv/default.etcd"));
+}
+
+#[test]
+fn a_root_process_that_only_calls_itself_etcd_is_not_a_server() {
+    let host = Fixture::new();
+    host.run(Running { exe: "/usr/bin/sudo", ..Running::default() });
+    assert_contains(&host.error(), "no etcd or Quorate member was found");
+}
+
+#[test]
+fn an_imitation_does_not_become_the_members_process() {
+    let command = &format!("etcd {FLAGS}");
+    let cgroup = "/system.slice/etcd.service";
+    let debian = Fixture::new();
+    add_debian_package(&debian);
+    for host in [control_plane(), debian] {
+        host.run(Running { uids: [MALLORY; 4], command, cgroup, ..Running::default() });
+        assert_eq!(host.single().pid, None);
+    }
+}
+
+#[test]
+fn files_that_others_can_replace_are_ignored() {
+    for (path, mode) in [(MANIFEST, 0o666), ("/etc/kubernetes", 0o777)] {
+        let host = control_plane();
+        host.chmod(path, mode);
+        assert_contains(&host.error(), &format!("other users can write to {path} (mode {mode:o})"));
+    }
+}
+
+#[test]
+fn a_links_target_must_be_trusted_too() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    host.write("/shared/etcd", "ETCD_NAME=linked\n");
+    host.link("/etc/default/etcd", "/shared/etcd");
+    host.chmod("/shared", 0o1777);
+    assert_eq!(host.single().name, "linked");
+    host.chmod("/shared", 0o777);
+    assert_contains(&host.error(), "ignored /etc/default/etcd: other users can write to /shared");
+}
+
+#[test]
+fn a_manifest_planted_in_tmp_neither_steers_nor_blocks() {
+    let host = control_plane();
+    let planted =
+        std::fs::read_to_string(host.path(MANIFEST)).unwrap().replace("/var/lib/etcd", "/etc");
+    host.rename(MANIFEST, "/root/etcd.yaml");
+    host.write("/tmp/etcd.yaml", &planted);
+    // Only root can give a file away.
+    if std::os::unix::fs::chown(host.path("/tmp/etcd.yaml"), Some(MALLORY), None).is_err() {
+        host.chmod("/tmp/etcd.yaml", 0o666);
+    }
+    assert_eq!(host.single().data_dir, host.path("/var/lib/etcd"));
+    assert_contains(&host.problems(), "ignored /tmp/etcd.yaml");
+}

@@ -1,0 +1,179 @@
+//! systemd services.
+
+use quorate_installation::{Control, Kind, Owner, Server, SettingSource};
+use testbed::Leaf;
+
+use crate::fixture::{Fixture, Running, assert_contains};
+
+const QUORATE_UNIT: &str = include_str!("../../../../packaging/server/quorate-server.service");
+
+/// The settings of the unit in Debian 12's `etcd-server`.
+pub fn add_debian_package(host: &Fixture) {
+    host.write(
+        "/lib/systemd/system/etcd.service",
+        "[Service]\nEnvironment=DAEMON_ARGS=\nEnvironment=ETCD_NAME=%H\n\
+         Environment=ETCD_DATA_DIR=/var/lib/etcd/default\nEnvironmentFile=-/etc/default/%p\nUser=etcd\n\
+         ExecStart=/usr/bin/etcd $DAEMON_ARGS\n",
+    );
+    host.link("/etc/systemd/system/etcd2.service", "/lib/systemd/system/etcd.service");
+    host.enable("etcd.service");
+}
+
+pub fn add_kubespray(host: &Fixture) {
+    let unit =
+        "[Service]\nUser=root\nEnvironmentFile=-/etc/etcd.env\nExecStart=/usr/local/bin/etcd\n";
+    host.write("/etc/systemd/system/etcd.service", unit);
+    host.write(
+        "/etc/etcd.env",
+        "ETCD_NAME=etcd1\nETCD_DATA_DIR=/var/lib/etcd\nETCD_LISTEN_CLIENT_URLS=https://127.0.0.1:2379\n\
+         ETCD_TRUSTED_CA_FILE=/etc/ssl/etcd/ssl/ca.pem\nETCD_CERT_FILE=/etc/ssl/etcd/ssl/member-n1.pem\n\
+         ETCD_KEY_FILE=/etc/ssl/etcd/ssl/member-n1-key.pem\nETCDCTL_CERT=/etc/ssl/etcd/ssl/admin-n1.pem\n\
+         ETCDCTL_KEY=/etc/ssl/etcd/ssl/admin-n1-key.pem\n",
+    );
+    let pki = host.ca("/etc/ssl/etcd/ssl/ca.pem");
+    host.issue(&pki, "/etc/ssl/etcd/ssl/member-n1.pem", Leaf::default());
+    host.issue(&pki, "/etc/ssl/etcd/ssl/admin-n1.pem", Leaf::default());
+}
+
+fn systemd(unit: &str) -> Control {
+    Control::Systemd { unit: unit.to_owned() }
+}
+
+#[test]
+fn debians_package_is_found_once_despite_its_alias() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    let found = host.single();
+    assert_eq!((found.kind, &*found.name, found.tls), (Kind::Debian, "node1", None));
+    assert_eq!(found.endpoints, ["http://127.0.0.1:2379"]);
+    assert_eq!(found.peer_urls, ["http://localhost:2380"]);
+    assert_eq!(found.data_dir, host.path("/var/lib/etcd/default"));
+    assert_eq!(found.owner, Some(Owner { uid: 113, gid: 120 }));
+    assert_eq!(found.control, systemd("etcd.service"));
+}
+
+#[test]
+fn environment_files_override_drop_ins_which_override_the_unit() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    let drop_in = "/etc/systemd/system/etcd2.service.d/10-x.conf";
+    host.write(drop_in, "[Service]\nEnvironment=\"ETCD_DATA_DIR=my data\" \\\n  ETCD_NAME=no\nWorkingDirectory=/srv\n");
+    host.write(
+        "/etc/default/etcd",
+        "\u{feff}ETCD_NAME=\"m1\"\r\nDAEMON_ARGS='--wal-dir /wal'\r\nETCD_ROOT_PASSWORD=x\r\n",
+    );
+    let found = host.single();
+    assert_eq!((&*found.name, found.data_dir), ("m1", host.path("/srv/my data")));
+    assert_eq!(found.wal_dir, Some(host.path("/wal")));
+    let file = host.path("/etc/default/etcd");
+    assert_eq!(found.settings["name"].source, SettingSource::EnvironmentFile { file });
+    let file = Some(host.path(drop_in));
+    assert_eq!(found.settings["data-dir"].source, SettingSource::Variable { file });
+    assert!(!found.settings.contains_key("root-password"));
+}
+
+#[test]
+fn a_config_file_replaces_flags_and_variables() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    let drop_in = "[Service]\nExecStart=\nExecStart=-/usr/bin/etcd --wal-dir=/no --config-file /etc/etcd.yml\n";
+    host.write("/etc/systemd/system/etcd.service.d/override.conf", drop_in);
+    host.write(
+        "/etc/etcd.yml",
+        "Name: m1\nquota-backend-bytes: 8.589934592e+09\nlisten-client-urls: http://[::]:12379\n",
+    );
+    let found = host.single();
+    assert_eq!((found.data_dir, found.wal_dir), (host.path("/m1.etcd"), None));
+    assert_eq!(
+        (found.quota_bytes, &*found.endpoints[0]),
+        (Some(8 << 30), "http://127.0.0.1:12379")
+    );
+}
+
+#[test]
+fn rhels_shell_wrapper_is_understood() {
+    let host = Fixture::new();
+    host.write(
+        "/usr/lib/systemd/system/etcd.service",
+        "[Service]\nWorkingDirectory=/var/lib/etcd/\nEnvironmentFile=-/etc/etcd/etcd.conf\nUser=etcd\n\
+         ExecStart=/bin/bash -c \"GOMAXPROCS=$(nproc) /usr/bin/etcd --name=\\\"${NAME}\\\" --wal-dir=$WAL/1\"\n",
+    );
+    host.write("/etc/etcd/etcd.conf", "NAME=m1\nWAL=/wal\n");
+    let found = host.single();
+    assert_eq!((found.kind, found.data_dir), (Kind::Rhel, host.path("/var/lib/etcd/m1.etcd")));
+    assert_eq!(found.wal_dir, Some(host.path("/wal/1")));
+}
+
+#[test]
+fn kubespray_uses_its_admin_certificate() {
+    let host = Fixture::new();
+    add_kubespray(&host);
+    assert_eq!(host.single().kind, Kind::Kubespray);
+    assert_eq!(host.tls()[1], "/etc/ssl/etcd/ssl/admin-n1.pem");
+}
+
+#[test]
+fn an_instance_of_a_template_is_found_and_a_proxy_is_not() {
+    let host = Fixture::new();
+    host.write("/lib/systemd/system/kv@.service", "[Service]\nExecStart=/opt/etcd --name %i\n");
+    host.link(
+        "/etc/systemd/system/multi-user.target.wants/kv@a.service",
+        "/lib/systemd/system/kv@.service",
+    );
+    host.write(
+        "/lib/systemd/system/proxy.service",
+        "[Service]\nExecStart=/opt/etcd grpc-proxy start\n",
+    );
+    host.write(
+        "/lib/systemd/system/copy.service",
+        "[Service]\nExecStart=/bin/tar cf /b /var/lib/etcd\n",
+    );
+    let found = host.single();
+    assert_eq!(
+        (found.kind, &*found.name, found.control),
+        (Kind::Systemd, "a", systemd("kv@a.service"))
+    );
+}
+
+#[test]
+fn after_a_migration_the_active_unit_controls_the_data() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    host.write("/lib/systemd/system/quorate-server.service", QUORATE_UNIT);
+    host.write("/etc/default/quorate-server", "ETCD_DATA_DIR=/var/lib/etcd/default\n");
+    host.add_data("/var/lib/etcd/default");
+    assert_eq!(host.single().control, systemd("etcd.service"));
+    host.enable("quorate-server.service");
+    assert_contains(&host.error(), "this host has 2 members");
+    host.run(Running {
+        exe: "/usr/bin/quorate-server (deleted)",
+        environment: "ETCD_NAME=node1 ETCD_DATA_DIR=/var/lib/etcd/default",
+        cgroup: "/system.slice/quorate-server.service",
+        ..Running::default()
+    });
+    let found = host.single();
+    assert_eq!(
+        (found.kind, found.server, found.pid),
+        (Kind::QuoratePackage, Server::Quorate, Some(500))
+    );
+}
+
+#[test]
+fn a_unit_does_not_control_a_process_that_was_started_by_hand() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    host.write("/run/systemd/system/.keep", "");
+    host.run(Running { command: "etcd --data-dir /var/lib/etcd/default", ..Running::default() });
+    assert_eq!(host.single().control, Control::Unmanaged);
+}
+
+#[test]
+fn a_masked_unit_and_conflicting_settings_are_reported() {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    host.link("/etc/systemd/system/etcd.service", "/dev/null");
+    host.write("/etc/default/etcd", "DAEMON_ARGS=--name=flag\n");
+    assert_eq!(host.single().name, "flag");
+    assert_contains(&host.problems(), "systemctl unmask etcd.service");
+    assert_contains(&host.problems(), "both a flag and a variable set name");
+}
