@@ -7,6 +7,7 @@ mod demo;
 mod durability;
 mod etcd_suites;
 mod fuzz;
+mod hosts;
 mod package;
 mod random;
 mod reference;
@@ -60,11 +61,13 @@ enum Command {
     Flags,
     /// Fuzz the parsers of etcd's files and of HTTP/2
     Fuzz(fuzz::Options),
+    /// Install Kubernetes and the Debian system that the test hosts boot from. Needs root and micromamba
+    Hosts(hosts::Options),
     /// Build the .deb and .rpm packages
     Package(package::Options),
     /// Print all flags, metrics and JSON fields, for testing/released/NAME/interface.txt
     Interface(check::InterfaceOptions),
-    /// Install etcd 3.7.4, 3.5.1 and 3.4.23 under target/reference
+    /// Install etcd 3.7.4, 3.6.18, 3.5.1 and 3.4.23 under target/reference
     Reference(reference::Options),
     /// Run a cluster through seeded faults on a simulated clock, network and disk
     Simulate(simulate::Options),
@@ -90,6 +93,7 @@ fn main() -> ExitCode {
         Command::EtcdSuites(options) => etcd_suites::run(&options),
         Command::Flags => check::write_flag_page(),
         Command::Fuzz(options) => fuzz::run(&options),
+        Command::Hosts(options) => hosts::run(&options),
         Command::Interface(options) => check::print_interface(&options),
         Command::Package(options) => package::run(&options),
         Command::Reference(options) => reference::run(&options),

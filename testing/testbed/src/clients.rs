@@ -31,6 +31,8 @@ pub enum Client {
     Kubernetes,
     /// kubeadm 1.37, which runs preflight checks against an external etcd.
     Kubeadm,
+    /// An informer of client-go, for the test hosts.
+    Informer,
     /// The HTTP/2 conformance suite.
     H2spec,
     /// The requests that k3s sends at startup.
@@ -40,7 +42,7 @@ pub enum Client {
 }
 
 impl Client {
-    pub const ALL: [Self; 12] = [
+    pub const ALL: [Self; 13] = [
         Self::Go37,
         Self::Go35,
         Self::Python,
@@ -50,6 +52,7 @@ impl Client {
         Self::Node,
         Self::Kubernetes,
         Self::Kubeadm,
+        Self::Informer,
         Self::H2spec,
         Self::K3s,
         Self::Grafana,
@@ -66,6 +69,7 @@ impl Client {
             Self::Node => "node",
             Self::Kubernetes => "kubernetes",
             Self::Kubeadm => "kubeadm",
+            Self::Informer => "informer",
             Self::H2spec => "h2spec",
             Self::K3s => "k3s",
             Self::Grafana => "grafana",
@@ -88,6 +92,7 @@ impl Client {
             Self::Node => "node",
             Self::Kubernetes => "kubernetes",
             Self::Kubeadm => "kubeadm",
+            Self::Informer => "informer",
             Self::H2spec => "h2spec",
             Self::K3s => "k3s",
             Self::Grafana => "grafana",

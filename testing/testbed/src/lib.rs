@@ -1,4 +1,4 @@
-//! Runs clusters of real Quorate or etcd processes on loopback, for `xtask` and the test suites. This crate deals with
+//! Runs clusters of real Quorate or etcd processes on loopback or on [test hosts](hosts), for `xtask` and the test suites. This crate deals with
 //! processes, ports and `/proc`, and does not use gRPC.
 
 mod clients;
@@ -6,6 +6,9 @@ mod cluster;
 mod dns;
 mod full_tests;
 mod guide;
+pub mod hosts;
+mod kubernetes;
+mod output;
 mod pki;
 mod port;
 mod process;
@@ -19,6 +22,8 @@ pub use cluster::{Cluster, Member, Plan};
 pub use dns::{Dns, Service};
 pub use full_tests::{FULL_TESTS, thorough};
 pub use guide::{Block, shell_blocks};
+pub use kubernetes::{ApiServer, KUBERNETES, Kubeconfig, kubernetes, kubernetes_dir};
+pub use output::{output, wait_for};
 pub use pki::{Leaf, Pair, Pki};
 pub use port::free_ports;
 pub use process::Process;

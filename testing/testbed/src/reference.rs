@@ -8,6 +8,8 @@ use super::repository::repository;
 pub enum Version {
     /// The version that Quorate is compatible with.
     V3_7_4,
+    /// The release that kubeadm installs. Only the tests on hosts use it.
+    V3_6_18,
     /// From PyPI.
     V3_5_1,
     /// Debian's.
@@ -19,6 +21,7 @@ impl Version {
     pub fn name(self) -> &'static str {
         match self {
             Version::V3_7_4 => "3.7.4",
+            Version::V3_6_18 => "3.6.18",
             Version::V3_5_1 => "3.5.1",
             Version::V3_4_23 => "3.4.23",
         }

@@ -1,11 +1,8 @@
 //! Builds the client programs into the cache, and links them to where the tests expect them.
 
-use std::fs;
-use std::os::unix::fs::symlink;
-use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use testbed::{Client, prometheus_dir};
 
 use super::make;
@@ -35,7 +32,7 @@ fn ensure_prometheus(force: bool) -> Result<()> {
         println!("client prometheus: unpacking two Debian packages");
         reference::replace(&cached, make::prometheus)?;
     }
-    link(&cached, &prometheus_dir())
+    reference::symlink(&cached, &prometheus_dir())
 }
 
 fn ensure(client: Client, force: bool) -> Result<()> {
@@ -45,16 +42,5 @@ fn ensure(client: Client, force: bool) -> Result<()> {
         println!("client {}: building ({})", client.name(), make::recipe(client));
         reference::replace(&cached, |fresh| make::into(client, fresh))?;
     }
-    link(&cached, &target)
-}
-
-/// Uses a symlink, because a client can be a whole directory of modules.
-fn link(cached: &Path, target: &Path) -> Result<()> {
-    let shown = || target.display().to_string();
-    let home = target.parent().context("target path has no parent")?;
-    fs::create_dir_all(home).with_context(shown)?;
-    if target.is_symlink() {
-        fs::remove_file(target).with_context(shown)?;
-    }
-    symlink(cached, target).with_context(shown)
+    reference::symlink(&cached, &target)
 }

@@ -15,7 +15,7 @@ const KUBEADM_VERSION: &str = "-ldflags=-X k8s.io/component-base/version.gitVers
 /// Describes the build for the progress message.
 pub fn recipe(client: Client) -> &'static str {
     match client {
-        Client::Go37 | Client::Go35 => "a Go build of about half a minute",
+        Client::Go37 | Client::Go35 | Client::Informer => "a Go build of about half a minute",
         Client::Python => "six wheels from PyPI",
         Client::PythonV2 => "three packages from PyPI",
         Client::Rust => "a cargo build of about a minute",
@@ -29,9 +29,12 @@ pub fn recipe(client: Client) -> &'static str {
 /// Builds the executable `client` and its dependencies into an empty directory.
 pub fn into(client: Client, dir: &Path) -> Result<()> {
     match client {
-        Client::Go37 | Client::Kubernetes | Client::H2spec | Client::K3s | Client::Grafana => {
-            go(client, dir, &[])
-        }
+        Client::Go37
+        | Client::Informer
+        | Client::Kubernetes
+        | Client::H2spec
+        | Client::K3s
+        | Client::Grafana => go(client, dir, &[]),
         Client::Kubeadm => go(client, dir, &[KUBEADM_VERSION]),
         Client::Go35 => go(client, dir, &["-modfile=old.mod", "-tags=old"]),
         Client::Python | Client::PythonV2 => python(client, dir),

@@ -10,11 +10,7 @@ use crate::repo;
 use crate::test::{self, Prerequisite};
 
 const PREREQUISITES: [Prerequisite; 9] = [
-    Prerequisite {
-        program: "debootstrap",
-        package: "debootstrap",
-        why: "creating the test system",
-    },
+    crate::hosts::DEBOOTSTRAP,
     Prerequisite {
         program: "systemd-nspawn",
         package: "systemd-container",

@@ -60,6 +60,17 @@ pub fn link(version: Version, cached: &Path, target: &Path) -> Result<()> {
     })
 }
 
+/// Makes `target` a symlink to a cached directory.
+pub fn symlink(cached: &Path, target: &Path) -> Result<()> {
+    let shown = || target.display().to_string();
+    fs::create_dir_all(target.parent().context("target path has no parent")?)
+        .with_context(shown)?;
+    if target.is_symlink() {
+        fs::remove_file(target).with_context(shown)?;
+    }
+    std::os::unix::fs::symlink(cached, target).with_context(shown)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

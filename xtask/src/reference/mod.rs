@@ -1,4 +1,4 @@
-//! `cargo xtask reference`: installs three versions of etcd for the tests and benchmarks to compare with.
+//! `cargo xtask reference`: installs four versions of etcd for the tests and benchmarks to compare with.
 //!
 //! Each version is built or unpacked into the cache once, then linked into `target/reference/VERSION/`, so a fresh clone on the
 //! same host needs only seconds. `QUORATE_REFERENCE_DIR` overrides the destination.
@@ -7,7 +7,7 @@ mod cache;
 mod command;
 mod obtain;
 
-pub use cache::replace;
+pub use cache::{replace, symlink};
 pub use command::{Options, ensure, run};
 pub use obtain::{Version, go_build, go_install, unpack_debian};
 pub use testbed::reference_home as install_dir;

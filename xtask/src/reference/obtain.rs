@@ -21,6 +21,8 @@ pub enum Version {
     /// The version that Quorate is compatible with
     #[value(name = "3.7.4")]
     V3_7_4,
+    #[value(name = "3.6.18")]
+    V3_6_18,
     #[value(name = "3.5.1")]
     V3_5_1,
     #[value(name = "3.4.23")]
@@ -31,6 +33,7 @@ impl fmt::Display for Version {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         formatter.write_str(match self {
             Self::V3_7_4 => "3.7.4",
+            Self::V3_6_18 => "3.6.18",
             Self::V3_5_1 => "3.5.1",
             Self::V3_4_23 => "3.4.23",
         })
@@ -38,11 +41,11 @@ impl fmt::Display for Version {
 }
 
 impl Version {
-    pub const ALL: [Self; 3] = [Self::V3_7_4, Self::V3_5_1, Self::V3_4_23];
+    pub const ALL: [Self; 4] = [Self::V3_7_4, Self::V3_6_18, Self::V3_5_1, Self::V3_4_23];
 
     pub fn programs(self) -> &'static [&'static str] {
         match self {
-            Self::V3_7_4 | Self::V3_5_1 => &["etcd", "etcdctl", "etcdutl"],
+            Self::V3_7_4 | Self::V3_6_18 | Self::V3_5_1 => &["etcd", "etcdctl", "etcdutl"],
             Self::V3_4_23 => &["etcd", "etcdctl"],
         }
     }
@@ -53,13 +56,14 @@ impl Version {
             Self::V3_7_4 => {
                 &["go.mod", "go.sum", "etcd/main.go", "etcdctl/main.go", "etcdutl/main.go"]
             }
+            Self::V3_6_18 => &["3.6/go.mod", "3.6/go.sum"],
             Self::V3_5_1 | Self::V3_4_23 => &[],
         }
     }
 
     pub fn recipe(self) -> &'static str {
         match self {
-            Self::V3_7_4 => "a Go build of about two minutes",
+            Self::V3_7_4 | Self::V3_6_18 => "a Go build of about two minutes",
             Self::V3_5_1 => "a wheel from PyPI",
             Self::V3_4_23 => "two Debian packages, unpacked only",
         }
@@ -70,6 +74,7 @@ impl Version {
 pub fn into(version: Version, dir: &Path) -> Result<()> {
     match version {
         Version::V3_7_4 => build_3_7(dir)?,
+        Version::V3_6_18 => build_3_6(dir)?,
         Version::V3_5_1 => unpack_3_5(dir)?,
         Version::V3_4_23 => unpack_3_4(dir)?,
     }
@@ -89,6 +94,15 @@ fn build_3_7(dir: &Path) -> Result<()> {
     let mut build = go_build(work.path())?;
     build.current_dir(repo::root().join("xtask/reference")).arg("-o").arg(dir);
     repo::run(build.args(["./etcd", "./etcdctl", "./etcdutl"]))
+}
+
+fn build_3_6(dir: &Path) -> Result<()> {
+    let work = tempfile::tempdir()?;
+    let mut build = go_build(work.path())?;
+    build.current_dir(repo::root().join("xtask/reference/3.6")).arg("-o").arg(dir);
+    repo::run(build.arg("tool"))?;
+    // Go names a binary after its module.
+    Ok(fs::rename(dir.join("server"), dir.join("etcd"))?)
 }
 
 /// A `go build` command without packages. If Go must be downloaded, it is unpacked into `work`.

@@ -1,11 +1,9 @@
 //! Builds versitygw into the cache with `go install`, and links it to where the tests expect it.
 
-use std::fs;
-use std::os::unix::fs::symlink;
 use std::path::Path;
 use std::time::Instant;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use testbed::{VERSITYGW, versitygw_dir};
 
 use crate::{reference, repo};
@@ -25,7 +23,7 @@ pub fn run(options: &Options) -> Result<()> {
         reference::replace(&cached, install)?;
     }
     let target = versitygw_dir();
-    link(&cached, &target)?;
+    reference::symlink(&cached, &target)?;
     let seconds = start.elapsed().as_secs_f64();
     println!("versitygw {VERSITYGW}: {} ({seconds:.1} s)", target.display());
     Ok(())
@@ -36,14 +34,4 @@ fn install(dir: &Path) -> Result<()> {
     let mut install = reference::go_install(work.path())?;
     install.env("GOBIN", dir);
     repo::run(install.arg(format!("github.com/versity/versitygw/cmd/versitygw@{VERSITYGW}")))
-}
-
-fn link(cached: &Path, target: &Path) -> Result<()> {
-    let shown = || target.display().to_string();
-    fs::create_dir_all(target.parent().context("target path has no parent")?)
-        .with_context(shown)?;
-    if target.is_symlink() {
-        fs::remove_file(target).with_context(shown)?;
-    }
-    symlink(cached, target).with_context(shown)
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 
 use super::{network, prerequisites, suites};
-use crate::{check, clients, fuzz, reference, repo, stores};
+use crate::{check, clients, fuzz, hosts, reference, repo, stores};
 
 /// Per fuzzer. Findings of longer runs are in the committed corpus.
 const FUZZ_SECONDS: u32 = 8;
@@ -54,6 +54,7 @@ pub fn run(options: &Options) -> Result<()> {
         let clients = || clients::run(&clients::Options::default());
         summary.step("third-party clients", clients);
         summary.step("S3 server", || stores::run(&stores::Options::default()));
+        summary.step("test hosts", || hosts::run(&hosts::Options::default()));
     }
     summary.step("build", repo::build_all);
     if !options.skip_check {

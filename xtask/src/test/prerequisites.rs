@@ -19,7 +19,7 @@ pub struct Prerequisite {
 pub const MAKE: Prerequisite =
     Prerequisite { program: "make", package: "make", why: "building the server's allocator" };
 
-const PREREQUISITES: [Prerequisite; 19] = [
+const PREREQUISITES: [Prerequisite; 20] = [
     Prerequisite {
         program: "cc",
         package: "build-essential",
@@ -53,6 +53,7 @@ const PREREQUISITES: [Prerequisite; 19] = [
     Prerequisite { program: "node", package: "nodejs", why: "the Node.js etcd3 client" },
     Prerequisite { program: "npm", package: "npm", why: "downloading the Node.js etcd3 client" },
     Prerequisite { program: "strace", package: "strace", why: "simulating a hung disk" },
+    Prerequisite { program: "ssh-keygen", package: "openssh-client", why: "the test hosts' keys" },
     Prerequisite { program: "jq", package: "jq", why: "commands in the backup guide" },
     Prerequisite { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
 ];

@@ -1,0 +1,82 @@
+//! Checks the test hosts themselves: each layout forms a cluster that survives a power cut, and can prepare a replacement.
+
+use std::io::Write;
+use std::process::Stdio;
+
+use anyhow::Result;
+use testbed::hosts::{Lab, Layout, Plan};
+use testbed::{Version, reference};
+
+use super::quorate_server;
+
+#[test]
+fn systemd_runs_quorate() -> Result<()> {
+    check(Plan::new(Layout::Systemd, quorate_server()))
+}
+
+#[test]
+fn kubeadm_runs_etcd() -> Result<()> {
+    check(Plan::new(Layout::Kubeadm, reference(Version::V3_6_18, "etcd")))
+}
+
+#[test]
+fn podman_runs_etcd() -> Result<()> {
+    check(Plan { api_servers: 0, ..Plan::new(Layout::Podman, reference(Version::V3_7_4, "etcd")) })
+}
+
+#[test]
+#[ignore = "takes several minutes"]
+fn every_layout_runs_every_server() -> Result<()> {
+    let releases = [Version::V3_5_1, Version::V3_6_18, Version::V3_7_4];
+    for server in
+        releases.map(|version| reference(version, "etcd")).into_iter().chain([quorate_server()])
+    {
+        for layout in [Layout::Systemd, Layout::Podman, Layout::Kubeadm] {
+            println!("{layout:?}: {}", server.display());
+            check(Plan::new(layout, server.clone()))?;
+        }
+    }
+    Ok(())
+}
+
+fn check(plan: Plan) -> Result<()> {
+    let has_api_server = plan.api_servers > 0;
+    let mut lab = Lab::start(plan)?;
+    let informer = has_api_server.then(|| lab.informer()).transpose()?;
+    check_commands(&lab)?;
+
+    lab.hosts[2].run("touch /etc/kept /run/lost")?;
+    lab.hosts[2].power_off()?;
+    assert!(lab.hosts[0].run("ssh -o ConnectTimeout=1 node3 true").is_err());
+    let keys = lab.write_keys(0, 3)?;
+    lab.hosts[2].power_on()?;
+    lab.hosts[2].run("test -e /etc/kept; test ! -e /run/lost; ssh node1 test ! -e /etc/kept")?;
+    lab.wait_for_voters(&[0, 1, 2])?;
+    assert_eq!(lab.missing_keys(2, &keys)?, [""; 0]);
+    if let Some(informer) = informer {
+        informer.wait_until_current()?;
+        assert!(informer.lists() > 0);
+    }
+
+    // A prepared host has no data, and founds its own cluster with certificates from the same CA.
+    lab.hosts[2].power_off()?;
+    let replacement = lab.add_replacement()?;
+    lab.start_member(replacement)?;
+    lab.wait_for_voters(&[replacement])?;
+    assert_eq!(lab.missing_keys(replacement, &keys)?, keys);
+    lab.wipe(2)?;
+    lab.hosts[2].run("test ! -e /etc/kept; ssh node4 true").map(drop)
+}
+
+fn check_commands(lab: &Lab) -> Result<()> {
+    let host = &lab.hosts[0];
+    assert_eq!(host.run("ssh node2 hostname; ssh admin@node3 sudo whoami")?, "node2\nroot\n");
+    host.run("quorate-backup-agent --version > /mnt/shared/version")?;
+    assert!(lab.hosts[1].run("cat /mnt/shared/version")?.starts_with("quorate-backup-agent"));
+
+    let mut terminal = host.terminal("test -t 0 && read -r answer && echo \"got $answer\"");
+    let mut child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    child.stdin.as_mut().expect("stdin is piped").write_all(b"yes\n")?;
+    assert!(String::from_utf8(child.wait_with_output()?.stdout)?.contains("got yes"));
+    Ok(())
+}

@@ -1,0 +1,164 @@
+//! Installs and starts the members in each layout. The scripts in `testing/testbed/hosts` do the work on the hosts.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, Result};
+
+use super::lab::{Lab, Layout};
+use super::network::HOSTS_MAX;
+use crate::{ApiServer, Kubeconfig, Leaf, wait_for};
+
+/// The files in `/etc/kubernetes` that an operator copies from the first control plane node to the others.
+const KUBEADM_AUTHORITIES: [&str; 8] = [
+    "pki/ca.crt",
+    "pki/ca.key",
+    "pki/sa.pub",
+    "pki/sa.key",
+    "pki/front-proxy-ca.crt",
+    "pki/front-proxy-ca.key",
+    "pki/etcd/ca.crt",
+    "pki/etcd/ca.key",
+];
+/// The files in `/etc/kubernetes` with which the test connects to etcd and to the API server.
+const KUBEADM_CREDENTIALS: [&str; 3] =
+    ["pki/apiserver-etcd-client.crt", "pki/apiserver-etcd-client.key", "super-admin.conf"];
+
+impl Lab {
+    /// The CA certificate, client certificate and client key with which the test can connect to the members.
+    pub fn credentials(&self) -> [PathBuf; 3] {
+        match self.plan.layout {
+            Layout::Kubeadm => ["pki/etcd/ca.crt", KUBEADM_CREDENTIALS[0], KUBEADM_CREDENTIALS[1]]
+                .map(|file| self.kubeadm_dir().join(file)),
+            Layout::Systemd | Layout::Podman => ["ca.pem", "client-test.pem", "client-test.key"]
+                .map(|file| self.dir().join("pki").join(file)),
+        }
+    }
+
+    /// Runs kubectl, and waits for the API server.
+    pub fn kubeconfig(&self) -> Kubeconfig {
+        match &self.api_server {
+            Some(server) => server.kubeconfig.clone(),
+            None => Kubeconfig { path: self.kubeadm_dir().join(KUBEADM_CREDENTIALS[2]) },
+        }
+    }
+
+    /// Starts a host's member with its current configuration, without waiting for it.
+    pub fn start_member(&self, host: usize) -> Result<()> {
+        let start = match self.plan.layout {
+            Layout::Systemd => "systemctl start --no-block etcd",
+            Layout::Podman => "podman start etcd",
+            Layout::Kubeadm => "systemctl start kubelet",
+        };
+        self.hosts[host].run(start).map(drop)
+    }
+
+    pub(super) fn create_cluster(&self) -> Result<()> {
+        let all: Vec<usize> = (0..self.hosts.len()).collect();
+        if self.plan.layout != Layout::Kubeadm {
+            self.pki.client("test")?;
+            all.iter().try_for_each(|&host| self.prepare(host, &all))?;
+            return all.iter().try_for_each(|&host| self.start_member(host));
+        }
+        self.prepare(0, &[0])?;
+        self.start_member(0)?;
+        for host in 1..all.len() {
+            self.prepare(host, &all[..=host])?;
+            self.join(host)?;
+        }
+        Ok(())
+    }
+
+    /// Adds a member as `kubeadm join` does: first as a learner.
+    fn join(&self, host: usize) -> Result<()> {
+        let (name, url) = (&self.hosts[host].name, self.hosts[host].peer_url());
+        let id = wait_for("a learner to be added", || {
+            // An earlier attempt may have succeeded after its timeout.
+            let added = self.etcdctl(0, &["member", "add", name, "--learner", "--peer-urls", &url]);
+            let members = self.etcdctl(0, &["member", "list"])?;
+            let line = members.lines().find(|line| line.contains(&url));
+            let (id, _) =
+                line.and_then(|line| line.split_once(',')).context(format!("{added:?}"))?;
+            Ok(id.to_owned())
+        })?;
+        self.start_member(host)?;
+        wait_for("a learner to be promoted", || {
+            self.etcdctl(0, &["member", "promote", &id]).ok();
+            self.check_voters(&(0..=host).collect::<Vec<_>>())
+        })
+    }
+
+    /// Installs the member on a host without starting it. `initial` lists the hosts of its initial cluster.
+    pub(super) fn prepare(&self, index: usize, initial: &[usize]) -> Result<()> {
+        let host = &self.hosts[index];
+        let (address, version) = (host.address, &self.version);
+        let members = initial.iter().map(|&n| &self.hosts[n]);
+        let members = members.map(|host| format!("{}={}", host.name, host.peer_url()));
+        let cluster = members.collect::<Vec<_>>().join(",");
+        let script = match self.plan.layout {
+            Layout::Systemd => format!("systemd.sh {address} {cluster}"),
+            Layout::Podman => format!("podman.sh {address} {cluster} {version}"),
+            Layout::Kubeadm => {
+                return self.prepare_kubeadm(index, if initial == [index] { "" } else { &cluster });
+            }
+        };
+        let (name, names) =
+            (&host.name, [&host.name, &address.to_string(), "localhost", "127.0.0.1"]);
+        let leaf = Leaf { file: name, common_name: name, names: &names, ..Leaf::default() };
+        let pair = self.pki.issue(&leaf)?;
+        let pki = host.path("/etc/etcd/pki");
+        copy(&self.pki.ca(), &pki.join("ca.crt"))?;
+        copy(&pair.cert, &pki.join("server.crt"))?;
+        copy(&pair.key, &pki.join("server.key"))?;
+        host.run(&format!("chmod 600 /etc/etcd/pki/server.key; bash /opt/lab/{script}")).map(drop)
+    }
+
+    fn prepare_kubeadm(&self, index: usize, cluster: &str) -> Result<()> {
+        let host = &self.hosts[index];
+        let (saved, installed) = (self.kubeadm_dir(), host.path("/etc/kubernetes"));
+        let is_first = !saved.exists();
+        if !is_first {
+            for file in KUBEADM_AUTHORITIES {
+                copy(&saved.join(file), &installed.join(file))?;
+            }
+        }
+        let components = match (host.has_api_server, self.plan.controllers) {
+            (false, _) => "",
+            (true, false) => "apiserver",
+            (true, true) => "apiserver controller-manager scheduler",
+        };
+        let (address, gateway, version) = (host.address, self.gateway(), &self.version);
+        host.run(&format!(
+            "bash /opt/lab/kubeadm.sh {address} {gateway} {version} '{cluster}' {components}"
+        ))?;
+        if is_first {
+            for file in KUBEADM_AUTHORITIES.iter().chain(&KUBEADM_CREDENTIALS) {
+                copy(&installed.join(file), &saved.join(file))?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Holds copies of files from the first node's `/etc/kubernetes`.
+    fn kubeadm_dir(&self) -> PathBuf {
+        self.dir().join("kubernetes")
+    }
+
+    pub(super) fn start_api_server(&mut self) -> Result<()> {
+        let urls = (0..HOSTS_MAX).map(|n| format!("https://{}:2379", self.network.address(n)));
+        let [ca, cert, key] = self.credentials();
+        let flags = [
+            format!("--etcd-servers={}", urls.collect::<Vec<_>>().join(",")),
+            format!("--etcd-cafile={}", ca.display()),
+            format!("--etcd-certfile={}", cert.display()),
+            format!("--etcd-keyfile={}", key.display()),
+        ];
+        self.api_server = Some(ApiServer::start(&self.dir().join("api"), &flags)?);
+        Ok(())
+    }
+}
+
+fn copy(from: &Path, to: &Path) -> Result<()> {
+    fs::create_dir_all(to.parent().context("path has no parent")?)?;
+    fs::copy(from, to).with_context(|| from.display().to_string()).map(drop)
+}

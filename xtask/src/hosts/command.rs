@@ -1,0 +1,80 @@
+//! Installs both into the cache, and links them to where the tests expect them. It installs no service on this host.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use testbed::hosts::{script, system_dir};
+use testbed::{KUBERNETES, kubernetes_dir};
+
+use crate::test::{self, Prerequisite};
+use crate::{reference, repo};
+
+pub const DEBOOTSTRAP: Prerequisite = Prerequisite {
+    program: "debootstrap",
+    package: "debootstrap",
+    why: "creating the test system",
+};
+const PROGRAMS: [&str; 6] = [
+    "kube-apiserver",
+    "kube-controller-manager",
+    "kube-scheduler",
+    "kubeadm",
+    "kubectl",
+    "kubelet",
+];
+
+#[derive(clap::Args, Default)]
+pub struct Options {
+    /// Rebuild even if they are cached
+    #[arg(long)]
+    force: bool,
+}
+
+pub fn run(options: &Options) -> Result<()> {
+    ensure(&kubernetes_dir(), options.force, download_kubernetes)?;
+    ensure(&system_dir()?, options.force, create_system)
+}
+
+fn ensure(target: &Path, force: bool, fill: fn(&Path) -> Result<()>) -> Result<()> {
+    let name = target.file_name().context("target path has no name")?;
+    let cached = repo::cache_dir().join("hosts").join(name);
+    if force || !cached.exists() {
+        reference::replace(&cached, fill)?;
+    }
+    reference::symlink(&cached, target)?;
+    println!("hosts: {}", target.display());
+    Ok(())
+}
+
+/// Debian has no Kubernetes servers, and compiling them would take longer than all tests.
+fn download_kubernetes(dir: &Path) -> Result<()> {
+    ensure!(
+        repo::has_program("micromamba"),
+        "cannot install Kubernetes {KUBERNETES} from conda-forge: micromamba is not on the PATH. \
+         Install micromamba, then run `cargo xtask hosts` again."
+    );
+    println!("hosts: downloading Kubernetes {KUBERNETES} from conda-forge");
+    let prefix = dir.join("environment");
+    let mut create = Command::new("micromamba");
+    create.args(["create", "--quiet", "--yes", "--override-channels", "--channel", "conda-forge"]);
+    let packages = ["server", "client"].map(|part| format!("kubernetes-{part}={KUBERNETES}"));
+    repo::output(create.arg("--prefix").arg(&prefix).args(packages))?;
+    for name in PROGRAMS {
+        fs::rename(prefix.join("bin").join(name), dir.join(name)).context(name)?;
+    }
+    Ok(fs::remove_dir_all(prefix)?)
+}
+
+fn create_system(dir: &Path) -> Result<()> {
+    ensure!(
+        rustix::process::geteuid().is_root(),
+        "cannot create the test hosts' system: debootstrap needs root. Run this with sudo."
+    );
+    test::install("hosts", &[DEBOOTSTRAP])?;
+    println!("hosts: creating a Debian system (900 MB, about two minutes)");
+    let mut create = Command::new("unshare");
+    create.args(["--mount", "--pid", "--fork", "--kill-child", "--mount-proc", "bash"]);
+    repo::output(create.arg(script("root.sh")).arg(dir).arg(kubernetes_dir())).map(drop)
+}
